@@ -158,12 +158,26 @@ codes! {
     /// The program that started this process had already ended.
     ParentEnded = 162, NotReached, "whoever started this process has ended";
 
+    /// `margay lock` cannot be sure of its lock any more.
+    LockLost = 170, OutcomeUnknown, "the lock is lost";
+    /// The command of `margay lock` is not there, or cannot be run.
+    NotStarted = 171, Usage, "the command cannot be started";
+
     /// A durable write failed. Nothing in it was acknowledged.
     LogDeviceFailed = 201, LogDeviceFailed, "the log device failed";
     /// A replica computed another result than most others.
     ReplicaDiverged = 202, ReplicaDiverged, "a replica diverged";
     /// The data directory was deleted, moved or unmounted while the node ran.
     DirectoryGone = 203, LogDeviceFailed, "the data directory is gone";
+    /// A replica has forgotten what it acknowledged: an older copy of its disk was put back, or a tail of its log is
+    /// lost.
+    ReplicaForgot = 204, Done, "a replica forgot what it acknowledged";
+    /// Two replicas of a group have different committed entries at one index. The group stops.
+    GroupSplit = 205, Done, "a group has two histories";
+    /// An operator let a group continue with one replica.
+    GroupRecovered = 206, Done, "a group continues with one replica";
+    /// A check found damaged data in a log. The replicas still have it in memory, and write it again.
+    DamageFound = 207, Done, "data on the disk was damaged";
     /// A replica has damaged records, or this binary cannot run it. It does not take part in its group.
     DamagedReplica = 210, Done, "a replica is damaged";
     /// The machine of a group cannot apply an entry. The replica applies no more entries.
@@ -182,6 +196,17 @@ codes! {
     MemberBehind = 217, Done, "a member is behind";
     /// A node is stopping. Other members take over its groups.
     NodeStopping = 218, Done, "a node is stopping";
+    /// A node gets a new replica of a group, which does not vote yet.
+    ReplicaReplaced = 219, Done, "a replica is being replaced";
+
+    /// Two nodes have different groups by the same number, because group 0 lost entries.
+    OtherGroup = 220, Done, "two groups have the same number";
+    /// Group 0 does not know the group of a replica. It takes part in nothing.
+    UnknownReplica = 221, Done, "a replica is set aside";
+    /// Group 0 lost entries that this node had carried out. The node creates no groups.
+    OtherHistory = 222, Done, "group 0 has another history";
+    /// A keyspace was deleted, and its replicas on this node are gone.
+    GroupsDeleted = 223, Done, "groups were deleted";
 
     /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
     /// each other.

@@ -138,6 +138,10 @@ pub const CLUSTER_NAME_BYTES_MAX: usize = 64;
 /// If a filled segment is ready, a log switches to it after writing this fraction of a segment that was never filled: 1
 /// in this many.
 pub const UNFILLED_SHARE: u64 = 16;
+/// A log that has outrun the filling takes this many more segments before filling is tried again.
+/// Test: `filling_stops_while_the_log_outruns_it`.
+pub const OUTRUN_SEGMENTS: usize = 8;
+
 /// Size of one unsynced write when a spare is filled. Larger ones would slow down the next durable write.
 pub const FILL_BYTES: usize = 128 * KIB;
 /// After this many new segments, spares that were not needed in that time are removed. The period covers several
@@ -344,6 +348,63 @@ pub const FEED_ENTRIES_MIN: u64 = 16 * 1024;
 /// A feed ends when the follower lacks no more than this many entries. It then gets them like all others.
 pub const FEED_ENTRIES_LEFT: u64 = 1024;
 
+/// Every segment of a log is read again within this time: a week.
+pub const CHECK_PERIOD_NS: u64 = 7 * 24 * 3_600 * 1_000_000_000;
+
+/// Most damaged replicas of a shard for which new ones are asked at a time. The others have their turn after these.
+pub const PLEAS_MAX: usize = 256;
+
+/// Most damaged replicas of a shard for which missing entries are asked at a time. The others have their turn after
+/// these.
+pub const MENDINGS_MAX: usize = 16;
+/// If nobody has sent missing entries after this many questions, a second apart, a new replica is asked for as well.
+/// Test: `a_replica_whose_entries_nobody_has_is_replaced`.
+pub const MENDING_TRIES: u32 = 2;
+/// Bytes of missing entries in one answer, but at least one entry.
+pub const MISSING_BYTES_MAX: usize = 256 << 10;
+/// Most answers that a shard reads at a time. Further questions are not answered. They come again.
+pub const LENDINGS_MAX: usize = 4;
+
+// Streams: they send the state to a member that needs released entries.
+
+/// Entries that a checkpoint replaces stay for members that lack them while they hold no more segments than this, and
+/// [`LAG_CHECKPOINT_FACTOR`] times the size of the checkpoint. A member that needs them later gets the state.
+/// Test: `a_member_that_was_away_for_long_gets_the_state`.
+pub const LAG_SEGMENTS_MIN: usize = 2;
+/// See [`LAG_SEGMENTS_MIN`]. To send the state takes as long as to send as many bytes of entries.
+pub const LAG_CHECKPOINT_FACTOR: u64 = 2;
+/// For a member that has just got the state, more is kept, because otherwise it needs it again. It loses that if the
+/// log holds this many times as much, and grows faster than the member receives it.
+/// Tests: `the_log_behind_a_state_stays_until_the_member_has_it`,
+/// `a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others`.
+pub const LAG_STREAMED_FACTOR: usize = 3;
+/// How often is seen whether it comes nearer.
+pub const GROUND_LOOK_NS: u64 = 1_000_000_000;
+/// Most chunks of a checkpoint under way to one member.
+/// Test: `a_state_of_many_chunks_arrives_whole`.
+pub const STREAM_CHUNKS_MAX: u32 = 4;
+/// When nothing of a stream has arrived for this long, the member asks again.
+pub const STREAM_REPEAT_NS: u64 = 500_000_000;
+/// A stream that finds no room for this long is dropped, and begins again after as long.
+/// Test: `a_full_disk_delays_a_stream_and_keeps_its_reserve`.
+pub const STREAM_WITHOUT_ROOM_NS: u64 = 1_000_000_000;
+/// A state that this binary cannot read is not received again before this time has passed.
+pub const STREAM_USELESS_NS: u64 = 60_000_000_000;
+/// A checkpoint, and the log behind it, are kept for a member that makes no progress for this long.
+/// Test: `nobody_keeps_a_checkpoint_for_a_member_that_is_gone_again`.
+pub const STREAM_PATIENCE_NS: u64 = 10_000_000_000;
+/// A state is offered when most voters have had the same results. If they do not say so for this long, it is offered
+/// all the same: they may be away.
+pub const VOUCHERS_NS: u64 = 1_000_000_000;
+/// A member that got the state, and then falls so far behind that it needs another one, waits for that: first this
+/// long, and each time twice as long.
+/// Test: `a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others`.
+pub const LATECOMER_PAUSE_MIN_NS: u64 = 1_000_000_000;
+/// See [`LATECOMER_PAUSE_MIN_NS`].
+pub const LATECOMER_PAUSE_MAX_NS: u64 = 64_000_000_000;
+/// A state up to this size is dropped where it ends. That of a larger one takes a thread.
+pub const DROPPED_AT_ONCE_BYTES_MAX: u64 = 1 << 20;
+
 // Handing over leadership.
 
 /// Ticks that a stopping shard waits until other nodes lead its groups.
@@ -360,6 +421,10 @@ pub const HOMING_DOUBLINGS_MAX: u32 = 5;
 pub const HOMING_PAUSE_TICKS: u64 = 25;
 /// Most groups that a shard checks each time to find one to send home.
 pub const HOMING_LOOKS: usize = 64;
+/// The pause between two invitations of a new replica that does not answer. Each may be as large as the options of its
+/// machine.
+/// Test: `a_node_that_is_away_is_invited_when_it_is_back`.
+pub const INVITATION_PAUSE_NS: u64 = 1_000_000_000;
 /// If the home was silent for this many ticks, two heartbeats, the wait starts again.
 pub const HOMING_SILENCE_TICKS: u32 = 12;
 const _: () = assert!(
@@ -390,6 +455,10 @@ const _: () = assert!(
     HOP_ANSWER_BYTES_TOLD + FRAME_BYTES_MAX + HOP_ANSWER_BYTES_RESERVED <= HOP_ANSWER_BYTES_MAX,
     "any answer finds room when all others are taken"
 );
+
+/// Most stamps in one frame to a peer. More go into further frames.
+/// Test: `many_stamps_go_in_several_frames`.
+pub const STAMPS_PER_FRAME_MAX: usize = 4_096;
 
 // Operators.
 

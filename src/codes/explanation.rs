@@ -8,6 +8,9 @@ mod configuration;
 mod connections;
 mod dev;
 mod directory;
+mod forgetting;
+mod history;
+mod lock;
 mod log;
 mod process;
 mod reaching;
@@ -83,9 +86,15 @@ impl Code {
             Self::NodeEnded => &dev::NODE_ENDED,
             Self::NodeKilled => &dev::NODE_KILLED,
             Self::ParentEnded => &dev::PARENT_ENDED,
+            Self::LockLost => &lock::LOCK_LOST,
+            Self::NotStarted => &lock::NOT_STARTED,
             Self::LogDeviceFailed => &log::LOG_DEVICE_FAILED,
             Self::ReplicaDiverged => &log::REPLICA_DIVERGED,
+            Self::ReplicaForgot => &forgetting::REPLICA_FORGOT,
+            Self::GroupSplit => &forgetting::GROUP_SPLIT,
+            Self::GroupRecovered => &forgetting::GROUP_RECOVERED,
             Self::DirectoryGone => &log::DIRECTORY_GONE,
+            Self::DamageFound => &log::DAMAGE_FOUND,
             Self::DamagedReplica => &log::DAMAGED_REPLICA,
             Self::StoppedMachine => &log::STOPPED_MACHINE,
             Self::LittleSpace => &log::LITTLE_SPACE,
@@ -95,6 +104,11 @@ impl Code {
             Self::SlowMachine => &log::SLOW_MACHINE,
             Self::MemberBehind => &log::MEMBER_BEHIND,
             Self::NodeStopping => &process::NODE_STOPPING,
+            Self::ReplicaReplaced => &log::REPLICA_REPLACED,
+            Self::OtherGroup => &history::OTHER_GROUP,
+            Self::UnknownReplica => &history::UNKNOWN_REPLICA,
+            Self::OtherHistory => &history::OTHER_HISTORY,
+            Self::GroupsDeleted => &history::GROUPS_DELETED,
             Self::GroupNotLed => &whole::GROUP_NOT_LED,
             Self::NoQuorum => &whole::NO_QUORUM,
             Self::StrangerConnected => &connections::STRANGER_CONNECTED,

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`Index`], [`Term`] | a position in a log, and the term of a leader |
 //! | [`GroupId`], [`NodeId`], [`ShardId`], [`ReplicaNumber`], [`SessionId`] | numbers that identify something |
+//! | [`Stamp`] | tells groups apart that have the same number |
 //! | [`SequenceNumber`], [`OperationId`], [`Rules`] | numbers of commands, operations and versions |
 //! | [`LogTime`], [`Ticks`] | times |
 //! | [`ClientId`], [`ClusterId`], [`Incarnation`], [`ReplicaId`] | 128-bit identities, random or hashed |
@@ -21,11 +22,13 @@ mod identity;
 #[cfg(feature = "mutants")]
 pub mod mutant;
 mod number;
+mod overflow;
 mod random;
 
 pub use identity::{ClientId, ClusterId, Incarnation, ReplicaId};
 pub use number::{
     GroupId, Index, LogTime, NodeId, OperationId, ProcessLife, ReplicaNumber, Rules,
-    SequenceNumber, SessionId, ShardId, Term, Ticks,
+    SequenceNumber, SessionId, ShardId, Stamp, Term, Ticks,
 };
+pub use overflow::Overflow;
 pub use random::Random;

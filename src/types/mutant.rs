@@ -41,6 +41,9 @@ pub enum Mutant {
     /// Who voted in a term votes in it again.
     /// Test: `a_voter_that_crashed_after_its_vote_votes_for_nobody_else`.
     TwoVotesInOneTerm,
+    /// A new replica votes before it has the entry that added it.
+    /// Test: `a_new_replica_has_no_vote_until_it_has_the_entry_that_added_it`.
+    UnnamedVotes,
     /// An append is taken although the entry before it is another one here.
     /// Test: `a_follower_that_missed_several_terms_catches_up`.
     AppendWithoutCheck,
@@ -62,6 +65,21 @@ pub enum Mutant {
     /// A follower acknowledges entries before they are durable.
     /// Test: `an_acknowledgement_waits_for_the_contiguous_prefix`.
     AcknowledgedBeforeWrite,
+    /// A replica ignores the proof that it forgot what it had promised.
+    /// Test: `a_replica_whose_disk_went_back_elects_nobody`.
+    ProofIgnored,
+    /// A replica that forgot what it had promised votes.
+    /// Test: `a_replica_whose_disk_went_back_elects_nobody`.
+    FencedVotes,
+    /// A restart makes a replica whole that forgot what it had promised.
+    /// Test: `a_fence_survives_a_restart`.
+    FenceForgotten,
+    /// A replica that forgot is whole before it holds what its leader has committed.
+    /// Test: `a_fenced_replica_is_whole_when_it_holds_what_is_committed`.
+    WholeTooEarly,
+    /// A leader sends entries from its log floor to a member that lacks earlier ones.
+    /// Test: `a_member_behind_the_log_floor_needs_a_refill`.
+    FloorIgnored,
     /// Nobody notices that a peer's process was restarted.
     /// Test: `a_read_of_an_earlier_life_is_not_answered_in_the_next`.
     EarlierLifeUnnoticed,
@@ -124,13 +142,85 @@ pub enum Mutant {
     /// The restart batch is not synced.
     /// Test: `power_cuts_at_drawn_operations_of_many_workloads_lose_nothing`.
     RestartUnsynced,
+    // Streams and repairs.
+    /// The checkpoints of a refilled replica do not say that it was refilled.
+    /// Test: `a_refilled_member_starts_from_its_own_later_checkpoints`.
+    RefillUncounted,
+    /// The log behind a state is released before the member has the state.
+    /// Test: `the_log_behind_a_state_stays_until_the_member_has_it`.
+    StreamedLogReleased,
+    /// A stream counts as complete before its last chunk.
+    /// Test: `a_state_of_many_chunks_arrives_whole`.
+    StreamEndsEarly,
+    /// A stream is read back and installed before its chunks are on the disk.
+    /// Test: `a_state_is_installed_only_when_its_chunks_are_durable`.
+    ChunksNotAwaited,
+    /// A replica takes part although one of its entries cannot be read.
+    /// Test: `a_damaged_entry_comes_from_another_member`.
+    FaultyEntryCounts,
+    /// A replica is given up although too few others have what it had.
+    /// Test: `what_would_cost_the_quorum_or_cannot_be_is_refused`.
+    ReplacedWithoutQuorum,
+
+    // Events and timers.
+    /// A new binding goes on behind what was sent, not behind what was received.
+    /// Test: `events_go_on_where_the_client_is_through_its_newest_binding`.
+    EventsLostAtReconnect,
+    /// A client asks for its last event again, and takes it twice.
+    /// Test: `a_hundred_seeds_keep_every_promise`.
+    EventsTwice,
+    /// A client passes an event on before the answer to the command that published it.
+    /// Test: `a_hundred_seeds_keep_every_promise`.
+    EventBeforeAnswer,
+    /// An event counts as received when it is sent.
+    /// Test: `a_linearizable_command_waits_for_its_receivers_under_any_leader`.
+    SentCountsAsReceived,
+    /// A client is told of fewer lost events than there are.
+    /// Test: `a_listener_that_comes_late_is_told_what_it_has_lost`.
+    LossMiscounted,
+    /// Pending events are lost with a checkpoint.
+    /// Test: `pending_events_share_their_bytes_through_a_checkpoint`.
+    EventsNotRestored,
+    /// The events of a callback that panicked leave with a later entry.
+    /// Test: `a_skipped_callback_leaves_no_trace_and_the_rest_of_its_entry_counts`.
+    SkippedPublishes,
+    /// An entry fires timers that are not due.
+    /// Test: `timers_fire_when_due_and_before_the_command_of_their_entry`.
+    TimerFiresEarly,
+    /// A period counts from when its timer fired, not from its deadline.
+    /// Test: `a_repeating_timer_keeps_its_phase_and_counts_missed_periods`.
+    RepeatDrifts,
+    /// A restored timer fires again for its last deadline.
+    /// Test: `a_repeating_timer_keeps_its_phase_and_counts_missed_periods`.
+    TimerTwiceAfterRestart,
+    /// Timers are lost with a checkpoint.
+    /// Test: `a_backlog_of_timers_keeps_its_order_through_a_checkpoint`.
+    TimersNotRestored,
+    /// A leader appends nothing when a timer is due.
+    /// Test: `a_timer_fires_without_traffic_and_survives_its_leader`.
+    NoTicks,
     // Births, and the shards of a node.
     /// The manifest passes births whose records are not durable on other shards.
     /// Test: `the_manifest_waits_for_the_records_on_all_shards`.
     ManifestBeforeSiblings,
+    /// A node carries out an invitation again, and so gives birth to the same replica twice.
+    /// Test: `an_invitation_is_carried_out_once`.
+    BornTwice,
+    /// What a replica acknowledges counts for the one whose place it takes, because both are on the same node.
+    /// Test: `a_new_replica_counts_for_nobody_before_it_votes`.
+    CountedByNode,
     /// A replica acts before the manifest knows of it.
     /// Noticed by its seed.
     ActsBeforeManifest,
+    /// Replicas of two groups with the same number hear each other.
+    /// Test: `no_group_is_filled_by_another_one_of_its_number`.
+    StampsIgnored,
+    /// A deleted replica is dropped, and the log does not say so.
+    /// Test: `a_deleted_group_does_not_come_back_with_its_node`.
+    DeletionUnrecorded,
+    /// A creation is carried out again, although the manifest covers it.
+    /// Test: `a_deleted_group_is_not_created_again`.
+    CreatedAgain,
     /// A frame hops to a shard that did not give its attachment out.
     /// Noticed by its seed.
     AttachmentHomeWrong,
@@ -151,10 +241,11 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 65] = [
         Self::VoteNotDurable,
         Self::VoteForShorterLog,
         Self::TwoVotesInOneTerm,
+        Self::UnnamedVotes,
         Self::AppendWithoutCheck,
         Self::StaleAppendTruncates,
         Self::CommitPastProof,
@@ -162,6 +253,11 @@ impl Mutant {
         Self::OldTermByCounting,
         Self::MatchFromLastIndex,
         Self::AcknowledgedBeforeWrite,
+        Self::ProofIgnored,
+        Self::FencedVotes,
+        Self::FenceForgotten,
+        Self::WholeTooEarly,
+        Self::FloorIgnored,
         Self::EarlierLifeUnnoticed,
         Self::ReadByEarlierRound,
         Self::ReadBeforeOwnTerm,
@@ -181,8 +277,31 @@ impl Mutant {
         Self::FloorForgotten,
         Self::EpochNotRaised,
         Self::RestartUnsynced,
+        Self::RefillUncounted,
+        Self::StreamedLogReleased,
+        Self::StreamEndsEarly,
+        Self::ChunksNotAwaited,
+        Self::FaultyEntryCounts,
+        Self::ReplacedWithoutQuorum,
+        Self::EventsLostAtReconnect,
+        Self::EventsTwice,
+        Self::EventBeforeAnswer,
+        Self::SentCountsAsReceived,
+        Self::LossMiscounted,
+        Self::EventsNotRestored,
+        Self::SkippedPublishes,
+        Self::TimerFiresEarly,
+        Self::RepeatDrifts,
+        Self::TimerTwiceAfterRestart,
+        Self::TimersNotRestored,
+        Self::NoTicks,
         Self::ManifestBeforeSiblings,
+        Self::BornTwice,
+        Self::CountedByNode,
         Self::ActsBeforeManifest,
+        Self::StampsIgnored,
+        Self::DeletionUnrecorded,
+        Self::CreatedAgain,
         Self::AttachmentHomeWrong,
         Self::AcknowledgedUnreceived,
         Self::RenumberedWhenBound,
@@ -197,6 +316,7 @@ impl Mutant {
             Self::VoteNotDurable => "vote-not-durable",
             Self::VoteForShorterLog => "vote-for-shorter-log",
             Self::TwoVotesInOneTerm => "two-votes-in-one-term",
+            Self::UnnamedVotes => "unnamed-votes",
             Self::AppendWithoutCheck => "append-without-check",
             Self::StaleAppendTruncates => "stale-append-truncates",
             Self::CommitPastProof => "commit-past-proof",
@@ -204,6 +324,11 @@ impl Mutant {
             Self::OldTermByCounting => "old-term-by-counting",
             Self::MatchFromLastIndex => "match-from-last-index",
             Self::AcknowledgedBeforeWrite => "acknowledged-before-write",
+            Self::ProofIgnored => "proof-ignored",
+            Self::FencedVotes => "fenced-votes",
+            Self::FenceForgotten => "fence-forgotten",
+            Self::WholeTooEarly => "whole-too-early",
+            Self::FloorIgnored => "floor-ignored",
             Self::EarlierLifeUnnoticed => "earlier-life-unnoticed",
             Self::ReadByEarlierRound => "read-by-earlier-round",
             Self::ReadBeforeOwnTerm => "read-before-own-term",
@@ -223,8 +348,31 @@ impl Mutant {
             Self::FloorForgotten => "floor-forgotten",
             Self::EpochNotRaised => "epoch-not-raised",
             Self::RestartUnsynced => "restart-unsynced",
+            Self::RefillUncounted => "refill-uncounted",
+            Self::StreamedLogReleased => "streamed-log-released",
+            Self::StreamEndsEarly => "stream-ends-early",
+            Self::ChunksNotAwaited => "chunks-not-awaited",
+            Self::FaultyEntryCounts => "faulty-entry-counts",
+            Self::ReplacedWithoutQuorum => "replaced-without-quorum",
+            Self::EventsLostAtReconnect => "events-lost-at-reconnect",
+            Self::EventsTwice => "events-twice",
+            Self::EventBeforeAnswer => "event-before-answer",
+            Self::SentCountsAsReceived => "sent-counts-as-received",
+            Self::LossMiscounted => "loss-miscounted",
+            Self::EventsNotRestored => "events-not-restored",
+            Self::SkippedPublishes => "skipped-publishes",
+            Self::TimerFiresEarly => "timer-fires-early",
+            Self::RepeatDrifts => "repeat-drifts",
+            Self::TimerTwiceAfterRestart => "timer-twice-after-restart",
+            Self::TimersNotRestored => "timers-not-restored",
+            Self::NoTicks => "no-ticks",
             Self::ManifestBeforeSiblings => "manifest-before-siblings",
+            Self::BornTwice => "born-twice",
+            Self::CountedByNode => "counted-by-node",
             Self::ActsBeforeManifest => "acts-before-manifest",
+            Self::StampsIgnored => "stamps-ignored",
+            Self::DeletionUnrecorded => "deletion-unrecorded",
+            Self::CreatedAgain => "created-again",
             Self::AttachmentHomeWrong => "attachment-home-wrong",
             Self::AcknowledgedUnreceived => "acknowledged-unreceived",
             Self::RenumberedWhenBound => "renumbered-when-bound",

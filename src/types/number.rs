@@ -86,8 +86,18 @@ impl Rules {
     pub const FIRST: Self = Self::new(1);
     /// The first rules by which the keys of a keyspace can be spread over its groups.
     pub const SLOTS: Self = Self::new(3);
+    /// The first rules by which replicas that lost something get it back from others.
+    pub const HEALING: Self = Self::new(4);
+    /// The first rules by which machines publish events and set timers.
+    pub const EVENTS: Self = Self::new(5);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::SLOTS;
+    pub const NEWEST: Self = Self::EVENTS;
+}
+
+number! {
+    /// Tells groups apart that two histories of group 0 gave the same number. 0 for groups that were created before
+    /// [`Rules::HEALING`].
+    Stamp: u64
 }
 
 number! {

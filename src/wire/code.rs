@@ -82,7 +82,7 @@ codes! {
     /// This node belongs to no cluster yet.
     NotFormed = 14, "the node belongs to no cluster yet";
     /// No such keyspace, or no such thing of whatever the request names.
-    NotFound = 15, "not found";
+    NotFound = 15, "it does not exist, or was deleted";
 
     /// Never opened, or of another incarnation of the group.
     UnknownSession = 100, "unknown session";

@@ -57,6 +57,18 @@ kinds! {
     PeerRoom = 0x0104;
     /// That a shard is there, and which groups rest (`peer`). Since protocol 2.
     PeerRest = 0x0105;
+    /// Which groups a shard means by their numbers (`peer`). Since rules version 4.
+    PeerStamps = 0x0106;
+    /// Asks a node to give birth to a replica (`peer`). Since rules version 4.
+    PeerInvitation = 0x0108;
+    /// Asks for new replicas instead of damaged ones (`peer`). Since protocol 4.
+    PeerPleas = 0x010A;
+    /// A checkpoint on its way to a member (`peer`). Since protocol 4.
+    PeerStream = 0x0107;
+    /// Which nodes have other data directories than at first (`peer`). Since rules version 4.
+    PeerPlaces = 0x010B;
+    /// Entries that a damaged replica lacks (`peer`). Since rules version 4.
+    PeerMissing = 0x010C;
 
     /// Opens a session (`client`).
     Open = 0x0201;
@@ -72,6 +84,10 @@ kinds! {
     Close = 0x0206;
     /// Asks for the map (`client`, answered by `admin::Map`).
     Map = 0x0207;
+    /// A session wants its events on this connection, or has received some.
+    Listen = 0x0208;
+    /// A command of level `None`, which has no session.
+    LooseCommand = 0x0209;
 
     /// The answer to one request of a client or an operator (`client`).
     Response = 0x0301;
@@ -92,6 +108,16 @@ kinds! {
     Chain = 0x0406;
     /// Versions, and how they are raised (`admin::UpgradeRequest`). Since protocol 2.
     Upgrade = 0x0407;
+    /// Deletes a keyspace (`admin::KeyspaceDelete`). Since rules version 4.
+    KeyspaceDelete = 0x0408;
+    /// Replaces a replica of a group (`admin::ReplicaReplace`). Since rules version 4.
+    GroupMembers = 0x0409;
+    /// Puts a blank node in the place of a lost one (`admin::NodeReplace`). Since rules version 4.
+    NodeReplace = 0x040A;
+    /// Lets a group without a quorum continue (`admin::ReplicaRecover`). Since rules version 4.
+    ReplicaRecover = 0x040B;
+    /// Puts the callback out of the way that has stopped the machine of a group.
+    GroupSkip = 0x040C;
 }
 
 impl FrameKind {

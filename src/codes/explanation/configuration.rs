@@ -26,7 +26,8 @@ pub(super) const FILE_MALFORMED: Explanation = Explanation {
 
 pub(super) const UNKNOWN_SETTING: Explanation = Explanation {
     meaning: "There is no setting with that name. It may be misspelled, lack its table, belong to another version, \
-              or, in a profile, be outside of the table [node]. The message proposes the most similar name.",
+              or, in a profile, be outside of the table [node]. Unknown keys below [expects] and [proof] are refused, \
+              too. The message proposes the most similar name.",
     danger: "None: the node does not start. If unknown settings were ignored, you would rely on one that does \
              nothing.",
     done: "Changed nothing, and checked all other settings.",
@@ -63,7 +64,8 @@ pub(super) const UNKNOWN_PROFILE: Explanation = Explanation {
     meaning: "This binary has no profile with that name, and there is no file with that name either.",
     danger: "None. A node does not start without the settings of its profile.",
     done: "Changed nothing, and checked all other settings.",
-    remedy: "Use one of the names that the message lists, or the path of a file with a table [node].",
+    remedy: "Use one of the names that the message lists, or the path of a file with a table [node]. A path in \
+             `extends` starts at the folder of the profile that names it.",
     avoid: "Do not leave the profile out to get going: it was chosen for this kind of machine.",
     concerns: &["--profile", "margay check config"],
 };

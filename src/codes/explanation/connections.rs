@@ -16,13 +16,14 @@ pub(super) const STRANGER_CONNECTED: Explanation = Explanation {
 
 pub(super) const HELLO_REFUSED: Explanation = Explanation {
     meaning: "Both sides speak Margay, but one refused the other. They belong to different clusters, another node \
-              answered than expected, the cluster does not know the peer, they have no protocol version in common, or \
-              there is no place for another client. The line gives the reason, and what each side said about itself.",
+              answered than expected, the cluster does not know the peer or has replaced it, they have no protocol \
+              version in common, or there is no place for another client. The line gives the reason, and what each \
+              side said about itself.",
     danger: "If two nodes of one cluster keep refusing each other, each sees the other as down.",
     done: "Sent the reason and closed the connection. A peer tries again by itself.",
     remedy: "It depends on the reason. Another node: a data directory was moved, or two nodes swapped addresses; \
-             start each with its own. Another cluster: correct the addresses. No common version: use binaries that \
-             fit together.",
+             start each with its own. Another cluster: correct the addresses. Replaced: leave that node stopped. No \
+             common version: use binaries that fit together.",
     avoid: "Do not format a node to make the others accept it: it would become a node that they do not know at all.",
     concerns: &["listen", "--endpoints", "M406", "M407"],
 };

@@ -21,13 +21,13 @@ pub(super) const REPLICA_DIVERGED: Explanation = Explanation {
               two binaries differ in what they compute, or the memory of this computer is faulty. Each replica keeps \
               a hash of everything that applying entries produced, and the members of a group compare these hashes.",
     danger: "Answers would depend on which member leads. A wrong copy must not spread.",
-    done: "Stopped the replica whose hash differs. It still stores entries and votes, and the others continue. If no \
-           hash has a majority, all replicas of the group stop. If it was group 0, the node ended with exit code 24.",
-    remedy: "`margay group show` names the replica and the entry where it differs. Keep the directory of its node. \
-             Check the code of the machine for clocks, random numbers, memory addresses and the order of hash maps. \
-             If it is always the same node, test its memory.",
-    avoid: "Do not delete the differing replica before you have compared it: it is the evidence.",
-    concerns: &["margay group show", "M211"],
+    done: "Stopped the replica whose hash differs, and gave it the state of the others, which continue. If no hash \
+           has a majority, all replicas of the group stop. If it was group 0, the node ended with exit code 24.",
+    remedy: "The log names the entry where the replica differed. Check the code of the machine for clocks, random \
+             numbers, memory addresses and the order of hash maps. If it is always the same node, test its memory. \
+             Where all replicas stopped, `margay group show` names each hash.",
+    avoid: "Do not restart all nodes in the hope that it goes away: the same entries are applied again.",
+    concerns: &["margay group show", "margay group replace", "M211"],
 };
 
 pub(super) const DIRECTORY_GONE: Explanation = Explanation {
@@ -39,11 +39,27 @@ pub(super) const DIRECTORY_GONE: Explanation = Explanation {
     done: "Noticed it within about a second, closed all connections, wrote nothing more and ended with exit code 22. \
            The other members elect new leaders.",
     remedy: "If the directory was moved or unmounted, put it back at its path and start the node. If it was deleted, \
-             leave the node down and check that the others are well (`margay status`): this member is lost, and this \
-             version cannot replace it.",
-    avoid: "Do not format a new directory at the same path: that creates another node, which the cluster does not \
-            know. Do not restore an old copy of the directory: it lacks what the node has acknowledged since.",
-    concerns: &["data", "margay status", "margay format", "M111", "M213"],
+             leave the node down and check that the others are well (`margay status`). Then format a new directory, \
+             start it, and put it in the place of the lost one with `margay node replace`.",
+    avoid: "Do not restore an old copy of the directory: it lacks what the node has acknowledged since.",
+    concerns: &[
+        "data",
+        "margay status",
+        "margay format",
+        "margay node replace",
+        "M111",
+    ],
+};
+
+pub(super) const DAMAGE_FOUND: Explanation = Explanation {
+    meaning: "Margay reads every segment of the log again at least once a week. One is not as it was written: the \
+              disk has lost or changed data, or the memory of this computer is faulty.",
+    danger: "None while the node runs: its replicas have everything in memory. If it restarts before the repair is \
+             done, they lack what was damaged.",
+    done: "Each group with data in that segment writes its state again, elsewhere. Then the file is written anew.",
+    remedy: "Look for the cause: SMART data, memory, `dmesg`. Replace the disk if it happens again.",
+    avoid: "Do not restart the node in the next few minutes, unless you must.",
+    concerns: &["data", "margay health", "M210"],
 };
 
 pub(super) const DAMAGED_REPLICA: Explanation = Explanation {
@@ -53,13 +69,21 @@ pub(super) const DAMAGED_REPLICA: Explanation = Explanation {
     danger: "The group has one member less, and may stop after one more failure. While records are damaged, the log \
              cannot free space, so M212 may follow.",
     done: "Excluded the replica from votes and acknowledgements, kept what can be read, and serves the other groups \
-           of the node. The other members continue.",
-    remedy: "If the binary cannot run the replica, start one that can. If records are damaged, look for the cause \
-             (SMART data, memory, `dmesg`) and check that the other members of the group are well (`margay status`). \
-             This version cannot repair or replace the damaged member: keep the others running.",
+           of the node. If only entries are missing, it gets them from any member that has them, and takes part \
+           again. If more is lost and enough other members are well, the group replaces it by a new replica, which \
+           receives everything from them.",
+    remedy: "If the binary cannot run the replica, start one that can. If records are damaged, wait for the repair, \
+             and look for the cause: SMART data, memory, `dmesg`. If it does not come, too few others are well: see \
+             `margay health`.",
     avoid: "Do not stop another member of the group meanwhile. Do not delete files of the log: what is left may be \
             needed if other members fail.",
-    concerns: &["margay status", "REPLICAS", "M212", "M211"],
+    concerns: &[
+        "margay status",
+        "margay group replace",
+        "REPLICAS",
+        "M212",
+        "M211",
+    ],
 };
 
 pub(super) const STOPPED_MACHINE: Explanation = Explanation {
@@ -69,10 +93,11 @@ pub(super) const STOPPED_MACHINE: Explanation = Explanation {
     danger: "An entry that makes the machine panic does so on every member. Then the whole group stands still, and \
              its clients get no answers.",
     done: "Handed leadership to a member that still applies entries, if there is one, and refused the requests that \
-           were waiting. The replica still stores and acknowledges entries, so nothing is lost.",
+           were waiting. The replica still stores and acknowledges entries, so nothing is lost. If others can apply \
+           the entry, this replica gets their state and goes on.",
     remedy: "Check in `margay status` on how many nodes it stopped. If only this binary lacks the command, start the \
              newer one here. If the machine panics, correct its code and start the corrected binary on every node; \
-             each applies the entry again.",
+             each applies the entry again. Or give up the call that panics: `margay group skip GROUP`.",
     avoid: "Do not restart with the same binary and expect another result: the entry is in the log and is applied \
             again. Do not delete data to get past it.",
     concerns: &["margay status", "LAG", "M210", "M214"],
@@ -110,10 +135,29 @@ pub(super) const LOST_REPLICA: Explanation = Explanation {
     done: "Did not create the replica again: a member without its data could help to overwrite what a majority had \
            accepted.",
     remedy: "Check that the other members are well (`margay status`). If the folder of the log was moved, stop the \
-             node and put it back. Otherwise the replica is lost, and this version cannot replace it: keep the other \
-             members running.",
+             node and put it back. Otherwise the replica is lost: `margay group replace` creates a new one. If \
+             the node has lost all its replicas, replace that of group 0 first: then the node finds the others.",
     avoid: "Do not restore the node from an old copy of its directory: it could break its own promises.",
-    concerns: &["data", "margay status", "REPLICAS", "M210"],
+    concerns: &[
+        "data",
+        "margay status",
+        "margay group replace",
+        "REPLICAS",
+        "M210",
+    ],
+};
+
+pub(super) const REPLICA_REPLACED: Explanation = Explanation {
+    meaning: "A node gets a new replica of a group. Margay does that by itself if the old replica is damaged, or after \
+              `margay group replace`, `margay node replace` or `margay recover apply`. The text says how far it is.",
+    danger: "Until the new replica votes, the group has one member less. In a group of three, do not stop another node \
+             before that.",
+    done: "Added the new replica without a vote. Its node creates it in the place of the old one as soon as it can be \
+           reached. It receives the log, and votes when it has everything.",
+    remedy: "Wait: the group does the rest by itself, whether or not the command still runs. If the new replica is not \
+             created, check that its node is up and has room for its log (M212).",
+    avoid: "Do not stop other members of the group meanwhile.",
+    concerns: &["margay group replace", "margay group show", "M212"],
 };
 
 pub(super) const UNFIT_BINARY: Explanation = Explanation {
@@ -164,12 +208,14 @@ pub(super) const SLOW_MACHINE: Explanation = Explanation {
 pub(super) const MEMBER_BEHIND: Explanation = Explanation {
     meaning: "A node answers, but lacks entries that were committed seconds ago. It was away and is catching up, or \
               its disk is slower than those of the others. The text gives the number of entries and, if it is \
-              catching up, the time that is left.",
+              catching up, the time that is left. Or the state that its leader sent cannot be used there; the text \
+              has the reason.",
     danger: "Until it has caught up, it cannot replace another member. In a cluster of three, do not stop another \
              node before that: commands would have to wait for this one.",
     done: "Sends the missing entries, at a pace that leaves room for clients.",
     remedy: "Wait until it has caught up before you restart another node; `margay health --wait` does that. If it \
-             does not catch up, check its disk and the load.",
+             does not catch up, check its disk and the load. If it cannot use the state, make sure that all nodes run \
+             the same version of Margay.",
     avoid: "Do not restart the node to help it: it would first have to read its log.",
     concerns: &["margay health", "margay status", "LAG", "M212"],
 };

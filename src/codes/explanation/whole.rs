@@ -29,11 +29,13 @@ pub(super) const NO_QUORUM: Explanation = Explanation {
              have lost their disks for good, data that only they had is lost.",
     done: "Keeps the data that is there. A minority never decides anything.",
     remedy: "Bring the missing nodes back; often one is enough. `margay health` gives the reason for each: M141 and \
-             M142 for nodes that do not answer, M210 and M213 for replicas.",
+             M142 for nodes that do not answer, M210 and M213 for replicas. If their data is lost for good, \
+             `margay recover plan` shows how the group can continue.",
     avoid: "Do not format the directory of a missing node to start it quickly: it would come back as another node, \
             without a vote and without its data. Do not stop the voters that are left.",
     concerns: &[
         "margay health",
+        "margay recover plan",
         "margay node list",
         "margay group list",
         "M141",

@@ -1,6 +1,6 @@
 //! Keyspaces, which are named sets of groups.
 
-use margay_types::{GroupId, Index};
+use margay_types::{GroupId, Index, Rules};
 use serde::{Deserialize, Serialize};
 
 /// Creates a keyspace. This is one command on group 0, which also assigns the ids of the new groups.
@@ -68,6 +68,27 @@ pub struct Keyspace {
     pub created: Index,
     /// Its groups, in the order to which keys are mapped.
     pub groups: Vec<GroupId>,
+}
+
+/// Deletes a keyspace with its groups and everything in them. This is one command on group 0.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyspaceDelete {
+    /// The name.
+    pub name: String,
+    /// The entry of group 0 that created it: see [`Keyspace::created`]. A later keyspace of the same name is another
+    /// one, and is not deleted if the request is repeated.
+    pub created: Index,
+}
+
+/// The answer to a deletion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyspaceDeleted {
+    /// It was deleted. Its nodes remove the groups at once.
+    Deleted(Keyspace),
+    /// It does not exist, perhaps because an earlier request has deleted it.
+    Gone,
+    /// Nothing was deleted, because this needs newer rules than those in force.
+    RulesNeeded(Rules),
 }
 
 /// Asks for all keyspaces.

@@ -9,6 +9,7 @@
 //! | [`Claim`] | `Bootstrap` | [`Claimed`] |
 //! | [`KeyspaceCreate`] | `KeyspaceCreate` | [`KeyspaceCreated`] |
 //! | [`KeyspaceCreateSpread`] | `KeyspaceCreate` | [`SpreadCreated`] |
+//! | [`KeyspaceDelete`] | `KeyspaceDelete` | [`KeyspaceDeleted`] |
 //! | [`KeyspaceListRequest`] | `KeyspaceList` | [`KeyspaceList`] |
 //! | [`KeyspaceDetailsRequest`] | `KeyspaceList` | [`KeyspaceDetails`], if there is one |
 //! | [`StatusRequest`] | `Status` | [`Status`] |
@@ -16,30 +17,44 @@
 //! | [`MapRequest`] | `Map` | [`Map`] |
 //! | [`SlotMapRequest`] | `Map` | [`SlotMap`] |
 //! | [`UpgradeRequest`] | `Upgrade` | [`Upgrade`] |
+//! | [`ReplicaReplace`] | `GroupMembers` | [`Replacement`] |
+//! | [`NodeReplace`] | `NodeReplace` | [`NodeReplaced`] |
+//! | [`ReplicaRecover`] | `ReplicaRecover` | [`ReplicaRecovered`] |
+//! | [`GroupSkip`] | `GroupSkip` | [`SkipState`] |
 //!
 //! The `system` module lists the operations of group 0's machine, which share some of these types.
 //!
 //! The encoding is postcard, whose structs have no field names. So a field can only be added together with a new
 //! protocol version.
 
+mod census;
 mod chain;
 mod claim;
 mod keyspace;
 mod map;
+mod members;
 mod node;
+mod places;
+mod recovery;
+mod skip;
 mod slots;
 mod status;
 pub mod system;
 mod upgrade;
 
+pub use census::{Census, CensusRequest, Origin, Standing};
 pub use chain::{CHAIN_SAMPLE_STEP, CHAIN_SAMPLES_MAX, Chain, ChainLink, ChainRequest};
 pub use claim::{Claim, Claimed};
 pub use keyspace::{
-    Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDetails, KeyspaceDetailsRequest,
-    KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
+    Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
+    KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
 };
 pub use map::{LeaderHint, Map, MapGroup, MapNode, MapRequest};
+pub use members::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 pub use node::{Bootstrap, BootstrapAnswer, Formation, NodeInfo, NodeInfoRequest};
+pub use places::{NodeReplace, NodeReplaced, Welcome};
+pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
+pub use skip::{GroupSkip, SkipState};
 pub use slots::{
     KeyspaceCreateSpread, KeyspaceSlots, SLOT_COUNT, Slot, SlotMap, SlotMapRequest, Slots, Spread,
     SpreadCreated,
@@ -79,6 +94,7 @@ requests! {
     Claim = Bootstrap -> Claimed;
     KeyspaceCreate = KeyspaceCreate -> KeyspaceCreated;
     KeyspaceCreateSpread = KeyspaceCreate -> SpreadCreated;
+    KeyspaceDelete = KeyspaceDelete -> KeyspaceDeleted;
     KeyspaceListRequest = KeyspaceList -> KeyspaceList;
     KeyspaceDetailsRequest = KeyspaceList -> Option<KeyspaceDetails>;
     StatusRequest = Status -> Status;
@@ -86,6 +102,10 @@ requests! {
     MapRequest = Map -> Map;
     SlotMapRequest = Map -> SlotMap;
     UpgradeRequest = Upgrade -> Upgrade;
+    ReplicaReplace = GroupMembers -> Replacement;
+    NodeReplace = NodeReplace -> NodeReplaced;
+    ReplicaRecover = ReplicaRecover -> ReplicaRecovered;
+    GroupSkip = GroupSkip -> SkipState;
 }
 
 /// Appends the frame of a request.

@@ -11,9 +11,16 @@
 //!   since version 3 of the machine
 //!   commands   5 KeyspaceFoundSpread -> SpreadCreated
 //!   queries    6 SpreadKeyspaces     -> Vec<KeyspaceSlots>
+//!
+//!   since version 4 of the machine
+//!   commands   6 KeyspaceDelete      -> KeyspaceDeleted
+//!   queries    7 CensusRequest       -> Option<Census>
+//!   commands   7 PlaceChange         -> ()
+//!   queries    8 Places              -> Vec<Placed>
 //! ```
 
-use super::keyspace::{Keyspace, KeyspaceCreate, KeyspaceCreated};
+use super::census::{Census, CensusRequest};
+use super::keyspace::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted};
 use super::map::MapNode;
 use super::slots::{KeyspaceSlots, SpreadCreated};
 use margay_types::{GroupId, Incarnation, Index, NodeId, OperationId, ReplicaNumber};
@@ -27,6 +34,8 @@ pub const MACHINE: &str = "system";
 pub trait SystemCommand: Serialize + DeserializeOwned {
     /// The id of the command on the wire. It never changes.
     const OPERATION: OperationId;
+    /// Does the command free space, or repair a group? Logs that are short of room accept it all the same.
+    const IS_UPKEEP: bool = false;
     /// The output of the command.
     type Output: Serialize + DeserializeOwned;
 }
@@ -83,6 +92,45 @@ impl SystemCommand for KeyspaceFoundSpread {
     type Output = SpreadCreated;
 }
 
+impl SystemCommand for KeyspaceDelete {
+    const OPERATION: OperationId = OperationId::new(6);
+    const IS_UPKEEP: bool = true;
+    type Output = KeyspaceDeleted;
+}
+
+/// Another data directory takes the place of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlaceChange {
+    /// The data directory that had the place. If it is another one by now, nothing changes.
+    pub lost: Incarnation,
+    /// The node from now on.
+    pub new: MapNode,
+}
+
+impl SystemCommand for PlaceChange {
+    const OPERATION: OperationId = OperationId::new(7);
+    const IS_UPKEEP: bool = true;
+    type Output = ();
+}
+
+/// Asks for the nodes whose data directory is not that of the genesis.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Places;
+
+impl SystemQuery for Places {
+    const OPERATION: OperationId = OperationId::new(8);
+    type Output = Vec<Placed>;
+}
+
+/// A node with another data directory than that of the genesis.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placed {
+    /// The node as it is now.
+    pub node: MapNode,
+    /// The entry that changed it last.
+    pub since: Index,
+}
+
 /// All nodes have these versions of machines, so leaders raise their groups to them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachinesRaise {
@@ -124,6 +172,11 @@ pub struct SpreadKeyspaces;
 impl SystemQuery for SpreadKeyspaces {
     const OPERATION: OperationId = OperationId::new(6);
     type Output = Vec<KeyspaceSlots>;
+}
+
+impl SystemQuery for CensusRequest {
+    const OPERATION: OperationId = OperationId::new(7);
+    type Output = Option<Census>;
 }
 
 /// Asks for the groups that were created above an index of group 0, in the order of their creation.

@@ -5,7 +5,7 @@
 //!   Command × many   ──────────>  Response × many, each with the index of its entry
 //!   Query            ──────────>  Response with the index at which it was evaluated
 //!   KeepAlive (all sessions of the connection) ──> Response { those that must move }
-//!                    <──────────  Event × many
+//!   Listen           ──────────>  Event × many; Listen again acknowledges them
 //! ```
 //!
 //! [`Open`] or [`Attach`] binds a session to a connection. After that, a small number identifies the session. The
@@ -15,12 +15,13 @@ mod event;
 mod request;
 mod response;
 
-pub use event::{Event, event};
+pub use event::{Event, Listen, event, listen};
 pub use request::{
-    Attach, Attachment, Close, Command, KeepAlive, KeepAliveItem, Open, Query, QueryLevel, attach,
-    close, command, keep_alive, open, query,
+    Attach, Attachment, Close, Command, KeepAlive, KeepAliveItem, LooseCommand, Open, Query,
+    QueryLevel, attach, close, command, keep_alive, loose_command, open, open_with_overflow, query,
 };
 pub use response::{
     Answer, Attached, Detached, OUTPUT_BYTES_MAX, Response, ResponseHead, ResponseWriter, attached,
-    detached, response, write_attached, write_detached, write_done, write_refusal,
+    detached, is_unreceived, response, write_attached, write_detached, write_done, write_refusal,
+    write_unreceived,
 };

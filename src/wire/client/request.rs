@@ -1,9 +1,10 @@
 //! The requests of clients. Each kind of frame has a fixed layout.
 //!
 //! ```text
-//!   Open        │ client id 16 │ attempt u64 │ group u32 │ timeout ms u32 │
+//!   Open        │ client id 16 │ attempt u64 │ group u32 │ timeout ms u32 │ unless it is the default: overflow u32 │
 //!   Attach      │ client id 16 │ session u64 │ events received u64 │ group u32 │ incarnation u32 │
 //!   Command     │ attachment u32 │ zero u32 │ payload: command header 24, operation ... │
+//!   Loose       │ group u32 │ zero u32 │ payload: command header 24, operation ... │
 //!   Query       │ attachment u32 │ group u32 │ operation u16 │ level u8 │ zero 5 │ seen u64 │ issued u64 │ payload
 //!   KeepAlive   │ attachment u32 │ zero u32 │ acknowledged below u64 │ events received u64 │ ...
 //!   Close       │ attachment u32 │ zero u32 │
@@ -13,6 +14,7 @@
 use crate::error::WireError;
 use crate::frame::{FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
 use crate::layout::{end, exactly, take, zeros};
+use margay_types::Overflow;
 use margay_types::{ClientId, GroupId, Index, OperationId, SequenceNumber, SessionId};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -59,6 +61,15 @@ pub struct Attach {
 pub struct Command<'a> {
     /// The attachment of the session.
     pub attachment: Attachment,
+    /// The payload of its record-to-be: command header and operation.
+    pub payload: &'a [u8],
+}
+
+/// A command of level `None`: it has no session, no order, and may be applied twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LooseCommand<'a> {
+    /// The group.
+    pub group: GroupId,
     /// The payload of its record-to-be: command header and operation.
     pub payload: &'a [u8],
 }
@@ -195,13 +206,23 @@ const _: () = assert!(
 impl Open {
     /// Appends the frame.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
+        self.write_with_overflow(out, request, Overflow::default());
+    }
+
+    /// The same, with a policy for events. Servers without events take only the default.
+    pub fn write_with_overflow(&self, out: &mut Vec<u8>, request: u64, overflow: Overflow) {
+        let number = U32::new(overflow as u32);
+        let more = match overflow == Overflow::default() {
+            true => &[],
+            false => number.as_bytes(),
+        };
         let layout = OpenLayout {
             client: self.client.bytes(),
             attempt: U64::new(self.attempt),
             group: U32::new(self.group.number()),
             timeout_ms: U32::new(self.timeout_ms),
         };
-        write(out, FrameKind::Open, request, [layout.as_bytes(), &[]]);
+        write(out, FrameKind::Open, request, [layout.as_bytes(), more]);
     }
 }
 
@@ -231,6 +252,19 @@ impl Command<'_> {
             FrameKind::Command,
             request,
             [layout.as_bytes(), self.payload],
+        );
+    }
+}
+
+impl LooseCommand<'_> {
+    /// Appends the frame.
+    pub fn write(&self, out: &mut Vec<u8>, request: u64) {
+        let head = [U32::new(self.group.number()), U32::ZERO];
+        write(
+            out,
+            FrameKind::LooseCommand,
+            request,
+            [head.as_bytes(), self.payload],
         );
     }
 }
@@ -314,6 +348,37 @@ pub fn open(body: &[u8]) -> Result<Open, WireError> {
         group: GroupId::new(layout.group.get()),
         timeout_ms: layout.timeout_ms.get(),
     })
+}
+
+/// The same, with the policy that may follow.
+///
+/// # Errors
+/// If the body has another length, or the policy is unknown.
+pub fn open_with_overflow(body: &[u8]) -> Result<(Open, Overflow), WireError> {
+    let (layout, more) = take::<OpenLayout>("open", body)?;
+    let number = match more {
+        [] => 0,
+        _ => exactly::<U32>("open", more)?.get(),
+    };
+    let unknown = WireError::BadNumber {
+        what: "overflow",
+        number: u64::from(number),
+    };
+    Ok((
+        open(layout.as_bytes())?,
+        Overflow::from_number(number).ok_or(unknown)?,
+    ))
+}
+
+/// Reads the body of a [`FrameKind::LooseCommand`] frame.
+///
+/// # Errors
+/// If the body is too short.
+pub fn loose_command(body: &[u8]) -> Result<LooseCommand<'_>, WireError> {
+    let ([group, zero], payload) = take::<[U32; 2]>("command", body)?;
+    zeros("command", zero.as_bytes())?;
+    let group = GroupId::new(group.get());
+    Ok(LooseCommand { group, payload })
 }
 
 /// Reads the body of a [`FrameKind::Attach`] frame.

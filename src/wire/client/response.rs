@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   0      2      4      8       16              24
-//!   │ code │ zero │ term │ index │ event counter │ output, or the detail of a refusal ...
+//!   │ code │ flag │ term │ index │ event counter │ output, or the detail of a refusal ...
 //!
 //!   Attached   │ session u64 │ next u64 │ attachment u32 │ incarnation u32 │ window u32 │ zero u32 │
 //!   Detached   │ attachment u32 │ code u16 │ leader u16 │ term u32 │ zero u32 │ ...    (answer to a keep-alive)
@@ -10,7 +10,7 @@
 //!
 //! The term is that of the replica that answers, and applies to hints of leaders. The index is that of the command's
 //! entry, or of the state that a query saw. The event counter is the value of the session before the command was
-//! applied: events up to it come first.
+//! applied: events up to it come first. The flag is zero, unless a command of level `Linearizable` has waited in vain.
 
 use super::request::Attachment;
 use crate::code::Code;
@@ -84,7 +84,7 @@ pub struct Detached {
 #[repr(C)]
 struct HeadLayout {
     code: U16,
-    zero: U16,
+    flag: U16,
     term: U32,
     index: U64,
     events: U64,
@@ -123,11 +123,14 @@ const _: () = assert!(size_of::<AttachedLayout>() == 32 && size_of::<DetachedLay
 /// Test: `an_answer_that_no_frame_can_carry_is_refused`.
 pub const OUTPUT_BYTES_MAX: usize = FRAME_BYTES_MAX - HEADER_BYTES - size_of::<HeadLayout>();
 
+/// The flag of a command whose events were not received by all sessions in time.
+const UNRECEIVED: U16 = U16::new(0x8000);
+
 impl HeadLayout {
     fn new(code: Code, head: ResponseHead) -> Self {
         Self {
             code: U16::new(code.number()),
-            zero: U16::ZERO,
+            flag: U16::ZERO,
             term: U32::new(head.term.number()),
             index: U64::new(head.index.number()),
             events: U64::new(head.events),
@@ -178,6 +181,24 @@ pub fn write_done(out: &mut Vec<u8>, request: u64, head: ResponseHead, output: &
     response.finish();
 }
 
+/// Appends the output of a command of level `Linearizable` whose events were not received by all sessions in time.
+pub fn write_unreceived(out: &mut Vec<u8>, request: u64, head: ResponseHead, output: &[u8]) {
+    let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
+    let head = HeadLayout {
+        flag: UNRECEIVED,
+        ..HeadLayout::new(Code::Done, head)
+    };
+    frame.body().extend_from_slice(head.as_bytes());
+    frame.body().extend_from_slice(output);
+    frame.finish();
+}
+
+/// Is this the body of such an answer?
+#[must_use]
+pub fn is_unreceived(body: &[u8]) -> bool {
+    take::<HeadLayout>("response", body).is_ok_and(|(head, _)| head.flag == UNRECEIVED)
+}
+
 /// Appends a refusal. The term of a leader hint takes the place of the head's.
 pub fn write_refusal(out: &mut Vec<u8>, request: u64, head: ResponseHead, refusal: &Refusal) {
     let term = refusal.leader_hint().map_or(head.term, |(_, term)| term);
@@ -223,7 +244,9 @@ pub fn write_detached(out: &mut Vec<u8>, request: u64, detached: impl Iterator<I
 /// When the head is cut off, the code is in no range of [`Code`], or its detail breaks the format.
 pub fn response(body: &[u8]) -> Result<Response<'_>, WireError> {
     let (layout, output) = take::<HeadLayout>("response", body)?;
-    zeros("response", layout.zero.as_bytes())?;
+    if layout.flag != UNRECEIVED {
+        zeros("response", layout.flag.as_bytes())?;
+    }
     let head = ResponseHead {
         term: Term::new(layout.term.get()),
         index: Index::new(layout.index.get()),

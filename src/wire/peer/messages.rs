@@ -8,57 +8,36 @@
 //! Every kind has one struct of one size, so a reader needs no lengths; a kind that it does not know ends the
 //! connection, which cannot happen between versions that agreed on a protocol.
 
+use super::bodies::{
+    Beat, BeatAnswer, ReadAnswer, ReadAsked, Refused, Remembrance, accepted, place, read_accepted,
+    read_heartbeat, read_heartbeat_response, read_place, read_read_index_response,
+    read_recollection, read_refused, read_vote_asked, read_vote_given, refused, vote_asked,
+    vote_given,
+};
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
 use crate::frame::{self, FRAME_BYTES_MAX, FrameKind, HEADER_BYTES};
-use crate::layout::{flag, take, zeros};
+use crate::layout::{take, zeros};
 use margay_raft::message::{
-    AppendOutcome, AppendResponse, Heartbeat, HeartbeatResponse, PreVote, PreVoteResponse,
-    ReadIndex, ReadIndexResponse, RequestVote, RequestVoteResponse, TimeoutNow,
+    AppendOutcome, AppendResponse, Contradiction, PreVote, PreVoteResponse, ReadIndex, Readmission,
+    Recall, RequestVote, RequestVoteResponse, Share, TimeoutNow,
 };
-use margay_raft::{Message, Position, Round};
-use margay_types::{Index, Term, Ticks};
+use margay_raft::{Message, Position};
+use margay_types::Term;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-macro_rules! layouts {
-    ($($(#[$documentation:meta])* $name:ident($bytes:literal) { $($field:ident: $type:ty,)* })*) => {
-        $(
-            $(#[$documentation])*
-            #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
-            #[repr(C)]
-            struct $name { $($field: $type,)* }
-
-            const _: () = assert!(size_of::<$name>() == $bytes, "bodies are multiples of 8");
-        )*
-    };
+/// In front of every message.
+#[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
+#[repr(C)]
+struct Head {
+    envelope: EnvelopeLayout,
+    kind: u8,
+    zero: [u8; 3],
+    term: U32,
 }
 
-layouts! {
-    /// In front of every message.
-    Head(16) { envelope: EnvelopeLayout, kind: u8, zero: [u8; 3], term: U32, }
-    /// Of both kinds of vote request.
-    VoteAsked(16) { last_index: U64, last_term: U32, transfer: u8, zero: [u8; 3], }
-    /// Of both kinds of vote.
-    VoteGiven(8) { granted: u8, zero: [u8; 7], }
-    /// An append that proved something.
-    Accepted(24) { proven: U64, round: U64, honoured: U32, applies: u8, zero: [u8; 3], }
-    /// An append that did not fit.
-    Refused(40) {
-        previous: U64, hint_index: U64, round: U64, hint_term: U32, honoured: U32,
-        applies: u8, zero: [u8; 7],
-    }
-    /// The leader is alive.
-    Beat(24) { commit_index: U64, stable_index: U64, round: U64, }
-    /// The follower is, too.
-    BeatAnswer(24) {
-        round: U64, proven: U64, honoured: U32, applies: u8, wants_checkpoint: u8, zero: [u8; 2],
-    }
-    /// A follower's question.
-    ReadAsked(8) { request: U64, }
-    /// The leader's answer.
-    ReadAnswer(24) { request: U64, index: U64, known: u8, zero: [u8; 7], }
-}
+const _: () = assert!(size_of::<Head>() == 16, "bodies begin at a multiple of 8");
 
 /// Largest message: its head and the largest struct.
 const MESSAGE_BYTES_MAX: usize = size_of::<Head>() + size_of::<Refused>();
@@ -78,6 +57,11 @@ enum Kind {
     TimeoutNow = 9,
     ReadIndex = 10,
     ReadIndexResponse = 11,
+    Recall = 12,
+    Recollection = 13,
+    Share = 14,
+    Readmission = 15,
+    Contradiction = 16,
 }
 
 impl Kind {
@@ -94,6 +78,11 @@ impl Kind {
             9 => Self::TimeoutNow,
             10 => Self::ReadIndex,
             11 => Self::ReadIndexResponse,
+            12 => Self::Recall,
+            13 => Self::Recollection,
+            14 => Self::Share,
+            15 => Self::Readmission,
+            16 => Self::Contradiction,
             _ => {
                 return Err(WireError::BadNumber {
                     what: "message kind",
@@ -180,19 +169,7 @@ fn write(out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
                 vote_given(given.granted).as_bytes(),
             );
         }
-        Message::AppendResponse(response) => match response.outcome {
-            AppendOutcome::Accepted { proven } => {
-                put(
-                    Kind::AppendAccepted,
-                    response.term,
-                    accepted(response, proven).as_bytes(),
-                );
-            }
-            AppendOutcome::Refused { previous, hint } => {
-                let body = refused(response, previous, hint);
-                put(Kind::AppendRefused, response.term, body.as_bytes());
-            }
-        },
+        Message::AppendResponse(response) => write_append_response(response, &mut put),
         Message::Heartbeat(beat) => put(Kind::Heartbeat, beat.term, Beat::from(beat).as_bytes()),
         Message::HeartbeatResponse(answer) => {
             put(
@@ -203,10 +180,12 @@ fn write(out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
         }
         Message::TimeoutNow(now) => put(Kind::TimeoutNow, now.term, &[]),
         Message::ReadIndex(asked) => {
-            let body = ReadAsked {
-                request: U64::new(asked.request),
-            };
-            put(Kind::ReadIndex, asked.term, body.as_bytes());
+            let request = U64::new(asked.request);
+            put(
+                Kind::ReadIndex,
+                asked.term,
+                ReadAsked { request }.as_bytes(),
+            );
         }
         Message::ReadIndexResponse(answer) => {
             put(
@@ -215,6 +194,56 @@ fn write(out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
                 ReadAnswer::from(answer).as_bytes(),
             );
         }
+        Message::Recall(_)
+        | Message::Recollection(_)
+        | Message::Share(_)
+        | Message::Readmission(_)
+        | Message::Contradiction(_) => write_healing(message, &mut put),
+    }
+}
+
+fn write_append_response(response: &AppendResponse, put: &mut impl FnMut(Kind, Term, &[u8])) {
+    match response.outcome {
+        AppendOutcome::Accepted { proven } => {
+            let body = accepted(response, proven);
+            put(Kind::AppendAccepted, response.term, body.as_bytes());
+        }
+        AppendOutcome::Refused { previous, hint } => {
+            let body = refused(response, previous, hint);
+            put(Kind::AppendRefused, response.term, body.as_bytes());
+        }
+    }
+}
+
+/// The messages by which members find out who forgot something.
+fn write_healing(message: &Message, put: &mut impl FnMut(Kind, Term, &[u8])) {
+    match message {
+        Message::Recall(asked) => put(Kind::Recall, asked.term, &[]),
+        Message::Recollection(it) => {
+            let body = Remembrance::from(&it.remembered);
+            put(Kind::Recollection, it.term, body.as_bytes());
+        }
+        Message::Share(it) => put(Kind::Share, it.term, place(it.committed).as_bytes()),
+        Message::Readmission(it) => {
+            let at = Position {
+                term: it.term,
+                index: it.index,
+            };
+            put(Kind::Readmission, it.term, place(at).as_bytes());
+        }
+        Message::Contradiction(it) => {
+            put(Kind::Contradiction, it.term, place(it.committed).as_bytes());
+        }
+        Message::PreVote(_)
+        | Message::PreVoteResponse(_)
+        | Message::RequestVote(_)
+        | Message::RequestVoteResponse(_)
+        | Message::AppendResponse(_)
+        | Message::Heartbeat(_)
+        | Message::HeartbeatResponse(_)
+        | Message::TimeoutNow(_)
+        | Message::ReadIndex(_)
+        | Message::ReadIndexResponse(_) => unreachable!("{message:?} has its own layout"),
     }
 }
 
@@ -230,78 +259,6 @@ impl Head {
             kind: kind as u8,
             zero: [0; 3],
             term: U32::new(term.number()),
-        }
-    }
-}
-
-fn vote_asked(last: Position, transfer: bool) -> VoteAsked {
-    VoteAsked {
-        last_index: U64::new(last.index.number()),
-        last_term: U32::new(last.term.number()),
-        transfer: u8::from(transfer),
-        zero: [0; 3],
-    }
-}
-
-fn vote_given(granted: bool) -> VoteGiven {
-    VoteGiven {
-        granted: u8::from(granted),
-        zero: [0; 7],
-    }
-}
-
-fn accepted(response: &AppendResponse, proven: Index) -> Accepted {
-    Accepted {
-        proven: U64::new(proven.number()),
-        round: U64::new(response.round.0),
-        honoured: U32::new(response.honoured.number()),
-        applies: u8::from(response.applies),
-        zero: [0; 3],
-    }
-}
-
-fn refused(response: &AppendResponse, previous: Index, hint: Position) -> Refused {
-    Refused {
-        previous: U64::new(previous.number()),
-        hint_index: U64::new(hint.index.number()),
-        round: U64::new(response.round.0),
-        hint_term: U32::new(hint.term.number()),
-        honoured: U32::new(response.honoured.number()),
-        applies: u8::from(response.applies),
-        zero: [0; 7],
-    }
-}
-
-impl From<&Heartbeat> for Beat {
-    fn from(beat: &Heartbeat) -> Self {
-        Self {
-            commit_index: U64::new(beat.commit_index.number()),
-            stable_index: U64::new(beat.stable_index.number()),
-            round: U64::new(beat.round.0),
-        }
-    }
-}
-
-impl From<&HeartbeatResponse> for BeatAnswer {
-    fn from(answer: &HeartbeatResponse) -> Self {
-        Self {
-            round: U64::new(answer.round.0),
-            proven: U64::new(answer.proven.number()),
-            honoured: U32::new(answer.honoured.number()),
-            applies: u8::from(answer.applies),
-            wants_checkpoint: u8::from(answer.wants_checkpoint),
-            zero: [0; 2],
-        }
-    }
-}
-
-impl From<&ReadIndexResponse> for ReadAnswer {
-    fn from(answer: &ReadIndexResponse) -> Self {
-        Self {
-            request: U64::new(answer.request),
-            index: U64::new(answer.index.unwrap_or(Index::ZERO).number()),
-            known: u8::from(answer.index.is_some()),
-            zero: [0; 7],
         }
     }
 }
@@ -391,98 +348,23 @@ fn read_body(kind: Kind, term: Term, body: &[u8]) -> Result<(Message, &[u8]), Wi
             Ok((Message::ReadIndex(ReadIndex { term, request }), behind))
         }
         Kind::ReadIndexResponse => read_read_index_response(term, body),
+        Kind::Recall => Ok((Message::Recall(Recall { term }), body)),
+        Kind::Recollection => read_recollection(term, body),
+        Kind::Share => {
+            let (committed, behind) = read_place(body)?;
+            Ok((Message::Share(Share { term, committed }), behind))
+        }
+        Kind::Readmission => {
+            let (at, behind) = read_place(body)?;
+            let index = at.index;
+            Ok((Message::Readmission(Readmission { term, index }), behind))
+        }
+        Kind::Contradiction => {
+            let (committed, behind) = read_place(body)?;
+            let it = Contradiction { term, committed };
+            Ok((Message::Contradiction(it), behind))
+        }
     }
-}
-
-fn read_vote_asked(body: &[u8]) -> Result<(Position, bool, &[u8]), WireError> {
-    let (asked, behind) = take::<VoteAsked>("vote request", body)?;
-    zeros("vote request", &asked.zero)?;
-    let last = Position {
-        term: Term::new(asked.last_term.get()),
-        index: Index::new(asked.last_index.get()),
-    };
-    Ok((last, flag("vote request transfer", asked.transfer)?, behind))
-}
-
-fn read_vote_given(body: &[u8]) -> Result<(bool, &[u8]), WireError> {
-    let (given, behind) = take::<VoteGiven>("vote", body)?;
-    zeros("vote", &given.zero)?;
-    Ok((flag("vote granted", given.granted)?, behind))
-}
-
-fn read_accepted(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (accepted, behind) = take::<Accepted>("append accepted", body)?;
-    zeros("append accepted", &accepted.zero)?;
-    let response = AppendResponse {
-        term,
-        outcome: AppendOutcome::Accepted {
-            proven: Index::new(accepted.proven.get()),
-        },
-        round: Round(accepted.round.get()),
-        honoured: Ticks::new(accepted.honoured.get()),
-        applies: flag("append accepted applies", accepted.applies)?,
-    };
-    Ok((Message::AppendResponse(response), behind))
-}
-
-fn read_refused(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (refused, behind) = take::<Refused>("append refused", body)?;
-    zeros("append refused", &refused.zero)?;
-    let hint = Position {
-        term: Term::new(refused.hint_term.get()),
-        index: Index::new(refused.hint_index.get()),
-    };
-    let response = AppendResponse {
-        term,
-        outcome: AppendOutcome::Refused {
-            previous: Index::new(refused.previous.get()),
-            hint,
-        },
-        round: Round(refused.round.get()),
-        honoured: Ticks::new(refused.honoured.get()),
-        applies: flag("append refused applies", refused.applies)?,
-    };
-    Ok((Message::AppendResponse(response), behind))
-}
-
-fn read_heartbeat(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (beat, behind) = take::<Beat>("heartbeat", body)?;
-    let heartbeat = Heartbeat {
-        term,
-        commit_index: Index::new(beat.commit_index.get()),
-        stable_index: Index::new(beat.stable_index.get()),
-        round: Round(beat.round.get()),
-    };
-    Ok((Message::Heartbeat(heartbeat), behind))
-}
-
-fn read_heartbeat_response(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (answer, behind) = take::<BeatAnswer>("heartbeat response", body)?;
-    zeros("heartbeat response", &answer.zero)?;
-    let response = HeartbeatResponse {
-        term,
-        round: Round(answer.round.get()),
-        proven: Index::new(answer.proven.get()),
-        honoured: Ticks::new(answer.honoured.get()),
-        applies: flag("heartbeat response applies", answer.applies)?,
-        wants_checkpoint: flag(
-            "heartbeat response wants checkpoint",
-            answer.wants_checkpoint,
-        )?,
-    };
-    Ok((Message::HeartbeatResponse(response), behind))
-}
-
-fn read_read_index_response(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (answer, behind) = take::<ReadAnswer>("read index response", body)?;
-    zeros("read index response", &answer.zero)?;
-    let known = flag("read index response known", answer.known)?;
-    let response = ReadIndexResponse {
-        term,
-        request: answer.request.get(),
-        index: known.then(|| Index::new(answer.index.get())),
-    };
-    Ok((Message::ReadIndexResponse(response), behind))
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 use super::*;
 use crate::splitter::Splitter;
-use margay_types::{GroupId, ReplicaNumber};
+use margay_raft::message::{Heartbeat, HeartbeatResponse, ReadIndexResponse, Recollection};
+use margay_raft::{Remembered, Round};
+use margay_types::{GroupId, Index, ReplicaNumber, Ticks};
 use proptest::prelude::*;
 
 const ENVELOPE: Envelope = Envelope {
@@ -24,6 +26,31 @@ fn outcome() -> impl Strategy<Value = AppendOutcome> {
         (any::<u64>(), position()).prop_map(|(previous, hint)| AppendOutcome::Refused {
             previous: Index::new(previous),
             hint
+        }),
+    ]
+}
+
+fn recollections() -> impl Strategy<Value = Message> {
+    let term = || any::<u32>().prop_map(Term::new);
+    let index = || any::<u64>().prop_map(Index::new);
+    prop_oneof![
+        term().prop_map(|term| Message::Recall(Recall { term })),
+        (term(), position(), position(), term()).prop_map(
+            |(term, committed, matched, answered)| {
+                let remembered = Remembered {
+                    committed,
+                    matched,
+                    answered,
+                };
+                Message::Recollection(Recollection { term, remembered })
+            }
+        ),
+        (term(), position())
+            .prop_map(|(term, committed)| Message::Share(Share { term, committed })),
+        (term(), index())
+            .prop_map(|(term, index)| Message::Readmission(Readmission { term, index })),
+        (term(), position()).prop_map(|(term, committed)| {
+            Message::Contradiction(Contradiction { term, committed })
         }),
     ]
 }
@@ -56,6 +83,7 @@ fn message() -> impl Strategy<Value = Message> {
                     round,
                     honoured,
                     applies,
+                    fenced: false,
                 })
             }
         ),
@@ -67,8 +95,8 @@ fn message() -> impl Strategy<Value = Message> {
                 round
             })
         ),
-        (term(), round(), index(), ticks(), any::<[bool; 2]>()).prop_map(
-            |(term, round, proven, honoured, [applies, wants_checkpoint])| {
+        (term(), round(), index(), ticks(), any::<[bool; 3]>()).prop_map(
+            |(term, round, proven, honoured, [applies, wants_checkpoint, fenced])| {
                 Message::HeartbeatResponse(HeartbeatResponse {
                     term,
                     round,
@@ -76,12 +104,14 @@ fn message() -> impl Strategy<Value = Message> {
                     honoured,
                     applies,
                     wants_checkpoint,
+                    fenced,
                 })
             }
         ),
         term().prop_map(|term| Message::TimeoutNow(TimeoutNow { term })),
         (term(), any::<u64>())
             .prop_map(|(term, request)| Message::ReadIndex(ReadIndex { term, request })),
+        recollections(),
         (term(), any::<u64>(), proptest::option::of(index())).prop_map(|(term, request, index)| {
             Message::ReadIndexResponse(ReadIndexResponse {
                 term,
@@ -150,6 +180,7 @@ fn every_kind_has_the_bytes_it_always_had() {
             round: Round(3),
             honoured: Ticks::new(30),
             applies: true,
+            fenced: false,
         })
     };
     golden(
@@ -194,6 +225,7 @@ fn heartbeats_and_reads_have_the_bytes_they_always_had() {
         honoured: Ticks::new(30),
         applies: false,
         wants_checkpoint: true,
+        fenced: false,
     };
     golden(
         &Message::HeartbeatResponse(answer),
@@ -290,4 +322,32 @@ proptest! {
         bytes.extend(body);
         prop_assert!(messages(&bytes).count() <= bytes.len());
     }
+}
+
+/// As above, for what members remember of each other.
+#[test]
+fn recollections_have_the_bytes_they_always_had() {
+    let term = Term::new(5);
+    let at = |term: u32, index: u64| Position {
+        term: Term::new(term),
+        index: Index::new(index),
+    };
+    let n = |number: u64| number.to_le_bytes();
+    golden(&Message::Recall(Recall { term }), 12, &[]);
+    let remembered = Remembered {
+        committed: at(3, 8),
+        matched: at(4, 9),
+        answered: Term::new(5),
+    };
+    let recollection = Message::Recollection(Recollection { term, remembered });
+    let terms = [3, 0, 0, 0, 4, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0];
+    golden(&recollection, 13, &[&n(8), &n(9), &terms]);
+    let committed = at(3, 8);
+    let place: [&[u8]; 2] = [&n(8), &[3, 0, 0, 0, 0, 0, 0, 0]];
+    golden(&Message::Share(Share { term, committed }), 14, &place);
+    let contradiction = Contradiction { term, committed };
+    golden(&Message::Contradiction(contradiction), 16, &place);
+    let index = Index::new(8);
+    let readmission = Message::Readmission(Readmission { term, index });
+    golden(&readmission, 15, &[&n(8), &[5, 0, 0, 0, 0, 0, 0, 0]]);
 }

@@ -9,20 +9,39 @@
 //!   PeerChains     │ header 24 │ fixed struct │ fixed struct │ ...
 //!   PeerRoom       │ header 24 │ fixed struct │
 //!   PeerRest       │ header 24 │ fixed struct │ ...
+//!   PeerInvitation │ header 24 │ fixed struct │ machine │ description │
+//!   PeerStamps     │ header 24 │ fixed struct │ ...
+//!   PeerPleas      │ header 24 │ fixed struct │ fixed struct │ ...
+//!   PeerStream     │ header 24 │ fixed struct │ a chunk, or nothing
+//!   PeerPlaces     │ header 24 │ encoded list │
+//!   PeerMissing    │ header 24 │ fixed struct │ records as they stand in the log, or nothing
 //! ```
 //!
 //! The hello of the connection names both nodes, and the [`Envelope`] of each message names the replicas.
 
 mod append;
+mod bodies;
 mod chains;
 mod envelope;
+mod invitation;
 mod messages;
+mod missing;
+mod places;
+mod plea;
 mod rest;
 mod room;
+mod stamps;
+mod stream;
 
 pub use append::{APPEND_HEAD_BYTES, AppendHead, append};
 pub use chains::{ChainSays, ChainWord, chains, write_chains};
 pub use envelope::Envelope;
+pub use invitation::{Invitation, invitation, write_invitation};
 pub use messages::{Messages, MessagesWriter, messages};
+pub use missing::{Missing, missing, write_missing};
+pub use places::{places, write_places};
+pub use plea::{Plea, pleas, write_pleas};
 pub use rest::{RestSays, RestWord, rest, write_rest};
 pub use room::{room, write_room};
+pub use stamps::{StampWord, stamps, write_stamps};
+pub use stream::{StreamOffer, StreamSays, StreamWord, stream, write_stream};

@@ -1,0 +1,56 @@
+//! M204 to M206: members that lack what they had acknowledged, and what an operator decides then.
+
+use super::Explanation;
+
+pub(super) const REPLICA_FORGOT: Explanation = Explanation {
+    meaning: "Another member remembers that this replica had acknowledged entries or given votes that its disk does \
+              not have. An older copy of the data directory was put back, a snapshot of a virtual disk was restored, \
+              or the device lost writes that it had reported as durable. The text names the member that remembers, and \
+              the entry.",
+    danger: "With its vote, a leader could be elected that lacks commands which were answered. As long as the replica \
+             does not count, its group has one member less: a group of three stops if another member is down.",
+    done: "The replica takes no part in elections and commits, and answers no queries. It fetches what it lacks from \
+           the others, and counts again as soon as it has everything. That takes seconds, if more than half of the \
+           members of the group are well without it.",
+    remedy: "Start the other members of the group: `margay group show` names them. Those that were running when the \
+             copy was put back have the missing entries. Then find out why the disk went back in time.",
+    avoid: "Do not stop or replace the member that remembers: it may be the only one that has these entries. Do not \
+            put back copies of data directories; a node that lost its disk catches up from the others.",
+    concerns: &["margay group show", "margay health", "M205", "M305"],
+};
+
+pub(super) const GROUP_SPLIT: Explanation = Explanation {
+    meaning: "Two members of a group have different entries at the same index, and both were committed. That happens \
+              when more than half of the members forget what they had acknowledged before anybody notices: older \
+              copies of their data directories were put back while the member that remembers was down.",
+    danger: "Commands were answered on both sides. Whichever history goes on, commands of the other one are lost.",
+    done: "Stopped the group on both members. Nothing was deleted: each keeps its whole log.",
+    remedy: "Keep the data directories of all members. `margay recover plan` shows how far each \
+             history goes; `margay inspect log --group` reads them. Then choose: `margay recover apply` \
+             continues one of them.",
+    avoid: "Do not format or replace any member of the group: each may have the only copy of answered commands.",
+    concerns: &[
+        "margay recover plan",
+        "margay recover apply",
+        "margay inspect log",
+        "M204",
+    ],
+};
+
+pub(super) const GROUP_RECOVERED: Explanation = Explanation {
+    meaning: "An operator let a group continue with the log of one replica (`margay recover apply`), because too many \
+              of the others were lost, damaged or contradicted it.",
+    danger: "Commands that only the other replicas had are lost. Nodes that were given up still have the old state. If \
+             they start again and cannot reach this node, they could serve it.",
+    done: "Ended all sessions of the group: their clients learn that the outcome of their last commands is unknown. \
+           Made this replica the only voter. Each other node gets a new replica as soon as it is connected, and the \
+           old one ends.",
+    remedy: "Wait until `margay health` is well again. Replace nodes that are lost for good with \
+             `margay node replace`.",
+    avoid: "Do not start nodes again that were given up as lost.",
+    concerns: &[
+        "margay recover apply",
+        "margay node replace",
+        "margay health",
+    ],
+};

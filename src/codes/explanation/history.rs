@@ -1,0 +1,55 @@
+//! Groups that were deleted, and what remains when group 0 has lost entries.
+
+use super::Explanation;
+
+pub(super) const OTHER_GROUP: Explanation = Explanation {
+    meaning: "Two nodes have different groups by the same number. Group 0, which gives the numbers, has lost entries: \
+              most of its members got an older copy of their disks back, and created a keyspace in place of one that \
+              they had forgotten. Each group has a stamp, by which nodes notice this.",
+    danger: "One of the two groups lacks members. Its data is still on the nodes that the text names.",
+    done: "Passes nothing of this group between the two nodes, so neither is filled with the data of the other.",
+    remedy: "Find out which node had its disk replaced, and whether the newer copy still exists: if so, stop the node \
+             and put that copy back. Otherwise choose the history to keep. Stop the nodes that have the other one, \
+             give them up with `margay recover apply --all --keep N --lost M`, and put blank nodes in their places. \
+             `margay inspect log --group` still reads their data.",
+    avoid: "Do not format the node that has the other group: it may hold the only copy.",
+    concerns: &[
+        "margay health",
+        "margay keyspace list",
+        "margay inspect log",
+        "M221",
+        "M222",
+    ],
+};
+
+pub(super) const UNKNOWN_REPLICA: Explanation = Explanation {
+    meaning: "This node has a replica of a group that group 0 does not know, or knows as another group with the same \
+              number. Either group 0 has lost the entry that created it, or the keyspace was deleted so long ago that \
+              group 0 has forgotten it.",
+    danger: "Nobody can use the data of this replica. It occupies room in the log.",
+    done: "Set the replica aside: it takes part in nothing, is not deleted, and is not filled with anything else.",
+    remedy: "If the keyspace was deleted on purpose, there is nothing to do. Otherwise see M220. \
+             `margay inspect log --group` reads the entries while the node is stopped.",
+    avoid: "Do not format the node before you know whose data it is.",
+    concerns: &["margay health", "margay inspect log", "M220"],
+};
+
+pub(super) const OTHER_HISTORY: Explanation = Explanation {
+    meaning: "This node created groups that an entry of group 0 asked for. Group 0 now has another entry in that \
+              place: it has lost entries that were already carried out.",
+    danger: "The node does not know which groups it should have, so it creates none. New keyspaces lack its replicas.",
+    done: "Keeps all replicas that it has, and serves those that group 0 still knows.",
+    remedy: "See M220: find the node whose disk was replaced by an older copy, and put the newer copy back.",
+    avoid: "Do not create the lost keyspaces again before that.",
+    concerns: &["margay health", "margay keyspace list", "M220", "M221"],
+};
+
+pub(super) const GROUPS_DELETED: Explanation = Explanation {
+    meaning: "A keyspace was deleted with `margay keyspace delete`, and this node removed its replicas.",
+    danger: "None. The data cannot be brought back.",
+    done: "Wrote to the log that the replicas are gone, and freed their room. Their numbers are never given again.",
+    remedy: "Nothing to do. A keyspace of the same name can be created, and is empty.",
+    avoid: "Do not put an older copy of the data directory back to get the data: the node would lose what it promised \
+            since.",
+    concerns: &["margay keyspace list", "margay keyspace create"],
+};

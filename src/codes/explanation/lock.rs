@@ -1,0 +1,25 @@
+//! Commands that run under `margay lock`.
+
+use super::Explanation;
+
+pub(super) const LOCK_LOST: Explanation = Explanation {
+    meaning: "The cluster has not heard from `margay lock` for the time of --ttl, or could not answer: the process was \
+              stopped, the network was cut, or the group had no leader. Another session may have the lock by now.",
+    danger: "The command may have done a part of its work.",
+    done: "Sent SIGTERM after four fifths of --ttl, and SIGKILL shortly before its end.",
+    remedy: "Check its work, and run the command again. Choose a longer --ttl if such pauses are usual. Let what the \
+             lock protects refuse a smaller MARGAY_FENCE than it has seen.",
+    avoid: "Do not rely on the lock alone where two holders at once would do harm.",
+    concerns: &["margay lock", "margay health"],
+};
+
+pub(super) const NOT_STARTED: Explanation = Explanation {
+    meaning: "The command to run was not found, or cannot be run. Like a shell, `margay lock` then ends with 127 \
+              or 126. If a script exists and is not found, check its `#!` line, also for a carriage return.",
+    danger: "None: the command has done nothing.",
+    done: "Released the lock.",
+    remedy: "Check the name, the permissions and PATH, which is short under cron. For pipes and variables, \
+             make a shell the command: `sh -c '...'`.",
+    avoid: "Do not put the command and its arguments into one pair of quotes.",
+    concerns: &["margay lock"],
+};

@@ -1,0 +1,132 @@
+//! The leader of a group asks a node to give birth to a replica that a configuration names.
+//!
+//! ```text
+//!   0       4      6    8                 12               16                    24
+//!   │ group │ from │ to │ recovery number │ machine length │ configuration index │ machine │ description ...
+//!   │ u32   │ u16  │ u16│ u32             │ u32            │ u64                 │
+//! ```
+//!
+//! `to` is the number of the new replica. Machine and description are those of the group's birth, as all replicas store
+//! them.
+
+use super::envelope::{Envelope, EnvelopeLayout};
+use crate::error::WireError;
+use crate::frame::{FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
+use crate::layout;
+use margay_types::Index;
+use zerocopy::little_endian::{U32, U64};
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
+
+const WHAT: &str = "an invitation";
+
+/// Everything that a replica is born with, except for the data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Invitation<'a> {
+    /// From the leader, to the new replica.
+    pub envelope: Envelope,
+    /// How many forced recoveries the group has had.
+    pub recovery_number: u32,
+    /// Index of the committed configuration that names the replica.
+    pub configuration: Index,
+    /// Name of the group's machine.
+    pub machine: &'a str,
+    /// Version, options and first members of the group, as its servers encode them.
+    pub description: &'a [u8],
+}
+
+/// The bytes before the machine, as drawn above.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct Layout {
+    envelope: EnvelopeLayout,
+    recovery_number: U32,
+    machine_length: U32,
+    configuration: U64,
+}
+
+const _: () = assert!(size_of::<Layout>() == 24, "as drawn above");
+
+/// Appends a frame with an invitation.
+///
+/// # Errors
+/// `TooLong` when it does not fit in a frame. Nothing is appended then.
+pub fn write_invitation(out: &mut Vec<u8>, invitation: &Invitation<'_>) -> Result<(), WireError> {
+    let machine = invitation.machine.as_bytes();
+    let have = size_of::<Layout>() + machine.len() + invitation.description.len();
+    let max = FRAME_BYTES_MAX - HEADER_BYTES;
+    let what = WHAT;
+    if have > max {
+        return Err(WireError::TooLong { what, have, max });
+    }
+    let machine_length = u32::try_from(machine.len()).expect("it fits in a frame");
+    let layout = Layout {
+        envelope: invitation.envelope.into(),
+        recovery_number: U32::new(invitation.recovery_number),
+        machine_length: U32::new(machine_length),
+        configuration: U64::new(invitation.configuration.number()),
+    };
+    let mut frame = FrameWriter::begin(out, FrameKind::PeerInvitation, 0);
+    for part in [layout.as_bytes(), machine, invitation.description] {
+        frame.body().extend_from_slice(part);
+    }
+    frame.finish();
+    Ok(())
+}
+
+/// Reads the body of a frame.
+///
+/// # Errors
+/// When it is cut off, or the machine has no name in UTF-8.
+pub fn invitation(body: &[u8]) -> Result<Invitation<'_>, WireError> {
+    let bad = || WireError::BadBody { what: WHAT };
+    let (layout, behind) = layout::take::<Layout>(WHAT, body)?;
+    let length = usize::try_from(layout.machine_length.get()).map_err(|_| bad())?;
+    let (machine, description) = behind.split_at_checked(length).ok_or_else(bad)?;
+    Ok(Invitation {
+        envelope: layout.envelope.into(),
+        recovery_number: layout.recovery_number.get(),
+        configuration: Index::new(layout.configuration.get()),
+        machine: core::str::from_utf8(machine).map_err(|_| bad())?,
+        description,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::splitter::Splitter;
+    use margay_types::{GroupId, ReplicaNumber};
+
+    #[test]
+    fn an_invitation_is_read_as_it_was_written() {
+        let written = Invitation {
+            envelope: Envelope {
+                group: GroupId::new(7),
+                from: ReplicaNumber::new(1),
+                to: ReplicaNumber::new(4),
+            },
+            recovery_number: 2,
+            configuration: Index::new(90),
+            machine: "map",
+            description: &[1, 2, 3],
+        };
+        let mut bytes = Vec::new();
+        write_invitation(&mut bytes, &written).expect("it is short");
+        let mut splitter = Splitter::default();
+        let frame = splitter.split(&bytes).next().expect("a frame");
+        let frame = frame.expect("whole");
+        assert_eq!(frame.kind, FrameKind::PeerInvitation);
+        assert_eq!(invitation(frame.body), Ok(written));
+        for length in 0..27 {
+            assert!(invitation(&frame.body[..length]).is_err(), "{length} bytes");
+        }
+        let description = &vec![0; FRAME_BYTES_MAX];
+        let large = Invitation {
+            description,
+            ..written
+        };
+        let before = bytes.len();
+        assert!(write_invitation(&mut bytes, &large).is_err());
+        assert_eq!(bytes.len(), before);
+    }
+}

@@ -1,0 +1,89 @@
+//! Which groups a shard means by their numbers: the stamp of each group that it shares with the peer.
+//!
+//! ```text
+//!   0       4      8       16
+//!   │ group │ asks │ stamp │  ...
+//!   │ u32   │ u32  │ u64   │
+//! ```
+
+use crate::error::WireError;
+use crate::frame::{FrameKind, FrameWriter};
+use margay_types::{GroupId, Stamp};
+use zerocopy::little_endian::{U32, U64};
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
+
+/// The stamp of a group, as a shard tells it to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StampWord {
+    /// The number of the group.
+    pub group: GroupId,
+    /// The stamp that it has at the sender.
+    pub stamp: Stamp,
+    /// Whether the sender does not know the peer's stamp, and asks for it.
+    pub asks: bool,
+}
+
+/// The bytes, as drawn above.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct Layout {
+    group: U32,
+    asks: U32,
+    stamp: U64,
+}
+
+const _: () = assert!(size_of::<Layout>() == 16, "as drawn above");
+
+/// Appends a frame with these words. The caller limits their number.
+pub fn write_stamps(out: &mut Vec<u8>, words: &[StampWord]) {
+    let mut frame = FrameWriter::begin(out, FrameKind::PeerStamps, 0);
+    for word in words {
+        let layout = Layout {
+            group: word.group.number().into(),
+            asks: u32::from(word.asks).into(),
+            stamp: word.stamp.number().into(),
+        };
+        frame.body().extend_from_slice(layout.as_bytes());
+    }
+    frame.finish();
+}
+
+/// Reads the words of a frame's body.
+///
+/// # Errors
+/// When it holds no whole number of them.
+pub fn stamps(body: &[u8]) -> Result<impl Iterator<Item = StampWord>, WireError> {
+    let words = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
+        what: "stamps of groups",
+    })?;
+    Ok(words.iter().map(|word| StampWord {
+        group: GroupId::new(word.group.get()),
+        stamp: Stamp::new(word.stamp.get()),
+        asks: word.asks.get() != 0,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::splitter::Splitter;
+
+    #[test]
+    fn stamps_are_read_as_they_were_written() {
+        let word = |group, asks| StampWord {
+            group: GroupId::new(group),
+            stamp: Stamp::new(u64::from(group) << 40),
+            asks,
+        };
+        let words = [word(1, true), word(70_000, false)];
+        let mut bytes = Vec::new();
+        write_stamps(&mut bytes, &words);
+        let mut splitter = Splitter::default();
+        let frame = splitter.split(&bytes).next().expect("a frame");
+        let frame = frame.expect("whole");
+        assert_eq!(frame.kind, FrameKind::PeerStamps);
+        let read: Vec<StampWord> = stamps(frame.body).expect("words").collect();
+        assert_eq!(read, words);
+        assert!(stamps(&[0; 17]).is_err());
+    }
+}

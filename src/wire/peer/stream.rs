@@ -1,0 +1,242 @@
+//! A checkpoint on its way to a member that needs the state: its leader has released the next entries, or its machine
+//! has stopped.
+//!
+//! ```text
+//!   leader ── Offer ──> member ── Ask, some chunks at a time ──> leader ── Chunk ──> ...
+//!
+//!   0       4      6    8      12     13    16      24     28      32      36    40
+//!   │ group │ from │ to │ term │ says │ zero │ index │ term │ first │ count │ crc │
+//!   40             48                      64                 80
+//!   │ bytes in all │ hash of the whole     │ effect chain     │ bytes of a chunk ...
+//! ```
+//!
+//! An offer says how many chunks there are (`count`). A member that knows of none asks for the state at 0.
+
+use super::envelope::{Envelope, EnvelopeLayout};
+use crate::error::WireError;
+use crate::frame::{FrameKind, FrameWriter};
+use crate::layout;
+use margay_raft::Position;
+use margay_types::{Index, Term};
+use zerocopy::little_endian::{U32, U64};
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
+
+const WHAT: &str = "a word about a stream";
+
+/// One word of a replica to another of its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StreamWord<'a> {
+    /// From whom, to whom.
+    pub envelope: Envelope,
+    /// The sender's term.
+    pub term: Term,
+    /// The position of the checkpoint.
+    pub at: Position,
+    /// What it says.
+    pub says: StreamSays<'a>,
+}
+
+/// What a word about a stream says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamSays<'a> {
+    /// The leader has this checkpoint for a member that needs it.
+    Offer(StreamOffer),
+    /// The member wants `count` chunks from `first` on.
+    Ask {
+        /// The number of the first chunk.
+        first: u32,
+        /// How many.
+        count: u32,
+    },
+    /// One chunk.
+    Chunk {
+        /// Its number.
+        number: u32,
+        /// Its bytes.
+        bytes: &'a [u8],
+    },
+}
+
+/// What a member must know of a checkpoint before it takes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StreamOffer {
+    /// Number of chunks.
+    pub chunks: u32,
+    /// Bytes of all chunks.
+    pub bytes: u64,
+    /// 128-bit hash of all chunks.
+    pub hash: [u8; 16],
+    /// The effect chain at the checkpoint.
+    pub effect_chain: [u8; 16],
+}
+
+/// The bytes, as drawn above.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct Layout {
+    envelope: EnvelopeLayout,
+    term: U32,
+    says: u8,
+    zero: [u8; 3],
+    at_index: U64,
+    at_term: U32,
+    first: U32,
+    count: U32,
+    crc: U32,
+    bytes: U64,
+    hash: [u8; 16],
+    effect_chain: [u8; 16],
+}
+
+const _: () = assert!(size_of::<Layout>() == 80, "as drawn above");
+
+const OFFER: u8 = 1;
+const ASK: u8 = 2;
+const CHUNK: u8 = 3;
+
+/// Appends a frame with this word.
+pub fn write_stream(out: &mut Vec<u8>, word: &StreamWord<'_>) {
+    let mut layout = Layout {
+        envelope: word.envelope.into(),
+        term: word.term.number().into(),
+        says: OFFER,
+        zero: [0; 3],
+        at_index: word.at.index.number().into(),
+        at_term: word.at.term.number().into(),
+        first: U32::ZERO,
+        count: U32::ZERO,
+        crc: U32::ZERO,
+        bytes: U64::ZERO,
+        hash: [0; 16],
+        effect_chain: [0; 16],
+    };
+    let mut chunk: &[u8] = &[];
+    match word.says {
+        StreamSays::Offer(offer) => {
+            layout.count = offer.chunks.into();
+            layout.bytes = offer.bytes.into();
+            layout.hash = offer.hash;
+            layout.effect_chain = offer.effect_chain;
+        }
+        StreamSays::Ask { first, count } => {
+            layout.says = ASK;
+            layout.first = first.into();
+            layout.count = count.into();
+        }
+        StreamSays::Chunk { number, bytes } => {
+            layout.says = CHUNK;
+            layout.first = number.into();
+            layout.crc = crc32c::crc32c(bytes).into();
+            chunk = bytes;
+        }
+    }
+    let mut frame = FrameWriter::begin(out, FrameKind::PeerStream, 0);
+    frame.body().extend_from_slice(layout.as_bytes());
+    frame.body().extend_from_slice(chunk);
+    frame.finish();
+}
+
+/// Reads a frame's body.
+///
+/// # Errors
+/// When it is cut off or damaged, or says what this version does not know.
+pub fn stream(body: &[u8]) -> Result<StreamWord<'_>, WireError> {
+    let (head, behind) = layout::take::<Layout>(WHAT, body)?;
+    let says = match head.says {
+        OFFER => StreamSays::Offer(StreamOffer {
+            chunks: head.count.get(),
+            bytes: head.bytes.get(),
+            hash: head.hash,
+            effect_chain: head.effect_chain,
+        }),
+        ASK => StreamSays::Ask {
+            first: head.first.get(),
+            count: head.count.get(),
+        },
+        CHUNK => {
+            let (stored, computed) = (head.crc.get(), crc32c::crc32c(behind));
+            if stored != computed {
+                return Err(WireError::BadChecksum {
+                    what: WHAT,
+                    stored,
+                    computed,
+                });
+            }
+            StreamSays::Chunk {
+                number: head.first.get(),
+                bytes: behind,
+            }
+        }
+        number => {
+            return Err(WireError::BadNumber {
+                what: WHAT,
+                number: u64::from(number),
+            });
+        }
+    };
+    if head.says != CHUNK {
+        layout::end(WHAT, behind)?;
+    }
+    Ok(StreamWord {
+        envelope: head.envelope.into(),
+        term: Term::new(head.term.get()),
+        at: Position {
+            term: Term::new(head.at_term.get()),
+            index: Index::new(head.at_index.get()),
+        },
+        says,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::splitter::Splitter;
+    use margay_types::{GroupId, ReplicaNumber};
+
+    fn word(says: StreamSays<'_>) -> StreamWord<'_> {
+        StreamWord {
+            envelope: Envelope {
+                group: GroupId::new(7),
+                from: ReplicaNumber::new(1),
+                to: ReplicaNumber::new(2),
+            },
+            term: Term::new(9),
+            at: Position {
+                term: Term::new(8),
+                index: Index::new(4_096),
+            },
+            says,
+        }
+    }
+
+    #[test]
+    fn words_are_read_as_they_were_written() {
+        let offer = StreamOffer {
+            chunks: 3,
+            bytes: 700_000,
+            hash: [5; 16],
+            effect_chain: [6; 16],
+        };
+        let ask = StreamSays::Ask { first: 2, count: 1 };
+        let chunk = StreamSays::Chunk {
+            number: 2,
+            bytes: b"state",
+        };
+        for says in [StreamSays::Offer(offer), ask, chunk] {
+            let mut bytes = Vec::new();
+            write_stream(&mut bytes, &word(says));
+            let mut splitter = Splitter::default();
+            let frame = splitter.split(&bytes).next().expect("a frame");
+            let frame = frame.expect("whole");
+            assert_eq!(frame.kind, FrameKind::PeerStream);
+            assert_eq!(stream(frame.body), Ok(word(says)));
+            assert!(stream(&frame.body[..70]).is_err(), "cut off");
+            let mut damaged = frame.body.to_vec();
+            damaged.push(0);
+            assert!(stream(&damaged).is_err(), "a byte too much");
+            damaged[12] = 9;
+            assert!(stream(&damaged).is_err(), "says something unknown");
+        }
+    }
+}

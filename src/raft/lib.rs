@@ -32,8 +32,8 @@
 //! * It takes a commit index only from its own disk.
 //!
 //! Not done here: leases, for which the messages already carry the data; sending a checkpoint to a member whose next
-//! entry was deleted from the log, which the host does for members with [`Way::Stream`]; and the decision when a
-//! learner may vote, which the host makes from its progress.
+//! entry was deleted from the log, which the host does for members with [`Way::Stream`], and whose receiver tells the
+//! core with [`Replica::install`]; and the decision when a learner may vote, which the host makes from its progress.
 
 #![no_std]
 
@@ -50,13 +50,16 @@ mod status;
 mod tests;
 
 pub use agreement::membership::{ChangeError, Target};
+pub use agreement::refill::Refill;
 pub use interface::configuration::{Configuration, ConfigurationError, Member};
 pub use interface::effects::{Effect, ReadId, ReadRefusal, Role, WriteId};
-pub use interface::entry::{EntryKind, EntryView, HardState, Position};
+pub use interface::entry::{EntryKind, EntryView, HardState, Position, Standing};
 pub use interface::message::{AppendEntries, Message, Round};
 pub use interface::options::Options;
+pub use interface::recollection::{Memory, Remembered};
 pub use interface::{configuration, message, options};
 pub use leadership::transfer::TransferError;
 pub use replica::{Applies, ProposeError, Proposed, Recovered, Replica};
 pub use state::log::TermRun;
+pub use state::memory::Evidence;
 pub use state::progress::{MemberProgress, Way};

@@ -10,12 +10,14 @@
 
 use crate::interface::configuration::Configuration;
 use crate::interface::effects::{Effect, Role, WriteId};
-use crate::interface::entry::{EntryKind, HardState, Position};
+use crate::interface::entry::{EntryKind, HardState, Position, Standing};
 use crate::interface::message::Message;
 use crate::interface::options::Options;
+use crate::interface::recollection::Memory;
 use crate::state::durability::Durability;
 use crate::state::held::{Held, HeldMessages};
 use crate::state::log::{Log, TermRun};
+use crate::state::memory::Memories;
 use crate::state::role::{Follower, RoleState};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -42,6 +44,8 @@ pub struct Recovered {
     /// The newest configuration at or below the commit index (its index may be the floor's or `ZERO`), then each
     /// above it, ascending. None: not told yet.
     pub configurations: Vec<(Index, Configuration)>,
+    /// The bytes of the newest `SaveMemory`; empty if there was none.
+    pub memory: Vec<u8>,
 }
 
 /// Does this replica's machine still apply?
@@ -135,6 +139,7 @@ pub struct Replica {
     /// The replica that should lead first.
     pub(crate) preferred: Option<ReplicaNumber>,
     pub(crate) last_request: u64,
+    pub(crate) memory: Memories,
 }
 
 /// The configuration in force among those kept.
@@ -168,6 +173,14 @@ impl Replica {
             min < max,
             "no election timeout is between {min:?} and {max:?}"
         );
+        let log = Log::new(
+            recovered.floor,
+            recovered.term_runs,
+            recovered.last_index,
+            options.tail_entries_max,
+        );
+        let memory = Memories::new(Memory::decode(&recovered.memory));
+        let commit_index = recovered.commit_index.max(memory.committed_in(&log));
         let mut configurations = recovered.configurations;
         if configurations
             .first()
@@ -175,25 +188,22 @@ impl Replica {
         {
             configurations.insert(0, (Index::ZERO, Configuration::default()));
         }
-        let log = Log::new(
-            recovered.floor,
-            recovered.term_runs,
-            recovered.last_index,
-            options.tail_entries_max,
-        );
+        let hard_state = recovered.hard_state;
+        #[cfg(feature = "mutants")]
+        let hard_state = hard_state.with_mutant();
         let mut replica = Self {
             number,
             options,
             log,
             durability: Durability::new(recovered.last_index),
-            commit_index: recovered.commit_index,
+            commit_index,
             stable_index: Index::ZERO,
             configurations,
             alone: false,
             all_vote: false,
-            role: RoleState::Follower(Follower::new(recovered.commit_index)),
-            hard_state: recovered.hard_state,
-            saved: recovered.hard_state,
+            role: RoleState::Follower(Follower::new(commit_index)),
+            hard_state,
+            saved: hard_state,
             saved_by: WriteId(0),
             held: HeldMessages::new(),
             random: Random::new(seed),
@@ -205,11 +215,16 @@ impl Replica {
             applies: Applies::Yes,
             wants_checkpoint: false,
             last_request: 0,
-            reported: (Role::Follower, recovered.hard_state.term, None),
+            memory,
+            reported: (Role::Follower, hard_state.term, None),
         };
         replica.forget_old_configurations();
         replica.note_who_votes();
         replica.restart_election_timer();
+        if replica.memory.heals || replica.hard_state.standing != Standing::Whole {
+            replica.memory.heals = true;
+            replica.begin_asking();
+        }
         replica.check();
         replica
     }
@@ -220,6 +235,9 @@ impl Replica {
             return;
         }
         if let Some(term) = self.term_to_learn(&message) {
+            if term > self.hard_state.term && message.is_promise() {
+                self.memory.note_term(from, term);
+            }
             self.learn_term(term, effects);
         }
         match message {
@@ -233,6 +251,14 @@ impl Replica {
             Message::TimeoutNow(it) => self.on_timeout_now(from, it, effects),
             Message::ReadIndex(it) => self.on_read_index(from, it, effects),
             Message::ReadIndexResponse(it) => self.on_read_index_response(from, it, effects),
+            Message::Recall(_) => self.on_recall(from, effects),
+            Message::Recollection(it) => self.on_recollection(from, it, effects),
+            Message::Share(it) => self.on_share(from, it),
+            Message::Readmission(it) => self.on_readmission(from, it, effects),
+            Message::Contradiction(it) => self.on_contradiction(from, it, effects),
+        }
+        if self.memory.asked.is_some() {
+            self.ask_again(effects);
         }
         self.settle(effects);
     }
@@ -285,6 +311,7 @@ impl Replica {
         if mutant::is(Mutant::EarlierLifeUnnoticed) {
             return;
         }
+        self.keep_in_mind(member);
         match &mut self.role {
             RoleState::Leader(leader) => {
                 leader.reads.forget(member);
@@ -348,7 +375,8 @@ impl Replica {
 
     fn write_hard_state(&mut self, effects: &mut Vec<Effect>) {
         let (now, before) = (self.hard_state, self.saved);
-        let may_vote = now.term > before.term || before.voted_for.is_none();
+        let keeps_vote = before.voted_for.is_none() || now.voted_for == before.voted_for;
+        let may_vote = now.term > before.term || keeps_vote;
         assert!(
             now.term >= before.term && may_vote,
             "{before:?} is followed by {now:?}"
@@ -387,6 +415,9 @@ impl Replica {
     }
 
     fn send_once_durable(&mut self, held: Held, effects: &mut Vec<Effect>) {
+        if held.message.is_promise() && self.holds_back() {
+            return;
+        }
         let is_durable = self.durability.is_durable(held.write);
         #[cfg(feature = "mutants")]
         let is_durable = is_durable || held.is_vote() && mutant::is(Mutant::VoteNotDurable);

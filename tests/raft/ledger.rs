@@ -21,7 +21,7 @@ use crate::host::member::Member;
 use crate::host::{Content, Envelope};
 use margay_raft::configuration::{self, Configuration};
 use margay_raft::message::AppendOutcome;
-use margay_raft::{EntryKind, HardState, Message, Options, Position, ReadId, Role};
+use margay_raft::{EntryKind, HardState, Message, Options, Position, ReadId, Role, Standing};
 use margay_types::{Index, ReplicaNumber, Term};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +46,8 @@ pub(crate) struct Ledger {
     /// Each with the term in which it was committed.
     committed: Vec<(Position, Term)>,
     stable: Index,
+    /// A majority forgot committed entries, and nobody could know: what is committed is not for ever.
+    pub(crate) is_lost: bool,
 }
 
 impl Ledger {
@@ -111,6 +113,19 @@ impl Ledger {
 
     /// The core wants its hard state saved.
     pub(crate) fn on_hard_state(&mut self, member: &Member, it: HardState, options: Options) {
+        if member.went_back || it.standing != Standing::Whole {
+            // It may not know what it said. What it says now is seen when it leaves.
+            return;
+        }
+        let leader = self.leaders.get(&it.term).map(|(leader, _)| *leader);
+        if leader.is_some() && it.voted_for == leader && leader != Some(member.number) {
+            // Nobody waits for a vote for who leads already: it only keeps this member from voting for another.
+            return;
+        }
+        let saved = member.disk.hard_state();
+        if (saved.term, saved.voted_for) == (it.term, it.voted_for) {
+            return;
+        }
         let before = self.votes.get(&(it.term, member.number)).copied();
         assert!(
             before.is_none() || before == it.voted_for,
@@ -119,7 +134,6 @@ impl Ledger {
             it.voted_for,
             it.term,
         );
-        let saved = member.disk.hard_state();
         assert!(
             it.term >= saved.term,
             "n{} goes back to term {}",
@@ -198,6 +212,7 @@ impl Ledger {
                 let durable = HardState {
                     term: it.term,
                     voted_for: Some(envelope.to),
+                    standing: Standing::Whole,
                 };
                 assert_eq!(
                     saved, durable,
@@ -226,6 +241,7 @@ impl Ledger {
         let durable = HardState {
             term,
             voted_for: Some(number),
+            standing: Standing::Whole,
         };
         let voters = member.core().configuration().clone();
         if configuration_counts(&voters, number) {
@@ -242,7 +258,10 @@ impl Ledger {
             "n{number} leads term {term} without a quorum of durable votes of {voters:?}"
         );
         // A candidate of an earlier term may win late, and commit nothing: what later terms committed is not its own.
-        let earlier = self.committed.iter().filter(|(_, by)| *by < term);
+        let earlier = self
+            .committed
+            .iter()
+            .filter(|(_, by)| *by < term && !self.is_lost);
         for (position, _) in earlier {
             assert!(
                 holds(&member.log, *position),
@@ -264,6 +283,9 @@ impl Ledger {
             now <= member.log.last().index,
             "n{number} commits {now} behind its last entry"
         );
+        if self.is_lost {
+            return;
+        }
         if now > self.committed_index() {
             self.check_new_commit(members, member, now);
         }
@@ -358,7 +380,7 @@ impl Ledger {
         let is_durable = |voter| {
             members
                 .get(&voter)
-                .is_some_and(|it: &Member| holds(it.disk.log(), position))
+                .is_some_and(|it: &Member| counts(it) && holds(it.disk.log(), position))
         };
         let is_everywhere = member.core().configuration_index() == Index::ZERO
             && voters.members().all(|it| is_durable(it.number));
@@ -384,7 +406,8 @@ impl Ledger {
         let then = leader.configurations_up_to(stable).pop();
         let was_member = |number| then.as_ref().is_some_and(|(_, it)| it.is_member(number));
         for waited in leader.core().configuration().members() {
-            if !was_member(waited.number) {
+            let went_back = members.get(&waited.number).is_some_and(|it| it.went_back);
+            if !was_member(waited.number) || went_back {
                 continue;
             }
             let is_durable = members.get(&waited.number).is_some_and(|it| {
@@ -414,6 +437,11 @@ fn binding_term(content: &Content) -> Option<Term> {
             Message::TimeoutNow(it) => Some(it.term),
             Message::ReadIndex(it) => Some(it.term),
             Message::ReadIndexResponse(it) => Some(it.term),
+            Message::Recall(it) => Some(it.term),
+            Message::Recollection(it) => Some(it.term),
+            Message::Share(it) => Some(it.term),
+            Message::Readmission(it) => Some(it.term),
+            Message::Contradiction(it) => Some(it.term),
         },
     }
 }
@@ -427,6 +455,11 @@ fn check_proof(member: &Member, proven: Index, envelope: &Envelope) {
         "an acknowledgement leaves before its entries are durable (disk ends at {}): {envelope}",
         At(disk.last())
     );
+}
+
+/// Did it not forget what it promised?
+fn counts(member: &Member) -> bool {
+    member.disk.hard_state().standing == Standing::Whole
 }
 
 fn holds(log: &Log, position: Position) -> bool {

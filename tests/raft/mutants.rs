@@ -6,7 +6,11 @@
 use margay_types::mutant::{self, Guard, Mutant};
 
 /// Rule, script that stands guard.
-const BY_SCRIPT: [(Mutant, &str); 14] = [
+const BY_SCRIPT: [(Mutant, &str); 20] = [
+    (
+        Mutant::FloorIgnored,
+        "a_member_behind_the_log_floor_needs_a_refill",
+    ),
     (
         Mutant::VoteNotDurable,
         "a_vote_is_durable_before_its_answer_leaves",
@@ -18,6 +22,10 @@ const BY_SCRIPT: [(Mutant, &str); 14] = [
     (
         Mutant::TwoVotesInOneTerm,
         "a_voter_that_crashed_after_its_vote_votes_for_nobody_else",
+    ),
+    (
+        Mutant::UnnamedVotes,
+        "a_new_replica_has_no_vote_until_it_has_the_entry_that_added_it",
     ),
     (
         Mutant::AppendWithoutCheck,
@@ -43,6 +51,19 @@ const BY_SCRIPT: [(Mutant, &str); 14] = [
     (
         Mutant::AcknowledgedBeforeWrite,
         "an_acknowledgement_waits_for_the_contiguous_prefix",
+    ),
+    (
+        Mutant::ProofIgnored,
+        "a_replica_whose_disk_went_back_elects_nobody",
+    ),
+    (
+        Mutant::FencedVotes,
+        "a_replica_whose_disk_went_back_elects_nobody",
+    ),
+    (Mutant::FenceForgotten, "a_fence_survives_a_restart"),
+    (
+        Mutant::WholeTooEarly,
+        "a_fenced_replica_is_whole_when_it_holds_what_is_committed",
     ),
     (
         Mutant::EarlierLifeUnnoticed,

@@ -9,6 +9,7 @@
 //! A seed that fails prints its last steps and the command that repeats it alone.
 
 mod faults;
+mod forgetting;
 mod lasting;
 mod network;
 mod random;

@@ -117,6 +117,7 @@ impl Replica {
             self.note_stable(heartbeat.stable_index);
             let proven = self.proven();
             self.answer_heartbeat(from, heartbeat.round, proven, effects);
+            self.remember(effects);
         }
     }
 
@@ -173,6 +174,7 @@ impl Replica {
         self.heard_ticks = 0;
         self.election_ticks = 0;
         if known.is_none() {
+            self.memory.note_term(from, self.hard_state.term);
             self.report_role(effects);
         }
         true
@@ -192,6 +194,10 @@ impl Replica {
             self.hard_state.term
         );
         if !self.agrees_at(append.previous) {
+            let index = append.previous.index;
+            if self.memory.heals && index <= self.commit_index {
+                return self.contradict(from, index, effects);
+            }
             return self.refuse_append(from, append, effects);
         }
         let new = match self.meet(append.previous, entries) {
@@ -200,6 +206,9 @@ impl Replica {
                 let index = entries
                     .get(at)
                     .map_or(Index::ZERO, |entry| entry.position.index);
+                if self.memory.heals && index <= self.commit_index {
+                    return self.contradict(from, index, effects);
+                }
                 if index <= self.commit_index.max(self.proven()) {
                     return self.refuse_append(from, append, effects);
                 }
@@ -377,6 +386,7 @@ impl Replica {
             honoured: self.honoured(),
             applies: self.applies == Applies::Yes,
             wants_checkpoint: self.wants_checkpoint,
+            fenced: !self.is_whole(),
         };
         self.send(from, Message::HeartbeatResponse(response), effects);
     }
@@ -388,6 +398,7 @@ impl Replica {
             round,
             honoured: self.honoured(),
             applies: self.applies == Applies::Yes,
+            fenced: !self.is_whole(),
         }
     }
 

@@ -31,6 +31,7 @@ fn answer(term: u32, outcome: AppendOutcome) -> (u16, Message) {
         round: Round(1),
         honoured: Ticks::new(ELECTION_TICKS),
         applies: true,
+        fenced: false,
     };
     (2, Message::AppendResponse(response))
 }

@@ -6,7 +6,8 @@
 //!                                                                                            no voter steps down
 //! ```
 //!
-//! A change of learners needs no joint entry, because it affects no votes.
+//! A change of learners needs no joint entry, because it affects no votes. Every new voter was a learner before, and
+//! has the entry that added it: until then it would not vote, and the group could be left without a quorum.
 //!
 //! Invariants:
 //! * A configuration is in force as soon as its entry is appended. If that entry is deleted, the previous one is in
@@ -18,6 +19,8 @@ use crate::interface::configuration::{Configuration, ConfigurationError, Member}
 use crate::interface::effects::Effect;
 use crate::interface::entry::EntryKind;
 use crate::replica::{Proposed, Replica, write_not_leader};
+use crate::state::progress::Progress;
+use crate::state::quorum;
 use crate::state::role::RoleState;
 use alloc::vec::Vec;
 use core::fmt;
@@ -51,8 +54,15 @@ pub enum ChangeError {
     TooEarly,
     /// Leadership is being handed over; ask again soon.
     Transferring,
+    /// Too many of the new voters forgot what they had promised: wait until they are whole again.
+    Fenced,
     /// The members are so already.
     Unchanged,
+    /// This new voter has not proven that it has the configuration in force: add it as a learner first, and wait.
+    Behind {
+        /// The replica that would vote.
+        member: ReplicaNumber,
+    },
     /// These members are no configuration.
     Invalid(ConfigurationError),
 }
@@ -70,7 +80,12 @@ impl fmt::Display for ChangeError {
             Self::UnderWay => write!(formatter, "another change of members is under way"),
             Self::TooEarly => write!(formatter, "the leader has not committed in its term yet"),
             Self::Transferring => write!(formatter, "leadership is being handed over"),
+            Self::Fenced => write!(
+                formatter,
+                "too many of these voters forgot what they had promised, and are not whole again"
+            ),
             Self::Unchanged => write!(formatter, "the members are so already"),
+            Self::Behind { member } => write!(formatter, "replica {member} has not caught up"),
             Self::Invalid(error) => write!(formatter, "the members are not valid: {error}"),
         }
     }
@@ -108,6 +123,19 @@ impl Replica {
             return Err(ChangeError::TooEarly);
         }
         let next = self.configuration_towards(target)?;
+        let is_behind = |voter: &&Member| {
+            let progress = leading.progress(voter.number);
+            let proven = progress.map(Progress::match_index);
+            !self.configuration().is_voter(voter.number) && proven < Some(configuration)
+        };
+        if let Some(behind) = next.voters.iter().find(is_behind) {
+            let member = behind.number;
+            return Err(ChangeError::Behind { member });
+        }
+        let counts = |number| !leading.progress(number).is_some_and(Progress::is_fenced);
+        if !quorum::holds(&next, counts) {
+            return Err(ChangeError::Fenced);
+        }
         let proposed = self.append_configuration(next, effects);
         let (index, in_force) = (proposed.position.index, self.configuration_index());
         assert!(
@@ -144,7 +172,7 @@ impl Replica {
         next.check().map(|()| next).map_err(ChangeError::Invalid)
     }
 
-    fn append_configuration(
+    pub(crate) fn append_configuration(
         &mut self,
         configuration: Configuration,
         effects: &mut Vec<Effect>,
@@ -238,6 +266,10 @@ impl Replica {
     /// The configurations changed.
     pub(crate) fn note_who_votes(&mut self) {
         (self.alone, self.all_vote) = self.who_votes();
+        // Who is alone promises at once.
+        if let Some(asked) = &mut self.memory.asked {
+            asked.is_first &= !self.alone;
+        }
     }
 
     /// Is this replica the only voter of the only configuration, and do all members vote there, this one too?

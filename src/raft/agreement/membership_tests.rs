@@ -18,7 +18,7 @@ fn change(stage: &mut Stage, target: Target) -> Result<Proposed, ChangeError> {
 
 #[test]
 fn voters_change_through_a_joint_configuration_and_the_leader_ends_it() {
-    let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
+    let mut stage = Stage::settled_leader(with_learners(&[1, 2, 3], &[4]), &[1]);
     let joint = change(&mut stage, target(&[1, 2, 4], &[])).unwrap();
     assert_eq!(joint.position, position(2, 3));
     assert!(
@@ -52,6 +52,21 @@ fn learners_change_without_a_joint_configuration() {
     change(&mut stage, target(&[1, 2, 3], &[4])).unwrap();
     assert!(!stage.replica.configuration().is_joint());
     assert!(stage.replica.progress().any(|it| it.number == number(4)));
+}
+
+/// A voter that lacks the entry that added it would not vote.
+#[test]
+fn a_new_voter_is_a_learner_first_and_has_what_made_it_one() {
+    let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
+    let behind = Err(ChangeError::Behind { member: number(4) });
+    assert_eq!(change(&mut stage, target(&[1, 2, 4], &[])), behind);
+    change(&mut stage, target(&[1, 2, 3], &[4])).unwrap();
+    stage.write_all();
+    stage.prove(2, 3);
+    stage.prove(4, 2);
+    assert_eq!(change(&mut stage, target(&[1, 2, 4], &[])), behind);
+    stage.prove(4, 3);
+    assert!(change(&mut stage, target(&[1, 2, 4], &[])).is_ok());
 }
 
 #[test]

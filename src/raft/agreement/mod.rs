@@ -5,9 +5,15 @@
 //!                    ^    <────────answers──────────
 //!                    └── membership, reads: a quorum of the same answers decides them
 //! ```
+//!
+//! All of this rests on what members promised. `recollection` finds out who forgot that, and `fence` keeps such a
+//! member from doing harm.
 
 pub(crate) mod membership;
+pub(crate) mod refill;
 
+mod fence;
 mod following;
 mod reads;
+mod recollection;
 mod replication;

@@ -27,6 +27,9 @@ use margay_types::{Index, ReplicaNumber};
 impl Replica {
     /// Asks for the index at which a linearizable read may be served here. Answered by `ReadReady` or `ReadRefused`.
     pub fn read(&mut self, read: ReadId, effects: &mut Vec<Effect>) {
+        if !self.is_whole() {
+            return effects.push(refused(read, ReadRefusal::NoLeader));
+        }
         match &mut self.role {
             RoleState::Leader(leader) if leader.reads.is_full() => {
                 effects.push(refused(read, ReadRefusal::LeadershipLost));
@@ -160,7 +163,7 @@ impl Replica {
             let otherwise = if number == *own { own_round } else { Round(0) };
             leader
                 .progress(number)
-                .map_or(otherwise, Progress::confirmed)
+                .map_or(otherwise, Progress::counted_round)
                 .0
         });
         if confirmed < round.0 {

@@ -82,6 +82,7 @@ fn a_round_rides_on_an_append_as_well() {
         round: Round(1),
         honoured: margay_types::Ticks::new(ELECTION_TICKS),
         applies: true,
+        fenced: false,
     };
     let invented = crate::interface::message::AppendResponse {
         round: Round(2),
@@ -118,7 +119,7 @@ fn a_group_of_one_confirms_by_itself() {
 
 #[test]
 fn a_joint_configuration_confirms_with_both_halves() {
-    let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
+    let mut stage = Stage::settled_leader(with_learners(&[1, 2, 3], &[4, 5]), &[1]);
     let target = crate::Target {
         voters: members(&[1, 4, 5]),
         learners: vec![],

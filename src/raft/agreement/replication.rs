@@ -73,6 +73,7 @@ impl Replica {
                 message: Message::Heartbeat(heartbeat),
             });
         }
+        self.remember(effects);
     }
 
     /// Would `flush` send anything? It may be called when not; it need not be.
@@ -158,12 +159,16 @@ impl Replica {
             round,
             honoured,
             applies,
+            fenced,
         } = response;
         let heard = Heard {
             round,
             honoured,
             applies,
         };
+        if self.asked(from, term, round).is_none() || !self.see_standing(from, fenced, effects) {
+            return;
+        }
         let Some((progress, log, _)) = self.asked(from, term, round) else {
             return;
         };
@@ -182,6 +187,9 @@ impl Replica {
         progress.on_heard(heard);
         self.on_progress(effects);
         self.go_on_with_transfer(from, effects);
+        if fenced {
+            self.offer_readmission(from, effects);
+        }
     }
 
     pub(crate) fn on_heartbeat_response(
@@ -197,6 +205,7 @@ impl Replica {
             honoured,
             applies,
             wants_checkpoint: _,
+            fenced,
         } = response;
         let heard = Heard {
             round,
@@ -204,6 +213,9 @@ impl Replica {
             applies,
         };
         let patience_ticks = self.options.heartbeat_ticks.number() * LOSS_HEARTBEATS;
+        if self.asked(from, term, round).is_none() || !self.see_standing(from, fenced, effects) {
+            return;
+        }
         let Some((progress, log, newest)) = self.asked(from, term, round) else {
             return;
         };
@@ -218,6 +230,9 @@ impl Replica {
             "{from} confirmed {confirmed:?}, and {newest:?} is the newest"
         );
         self.confirm_reads(effects);
+        if fenced {
+            self.offer_readmission(from, effects);
+        }
     }
 
     /// Somebody's share of the log grew: more may be committed, and reads confirmed.
@@ -225,7 +240,11 @@ impl Replica {
         let RoleState::Leader(leader) = &self.role else {
             return;
         };
-        let others = leader.members.iter().map(|(_, it)| it.match_index()).min();
+        let others = leader
+            .members
+            .iter()
+            .map(|(_, it)| it.counted_index())
+            .min();
         let own = self.all_vote || self.configuration().is_member(self.number);
         let own = own.then(|| self.durability.durable_index());
         let everywhere = others.into_iter().chain(own).min().unwrap_or_default();
@@ -252,11 +271,11 @@ impl Replica {
     fn committed_by_shares(&self, leader: &Leader, everywhere: Index) -> Index {
         let own = self.durability.durable_index();
         let reached = if self.all_vote {
-            let others = leader.members.iter().map(|(_, it)| it.match_index());
+            let others = leader.members.iter().map(|(_, it)| it.counted_index());
             quorum::reached_by_most(others.chain([own]).map(Index::number))
         } else {
             let share_of = |number: ReplicaNumber| match leader.progress(number) {
-                Some(progress) => progress.match_index(),
+                Some(progress) => progress.counted_index(),
                 None if number == self.number => own,
                 None => Index::ZERO,
             };
@@ -326,6 +345,10 @@ struct Range {
 fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<Range> {
     if !progress.can_send(options.window) {
         return None;
+    }
+    #[cfg(feature = "mutants")]
+    if mutant::is(Mutant::FloorIgnored) && progress.next_index() <= log.floor().index {
+        progress.become_probe(log.floor().index.next());
     }
     let next = progress.next_index();
     let last_index = log.last_index();

@@ -5,7 +5,7 @@
 //! The core itself holds back messages that promise something that is not durable yet, so the host can send each
 //! message at once.
 
-use crate::interface::entry::{EntryKind, HardState, Position};
+use crate::interface::entry::{EntryKind, HardState, Position, Standing};
 use crate::interface::message::{AppendEntries, Message};
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
@@ -50,6 +50,12 @@ pub enum Effect {
         write: WriteId,
         /// The hard state to write.
         hard_state: HardState,
+    },
+    /// Store what this replica remembers of the others, instead of what it gave before. Nothing waits for this. Without
+    /// room it may be dropped: an older memory proves less, but nothing wrong.
+    SaveMemory {
+        /// The bytes to give back as `Recovered::memory`.
+        memory: Vec<u8>,
     },
     /// Record that the entries from `from` on are deleted.
     Truncate {
@@ -106,6 +112,11 @@ pub enum Effect {
         term: Term,
         /// The leader, if it is known.
         leader: Option<ReplicaNumber>,
+    },
+    /// Others may no longer count on this replica, or may again. [`crate::Replica::standing`] has more.
+    StandingChanged {
+        /// The standing now.
+        standing: Standing,
     },
     /// Another configuration is in force: by append, or by the rollback of an entry.
     ConfigurationChanged {

@@ -1,5 +1,7 @@
 //! Entries as the core sees them: a position, a kind and a size. The host keeps their bytes.
 
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Term};
 
 /// The kind of an entry. Raft and storage use the same numbers, which are stored in the header of each record.
@@ -97,6 +99,54 @@ pub struct EntryView<'a> {
     pub payload: &'a [u8],
 }
 
+/// May others count on what this replica says? The header of `agreement/fence.rs` has the rules.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(u16)]
+pub enum Standing {
+    /// Yes.
+    #[default]
+    Whole = 0,
+    /// No: it forgot what it had promised. It stores entries until it is whole again.
+    Fenced = 1,
+    /// No: an entry that was committed here is another one at a leader. An operator must decide which of them counts.
+    Split = 2,
+}
+
+impl Standing {
+    /// The number on disk.
+    #[must_use]
+    pub const fn number(self) -> u16 {
+        self as u16
+    }
+
+    /// The standing with this number, if there is one.
+    #[must_use]
+    pub const fn from_number(number: u16) -> Option<Self> {
+        Some(match number {
+            0 => Self::Whole,
+            1 => Self::Fenced,
+            2 => Self::Split,
+            _ => return None,
+        })
+    }
+
+    /// May others count on the replica?
+    #[must_use]
+    pub const fn is_whole(self) -> bool {
+        matches!(self, Self::Whole)
+    }
+
+    /// A short name for people and for programs.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Whole => "whole",
+            Self::Fenced => "fenced",
+            Self::Split => "split",
+        }
+    }
+}
+
 /// The state that must be durable before a replica answers (thesis 3.8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
@@ -104,4 +154,20 @@ pub struct HardState {
     pub term: Term,
     /// The candidate that it voted for in that term.
     pub voted_for: Option<ReplicaNumber>,
+    /// May others count on it?
+    pub standing: Standing,
+}
+
+#[cfg(feature = "mutants")]
+impl HardState {
+    /// What a replica finds on its disk when it ignores that it forgot something.
+    pub(crate) fn with_mutant(self) -> Self {
+        match mutant::is(Mutant::FenceForgotten) {
+            true => Self {
+                standing: Standing::Whole,
+                ..self
+            },
+            false => self,
+        }
+    }
 }

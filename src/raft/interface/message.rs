@@ -4,6 +4,7 @@
 //! a message from an earlier process of the sender cannot be mistaken for a new one.
 
 use crate::interface::entry::Position;
+use crate::interface::recollection::Remembered;
 use margay_types::{Index, Term, Ticks};
 
 /// Counts a leader's confirmation rounds in its term. A round that started after a read arrived proves, when a
@@ -34,6 +35,16 @@ pub enum Message {
     ReadIndex(ReadIndex),
     /// Answer to a [`ReadIndex`].
     ReadIndexResponse(ReadIndexResponse),
+    /// What do you remember of me?
+    Recall(Recall),
+    /// Answer to a [`Recall`].
+    Recollection(Recollection),
+    /// A leader tells what it has itself, so that others can remember that, too.
+    Share(Share),
+    /// A leader tells a member that forgot its promises when it may promise again.
+    Readmission(Readmission),
+    /// The leader's log contradicts what is committed at the sender.
+    Contradiction(Contradiction),
 }
 
 impl Message {
@@ -49,6 +60,10 @@ impl Message {
             (Self::RequestVoteResponse(now), Self::RequestVoteResponse(before)) => {
                 now.granted || !before.granted
             }
+            (Self::Recollection(_), Self::Recollection(_))
+            | (Self::Share(_), Self::Share(_))
+            | (Self::Readmission(_), Self::Readmission(_))
+            | (Self::Contradiction(_), Self::Contradiction(_)) => true,
             (
                 Self::AppendResponse(_)
                 | Self::HeartbeatResponse(_)
@@ -59,9 +74,35 @@ impl Message {
                 | Self::Heartbeat(_)
                 | Self::TimeoutNow(_)
                 | Self::ReadIndex(_)
-                | Self::ReadIndexResponse(_),
+                | Self::ReadIndexResponse(_)
+                | Self::Recall(_)
+                | Self::Recollection(_)
+                | Self::Share(_)
+                | Self::Readmission(_)
+                | Self::Contradiction(_),
                 _,
             ) => false,
+        }
+    }
+
+    /// Does a leader or a candidate rely on this answer?
+    pub(crate) fn is_promise(&self) -> bool {
+        match self {
+            Self::PreVoteResponse(_)
+            | Self::RequestVote(_)
+            | Self::RequestVoteResponse(_)
+            | Self::AppendResponse(_)
+            | Self::HeartbeatResponse(_) => true,
+            Self::PreVote(_)
+            | Self::Heartbeat(_)
+            | Self::TimeoutNow(_)
+            | Self::ReadIndex(_)
+            | Self::ReadIndexResponse(_)
+            | Self::Recall(_)
+            | Self::Recollection(_)
+            | Self::Share(_)
+            | Self::Readmission(_)
+            | Self::Contradiction(_) => false,
         }
     }
 }
@@ -155,6 +196,8 @@ pub struct AppendResponse {
     pub honoured: Ticks,
     /// Does the answerer's machine still apply?
     pub applies: bool,
+    /// Did the answerer forget earlier promises? Then this answer says what it has, and counts for nothing else.
+    pub fenced: bool,
 }
 
 impl AppendResponse {
@@ -208,6 +251,8 @@ pub struct HeartbeatResponse {
     pub applies: bool,
     /// Does this group keep the answerer's log from freeing room, so that a checkpoint is wanted?
     pub wants_checkpoint: bool,
+    /// Did the answerer forget earlier promises? Then this answer confirms nothing.
+    pub fenced: bool,
 }
 
 /// Start an election now: the leader hands over.
@@ -235,4 +280,47 @@ pub struct ReadIndexResponse {
     pub request: u64,
     /// Commit index confirmed by a round that started after the question arrived.
     pub index: Option<Index>,
+}
+
+/// What do you remember of me? Changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recall {
+    /// The asker's term.
+    pub term: Term,
+}
+
+/// What the answerer remembers of the asker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recollection {
+    /// The answerer's term. It is durable, so no earlier vote for the answerer was given in a later one.
+    pub term: Term,
+    /// The asker's promises, as far as they were seen.
+    pub remembered: Remembered,
+}
+
+/// What a leader has on its own disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Share {
+    /// The leader's term.
+    pub term: Term,
+    /// The last entry that is both committed and on its disk.
+    pub committed: Position,
+}
+
+/// The receiver may promise again as soon as it holds everything up to `index`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Readmission {
+    /// The leader's term.
+    pub term: Term,
+    /// The leader's commit index. A quorum has everything up to it without the receiver.
+    pub index: Index,
+}
+
+/// The sender does not follow, because it would have to delete a committed entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Contradiction {
+    /// The sender's term.
+    pub term: Term,
+    /// A committed entry of the sender. The receiver has another one at this index.
+    pub committed: Position,
 }

@@ -10,3 +10,4 @@ pub(crate) mod effects;
 pub(crate) mod entry;
 pub mod message;
 pub mod options;
+pub(crate) mod recollection;

@@ -30,6 +30,8 @@ pub struct Options {
     pub append_bytes_max: u64,
     /// For how many of its newest entries the core remembers sizes; older ones are sent one request at a time.
     pub tail_entries_max: usize,
+    /// What the members remember of each other is written down this often, if it changes.
+    pub remember_ticks: Ticks,
 }
 
 impl Default for Options {
@@ -46,6 +48,7 @@ impl Default for Options {
             },
             append_bytes_max: 512 << 10,
             tail_entries_max: 65_536,
+            remember_ticks: Ticks::new(100),
         }
     }
 }

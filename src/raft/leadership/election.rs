@@ -20,6 +20,9 @@
 //! These rules must not exclude a replica with a greater term. It answers the leader's messages with its term, and the
 //! leader steps down. A refused pre-vote also carries the term of the replica that refused it.
 //!
+//! A replica whose log does not name it yet has no vote. It was born to replace another one, and cannot know which
+//! majorities have been formed without it.
+//!
 //! An election also waits for the disk. A replica does not campaign while its own term or vote is being written. If
 //! writes took longer than an election, every campaign would otherwise end before its requests were sent, and the group
 //! would never get a leader.
@@ -54,6 +57,11 @@ impl Replica {
             Message::TimeoutNow(it) => Some(it.term),
             Message::ReadIndex(it) => Some(it.term),
             Message::ReadIndexResponse(it) => Some(it.term),
+            // What is remembered must be judged by the term that this replica had before.
+            Message::Recall(_) | Message::Recollection(_) => None,
+            Message::Share(it) => Some(it.term),
+            Message::Readmission(it) => Some(it.term),
+            Message::Contradiction(it) => Some(it.term),
         }
     }
 
@@ -65,8 +73,10 @@ impl Replica {
     ) {
         let granted = request.term > self.hard_state.term
             && self.is_reached_by(request.last)
+            && self.is_named()
             && !self.is_silent()
-            && !self.is_sticky();
+            && !self.is_sticky()
+            && self.is_whole();
         assert!(
             !granted || !self.is_leader(),
             "a leader would vote for {from}"
@@ -126,8 +136,11 @@ impl Replica {
         };
         #[cfg(feature = "mutants")]
         let is_free = is_free || mutant::is(Mutant::TwoVotesInOneTerm);
-        let granted =
-            request.term == self.hard_state.term && self.is_reached_by(request.last) && is_free;
+        let granted = request.term == self.hard_state.term
+            && self.is_reached_by(request.last)
+            && self.is_named()
+            && self.is_whole()
+            && is_free;
         assert!(!granted || !self.is_leader(), "a leader votes for {from}");
         if granted {
             self.hard_state.voted_for = Some(from);
@@ -147,6 +160,7 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) {
         if response.term == self.hard_state.term {
+            self.memory.note_term(from, response.term);
             self.count_vote(from, response.granted, effects);
         }
     }
@@ -170,7 +184,9 @@ impl Replica {
 
     /// A candidate's own vote counts as soon as it is durable, like everybody's.
     pub(crate) fn count_own_vote(&mut self, effects: &mut Vec<Effect>) {
-        let HardState { term, voted_for } = self.hard_state;
+        let HardState {
+            term, voted_for, ..
+        } = self.hard_state;
         assert!(
             voted_for == Some(self.number),
             "a candidate of term {term} voted for {voted_for:?}"
@@ -189,6 +205,16 @@ impl Replica {
         assert!(from != self.number, "no replica steps a message of its own");
         let is_asked = message.term == self.hard_state.term && self.leader() == Some(from);
         if is_asked && self.can_campaign() {
+            self.become_candidate(Cause::Transfer, effects);
+        }
+    }
+
+    /// A member whose vote elected this leader had forgotten earlier promises. Whether the others elect it as well is
+    /// still to be seen, in a new term.
+    pub(crate) fn stand_again(&mut self, effects: &mut Vec<Effect>) {
+        assert!(self.is_leader(), "only a leader was elected");
+        self.become_follower(self.hard_state.term, effects);
+        if self.can_campaign() {
             self.become_candidate(Cause::Transfer, effects);
         }
     }
@@ -223,16 +249,28 @@ impl Replica {
         last >= own
     }
 
+    /// Does a configuration that it knows have this replica? A new one stores and acknowledges entries, but has no vote
+    /// until it has the entry that added it. Nor has a former member, which knows that the others go on without it.
+    fn is_named(&self) -> bool {
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::UnnamedVotes) {
+            return true;
+        }
+        let mut configurations = self.configurations.iter();
+        configurations.any(|(_, configuration)| configuration.is_member(self.number))
+    }
+
     /// May this replica ask for votes now?
     pub(crate) fn can_campaign(&self) -> bool {
         self.may_be_needed()
+            && self.is_whole()
             && !self.is_silent()
             && !self.is_disk_stalled()
             && self.hard_state.term < Term::new(u32::MAX)
     }
 
     /// Did it start so recently that it may have forgotten a promise?
-    fn is_silent(&self) -> bool {
+    pub(crate) fn is_silent(&self) -> bool {
         self.age_ticks < self.options.election_ticks_min.number() && !self.is_alone()
     }
 

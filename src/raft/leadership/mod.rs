@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   ticking ──> election ──> transitions <── transfer       rest: groups with nothing to send
+//!                                                           taking_over: one replica leads alone, for an operator
 //! ```
 
 pub(crate) mod transfer;
@@ -9,4 +10,5 @@ pub(crate) mod transitions;
 
 mod election;
 mod rest;
+mod taking_over;
 mod ticking;

@@ -28,12 +28,14 @@ impl Replica {
                 && member.is_idle()
                 && member.match_index() == last
                 && member.confirmed() == leader.round
+                && !member.is_fenced()
         };
         self.is_calm_at(last)
             && leader.round > Round(0)
             && leader.reads.is_empty()
             && leader.transfer.is_none()
             && leader.members.iter().all(|(_, member)| has_all(member))
+            && !self.has_to_remember()
     }
 
     /// A leader says that its group rests with everything up to `last`. Is that so here?
@@ -47,6 +49,7 @@ impl Replica {
             && follower.asked.oldest_ticks().is_none()
             && !self.wants_checkpoint
             && self.is_calm_at(last)
+            && !self.has_to_remember()
     }
 
     /// Is `last` the last entry, committed and on the disks of all members?

@@ -100,6 +100,7 @@ impl Replica {
         );
         self.age_ticks = self.age_ticks.saturating_add(ticks);
         self.heard_ticks = self.heard_ticks.saturating_add(ticks);
+        self.memory.ticks = self.memory.ticks.saturating_add(ticks);
         self.durability.count_ticks(ticks);
         let repeat_ticks = self.options.heartbeat_ticks.number();
         match &mut self.role {
@@ -204,14 +205,14 @@ impl Replica {
     fn quorum_ticks(&self, leader: &Leader) -> u32 {
         let patience_ticks = self.options.election_ticks_min.number();
         let all = leader.members.iter();
-        let all = all.map(|(_, member)| patience_ticks.saturating_sub(member.silent_ticks()));
+        let all = all.map(|(_, member)| member.left_ticks(patience_ticks));
         let first = all.min().unwrap_or(u32::MAX);
         if first >= self.options.heartbeat_ticks.number() {
             // Nobody is missed: no need to count.
             return first;
         }
         let left_ticks = |number: ReplicaNumber| match leader.progress(number) {
-            Some(member) => u64::from(patience_ticks.saturating_sub(member.silent_ticks())),
+            Some(member) => u64::from(member.left_ticks(patience_ticks)),
             None => u64::from(u32::MAX),
         };
         let left_ticks = quorum::reached(self.configuration(), left_ticks);

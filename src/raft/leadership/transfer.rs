@@ -13,6 +13,7 @@
 use crate::interface::effects::Effect;
 use crate::interface::message::{Message, TimeoutNow};
 use crate::replica::{Replica, write_not_leader};
+use crate::state::progress::Progress;
 use crate::state::role::{RoleState, Transfer};
 use alloc::vec::Vec;
 use core::fmt;
@@ -71,7 +72,8 @@ impl Replica {
         if to == self.number {
             return Err(TransferError::Leads);
         }
-        if !is_voter {
+        let is_fenced = leader.progress(to).is_some_and(Progress::is_fenced);
+        if !is_voter || is_fenced {
             return Err(TransferError::NotVoter);
         }
         if leader.transfer.is_some() {
@@ -150,7 +152,7 @@ impl Replica {
             .voters
             .iter()
             .filter_map(|voter| Some((leader.progress(voter.number)?, voter.number)))
-            .filter(|(progress, _)| progress.silent_ticks() < heard_ticks)
+            .filter(|(progress, _)| progress.left_ticks(heard_ticks) > 0)
             .find(|(progress, _)| progress.match_index() == last_index)
             .map(|(_, number)| number);
         assert!(

@@ -41,6 +41,7 @@ impl Replica {
             "term {} -> {term}",
             self.hard_state.term
         );
+        self.keep_all_in_mind();
         if term > self.hard_state.term {
             self.enter_term(term, None);
         }
@@ -103,10 +104,10 @@ impl Replica {
 
     /// Leads; its first entry commits what earlier terms left (thesis 3.6.2).
     pub(crate) fn become_leader(&mut self, effects: &mut Vec<Effect>) {
-        assert!(
-            matches!(self.role, RoleState::Candidate(_)),
-            "only a candidate is elected"
-        );
+        let RoleState::Candidate(campaign) = &self.role else {
+            unreachable!("only a candidate is elected")
+        };
+        let elected_by = campaign.granted();
         assert!(
             self.is_hard_state_durable(),
             "elected by a vote that is not durable"
@@ -124,6 +125,7 @@ impl Replica {
             heartbeat_ticks: 0,
             reads: LeaderReads::default(),
             transfer: None,
+            elected_by,
         };
         leader.follow_configuration(self.configuration(), self.number, last_index);
         let term_start = leader.term_start;
@@ -135,6 +137,11 @@ impl Replica {
             first == term_start,
             "the term starts at {first}, not at {term_start}"
         );
+        // If another leader came first, it had a quorum after all.
+        let taken_over = self.memory.taken_over.take();
+        if let Some(members) = taken_over.filter(|_| self.alone) {
+            self.append_configuration(*members, effects);
+        }
     }
 
     /// The term moves on: promises of earlier terms that did not leave yet will not.

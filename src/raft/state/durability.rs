@@ -156,6 +156,15 @@ impl Durability {
         self.issue()
     }
 
+    /// The next write replaces all entries up to `last` by the state there, and there are none behind. Earlier writes
+    /// may still complete, but prove nothing. Until it is durable, only the entries up to `committed` are known to be
+    /// those that the state stands for.
+    pub(crate) fn replace(&mut self, committed: Index, last: Index) -> WriteId {
+        self.durable_index = self.durable_index.min(committed);
+        self.pending.clear();
+        self.issue_entries(self.durable_index.next(), last)
+    }
+
     /// `write` and all before it are durable.
     pub(crate) fn on_written(&mut self, write: WriteId) {
         assert!(

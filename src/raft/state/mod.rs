@@ -3,6 +3,7 @@
 //! ```text
 //!   every replica     log           which terms its entries have
 //!                     durability    which writes are durable ──> held   messages that wait for one
+//!                     memory        what the others promised
 //!   its role          role          what only a leader, a candidate or a follower has to know
 //!     a leader        progress      what each member has, and how much it accepts
 //!     or follower     waiting_reads
@@ -14,6 +15,7 @@ pub(crate) mod appetite;
 pub(crate) mod durability;
 pub(crate) mod held;
 pub(crate) mod log;
+pub(crate) mod memory;
 pub(crate) mod progress;
 pub(crate) mod queue;
 pub(crate) mod quorum;

@@ -61,6 +61,8 @@ pub struct MemberProgress {
     pub honoured: Option<Ticks>,
     /// Does its machine apply, as far as it told?
     pub applies: bool,
+    /// Did it forget earlier promises? Then it counts for nothing until it is whole again.
+    pub is_fenced: bool,
 }
 
 /// One request under way: its last index and its size.
@@ -98,6 +100,10 @@ pub(crate) struct Progress {
     silent_ticks: u32,
     honoured: Option<Ticks>,
     applies: bool,
+    /// Did it forget earlier promises? Then it is sent entries, and counts for nothing.
+    is_fenced: bool,
+    /// Up to where a fenced member must hold the log to count again. It stays, however fast the log grows.
+    readmission: Option<Index>,
     appetite: Appetite,
 }
 
@@ -125,6 +131,8 @@ impl Progress {
             silent_ticks: 0,
             honoured: None,
             applies: false,
+            is_fenced: false,
+            readmission: None,
             appetite: Appetite::FULL,
         }
     }
@@ -132,6 +140,33 @@ impl Progress {
     /// Highest index known to be durable there, as part of *this* leader's log.
     pub(crate) fn match_index(&self) -> Index {
         self.match_index
+    }
+
+    /// The same, as far as it counts for a commit.
+    pub(crate) fn counted_index(&self) -> Index {
+        match self.is_fenced {
+            true => Index::ZERO,
+            false => self.match_index,
+        }
+    }
+
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.is_fenced
+    }
+
+    pub(crate) fn set_fenced(&mut self, is_fenced: bool) {
+        self.is_fenced = is_fenced;
+        self.readmission = None;
+    }
+
+    pub(crate) fn readmission(&self) -> Option<Index> {
+        self.readmission
+    }
+
+    /// Everything that was committed with the help of what it forgot ends at `index`.
+    pub(crate) fn set_readmission(&mut self, index: Index) {
+        assert!(self.is_fenced, "a member that counts needs no readmission");
+        self.readmission = Some(index);
     }
 
     /// First index of the next request.
@@ -142,6 +177,22 @@ impl Progress {
     /// The newest round that it confirmed.
     pub(crate) fn confirmed(&self) -> Round {
         self.confirmed
+    }
+
+    /// The same, as far as it counts for a read.
+    pub(crate) fn counted_round(&self) -> Round {
+        match self.is_fenced {
+            true => Round(0),
+            false => self.confirmed,
+        }
+    }
+
+    /// In how many ticks a leader that hears no more from it can no longer count on it.
+    pub(crate) fn left_ticks(&self, patience_ticks: u32) -> u32 {
+        match self.is_fenced {
+            true => 0,
+            false => patience_ticks.saturating_sub(self.silent_ticks),
+        }
     }
 
     /// Ticks since it last confirmed a newer round.
@@ -426,6 +477,7 @@ impl Progress {
             silent: Ticks::new(self.silent_ticks),
             honoured: self.honoured,
             applies: self.applies,
+            is_fenced: self.is_fenced,
         }
     }
 

@@ -47,6 +47,8 @@ pub(crate) struct Leader {
     pub(crate) heartbeat_ticks: u32,
     pub(crate) reads: LeaderReads,
     pub(crate) transfer: Option<Transfer>,
+    /// Who voted for it.
+    pub(crate) elected_by: Vec<ReplicaNumber>,
 }
 
 impl RoleState {
@@ -86,6 +88,12 @@ impl Campaign {
 
     pub(crate) fn forget(&mut self, member: ReplicaNumber) {
         self.votes.retain(|(number, _)| *number != member);
+    }
+
+    /// Those that voted for this replica.
+    pub(crate) fn granted(&self) -> Vec<ReplicaNumber> {
+        let granted = self.votes.iter().filter(|(_, granted)| *granted);
+        granted.map(|(number, _)| *number).collect()
     }
 
     pub(crate) fn tally(&self, configuration: &Configuration) -> Tally {

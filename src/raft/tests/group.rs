@@ -134,6 +134,7 @@ impl Disk {
             last_index: Index::new(self.entries.len() as u64),
             commit_index,
             configurations,
+            memory: vec![],
         }
     }
 }
@@ -213,6 +214,9 @@ impl Group {
                 Effect::SaveHardState { write, hard_state } => {
                     node.writes
                         .push_back((write, Operation::HardState(hard_state)));
+                }
+                Effect::SaveMemory { .. } | Effect::StandingChanged { .. } => {
+                    unreachable!("nobody is told to remember here")
                 }
                 Effect::Truncate { write, from } => {
                     node.entries.retain(|it| it.position.index < from);

@@ -95,6 +95,7 @@ impl Hostile {
                 round: self.round(),
                 honoured: self.ticks(),
                 applies: self.flag(),
+                fenced: false,
             }),
             5 => Message::Heartbeat(Heartbeat {
                 term,
@@ -109,6 +110,7 @@ impl Hostile {
                 honoured: self.ticks(),
                 applies: self.flag(),
                 wants_checkpoint: self.flag(),
+                fenced: false,
             }),
             7 => Message::TimeoutNow(TimeoutNow { term }),
             8 => Message::ReadIndex(ReadIndex {

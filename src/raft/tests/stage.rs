@@ -49,6 +49,13 @@ pub(crate) fn voters(numbers: &[u16]) -> Configuration {
     }
 }
 
+pub(crate) fn with_learners(numbers: &[u16], learners: &[u16]) -> Configuration {
+    Configuration {
+        learners: members(learners),
+        ..voters(numbers)
+    }
+}
+
 pub(crate) fn append(term: u32, previous: Position, last: u64, commit: u64) -> AppendEntries {
     AppendEntries {
         term: Term::new(term),
@@ -96,6 +103,15 @@ pub(crate) struct Stage {
 impl Stage {
     /// A replica that has just started, with durable entries of these terms from index 1 on.
     pub(crate) fn started(configuration: Configuration, terms: &[u32]) -> Self {
+        Self::remembering(configuration, terms, vec![])
+    }
+
+    /// The same, with what it wrote down of the others.
+    pub(crate) fn remembering(
+        configuration: Configuration,
+        terms: &[u32],
+        memory: Vec<u8>,
+    ) -> Self {
         let mut term_runs: Vec<TermRun> = vec![];
         for (first, term) in (1..).map(index).zip(terms.iter().copied().map(Term::new)) {
             if term_runs.last().is_none_or(|run| run.term != term) {
@@ -106,11 +122,12 @@ impl Stage {
         let recovered = Recovered {
             hard_state: HardState {
                 term,
-                voted_for: None,
+                ..HardState::default()
             },
             term_runs,
             last_index: index(terms.len() as u64),
             configurations: vec![(Index::ZERO, configuration)],
+            memory,
             ..Recovered::default()
         };
         let options = Options {
@@ -138,35 +155,45 @@ impl Stage {
 
     pub(crate) fn candidate(configuration: Configuration, terms: &[u32]) -> Self {
         let mut stage = Self::follower(configuration, terms);
-        stage.tick_until_it_campaigns();
-        let term = stage.replica.term().next();
-        for voter in stage.others() {
+        stage.campaign();
+        stage
+    }
+
+    /// Waits until it asks for votes. All others would give it theirs.
+    pub(crate) fn campaign(&mut self) {
+        self.tick_until_it_campaigns();
+        let term = self.replica.term().next();
+        for voter in self.others() {
             let granted = Message::PreVoteResponse(PreVoteResponse {
                 term,
                 granted: true,
             });
-            stage.step(voter.number(), granted);
+            self.step(voter.number(), granted);
         }
-        assert_eq!(stage.replica.role(), Role::Candidate);
-        stage
+        assert_eq!(self.replica.role(), Role::Candidate);
     }
 
     /// A leader whose no-op is durable here and proven nowhere else.
     pub(crate) fn leader(configuration: Configuration, terms: &[u32]) -> Self {
         let mut stage = Self::candidate(configuration, terms);
-        stage.write_all();
-        let term = stage.replica.term();
-        for voter in stage.others() {
+        stage.win();
+        stage
+    }
+
+    /// All others vote for this candidate.
+    pub(crate) fn win(&mut self) {
+        self.write_all();
+        let term = self.replica.term();
+        for voter in self.others() {
             let vote = RequestVoteResponse {
                 term,
                 granted: true,
             };
-            stage.step(voter.number(), Message::RequestVoteResponse(vote));
+            self.step(voter.number(), Message::RequestVoteResponse(vote));
         }
-        assert_eq!(stage.replica.role(), Role::Leader);
-        stage.write_all();
-        stage.flush();
-        stage
+        assert_eq!(self.replica.role(), Role::Leader);
+        self.write_all();
+        self.flush();
     }
 
     /// A leader whose members all have its whole log.
@@ -265,13 +292,24 @@ impl Stage {
         );
     }
 
+    /// The same, of a member that forgot earlier promises.
+    pub(crate) fn prove_fenced(&mut self, from: u16, proven: u64) {
+        let proven = index(proven);
+        self.respond(from, AppendOutcome::Accepted { proven }, true);
+    }
+
     pub(crate) fn answer(&mut self, from: u16, outcome: AppendOutcome) {
+        self.respond(from, outcome, false);
+    }
+
+    fn respond(&mut self, from: u16, outcome: AppendOutcome, fenced: bool) {
         let response = AppendResponse {
             term: self.replica.term(),
             outcome,
             round: Round(0),
             honoured: Ticks::new(ELECTION_TICKS),
             applies: true,
+            fenced,
         };
         self.step(from, Message::AppendResponse(response));
     }
@@ -284,6 +322,7 @@ impl Stage {
             honoured: Ticks::new(ELECTION_TICKS),
             applies: true,
             wants_checkpoint: false,
+            fenced: false,
         };
         self.step(from, Message::HeartbeatResponse(response));
     }

@@ -29,6 +29,7 @@ struct Pending {
 pub(crate) struct Disk {
     hard_state: HardState,
     log: Log,
+    memory: Vec<u8>,
     pending: VecDeque<Pending>,
 }
 
@@ -39,6 +40,16 @@ impl Disk {
 
     pub(crate) fn log(&self) -> &Log {
         &self.log
+    }
+
+    /// What the core wants to know again.
+    pub(crate) fn memory(&self) -> &[u8] {
+        &self.memory
+    }
+
+    /// It is told with the next write that returns, or at once.
+    pub(crate) fn remember(&mut self, memory: Vec<u8>) {
+        self.memory = memory;
     }
 
     pub(crate) fn pending_count(&self) -> usize {

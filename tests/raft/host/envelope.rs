@@ -1,8 +1,8 @@
 //! A message under way, with what stands around it in a real frame, and how traces show it.
 
 use super::log::{At, Record};
-use margay_raft::message::AppendOutcome;
-use margay_raft::{AppendEntries, Message};
+use margay_raft::message::{AppendOutcome, Recollection};
+use margay_raft::{AppendEntries, Message, Remembered};
 use margay_types::ReplicaNumber;
 use std::fmt;
 
@@ -42,6 +42,11 @@ impl Content {
                 Message::TimeoutNow(_) => "timeout-now",
                 Message::ReadIndex(_) => "read-index",
                 Message::ReadIndexResponse(_) => "read-index-response",
+                Message::Recall(_) => "recall",
+                Message::Recollection(_) => "recollection",
+                Message::Share(_) => "share",
+                Message::Readmission(_) => "readmission",
+                Message::Contradiction(_) => "contradiction",
             },
         }
     }
@@ -113,7 +118,7 @@ fn show_message(formatter: &mut fmt::Formatter<'_>, message: &Message) -> fmt::R
                 it.term,
                 Outcome(it.outcome)
             )?;
-            write!(formatter, " round={}", it.round.0)
+            write!(formatter, " round={}{}", it.round.0, fenced(it.fenced))
         }
         Message::Heartbeat(it) => {
             write!(
@@ -129,7 +134,7 @@ fn show_message(formatter: &mut fmt::Formatter<'_>, message: &Message) -> fmt::R
                 "HeartbeatResponse @{} round={}",
                 it.term, it.round.0
             )?;
-            write!(formatter, " proven={}", it.proven)
+            write!(formatter, " proven={}{}", it.proven, fenced(it.fenced))
         }
         Message::TimeoutNow(it) => write!(formatter, "TimeoutNow @{}", it.term),
         Message::ReadIndex(it) => write!(formatter, "ReadIndex @{} #{}", it.term, it.request),
@@ -140,7 +145,29 @@ fn show_message(formatter: &mut fmt::Formatter<'_>, message: &Message) -> fmt::R
                 None => write!(formatter, "refused"),
             }
         }
+        Message::Recall(it) => write!(formatter, "Recall @{}", it.term),
+        Message::Recollection(it) => show_recollection(formatter, it),
+        Message::Share(it) => write!(formatter, "Share @{} {}", it.term, At(it.committed)),
+        Message::Readmission(it) => write!(formatter, "Readmission @{} {}", it.term, it.index),
+        Message::Contradiction(it) => {
+            write!(formatter, "Contradiction @{} {}", it.term, At(it.committed))
+        }
     }
+}
+
+fn show_recollection(formatter: &mut fmt::Formatter<'_>, it: &Recollection) -> fmt::Result {
+    let Remembered {
+        committed,
+        matched,
+        answered,
+    } = it.remembered;
+    write!(formatter, "Recollection @{} ", it.term)?;
+    write!(formatter, "committed={} ", At(committed))?;
+    write!(formatter, "matched={} answered=@{answered}", At(matched))
+}
+
+fn fenced(fenced: bool) -> &'static str {
+    if fenced { " fenced" } else { "" }
 }
 
 fn yes_or_no(granted: bool) -> &'static str {

@@ -2,7 +2,7 @@
 
 use super::log::{At, Record};
 use margay_raft::configuration::{Configuration, Member};
-use margay_raft::{EntryKind, HardState, ReadId, ReadRefusal, Role};
+use margay_raft::{EntryKind, HardState, ReadId, ReadRefusal, Role, Standing};
 use margay_types::{Index, ReplicaNumber, Term};
 use std::fmt;
 
@@ -27,6 +27,7 @@ pub(crate) enum Event {
         index: Index,
         configuration: Configuration,
     },
+    Standing(Standing),
     ReadReady {
         read: ReadId,
         index: Index,
@@ -71,16 +72,21 @@ impl fmt::Display for Event {
             Self::Durable(index) => write!(formatter, "durable {index}"),
             Self::Saved(HardState {
                 term,
-                voted_for: Some(candidate),
+                voted_for,
+                standing,
             }) => {
-                write!(formatter, "saved @{term} vote=n{candidate}")
+                write!(formatter, "saved @{term} ")?;
+                match voted_for {
+                    Some(candidate) => write!(formatter, "vote=n{candidate}")?,
+                    None => write!(formatter, "no vote")?,
+                }
+                match standing {
+                    Standing::Whole => Ok(()),
+                    Standing::Fenced => write!(formatter, " fenced"),
+                    Standing::Split => write!(formatter, " split"),
+                }
             }
-            Self::Saved(HardState {
-                term,
-                voted_for: None,
-            }) => {
-                write!(formatter, "saved @{term} no vote")
-            }
+            Self::Standing(standing) => write!(formatter, "is {standing:?} now"),
             Self::Commit { before, now } => write!(formatter, "commit {before} -> {now}"),
             Self::Configuration {
                 index,

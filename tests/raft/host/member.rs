@@ -5,7 +5,9 @@ use super::event::{Members, role_name};
 use super::log::{At, Log, Record};
 use super::twin::Twin;
 use margay_raft::configuration::Configuration;
-use margay_raft::{EntryKind, Options, Position, ReadId, Recovered, Replica, Role, TermRun};
+use margay_raft::{
+    EntryKind, Options, Position, ReadId, Recovered, Replica, Role, Standing, TermRun,
+};
 use margay_types::{Index, ReplicaNumber, Term};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -34,12 +36,21 @@ pub(crate) struct Member {
     pub(crate) lives: BTreeMap<ReplicaNumber, u64>,
     /// Is there room for entries of a leader?
     pub(crate) has_room: bool,
+    /// An older copy of its disk was put back, and it is not whole yet.
+    pub(crate) went_back: bool,
     /// Reads that wait, each with the index that was committed when it was asked.
     pub(crate) reads: BTreeMap<ReadId, Index>,
     /// Configurations at and below the log floor: they are in the checkpoint.
     checkpointed: Vec<(Index, Configuration)>,
     /// Those of the entries in the log, kept as entries come and go.
     in_log: Vec<(Index, Configuration)>,
+}
+
+/// A copy of a disk.
+#[derive(Clone)]
+pub(crate) struct Copy {
+    disk: Disk,
+    checkpointed: Vec<(Index, Configuration)>,
 }
 
 /// One line on where it stands.
@@ -62,7 +73,12 @@ impl fmt::Display for Member {
             core.durable_index(),
             At(core.last_position()),
             Members(core.configuration()),
-        )
+        )?;
+        match core.standing() {
+            Standing::Whole => Ok(()),
+            Standing::Fenced => write!(formatter, " Fenced"),
+            Standing::Split => write!(formatter, " Split"),
+        }
     }
 }
 
@@ -79,6 +95,7 @@ impl Member {
             role: Role::Follower,
             commit_index: Index::ZERO,
             has_room: true,
+            went_back: false,
             ticks: 0,
             leader_heard: None,
             asked_to_lead: None,
@@ -107,9 +124,9 @@ impl Member {
         self.lives.clear();
         self.reads.clear();
         let recovered = self.recovered();
-        self.commit_index = recovered.commit_index;
         let seed = seed ^ (u64::from(self.number.number()) << 32) ^ self.life;
         let replica = Replica::new(self.number, options, recovered, seed);
+        self.commit_index = replica.commit_index();
         self.twin = Some(Twin::new(&replica));
         self.replica = Some(replica);
     }
@@ -119,6 +136,24 @@ impl Member {
         self.replica = None;
         self.twin = None;
         self.disk.crash(kept);
+    }
+
+    /// What is on its disk now, and what a checkpoint there holds.
+    pub(crate) fn copy(&self) -> Copy {
+        let mut disk = self.disk.clone();
+        disk.crash(0);
+        Copy {
+            disk,
+            checkpointed: self.checkpointed.clone(),
+        }
+    }
+
+    /// Its disk is replaced by an older copy, while no process runs here.
+    pub(crate) fn put_back(&mut self, copy: Copy) {
+        assert!(self.replica.is_none(), "n{} uses its disk", self.number);
+        self.went_back = true;
+        self.disk = copy.disk;
+        self.checkpointed = copy.checkpointed;
     }
 
     /// The core of a process that runs.
@@ -202,6 +237,7 @@ impl Member {
             last_index: log.last().index,
             commit_index,
             configurations,
+            memory: self.disk.memory().to_vec(),
         }
     }
 }

@@ -28,7 +28,7 @@ use log::Record;
 use margay_raft::configuration::{self, Configuration};
 use margay_raft::{
     AppendEntries, ChangeError, Effect, EntryKind, EntryView, HardState, Message, Options,
-    Position, ProposeError, ReadId, Replica, Role, Target, TransferError, WriteId,
+    Position, ProposeError, ReadId, Replica, Role, Standing, Target, TransferError, WriteId,
 };
 use margay_types::{Index, NodeId, ReplicaNumber, Term};
 use member::Member;
@@ -47,6 +47,8 @@ pub(crate) struct Cluster {
     pub(crate) outbox: Vec<Envelope>,
     /// What happened, for a trace.
     pub(crate) events: Vec<(ReplicaNumber, Event)>,
+    /// Do the members tell each other what they remember?
+    pub(crate) heals: bool,
     options: Options,
     seed: u64,
     created: Configuration,
@@ -70,6 +72,7 @@ impl Cluster {
             ledger: Ledger::default(),
             outbox: Vec::new(),
             events: Vec::new(),
+            heals: false,
             options,
             seed,
             created,
@@ -104,6 +107,9 @@ impl Cluster {
     pub(crate) fn start(&mut self, number: ReplicaNumber) {
         let (options, seed) = (self.options, self.seed);
         self.member_mut(number).start(options, seed);
+        if self.heals {
+            self.input(number, &[], Replica::begin_healing);
+        }
         self.inspect(number);
     }
 
@@ -287,6 +293,11 @@ impl Cluster {
         if is_new {
             self.give(number, |core, _| core.on_new_life(other));
         }
+        if self.heals && known != Some(life) {
+            self.input(number, &[], |core, effects| {
+                core.on_connected(other, effects)
+            });
+        }
         known != Some(life)
     }
 
@@ -340,6 +351,8 @@ impl Cluster {
             Effect::SaveHardState { write, hard_state } => {
                 self.save(number, write, hard_state);
             }
+            Effect::SaveMemory { memory } => self.member_mut(number).disk.remember(memory),
+            Effect::StandingChanged { standing } => self.change_standing(number, standing),
             Effect::Truncate { write, from } => self.truncate(number, write, from),
             Effect::Store { write, first, last } => {
                 let within = |it: &&Record| (first..=last).contains(&it.position.index);
@@ -402,6 +415,13 @@ impl Cluster {
                     .push((number, Event::ReadRefused { read, reason }));
             }
         }
+    }
+
+    fn change_standing(&mut self, number: ReplicaNumber, standing: Standing) {
+        if standing == Standing::Whole {
+            self.member_mut(number).went_back = false;
+        }
+        self.events.push((number, Event::Standing(standing)));
     }
 
     fn truncate(&mut self, number: ReplicaNumber, write: WriteId, from: Index) {

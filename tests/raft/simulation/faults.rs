@@ -20,6 +20,12 @@ impl World {
 
     /// Everything works from here on.
     pub(super) fn heal(&mut self) {
+        self.heal_all();
+        self.leave_some_broken();
+    }
+
+    /// The same, with nobody left broken.
+    pub(super) fn heal_all(&mut self) {
         self.swarm = self.swarm.healed();
         self.network.heal();
         self.paused.clear();
@@ -31,7 +37,6 @@ impl World {
             }
         }
         self.note("everything heals".to_owned());
-        self.leave_some_broken();
     }
 
     pub(super) fn is_paused(&self, number: ReplicaNumber) -> bool {

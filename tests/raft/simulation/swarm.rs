@@ -8,6 +8,9 @@ use margay_raft::Options;
 use margay_raft::options::Window;
 use margay_types::Ticks;
 
+/// Memories are written often, so that they matter.
+pub(super) const REMEMBER_TICKS: u32 = 20;
+
 /// Rates per thousand, per tick or per message; times in ticks.
 #[derive(Clone, Debug)]
 pub(crate) struct Swarm {
@@ -79,6 +82,7 @@ impl Swarm {
                 },
                 append_bytes_max: random.pick(&[1, 80, 200, 4096]).unwrap_or(4096),
                 tail_entries_max: random.pick(&[1, 3, 16, 1024]).unwrap_or(1024),
+                remember_ticks: Ticks::new(REMEMBER_TICKS),
             },
             safety_ticks: random.between(200, 900),
             loss,

@@ -11,6 +11,7 @@ use super::lasting::Lasting;
 use super::network::Network;
 use super::random::Random;
 use super::swarm::Swarm;
+use crate::host::member::Copy;
 use crate::host::{Cluster, Envelope, Event, members};
 use margay_raft::configuration::Configuration;
 use margay_raft::{Position, ReadId};
@@ -40,6 +41,7 @@ pub(crate) struct Tally {
     pub(crate) reads: u64,
     pub(crate) configurations: u64,
     pub(crate) refills: u64,
+    pub(crate) fences: u64,
     pub(crate) healed_ticks_max: u64,
 }
 
@@ -51,6 +53,7 @@ impl Tally {
         self.reads += other.reads;
         self.configurations += other.configurations;
         self.refills += other.refills;
+        self.fences += other.fences;
         self.healed_ticks_max = self.healed_ticks_max.max(other.healed_ticks_max);
     }
 
@@ -63,6 +66,7 @@ impl Tally {
             self.reads,
             self.configurations,
             self.refills,
+            self.fences,
         ];
         counts.iter().all(|count| *count > 20)
     }
@@ -74,6 +78,9 @@ pub(crate) struct World {
     pub(super) network: Network,
     pub(super) random: Random,
     pub(super) swarm: Swarm,
+    /// As it was drawn, before everything healed.
+    pub(super) swarm_of_faults: Swarm,
+    pub(super) copies: BTreeMap<ReplicaNumber, Copy>,
     pub(super) paused: BTreeMap<ReplicaNumber, u64>,
     pub(super) stuck: BTreeMap<ReplicaNumber, u64>,
     pub(super) full: BTreeMap<ReplicaNumber, u64>,
@@ -98,6 +105,7 @@ impl World {
             learners: members(learners),
         };
         let mut cluster = Cluster::new(swarm.options, seed, created);
+        cluster.heals = random.chance(700);
         for number in &numbers {
             cluster.start(ReplicaNumber::new(*number));
         }
@@ -107,7 +115,9 @@ impl World {
             cluster,
             network: Network::default(),
             random,
+            swarm_of_faults: swarm.clone(),
             swarm,
+            copies: BTreeMap::new(),
             paused: BTreeMap::new(),
             stuck: BTreeMap::new(),
             full: BTreeMap::new(),
@@ -124,6 +134,7 @@ impl World {
     pub(crate) fn run(&mut self) -> Tally {
         for _ in 0..self.swarm.safety_ticks {
             self.step();
+            self.copy_a_disk();
         }
         self.heal();
         let healed_at = self.now;
@@ -136,6 +147,7 @@ impl World {
             self.step_healed(healed_at);
         }
         self.tally.healed_ticks_max = self.now - healed_at;
+        self.forget_something();
         self.demand_calm();
         self.tally.committed = self.cluster.ledger.committed_index().number();
         self.tally.terms = self.cluster.ledger.term_count() as u64;
@@ -195,7 +207,7 @@ impl World {
         }
     }
 
-    fn step(&mut self) {
+    pub(super) fn step(&mut self) {
         self.now += 1;
         self.fail();
         self.connect();
@@ -257,7 +269,7 @@ impl World {
         }
     }
 
-    fn step_healed(&mut self, healed_at: u64) {
+    pub(super) fn step_healed(&mut self, healed_at: u64) {
         self.step();
         let ticks = self.now - healed_at;
         assert!(
@@ -267,7 +279,7 @@ impl World {
     }
 
     /// The one leader, if all members have its whole log, on disk, and know it to be committed.
-    fn agreed_leader(&self) -> Option<ReplicaNumber> {
+    pub(super) fn agreed_leader(&self) -> Option<ReplicaNumber> {
         if !self.lasting.is_empty() {
             return self.leader_of_the_whole();
         }
@@ -324,6 +336,7 @@ impl World {
             | Event::Durable(_)
             | Event::Saved(_)
             | Event::Commit { .. }
+            | Event::Standing(_)
             | Event::ReadRefused { .. } => {}
         }
     }

@@ -85,6 +85,7 @@ fn forge_message(kind: &str, term: Term, arguments: &mut Arguments) -> Answer<Me
             round,
             honoured,
             applies,
+            fenced: false,
         }),
         "heartbeat" => Message::Heartbeat(Heartbeat {
             term,
@@ -99,6 +100,7 @@ fn forge_message(kind: &str, term: Term, arguments: &mut Arguments) -> Answer<Me
             honoured,
             applies,
             wants_checkpoint: false,
+            fenced: false,
         }),
         other => return Err(format!("no message that can be forged is called {other}").into()),
     })

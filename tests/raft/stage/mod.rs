@@ -6,7 +6,7 @@
 //!
 //! | command | does |
 //! | --- | --- |
-//! | `cluster nodes=3 [learners=1] [window=..] [append_bytes=..] [seed=..]` | creates and starts a group |
+//! | `cluster nodes=3 [learners=1] [window=..] [append_bytes=..] [seed=..] [heals]` | creates and starts a group |
 //! | `elect n1` | n1 campaigns as soon as others may vote, and everything is delivered; short trace |
 //! | `campaign n1` | the same without delivering: pre-votes stand in the queue |
 //! | `tick n1 [30]`, `tick all [30]` | the clock of one, or of all, one after another |
@@ -19,6 +19,7 @@
 //! | `disk n1 hold`, `disk n1 auto` | do writes wait for the script? |
 //! | `written n1 [count]`, `written n1 last` | writes return, from the front; or the last one first |
 //! | `crash n1 [kept=1]`, `restart n1`, `add n4` | processes; `kept` writes under way survive |
+//! | `copy n1`, `back n1 [unnoticed]` | copies its disk; puts that back while it is down, and entries may be lost |
 //! | `reclaim n1 INDEX`, `refill n3 from n1` | the log up to there goes; n3 gets n1's checkpoint |
 //! | `inject n1 to n2 KIND key=..` | a forged message of n1 |
 //! | `status [n1 ..]`, `log n1`, `queue`, `progress n1` | shows |
@@ -29,11 +30,12 @@ mod play;
 mod show;
 
 use crate::host::envelope::Envelope;
+use crate::host::member::Copy;
 use crate::host::{Cluster, Event};
 use arguments::{Answer, Arguments, Selector};
 use margay_raft::Role;
 use margay_types::ReplicaNumber;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 
 /// Delivering more than this at once means that the group talks to itself without end.
@@ -56,6 +58,7 @@ pub(crate) struct Stage {
     held: Vec<Envelope>,
     cuts: BTreeSet<(ReplicaNumber, ReplicaNumber)>,
     held_disks: BTreeSet<ReplicaNumber>,
+    copies: BTreeMap<ReplicaNumber, Copy>,
     trace: Vec<String>,
 }
 
@@ -197,6 +200,7 @@ fn is_short(event: &Event, role: Option<Role>) -> bool {
         Event::Appends(_) | Event::Commit { .. } => role == Some(Role::Leader),
         Event::Truncates(_)
         | Event::Configuration { .. }
+        | Event::Standing(_)
         | Event::ReadReady { .. }
         | Event::ReadRefused { .. } => true,
         Event::Durable(_) | Event::Saved(_) => false,

@@ -12,6 +12,7 @@ use margay_types::{Index, ReplicaNumber, Ticks};
 const ELECTION_TICKS_MIN: u32 = 10;
 const ELECTION_TICKS_MAX: u32 = 40;
 const HEARTBEAT_TICKS: u32 = 2;
+const REMEMBER_TICKS: u32 = 10;
 
 impl Stage {
     pub(super) fn play(&mut self, name: &str, arguments: &mut Arguments) -> Answer<()> {
@@ -32,7 +33,7 @@ impl Stage {
             "drop" | "duplicate" | "hold" | "release" => self.move_messages(name, arguments),
             "cut" | "isolate" | "heal" => self.rewire(name, arguments),
             "disk" | "written" => self.drive_disk(name, arguments),
-            "crash" | "restart" | "add" | "reclaim" | "refill" => {
+            "crash" | "restart" | "add" | "reclaim" | "refill" | "copy" | "back" => {
                 self.drive_process(name, arguments)
             }
             "inject" => self.inject(arguments),
@@ -63,9 +64,11 @@ impl Stage {
             },
             append_bytes_max: arguments.number("append_bytes")?.unwrap_or(1024),
             tail_entries_max: arguments.number("tail")?.unwrap_or(1024),
+            remember_ticks: Ticks::new(REMEMBER_TICKS),
         };
         let seed = arguments.number("seed")?.unwrap_or(1);
         let mut cluster = Cluster::new(options, seed, created);
+        cluster.heals = arguments.take_word("heals");
         for number in numbers {
             cluster.start(ReplicaNumber::new(number));
         }
@@ -314,6 +317,18 @@ impl Stage {
                 self.show_status(number)?;
             }
             "add" => self.cluster()?.add(number),
+            "copy" => {
+                let copy = self.cluster()?.members[&number].copy();
+                self.copies.insert(number, copy);
+            }
+            "back" => {
+                let copy = self.copies.get(&number).cloned();
+                let copy = copy.ok_or("there is no copy of its disk")?;
+                let cluster = self.cluster()?;
+                let member = cluster.members.get_mut(&number);
+                member.ok_or("no such member")?.put_back(copy);
+                cluster.ledger.is_lost |= arguments.take_word("unnoticed");
+            }
             "refill" => {
                 arguments.take_word("from");
                 let source = arguments.member()?;

@@ -1,0 +1,248 @@
+//! What happens to a replica that forgot what it had promised, and to a group whose majority did.
+//!
+//! ```text
+//!                proof                               Readmission, and all voters told their terms
+//!     Whole ──────────────> Fenced ─────────────────────────────────────────────────────────────> Whole
+//!       └── a leader wants to delete a committed entry ──> Split     an operator decides
+//! ```
+//!
+//! **Fenced.** The standing is part of the hard state, so it is durable before any further answer leaves. A fenced
+//! replica learns terms and stores entries. Its answers only tell the leader what to send next: they count for no vote,
+//! commit, read, quorum of a leader or stable index. It does not campaign and serves no reads.
+//!
+//! It may have voted for anybody in any term up to the greatest that a voter knows, and these candidates made that term
+//! durable before they asked. So it first hears the terms of *all* other voters. Otherwise, it could acknowledge an
+//! entry to an old leader although its forgotten vote has elected the next one:
+//!
+//! ```text
+//!   r votes for a in term 9, forgets it, and follows b, who leads in term 8
+//!   b commits an entry with r's acknowledgement              a leads with r's vote, and does not have it
+//! ```
+//!
+//! It is whole again when it holds the log up to an index that the leader names. That leader was elected without it.
+//! Everything up to the index, and an entry of the leader's term, is on the disks of a quorum without fenced members.
+//! They remember what they promised, so nothing is missing that was committed with the help of the forgotten promises.
+//!
+//! A leader that was elected with the vote of a fenced replica stands for election again, in a new term.
+//!
+//! **Split.** If a leader's log contradicts an entry that is committed here, a majority forgot before anybody noticed.
+//! Clients were told that both entries are done. Neither side may delete its own, so both stop and name the other.
+
+use crate::interface::effects::Effect;
+use crate::interface::entry::{Position, Standing};
+use crate::interface::message::{Contradiction, Message, Readmission};
+use crate::interface::recollection::Remembered;
+use crate::replica::Replica;
+use crate::state::memory::Evidence;
+use crate::state::quorum;
+use crate::state::role::RoleState;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, ReplicaNumber};
+
+impl Replica {
+    /// May others count on this replica?
+    #[must_use]
+    pub fn standing(&self) -> Standing {
+        self.hard_state.standing
+    }
+
+    /// Who proved that this replica forgot something, or contradicts it; and the entry that is missing or another one
+    /// here. `None` if it is whole, or if nobody has said so since its start.
+    #[must_use]
+    pub fn evidence(&self) -> Option<Evidence> {
+        let evidence = self.memory.evidence.as_deref().copied();
+        evidence.filter(|_| self.standing() != Standing::Whole)
+    }
+
+    pub(crate) fn is_whole(&self) -> bool {
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::FencedVotes) {
+            return true;
+        }
+        self.hard_state.standing == Standing::Whole
+    }
+
+    /// There is proof that this replica forgot something. Its promises count no more, and those on their way do not
+    /// leave.
+    pub(crate) fn become_fenced(&mut self, evidence: Evidence, effects: &mut Vec<Effect>) {
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::ProofIgnored) {
+            return;
+        }
+        let before = self.memory.evidence.as_deref().copied();
+        let newest = before.map_or(Index::ZERO, |it| it.remembered.committed.index);
+        if before.is_none() || evidence.remembered.committed.index > newest {
+            self.memory.evidence = Some(Box::new(evidence));
+        }
+        if self.hard_state.standing == Standing::Whole {
+            self.lose_standing(Standing::Fenced, effects);
+        }
+    }
+
+    fn lose_standing(&mut self, standing: Standing, effects: &mut Vec<Effect>) {
+        assert!(
+            standing != Standing::Whole,
+            "a replica that promises again lost nothing"
+        );
+        self.hard_state.standing = standing;
+        self.held.clear();
+        if self.memory.asked.is_none() {
+            self.begin_asking();
+        }
+        self.become_follower(self.hard_state.term, effects);
+        effects.push(Effect::StandingChanged { standing });
+    }
+
+    /// A member says with an answer whether it counts. Returns whether this replica still leads.
+    pub(crate) fn see_standing(
+        &mut self,
+        from: ReplicaNumber,
+        fenced: bool,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let RoleState::Leader(leader) = &mut self.role else {
+            return false;
+        };
+        let elected_by_it = leader.elected_by.contains(&from);
+        let Some(progress) = leader.progress_mut(from) else {
+            return true;
+        };
+        if progress.is_fenced() == fenced {
+            return true;
+        }
+        progress.set_fenced(fenced);
+        if !fenced {
+            self.forget_earlier_promises(from);
+        } else if elected_by_it {
+            self.stand_again(effects);
+        }
+        self.is_leader()
+    }
+
+    /// Tells a fenced member that it holds enough of the log to count again.
+    pub(crate) fn offer_readmission(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
+        let safe = self.safe_without_fenced();
+        let term = self.hard_state.term;
+        let RoleState::Leader(leader) = &mut self.role else {
+            return;
+        };
+        let Some(progress) = leader.progress_mut(to) else {
+            return;
+        };
+        let Some(index) = progress.readmission().or(safe) else {
+            return;
+        };
+        progress.set_readmission(index);
+        let holds_all = progress.match_index() >= index;
+        #[cfg(feature = "mutants")]
+        let holds_all = holds_all || mutant::is(Mutant::WholeTooEarly);
+        if holds_all {
+            let readmission = Readmission { term, index };
+            self.send(to, Message::Readmission(readmission), effects);
+        }
+    }
+
+    /// The commit index, if a quorum has everything up to it, and an entry of this term, without any fenced member.
+    fn safe_without_fenced(&self) -> Option<Index> {
+        let RoleState::Leader(leader) = &self.role else {
+            return None;
+        };
+        let own = self.durability.durable_index();
+        let counted = |number: ReplicaNumber| match leader.progress(number) {
+            Some(progress) => progress.counted_index().number(),
+            None if number == self.number => own.number(),
+            None => 0,
+        };
+        let reached = Index::new(quorum::reached(self.configuration(), counted));
+        (reached >= self.commit_index && self.has_committed_in_term()).then_some(self.commit_index)
+    }
+
+    /// The leader says from where on this replica may promise again.
+    pub(crate) fn on_readmission(
+        &mut self,
+        from: ReplicaNumber,
+        it: Readmission,
+        effects: &mut Vec<Effect>,
+    ) {
+        let follows = it.term == self.hard_state.term && self.leader() == Some(from);
+        let holds_all = self.proven().min(self.durability.durable_index()) >= it.index;
+        #[cfg(feature = "mutants")]
+        let holds_all = holds_all || mutant::is(Mutant::WholeTooEarly);
+        let is_ready = follows && holds_all && self.has_heard_all_voters();
+        if self.hard_state.standing != Standing::Fenced || !is_ready {
+            return;
+        }
+        self.hard_state.standing = Standing::Whole;
+        // It may have voted in this term before it forgot. The leader has the term anyway.
+        self.hard_state.voted_for.get_or_insert(from);
+        self.memory.evidence = None;
+        // What the disk had at the start is no measure any more.
+        if let Some(asked) = &mut self.memory.asked {
+            asked.is_first = false;
+        }
+        self.end_asking();
+        let standing = Standing::Whole;
+        effects.push(Effect::StandingChanged { standing });
+    }
+
+    /// An append of the leader would replace the committed entry at `index`.
+    pub(crate) fn contradict(
+        &mut self,
+        from: ReplicaNumber,
+        index: Index,
+        effects: &mut Vec<Effect>,
+    ) {
+        assert!(
+            index <= self.commit_index,
+            "{index} is not committed, only {}",
+            self.commit_index
+        );
+        let committed = self.log.position_at(index).unwrap_or(self.log.floor());
+        self.split(from, committed, effects);
+        let term = self.hard_state.term;
+        let contradiction = Contradiction { term, committed };
+        self.send(from, Message::Contradiction(contradiction), effects);
+    }
+
+    /// A follower keeps a committed entry where this leader has another one.
+    pub(crate) fn on_contradiction(
+        &mut self,
+        from: ReplicaNumber,
+        it: Contradiction,
+        effects: &mut Vec<Effect>,
+    ) {
+        let own = self.log.position_at(it.committed.index);
+        let differs = own.is_some_and(|own| own != it.committed);
+        let is_current = it.term == self.hard_state.term && self.is_leader();
+        if is_current && differs && self.memory.heals && self.configuration().is_voter(from) {
+            self.split(from, it.committed, effects);
+        }
+    }
+
+    pub(crate) fn split(
+        &mut self,
+        with: ReplicaNumber,
+        committed: Position,
+        effects: &mut Vec<Effect>,
+    ) {
+        let remembered = Remembered {
+            committed,
+            ..Remembered::default()
+        };
+        let evidence = Evidence {
+            by: with,
+            remembered,
+        };
+        self.memory.evidence = Some(Box::new(evidence));
+        if self.hard_state.standing != Standing::Split {
+            self.lose_standing(Standing::Split, effects);
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "fence_tests.rs"]
+mod tests;

@@ -1,0 +1,135 @@
+//! A group that cannot get its quorum back continues with the log of one replica, because an operator says so.
+//!
+//! ```text
+//!   voters 1 2 3: 2 and 3 are gone, or stand still   ──take_over──>   voter 1, learners 4 5 on the nodes of 2 and 3
+//! ```
+//!
+//! It leads alone, in a new term. Its first entries there name itself as the only voter, and a learner for each node
+//! that had another one. The host fills them, and makes them voters. What only other replicas had is lost.
+//!
+//! Nobody else may go on with the old voters. Those that can be reached stand aside first, for good. Those that cannot
+//! must never return: the operator answers for that.
+
+use crate::interface::configuration::{Configuration, Member};
+use crate::interface::effects::Effect;
+use crate::interface::entry::{Position, Standing};
+use crate::replica::Replica;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use margay_types::ReplicaNumber;
+
+impl Replica {
+    /// Leads alone from now on, whatever others have. `learners` are new replicas in the places of the others. If the
+    /// process ends before that is durable, nothing has changed.
+    ///
+    /// # Panics
+    /// If this replica has no vote.
+    pub fn take_over(&mut self, learners: Vec<Member>, effects: &mut Vec<Effect>) {
+        assert!(self.may_be_needed(), "{} never votes", self.number);
+        let mut members = self.configurations.iter().flat_map(|(_, it)| it.members());
+        let own = members.find(|member| member.number == self.number);
+        let alone = Configuration {
+            voters: own.into_iter().collect(),
+            ..Configuration::default()
+        };
+        drop(members);
+        let lasting = Configuration {
+            learners,
+            ..alone.clone()
+        };
+        self.memory.taken_over = Some(Box::new(lasting));
+        self.memory.evidence = None;
+        self.memory.asked = None;
+        self.become_follower(self.hard_state.term, effects);
+        // Of those that are kept, the first one is committed.
+        self.configurations.truncate(1);
+        if let Some((index, configuration)) = self.configurations.first_mut() {
+            *configuration = alone;
+            effects.push(Effect::ConfigurationChanged { index: *index });
+        }
+        self.note_who_votes();
+        if !self.hard_state.standing.is_whole() {
+            self.hard_state.standing = Standing::Whole;
+            let standing = Standing::Whole;
+            effects.push(Effect::StandingChanged { standing });
+        }
+        self.settle(effects);
+    }
+
+    /// Stands aside for good, because an operator lets the group continue with the log of replica `kept`.
+    pub fn stand_aside(&mut self, kept: ReplicaNumber, effects: &mut Vec<Effect>) {
+        self.split(kept, Position::ZERO, effects);
+        self.settle(effects);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::interface::effects::Role;
+    use crate::interface::entry::{EntryKind, EntryView};
+    use crate::tests::stage::*;
+    use alloc::vec;
+
+    /// Nobody answers, and it has an entry that was not committed.
+    #[test]
+    fn a_replica_that_takes_over_leads_alone_and_keeps_its_whole_log() {
+        let mut stage = Stage::started(voters(&[1, 2, 3]), &[1, 1]);
+        let learners = members(&[4, 5]);
+        stage
+            .replica
+            .take_over(learners.clone(), &mut stage.effects);
+        stage.tick(1);
+        stage.write_all();
+        stage.write_all();
+        assert_eq!(stage.replica.role(), Role::Leader);
+        assert_eq!(
+            stage.replica.commit_index(),
+            index(4),
+            "and two entries of its own"
+        );
+        let configuration = stage.replica.configuration();
+        assert_eq!(configuration.voters, members(&[1]));
+        assert_eq!(configuration.learners, learners);
+    }
+
+    #[test]
+    fn a_replica_that_stands_aside_gives_no_vote_again() {
+        let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1]);
+        stage.replica.stand_aside(number(3), &mut stage.effects);
+        stage.write_all();
+        stage.tick(10 * ELECTION_TICKS);
+        assert_eq!(stage.replica.role(), Role::Follower);
+        assert_eq!(stage.replica.standing(), Standing::Split);
+        let evidence = stage.replica.evidence().expect("who goes on");
+        assert_eq!(evidence.by, number(3));
+        // A fenced or split replica cannot lead, but may be the one that is kept.
+        stage.replica.take_over(vec![], &mut stage.effects);
+        stage.tick(1);
+        stage.write_all();
+        assert_eq!(stage.replica.role(), Role::Leader);
+    }
+
+    /// Their leader is heard before this one leads, and changes the members. Much later, this one is elected.
+    #[test]
+    fn a_replica_whose_group_has_a_leader_after_all_does_not_take_over_later() {
+        let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 1]);
+        stage
+            .replica
+            .take_over(members(&[4, 5]), &mut stage.effects);
+        let next = with_learners(&[1, 2, 3], &[4]);
+        let mut payload = vec![];
+        next.encode(&mut payload);
+        let change = EntryView {
+            position: position(5, 3),
+            kind: EntryKind::Configuration,
+            size_bytes: 99,
+            payload: &payload,
+        };
+        stage.on_append(2, append(5, position(1, 2), 3, 3), &[change]);
+        stage.write_all();
+        stage.campaign();
+        stage.win();
+        assert_eq!(*stage.replica.configuration(), next);
+    }
+}

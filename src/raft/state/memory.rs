@@ -1,0 +1,141 @@
+//! What this replica remembers of the other members, and what it asked them about itself.
+
+use crate::interface::configuration::Configuration;
+use crate::interface::entry::Position;
+use crate::interface::recollection::{Memory, Remembered};
+use crate::state::log::Log;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use margay_types::{Index, ReplicaNumber, Term};
+
+/// The memory of one replica.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Memories {
+    /// Do all members know how to ask and how to answer?
+    pub(crate) heals: bool,
+    /// Was the replica created by this process?
+    pub(crate) is_newborn: bool,
+    /// Ticks since the last write, saturating.
+    pub(crate) ticks: u32,
+    /// Did a member promise something since then?
+    pub(crate) is_changed: bool,
+    /// The last committed entry of the last write.
+    committed: Position,
+    /// Sorted by number.
+    members: Vec<(ReplicaNumber, Remembered)>,
+    /// Present while there is something to ask.
+    pub(crate) asked: Option<Box<Asked>>,
+    /// What proved that this replica forgot something, or that others did.
+    pub(crate) evidence: Option<Box<Evidence>>,
+    /// The members to write down when this replica leads, because an operator lets it take over.
+    pub(crate) taken_over: Option<Box<Configuration>>,
+}
+
+/// What a replica found out about itself since its start.
+#[derive(Clone, Debug)]
+pub(crate) struct Asked {
+    /// Do promises wait for the answers, as long as the start is silent? Not of a replica that is alone.
+    pub(crate) is_first: bool,
+    /// The term and the last entry when it began to ask.
+    pub(crate) term: Term,
+    pub(crate) last: Index,
+    /// Who answered.
+    pub(crate) heard: Vec<ReplicaNumber>,
+    /// The age of the replica when it asked all others last.
+    pub(crate) asked_ticks: u32,
+}
+
+/// What a member remembers, and this replica forgot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Evidence {
+    /// The member that remembers.
+    pub by: ReplicaNumber,
+    /// What it remembers.
+    pub remembered: Remembered,
+}
+
+impl Memories {
+    /// What an earlier process wrote down.
+    pub(crate) fn new(memory: Option<Memory>) -> Self {
+        let heals = memory.is_some();
+        let Memory { committed, members } = memory.unwrap_or_default();
+        Self {
+            heals,
+            committed,
+            members,
+            ticks: u32::MAX,
+            ..Self::default()
+        }
+    }
+
+    /// What was written down as committed is committed, unless the log lost it since.
+    pub(crate) fn committed_in(&self, log: &Log) -> Index {
+        let is_held = log.position_at(self.committed.index) == Some(self.committed);
+        match is_held {
+            true => self.committed.index,
+            false => Index::ZERO,
+        }
+    }
+
+    /// What is remembered of a member.
+    pub(crate) fn of(&self, member: ReplicaNumber) -> Remembered {
+        let place = self.place(member).ok();
+        place
+            .and_then(|at| self.members.get(at))
+            .map_or_else(Remembered::default, |(_, remembered)| *remembered)
+    }
+
+    /// A member promised this, and perhaps more before.
+    pub(crate) fn add(&mut self, member: ReplicaNumber, seen: Remembered) {
+        self.replace(member, self.of(member).and(seen));
+    }
+
+    /// Forgets what a member promised before this.
+    pub(crate) fn replace(&mut self, member: ReplicaNumber, seen: Remembered) {
+        if self.of(member) == seen {
+            return;
+        }
+        self.is_changed = true;
+        match self.place(member) {
+            Ok(at) => self.members[at].1 = seen,
+            Err(at) => self.members.insert(at, (member, seen)),
+        }
+    }
+
+    /// A message of that term came from a member.
+    pub(crate) fn note_term(&mut self, member: ReplicaNumber, answered: Term) {
+        if self.heals && self.of(member).answered < answered {
+            let seen = Remembered {
+                answered,
+                ..Remembered::default()
+            };
+            self.add(member, seen);
+        }
+    }
+
+    /// Is there something new since the last write?
+    pub(crate) fn is_stale(&self, committed: Position) -> bool {
+        self.is_changed || self.committed != committed
+    }
+
+    /// What is to be written down now; only of those that are still members.
+    pub(crate) fn take(
+        &mut self,
+        committed: Position,
+        is_member: impl Fn(ReplicaNumber) -> bool,
+    ) -> Memory {
+        self.members.retain(|(number, _)| is_member(*number));
+        self.committed = committed;
+        self.is_changed = false;
+        self.ticks = 0;
+        Memory {
+            committed,
+            members: self.members.clone(),
+        }
+    }
+
+    fn place(&self, member: ReplicaNumber) -> Result<usize, usize> {
+        self.members
+            .binary_search_by_key(&member, |(number, _)| *number)
+    }
+}

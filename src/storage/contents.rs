@@ -94,6 +94,8 @@ pub struct GroupContents {
     pub identity: ReplicaIdentity,
     /// Term and vote of the group.
     pub hard_state: HardState,
+    /// What the replica remembers of the other members.
+    pub recollections: Vec<u8>,
     /// Position of the last entry, or of the checkpoint if there are no entries after it.
     pub last: Position,
     /// The last released position. Its term is known, and all entries after it are in the log.

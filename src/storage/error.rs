@@ -109,6 +109,21 @@ impl StorageError {
         }
     }
 
+    /// The segment whose data are not as they were written, if that is the reason.
+    #[must_use]
+    pub fn damaged_segment(&self) -> Option<u32> {
+        match self {
+            Self::Segment { segment, .. }
+            | Self::Record { segment, .. }
+            | Self::Misplaced { segment, .. } => Some(*segment),
+            Self::Write { .. }
+            | Self::Io { .. }
+            | Self::OutOfRoom
+            | Self::Manifest { .. }
+            | Self::Absent { .. } => None,
+        }
+    }
+
     /// Is this only the result of the node's shutdown, after which its disk starts no more operations?
     #[must_use]
     pub fn is_given_up(&self) -> bool {

@@ -322,6 +322,7 @@ impl<D: Disk> ManifestFiles<D> {
             format: first.format.max(second.format).unwrap_or(FORMAT_FIRST),
             counter: 0,
         };
+        let before = first.copy.clone();
         let chosen = choose(first.copy, second.copy).map_err(|cause| StorageError::Manifest {
             directory: directory.to_owned(),
             cause,
@@ -329,7 +330,12 @@ impl<D: Disk> ManifestFiles<D> {
         files.counter = chosen.copy.counter;
         if !chosen.agree {
             files.make_missing().await?;
-            files.replace(chosen.copy.body.clone()).await?;
+            // The bad one is written first: the good one may be the only one.
+            let mut paths = paths(directory);
+            if before == Ok(chosen.copy.clone()) {
+                paths.reverse();
+            }
+            files.replace_in(&paths, chosen.copy.body.clone()).await?;
             files.sync_names().await?;
         }
         Ok((files, chosen.copy.body))
@@ -358,16 +364,21 @@ impl<D: Disk> ManifestFiles<D> {
     /// # Errors
     /// If the disk fails. Then nothing may depend on the change, nor on its absence.
     pub async fn replace(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
+        let paths = paths(&self.directory);
+        self.replace_in(&paths, body).await
+    }
+
+    async fn replace_in(&mut self, paths: &[PathBuf], body: Vec<u8>) -> Result<(), StorageError> {
         self.counter += 1;
         let bytes = ManifestCopy {
             counter: self.counter,
             body,
         }
         .encode_as(self.kind, self.format);
-        for path in paths(&self.directory) {
-            self.write(&path, &bytes)
+        for path in paths {
+            self.write(path, &bytes)
                 .await
-                .map_err(|error| StorageError::io("write", &path, error))?;
+                .map_err(|error| StorageError::io("write", path, error))?;
         }
         Ok(())
     }
@@ -378,9 +389,10 @@ impl<D: Disk> ManifestFiles<D> {
         self.format
     }
 
-    /// Uses the newest format from the next change on. After that, older versions refuse the directory.
-    pub fn raise_format(&mut self) {
-        self.format = self.kind.format();
+    /// Uses this format from the next change on, if it is newer. After that, older versions refuse the directory.
+    pub fn raise_format(&mut self, format: u16) {
+        assert!(format <= self.kind.format(), "format {format} is unknown");
+        self.format = self.format.max(format);
     }
 
     /// Number of changes so far.

@@ -13,7 +13,7 @@
 //! earlier process life left. `contents` is what recovery passes to `log`.
 //!
 //! Not done: copying live records out of mostly dead segments (record kind `copy`), and moving groups between logs
-//! (`adopt`). Both kinds already have their numbers. Scrubbing is not done either.
+//! (`adopt`). Both kinds already have their numbers.
 
 mod batches;
 pub mod contents;
@@ -33,13 +33,15 @@ pub use device::block::{Block, Pool, Slice};
 pub use device::disk::{Aside, ColdTask, Disk, OpenMode, WriteToken};
 pub use device::{block, disk};
 pub use error::StorageError;
+pub use format::names::SegmentName;
 pub use format::{
     batch, directory, log_manifest, node_manifest, payload, record, segment, witness,
 };
 pub use log::Log;
 pub use log::append::NewEntry;
 pub use log::lent::Lent;
-pub use log::load::Loaded;
+pub use log::load::{ChunkReader, Loaded};
+pub use log::pinned::PinnedCheckpoint;
 pub use log::room::Room;
 pub use memory::batch_memory::Entries;
 pub(crate) use memory::group_table::GroupTable;

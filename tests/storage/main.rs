@@ -17,6 +17,8 @@ mod model;
 #[cfg(feature = "mutants")]
 #[path = "mutants.rs"]
 mod mutants;
+#[path = "remains.rs"]
+mod remains;
 #[path = "space.rs"]
 mod space;
 #[path = "terms.rs"]

@@ -16,6 +16,7 @@ pub(crate) enum Told {
     Create(GroupId, ReplicaNumber),
     Remove(GroupId),
     HardState(GroupId, HardState),
+    Recollections(GroupId, Vec<u8>),
     Truncate(GroupId, Index),
     Entry(GroupId, Position, Payload),
     /// An entry that changes the members of the group.
@@ -30,6 +31,7 @@ pub(crate) enum Told {
 pub(crate) struct GroupModel {
     pub(crate) replica: ReplicaNumber,
     pub(crate) hard_state: HardState,
+    pub(crate) recollections: Vec<u8>,
     pub(crate) entries: BTreeMap<Index, (Term, Payload)>,
     pub(crate) configurations: BTreeSet<Index>,
     pub(crate) checkpoint: Position,
@@ -189,6 +191,7 @@ pub(crate) struct Found {
     pub(crate) why: String,
     pub(crate) replica: ReplicaNumber,
     pub(crate) hard_state: HardState,
+    pub(crate) recollections: Vec<u8>,
     pub(crate) last: Position,
     pub(crate) floor: Position,
     pub(crate) checkpoint: Position,
@@ -207,6 +210,7 @@ impl Found {
                 .identity
                 .map_or(ReplicaNumber::default(), |it| it.replica),
             hard_state: group.hard_state,
+            recollections: group.recollections.clone(),
             last: group.last,
             floor: group.floor,
             checkpoint: group
@@ -247,6 +251,13 @@ fn apply(state: &mut State, told: &Told) {
         }
         Told::HardState(group, hard_state) => {
             state.entry(*group).or_default().hard_state = *hard_state;
+        }
+        Told::Recollections(group, recollections) => {
+            state
+                .entry(*group)
+                .or_default()
+                .recollections
+                .clone_from(recollections);
         }
         Told::Truncate(group, from) => {
             let group = state.entry(*group).or_default();
@@ -293,6 +304,9 @@ fn describe(
                 "group {group}: {:?}, told {:?}",
                 found.hard_state, model.hard_state
             ));
+        }
+        if model.recollections != found.recollections {
+            differences.push(format!("group {group} remembers something else"));
         }
         let checkpoint = (found.checkpoint, found.checkpoint_mark);
         if checkpoint != (model.checkpoint, model.checkpoint_mark) {

@@ -106,7 +106,7 @@ fn a_log_without_a_spare_starts_again_when_the_disk_has_room() {
     for term in 1.. {
         let hard_state = HardState {
             term: Term::new(term),
-            voted_for: None,
+            ..HardState::default()
         };
         let write = WriteId(u64::from(term));
         let is_written = world.log.save_hard_state(GROUP, hard_state, write).is_ok();
@@ -170,7 +170,7 @@ fn promises_outlast_the_making_of_a_spare() {
                 pending = writes.next();
                 let hard_state = HardState {
                     term: Term::new(promised),
-                    voted_for: None,
+                    ..HardState::default()
                 };
                 let saved = log.save_hard_state(GROUP, hard_state, pending.unwrap());
                 assert!(saved.is_ok(), "seed {seed}, step {step}: {saved:?}");

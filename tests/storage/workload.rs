@@ -10,7 +10,7 @@ use margay::limits::SEGMENTS_BEFORE_CHECKPOINT;
 use margay::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
 use margay::storage::record::{RecordFields, RecordKind, RecordView, encode};
 use margay::storage::{Loaded, NewEntry, StorageError};
-use margay_raft::{EntryKind, HardState, Position, WriteId};
+use margay_raft::{EntryKind, HardState, Position, Standing, WriteId};
 use margay_types::{GroupId, Index, LogTime, Random, ReplicaNumber, Term};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -70,7 +70,8 @@ impl Workload {
         }
         let went_well = match self.random.below(27) {
             0..=11 => self.entry(world),
-            12..=13 => self.hard_state(world),
+            12 => self.recollections(world),
+            13 => self.hard_state(world),
             14 => self.truncate(world),
             15 => self.checkpoint(world),
             24..=25 => self.go_on(world),
@@ -190,6 +191,25 @@ impl Workload {
         world.note(told, result)
     }
 
+    /// Writes down what the replica remembers of others, which may be nothing.
+    fn recollections(&mut self, world: &mut World) -> bool {
+        let Some(group) = self.group(world) else {
+            return false;
+        };
+        let length = usize::try_from(self.random.below(4) * 16).unwrap();
+        let recollections = vec![self.random.below(256).to_le_bytes()[0]; length];
+        let result = world.log.save_recollections(group, recollections.clone());
+        world.note(Told::Recollections(group, recollections), result)
+    }
+
+    fn standing(&mut self) -> Standing {
+        match self.random.below(8) {
+            0 => Standing::Split,
+            1..=2 => Standing::Fenced,
+            _ => Standing::Whole,
+        }
+    }
+
     /// Saves a vote in the current term if there is none yet, or else a higher term.
     fn hard_state(&mut self, world: &mut World) -> bool {
         let Some(group) = self.group(world) else {
@@ -197,18 +217,23 @@ impl Workload {
         };
         let now = world.model.state()[&group].hard_state;
         let vote = ReplicaNumber::new(u16::try_from(1 + self.random.below(5)).unwrap());
+        let standing = self.standing();
         let next = match now.voted_for {
             None if now.term > Term::ZERO => HardState {
                 voted_for: Some(vote),
+                standing,
                 ..now
             },
+            Some(_) if now.standing != standing => HardState { standing, ..now },
             _ if self.random.chance(1, 2) => HardState {
                 term: now.term.next(),
                 voted_for: None,
+                standing,
             },
             _ => HardState {
                 term: now.term.next(),
                 voted_for: Some(vote),
+                standing,
             },
         };
         let write = self.next_write();
@@ -264,6 +289,7 @@ impl Workload {
         let next = HardState {
             term: model.last().term.max(model.hard_state.term).next(),
             voted_for: None,
+            standing: model.hard_state.standing,
         };
         let write = self.next_write();
         let result = world.log.save_hard_state(group, next, write);

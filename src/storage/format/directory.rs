@@ -57,6 +57,8 @@ pub enum RunClass {
     Truncation = 4,
     /// Any other record of storage's own.
     Other = 5,
+    /// What is remembered of other members. Without it, an older memory counts, which says less.
+    Recollections = 6,
 }
 
 impl RunClass {
@@ -87,7 +89,10 @@ impl RunClass {
             | RecordKind::CheckpointPointer
             | RecordKind::Copy
             | RecordKind::Witness
-            | RecordKind::Restart => Self::Other,
+            | RecordKind::Restart
+            | RecordKind::Accepted
+            | RecordKind::Recovered => Self::Other,
+            RecordKind::Recollections => Self::Recollections,
         }
     }
 
@@ -96,7 +101,7 @@ impl RunClass {
     pub const fn is_entries(self) -> bool {
         match self {
             Self::Plain | Self::Configuration | Self::Keeping => true,
-            Self::HardState | Self::Truncation | Self::Other => false,
+            Self::HardState | Self::Truncation | Self::Other | Self::Recollections => false,
         }
     }
 
@@ -110,6 +115,7 @@ impl RunClass {
             Self::HardState => "hard_state",
             Self::Truncation => "truncation",
             Self::Other => "other",
+            Self::Recollections => "recollections",
         }
     }
 
@@ -129,6 +135,7 @@ impl RunClass {
             3 => Self::HardState,
             4 => Self::Truncation,
             5 => Self::Other,
+            6 => Self::Recollections,
             _ => return None,
         })
     }

@@ -8,5 +8,6 @@ pub(crate) mod names;
 pub mod node_manifest;
 pub mod payload;
 pub mod record;
+mod record_kind;
 pub mod segment;
 pub mod witness;

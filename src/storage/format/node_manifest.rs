@@ -7,27 +7,46 @@
 //!  56 index of group 0 up to which creations are done, u64
 //!  64 log count u16   66 nodes at formation u16   68 name length u32   72 name of the cluster, 64 bytes
 //! 136 logs, 16 bytes each: id u32 · zero u32 · placement epoch u64
+//!   then, in format 3: the stamp of the groups that the entry at that index of group 0 created, u64 · the genesis
 //! ```
 //!
 //! It is written when the data directory is formatted, at bootstrap, at every start, after a change of placement and
 //! after creations. Until the node joins a cluster, its cluster id and node id are zero. The genesis is in the first
-//! log, as the `created` record of group 0. The cluster id is its hash.
+//! log, as the `created` record of group 0. The cluster id is its hash. The copy here is for a node whose replica of
+//! group 0 is damaged: without it, the node would not know whom to ask for another one.
 
 use crate::limits;
 use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
-use margay_types::{ClusterId, Incarnation, Index, NodeId, ProcessLife, Ticks};
+use margay_types::{ClusterId, Incarnation, Index, NodeId, ProcessLife, Rules, Stamp, Ticks};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest format. Its layout is the same as that of format 1. It means that the logs may contain records of rules
-/// version 2.
-pub const FORMAT: u16 = 2;
+/// The newest format: the logs may contain records of rules 4 and 5. Format 2 means the same for rules 2 and 3.
+pub const FORMAT: u16 = 3;
+
+/// The format that a manifest must have before records of these rules are written.
+#[must_use]
+pub const fn format_of(rules: Rules) -> u16 {
+    match rules.number() {
+        0 | 1 => 1,
+        2 | 3 => 2,
+        _ => FORMAT,
+    }
+}
+
 /// Size of a copy.
-pub const FILE_BYTES: usize =
-    (MANIFEST_HEADER_BYTES + size_of::<HeaderLayout>() + limits::LOGS_MAX * LOG_BYTES)
-        .next_multiple_of(limits::WRITE_UNIT_BYTES);
+pub const FILE_BYTES: usize = (MANIFEST_HEADER_BYTES
+    + size_of::<HeaderLayout>()
+    + limits::LOGS_MAX * LOG_BYTES
+    + STAMP_BYTES
+    + GENESIS_BYTES_MAX)
+    .next_multiple_of(limits::WRITE_UNIT_BYTES);
 
 const LOG_BYTES: usize = 16;
+const STAMP_BYTES: usize = 8;
+
+/// A longer genesis is not kept here. One with seven long names has some 2,000 bytes.
+pub const GENESIS_BYTES_MAX: usize = 3 << 10;
 const _: () = assert!(size_of::<LogLayout>() == LOG_BYTES);
 const _: () = assert!(size_of::<HeaderLayout>() == 136);
 
@@ -61,11 +80,16 @@ pub struct NodeManifest {
     pub honoured_election: Ticks,
     /// Creations in group 0 up to this index are done. They must never create anything again.
     pub created_up_to: Index,
+    /// The stamp of the groups that the entry at this index created. If they have another one now, group 0 has lost
+    /// entries. 0 if it is not known.
+    pub created_stamp: Stamp,
     /// Number of nodes when the cluster was formed; 0 before. If it is 1, no other node has a copy of data that is lost
     /// here.
     pub founders: u16,
     /// All logs of the node, by id.
     pub logs: Vec<LogEntry>,
+    /// The genesis of the cluster. Empty if this copy has none, as in format 1 and 2.
+    pub genesis: Vec<u8>,
 }
 
 /// Byte layout, as drawn above.
@@ -109,8 +133,10 @@ impl NodeManifest {
             shard_count: 0,
             honoured_election: Ticks::new(0),
             created_up_to: Index::ZERO,
+            created_stamp: Stamp::new(0),
             founders: 0,
             logs: Vec::new(),
+            genesis: Vec::new(),
         }
     }
 
@@ -154,6 +180,10 @@ impl NodeManifest {
             };
             bytes.extend_from_slice(log.as_bytes());
         }
+        if self.created_stamp != Stamp::new(0) || !self.genesis.is_empty() {
+            bytes.extend_from_slice(&self.created_stamp.number().to_le_bytes());
+            bytes.extend_from_slice(&self.genesis);
+        }
         bytes
     }
 
@@ -166,11 +196,19 @@ impl NodeManifest {
     }
 
     fn try_parse(body: &[u8]) -> Option<Self> {
-        let (header, logs) = HeaderLayout::ref_from_prefix(body).ok()?;
+        let (header, behind) = HeaderLayout::ref_from_prefix(body).ok()?;
         let count = usize::from(header.logs.get());
-        if count > limits::LOGS_MAX || logs.len() != count * LOG_BYTES {
+        if count > limits::LOGS_MAX {
             return None;
         }
+        let (logs, behind) = behind.split_at_checked(count * LOG_BYTES)?;
+        let (created_stamp, genesis) = match behind {
+            [] => (0, behind),
+            _ => {
+                let (stamp, genesis) = behind.split_first_chunk()?;
+                (u64::from_le_bytes(*stamp), genesis)
+            }
+        };
         let name = header
             .name
             .get(..usize::try_from(header.name_length.get()).ok()?)?;
@@ -193,8 +231,10 @@ impl NodeManifest {
             shard_count: header.shard_count.get(),
             honoured_election: Ticks::new(header.honoured_election.get()),
             created_up_to: Index::new(header.created_up_to.get()),
+            created_stamp: Stamp::new(created_stamp),
             founders: header.founders.get(),
             logs,
+            genesis: genesis.to_vec(),
         })
     }
 }
@@ -214,11 +254,13 @@ mod tests {
             shard_count: 5,
             honoured_election: Ticks::new(30),
             created_up_to: Index::new(6),
+            created_stamp: Stamp::new(0),
             founders: 9,
             logs: vec![LogEntry {
                 id: 7,
                 placement_epoch: 8,
             }],
+            genesis: Vec::new(),
         }
     }
 
@@ -239,13 +281,24 @@ mod tests {
 
     #[test]
     fn what_is_encoded_reads_back_and_cuts_are_refused() {
-        let bytes = manifest().encode();
-        assert_eq!(NodeManifest::parse(&bytes), Ok(manifest()));
-        for length in 0..bytes.len() {
-            assert_eq!(
-                NodeManifest::parse(&bytes[..length]),
-                Err(ManifestError::Body)
-            );
+        let plain = manifest();
+        let stamped = NodeManifest {
+            created_stamp: Stamp::new(7),
+            ..manifest()
+        };
+        let plain_length = plain.encode().len();
+        let whole = NodeManifest {
+            genesis: b"genesis".to_vec(),
+            ..manifest()
+        };
+        assert_eq!(NodeManifest::parse(&whole.encode()), Ok(whole));
+        for manifest in [plain, stamped] {
+            let bytes = manifest.encode();
+            assert_eq!(NodeManifest::parse(&bytes), Ok(manifest));
+            for length in (0..bytes.len()).filter(|length| *length != plain_length) {
+                let cut = NodeManifest::parse(&bytes[..length]);
+                assert_eq!(cut, Err(ManifestError::Body));
+            }
         }
     }
 

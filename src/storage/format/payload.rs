@@ -6,13 +6,14 @@
 //!  kind               header term   header index     payload
 //!  created            recovery no.  0                replica number u16 · zero u16 · name length u32 · incarnation 16
 //!                                                     · name · description (written by the shard)
-//!  hard state         term          0                voted for u16 (0: nobody) · zero u16 · zero u32
+//!  hard state         term          0                voted for u16 (0: nobody) · standing u16 · zero u32
 //!  head               hard term     last index       see [`Head`]
 //!  truncation         term          first gone       nothing
 //!  marks              0             greatest `released by`   items: index u64 · released by u64 · part u16 · zero 6
 //!  checkpoint chunk   0             C                stream epoch u64 · number u32 · zero u32 · bytes
 //!  checkpoint pointer term at C     C                see [`CheckpointPointer`]
 //!  group removed      0             0                nothing
+//!  recollections      0             0                encoded by `raft`
 //!  restart            0             last kept batch  its header's hash 16 · process life u64 · recovery epoch u64
 //! ```
 //!
@@ -20,7 +21,7 @@
 
 use crate::storage::format::names::HeaderHash;
 use crate::storage::format::record::{RecordKind, RecordView};
-use margay_raft::{HardState, Position};
+use margay_raft::{HardState, Position, Standing};
 use margay_types::{Incarnation, Index, ProcessLife, ReplicaNumber, Term};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -101,8 +102,8 @@ impl Created {
 #[repr(C)]
 struct HardStateLayout {
     voted_for: U16,
-    zero: U16,
-    zero_too: U32,
+    standing: U16,
+    zero: U32,
 }
 
 /// Encodes the payload of a hard state. The term goes into the header.
@@ -110,8 +111,8 @@ struct HardStateLayout {
 pub fn encode_hard_state(hard_state: &HardState) -> [u8; 8] {
     let layout = HardStateLayout {
         voted_for: number(hard_state.voted_for),
-        zero: U16::ZERO,
-        zero_too: U32::ZERO,
+        standing: U16::new(hard_state.standing.number()),
+        zero: U32::ZERO,
     };
     zerocopy::transmute!(layout)
 }
@@ -120,10 +121,13 @@ pub fn encode_hard_state(hard_state: &HardState) -> [u8; 8] {
 #[must_use]
 pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
     let layout = HardStateLayout::ref_from_bytes(record.payload()).ok()?;
-    let own = record.kind() == RecordKind::HardState;
-    own.then(|| HardState {
+    if record.kind() != RecordKind::HardState {
+        return None;
+    }
+    Some(HardState {
         term: record.term(),
         voted_for: replica(layout.voted_for),
+        standing: Standing::from_number(layout.standing.get())?,
     })
 }
 
@@ -131,7 +135,8 @@ pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
 ///
 /// ```text
 ///   0 incarnation 16   16 replica u16   18 voted for u16   20 last term u32
-///  24 checkpoint u64   32 stream epoch u64   40 configuration index u64   48 recovery number u32   52 zero u32
+///  24 checkpoint u64   32 stream epoch u64   40 configuration index u64   48 recovery number u32   52 standing u16
+///  54 zero u16
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
@@ -165,7 +170,8 @@ struct HeadLayout {
     stream_epoch: U64,
     configuration: U64,
     recovery_number: U32,
-    zero: U32,
+    standing: U16,
+    zero: U16,
 }
 
 /// Bytes of the payload of a head record.
@@ -185,7 +191,8 @@ impl Head {
             stream_epoch: U64::new(self.stream_epoch),
             configuration: U64::new(self.configuration.number()),
             recovery_number: U32::new(self.recovery_number),
-            zero: U32::ZERO,
+            standing: U16::new(self.hard_state.standing.number()),
+            zero: U16::ZERO,
         };
         zerocopy::transmute!(layout)
     }
@@ -204,6 +211,7 @@ impl Head {
             hard_state: HardState {
                 term: record.term(),
                 voted_for: replica(layout.voted_for),
+                standing: Standing::from_number(layout.standing.get())?,
             },
             last: Position {
                 term: Term::new(layout.last_term.get()),
@@ -273,7 +281,7 @@ const _: () = assert!(size_of::<ChunkLayout>() == CHUNK_HEADER_BYTES);
 /// The start of a chunk record's payload. The bytes of the chunk follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChunkHeader {
-    /// Counts refills of the replica. 0 for its own checkpoints.
+    /// Counts refills of the replica. Its own checkpoints repeat the number of the last one.
     pub stream_epoch: u64,
     /// Number of the chunk in its stream.
     pub number: u32,
@@ -336,7 +344,7 @@ pub struct CheckpointPointer {
     /// The last released position when the pointer was written. The log of another member may end exactly there. The
     /// previous checkpoint, which contained this position, is replaced by this one.
     pub floor: Position,
-    /// Counts refills of the replica. 0 for its own checkpoints.
+    /// Counts refills of the replica. Its own checkpoints repeat the number of the last one.
     pub stream_epoch: u64,
     /// For a stream: entries up to `at` with a smaller origin are dead. 0 for the replica's own checkpoints.
     pub first_origin: u64,
@@ -531,6 +539,7 @@ mod tests {
             hard_state: HardState {
                 term: Term::new(3),
                 voted_for: Some(ReplicaNumber::new(4)),
+                ..HardState::default()
             },
             last: Position {
                 term: Term::new(2),
@@ -564,8 +573,14 @@ mod tests {
         let hard_state = HardState {
             term: Term::new(1),
             voted_for: Some(ReplicaNumber::new(2)),
+            ..HardState::default()
         };
         assert_eq!(encode_hard_state(&hard_state), [2, 0, 0, 0, 0, 0, 0, 0]);
+        let fenced = HardState {
+            standing: Standing::Fenced,
+            ..hard_state
+        };
+        assert_eq!(encode_hard_state(&fenced), [2, 0, 1, 0, 0, 0, 0, 0]);
         let mark = Mark {
             index: Index::new(1),
             part: 2,
@@ -655,7 +670,7 @@ mod tests {
             hard_state,
             Some(HardState {
                 term: Term::new(7),
-                voted_for: None
+                ..HardState::default()
             })
         );
     }

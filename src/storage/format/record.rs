@@ -18,6 +18,7 @@
 //! The bytes come from disks and networks. A [`RecordView`] exists only for bytes that were checked.
 
 use crate::limits;
+pub use crate::storage::format::record_kind::RecordKind;
 use margay_raft::{EntryKind, EntryView, Position};
 use margay_types::{GroupId, Index, LogTime, Term};
 use zerocopy::little_endian::{U32, U64};
@@ -41,119 +42,6 @@ const _: () = assert!(
     limits::RECORD_BYTES_MAX <= RECORD_PAYLOAD_BYTES_MAX,
     "the largest record must be expressible in three bytes"
 );
-
-/// What a record contains: an entry of a group's log, or data of storage's own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum RecordKind {
-    /// An entry. `raft` and storage use the same numbers for its kinds.
-    Entry(EntryKind),
-    /// A replica was created: its identity and the initial state of its group. This is its checkpoint 0.
-    Created,
-    /// Term and vote of a group.
-    HardState,
-    /// State of a group when a segment began; see [`super::payload::Head`].
-    Head,
-    /// The group's entries from this index on are removed.
-    Truncation,
-    /// Parts of entries that were released.
-    Marks,
-    /// One piece of a checkpoint's stream.
-    CheckpointChunk,
-    /// Completes a checkpoint.
-    CheckpointPointer,
-    /// A group was moved here from another log.
-    Adopt,
-    /// The replica is removed for good.
-    GroupRemoved,
-    /// Another record, copied to the tail with its origin.
-    Copy,
-    /// Which batches became durable recently; see [`super::witness`].
-    Witness,
-    /// The first record of a process life.
-    Restart,
-}
-
-impl RecordKind {
-    /// The number in the record's header. Entries have 1..=12, storage's own records start at 0x20.
-    #[must_use]
-    pub const fn number(self) -> u8 {
-        match self {
-            Self::Entry(kind) => kind.number(),
-            Self::Created => 0x20,
-            Self::HardState => 0x21,
-            Self::Head => 0x22,
-            Self::Truncation => 0x23,
-            Self::Marks => 0x24,
-            Self::CheckpointChunk => 0x25,
-            Self::CheckpointPointer => 0x26,
-            Self::Adopt => 0x27,
-            Self::GroupRemoved => 0x28,
-            Self::Copy => 0x29,
-            Self::Witness => 0x2A,
-            Self::Restart => 0x2B,
-        }
-    }
-
-    /// A short name for people and for programs.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Entry(kind) => entry_name(kind),
-            Self::Created => "created",
-            Self::HardState => "hard_state",
-            Self::Head => "head",
-            Self::Truncation => "truncation",
-            Self::Marks => "marks",
-            Self::CheckpointChunk => "checkpoint_chunk",
-            Self::CheckpointPointer => "checkpoint_pointer",
-            Self::Adopt => "adopt",
-            Self::GroupRemoved => "group_removed",
-            Self::Copy => "copy",
-            Self::Witness => "witness",
-            Self::Restart => "restart",
-        }
-    }
-
-    /// The kind with this number, if this version knows it.
-    #[must_use]
-    pub const fn from_number(number: u8) -> Option<Self> {
-        Some(match number {
-            0x20 => Self::Created,
-            0x21 => Self::HardState,
-            0x22 => Self::Head,
-            0x23 => Self::Truncation,
-            0x24 => Self::Marks,
-            0x25 => Self::CheckpointChunk,
-            0x26 => Self::CheckpointPointer,
-            0x27 => Self::Adopt,
-            0x28 => Self::GroupRemoved,
-            0x29 => Self::Copy,
-            0x2A => Self::Witness,
-            0x2B => Self::Restart,
-            other => match EntryKind::from_number(other) {
-                Some(kind) => Self::Entry(kind),
-                None => return None,
-            },
-        })
-    }
-}
-
-const fn entry_name(kind: EntryKind) -> &'static str {
-    match kind {
-        EntryKind::NoOp => "no_op",
-        EntryKind::Configuration => "configuration",
-        EntryKind::CommandPlain => "command",
-        EntryKind::CommandKeeping => "command_keeping",
-        EntryKind::Open => "open",
-        EntryKind::Close => "close",
-        EntryKind::Expire => "expire",
-        EntryKind::Refresh => "refresh",
-        EntryKind::Tick => "tick",
-        EntryKind::Skip => "skip",
-        EntryKind::Checkpoint => "checkpoint",
-        EntryKind::Settings => "settings",
-    }
-}
 
 /// The header fields of a record, without length and checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -268,6 +156,13 @@ impl<'a> RecordView<'a> {
     /// If there is no complete, intact record of a known kind.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, RecordError> {
         Self::read(bytes, Self::verify)
+    }
+
+    /// The index in the header at the start of `bytes`, if that names this group and term. Nothing else is checked.
+    pub(crate) fn claimed_index(bytes: &[u8], group: GroupId, term: Term) -> Option<Index> {
+        let (header, _) = Header::ref_from_prefix(bytes).ok()?;
+        let fits = (header.group.get(), header.term.get()) == (group.number(), term.number());
+        fits.then(|| Index::new(header.index.get()))
     }
 
     /// Reads the record at the start of `bytes` without checking the checksum. All records in `bytes` must have been
@@ -558,7 +453,7 @@ mod tests {
         let numbers: Vec<u8> = (0..=255)
             .filter(|number| RecordKind::from_number(*number).is_some())
             .collect();
-        let expected: Vec<u8> = (1..=12).chain(0x20..=0x2B).collect();
+        let expected: Vec<u8> = (1..=12).chain(0x20..=0x2E).collect();
         assert_eq!(numbers, expected);
         let kinds = numbers.iter().copied().filter_map(RecordKind::from_number);
         let names: BTreeSet<&str> = kinds.map(RecordKind::name).collect();

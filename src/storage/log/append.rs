@@ -110,6 +110,23 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(place.sequence))
     }
 
+    /// Appends what a replica remembers of the other members. It replaces what was written before, and is repeated in
+    /// every segment.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub fn save_recollections(
+        &mut self,
+        group: GroupId,
+        recollections: Vec<u8>,
+    ) -> Result<Sequence, StorageError> {
+        let own = OwnRecord::new(RecordKind::Recollections, group);
+        let place = self.append_own(own, &[&recollections], Waiter::Nobody)?;
+        self.recollection_bytes_max = self.recollection_bytes_max.max(recollections.len());
+        self.groups.expect_mut(group).recollections = recollections;
+        Ok(Sequence(place.sequence))
+    }
+
     /// Appends a record that removes the group's entries from index `from` on.
     ///
     /// # Errors
@@ -186,6 +203,7 @@ impl<D: Disk> Log<D> {
             group,
             identity,
             hard_state: HardState::default(),
+            recollections: Vec::new(),
             last: Position::ZERO,
             floor: Position::ZERO,
             configurations: vec![Index::ZERO],
@@ -201,6 +219,41 @@ impl<D: Disk> Log<D> {
         self.groups.insert(group, born);
         self.note_group_count();
         Ok(Sequence(place.sequence))
+    }
+
+    /// Creates a replica in the place of an earlier one of the same group, which may be damaged. One batch has both the
+    /// end of the old replica and the birth of the new one, so after a crash there is always exactly one of them.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    ///
+    /// # Panics
+    /// If there are already [`Self::groups_max`] groups, and this one is not among them.
+    pub fn replace_group(
+        &mut self,
+        group: GroupId,
+        created: &Created,
+    ) -> Result<Sequence, StorageError> {
+        let birth = record::record_bytes(created.encode().len());
+        self.open_for_two(record::record_bytes(0), birth)?;
+        let removed = self.remove_group(group)?;
+        let created = self.create_group(group, created)?;
+        assert!(
+            removed == created,
+            "the old replica of group {group} ends in {removed:?}, and the new one begins in {created:?}"
+        );
+        Ok(created)
+    }
+
+    /// An operator let the group continue without its quorum, so it is another one for its clients.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub fn recover_group(&mut self, group: GroupId, number: u32) -> Result<(), StorageError> {
+        let own = OwnRecord::new(RecordKind::Recovered, group).at(Term::new(number), Index::ZERO);
+        self.append_own(own, &[], Waiter::Nobody)?;
+        self.groups.expect_mut(group).on_recovered(number);
+        Ok(())
     }
 
     /// Removes a replica for good. Its records are no longer needed once the returned batch is covered.

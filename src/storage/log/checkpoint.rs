@@ -21,6 +21,9 @@ use crate::storage::log::append::OwnRecord;
 use crate::storage::memory::group_log::NextCheckpoint;
 use crate::storage::memory::ledger::Use;
 use crate::storage::options::{Sequence, Waiter};
+use margay_raft::WriteId;
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Term};
 
 impl<D: Disk> Log<D> {
@@ -108,6 +111,51 @@ impl<D: Disk> Log<D> {
         pointer: &CheckpointPointer,
         configuration: Index,
     ) -> Result<Sequence, StorageError> {
+        self.point(group, pointer, configuration, Waiter::Nobody)
+    }
+
+    /// Writes the pointer of a checkpoint that came as a stream. It replaces the log up to there, and `pointer.tail`
+    /// says whether later entries stay. `write` is reported when the pointer is durable.
+    ///
+    /// # Errors
+    /// As for [`Log::write_chunk`].
+    ///
+    /// # Panics
+    /// If chunks are missing.
+    pub fn write_refill(
+        &mut self,
+        group: GroupId,
+        pointer: &CheckpointPointer,
+        configuration: Index,
+        write: WriteId,
+    ) -> Result<Sequence, StorageError> {
+        let pointer = CheckpointPointer {
+            // Behind every batch with an entry that the state replaces.
+            first_origin: self.next_sequence,
+            ..*pointer
+        };
+        self.point(group, &pointer, configuration, Waiter::Core(write))
+    }
+
+    /// How many refills the group's replica has had. Its checkpoints repeat the number, because recovery ranks them by
+    /// it.
+    #[must_use]
+    pub fn stream_epoch(&self, group: GroupId) -> u64 {
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::RefillUncounted) {
+            return 0;
+        }
+        let pointer = self.groups.expect(group).checkpoint.pointer;
+        pointer.map_or(0, |pointer| pointer.stream_epoch)
+    }
+
+    fn point(
+        &mut self,
+        group: GroupId,
+        pointer: &CheckpointPointer,
+        configuration: Index,
+        waiter: Waiter,
+    ) -> Result<Sequence, StorageError> {
         let state = self.groups.expect_mut(group);
         let bytes_before = state.bytes_of_checkpoints();
         let next = state.next_checkpoint.take();
@@ -152,7 +200,7 @@ impl<D: Disk> Log<D> {
         );
         let own = OwnRecord::new(RecordKind::CheckpointPointer, group)
             .at(pointer.at.term, pointer.at.index);
-        let place = self.append_own(own, &[&pointer.encode()], Waiter::Nobody)?;
+        let place = self.append_own(own, &[&pointer.encode()], waiter)?;
         self.ledger.add(Use::Checkpoint, [place.segment]);
         let state = self.groups.expect_mut(group);
         let stored = StoredCheckpoint {

@@ -1,7 +1,8 @@
 //! Head records repeat the term, vote and position of every group in every segment.
 //!
 //! They are added to batches that are written anyway, a few at a time, until every group of the log has one in the
-//! current segment. So no hard state is older than two segments, and the oldest segment can be freed.
+//! current segment. So no hard state is older than two segments, and the oldest segment can be freed. In front of each
+//! is a record of what the replica remembers of the other members, if it remembers anything.
 
 use crate::limits;
 use crate::storage::device::disk::Disk;
@@ -17,7 +18,7 @@ impl<D: Disk> Log<D> {
     /// record of `kept_bytes`. Called when a batch opens, because under load it is full when it is written, and again
     /// just before it is written.
     pub(super) fn add_heads(&mut self, kept_bytes: usize) {
-        let bytes = record::record_bytes(payload::HEAD_BYTES);
+        let head_bytes = record::record_bytes(payload::HEAD_BYTES);
         for _ in 0..self.heads_per_batch() {
             let Some(from) = self.heads_from else { return };
             let Some(open) = self.open.as_mut() else {
@@ -33,7 +34,17 @@ impl<D: Disk> Log<D> {
             let Some((id, group)) = self.groups.from(from).next() else {
                 break;
             };
-            if !open.batch.has_room_beside(bytes, kept_bytes) {
+            let recollections = &group.recollections;
+            if !recollections.is_empty() {
+                let bytes = record::record_bytes(recollections.len());
+                if !open.batch.has_room_beside(bytes, kept_bytes) {
+                    return;
+                }
+                let own = OwnRecord::new(RecordKind::Recollections, id);
+                let fields = own.fields(open.batch.sequence());
+                open.batch.append(&fields, &[recollections]);
+            }
+            if !open.batch.has_room_beside(head_bytes, kept_bytes) {
                 return;
             }
             let head = group.head();
@@ -49,7 +60,12 @@ impl<D: Disk> Log<D> {
     /// The most bytes of head records that the next batch may take in addition to what is appended.
     pub(super) fn heads_bytes_max(&self) -> usize {
         let missing = self.heads_from.map_or(0, |_| self.heads_per_batch());
-        missing.min(self.groups.len()) * record::record_bytes(payload::HEAD_BYTES)
+        let recollections = match self.recollection_bytes_max {
+            0 => 0,
+            most => record::record_bytes(most),
+        };
+        let head_bytes = record::record_bytes(payload::HEAD_BYTES) + recollections;
+        missing.min(self.groups.len()) * head_bytes
     }
 
     /// Number of head records per batch. It is large enough to reach all groups within half of the fewest batches that

@@ -27,13 +27,15 @@ impl<D: Disk> Log<D> {
             first <= last,
             "entries from {first} to {last} of group {group}"
         );
-        let mut items = self.groups.expect(group).tail.from(first).peekable();
+        let state = self.groups.expect(group);
+        let mut items = state.tail.from(first).peekable();
         if items.peek().is_none() {
             return Lent::Absent;
         }
         let mut entries = Entries::new(first.previous(), bytes_max);
         for item in items {
-            let lender = self.lender(&item);
+            let is_known = item.sequence > state.found_up_to;
+            let lender = self.lender(&item).filter(|_| is_known);
             if !lender.is_some_and(|it| it.lend(&item, (first, last), &mut entries)) {
                 break;
             }

@@ -22,6 +22,7 @@ use crate::storage::format::segment::segment_path;
 use crate::storage::log::Log;
 use crate::storage::memory::index::IndexItem;
 use margay_types::{GroupId, Index};
+use std::collections::VecDeque;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -140,6 +141,46 @@ impl<F: Clone> Stretch<F> {
     }
 }
 
+/// Reads the chunks of a checkpoint, one after the other.
+pub struct ChunkReader<D: Disk> {
+    disk: D,
+    group: GroupId,
+    at: Index,
+    number: u32,
+    left: VecDeque<Span<D::File>>,
+}
+
+impl<D: Disk> ChunkReader<D> {
+    /// The next chunk; `None` after the last.
+    ///
+    /// # Errors
+    /// If it cannot be read, or another record is in its place.
+    pub async fn next(&mut self) -> Option<Result<Vec<u8>, StorageError>> {
+        let span = self.left.pop_front()?;
+        let number = self.number;
+        self.number += 1;
+        Some(read_chunk(&self.disk, (self.group, self.at), number, &span).await)
+    }
+}
+
+async fn read_chunk<D: Disk>(
+    disk: &D,
+    (group, at): (GroupId, Index),
+    number: u32,
+    span: &Span<D::File>,
+) -> Result<Vec<u8>, StorageError> {
+    let (block, skipped) = span.read(disk).await?;
+    let place = Picked::one(group, at, span);
+    let record = place.parse(block.bytes(), skipped)?;
+    let chunk = ChunkHeader::parse(&record);
+    let chunk = chunk.filter(|(header, _)| {
+        header.number == number && record.group() == group && record.index() == at
+    });
+    chunk
+        .map(|(_, bytes)| bytes.to_vec())
+        .ok_or(place.misplaced(at))
+}
+
 impl<D: Disk> Log<D> {
     /// Reads the group's entries from `first` to `last`, as many as `bytes_max` allows but at least one. Only durable
     /// entries are read.
@@ -157,8 +198,20 @@ impl<D: Disk> Log<D> {
             first <= last,
             "entries from {first} to {last} of group {group}"
         );
+        let mut items = self.groups.expect(group).tail.from(first);
+        self.load_items((group, first, last), &mut items, bytes_max)
+    }
+
+    /// The same, with places of a group that this log may not know.
+    ///
+    /// The future returns the same errors as [`Log::load`].
+    pub(in crate::storage) fn load_items(
+        &self,
+        (group, first, last): (GroupId, Index, Index),
+        items: &mut dyn Iterator<Item = IndexItem>,
+        bytes_max: usize,
+    ) -> impl Future<Output = Result<Loaded, StorageError>> + use<D> {
         let durable = self.commit.durable();
-        let items = self.groups.expect(group).tail.from(first);
         let items = items
             .take_while(|item| item.first <= last && item.sequence <= durable)
             .scan(0, |sum, item| {
@@ -228,17 +281,37 @@ impl<D: Disk> Log<D> {
         let disk = self.disk.clone();
         async move {
             let span = span.ok_or(StorageError::Absent { group, index: at })?;
-            let (block, skipped) = span.read(&disk).await?;
-            let place = Picked::one(group, at, &span);
-            let record = place.parse(block.bytes(), skipped)?;
-            let chunk = ChunkHeader::parse(&record);
-            let chunk = chunk.filter(|(header, _)| {
-                header.number == number && record.group() == group && record.index() == at
-            });
-            chunk
-                .map(|(_, bytes)| bytes.to_vec())
-                .ok_or(place.misplaced(at))
+            read_chunk(&disk, (group, at), number, &span).await
         }
+    }
+
+    /// Reads the chunks of the checkpoint that is being written, which has no pointer yet. They must be durable.
+    #[must_use]
+    pub fn read_unfinished(&self, group: GroupId) -> ChunkReader<D> {
+        let next = self.groups.expect(group).next_checkpoint.as_ref();
+        let chunks = next.iter().flat_map(|next| &next.chunks);
+        ChunkReader {
+            disk: self.disk.clone(),
+            group,
+            at: next.map_or(Index::ZERO, |next| next.at),
+            number: 0,
+            left: chunks.map(|place| self.record_span(*place)).collect(),
+        }
+    }
+
+    /// Reads the newest checkpoint of a group. `None` if it has none, or that is not durable yet.
+    #[must_use]
+    pub fn read_newest_checkpoint(&self, group: GroupId) -> Option<ChunkReader<D>> {
+        let checkpoint = &self.groups.expect(group).checkpoint;
+        let is_durable = checkpoint.place.sequence <= self.commit.durable();
+        let chunks = checkpoint.chunks.iter();
+        Some(ChunkReader {
+            disk: self.disk.clone(),
+            group,
+            at: checkpoint.pointer.filter(|_| is_durable)?.at.index,
+            number: 0,
+            left: chunks.map(|place| self.record_span(*place)).collect(),
+        })
     }
 
     /// Reads the `created` record of the group's replica, while that is its checkpoint.

@@ -46,7 +46,7 @@ fn a_full_disk_passes_the_marks_one_by_one_and_hard_states_still_go() {
     assert_eq!(marks, [Room::Free, Room::Soft, Room::Hard]);
     let hard_state = HardState {
         term: Term::new(4),
-        voted_for: None,
+        ..HardState::default()
     };
     log.save_hard_state(GROUP, hard_state, WriteId(1 << 20))
         .unwrap();
@@ -62,7 +62,7 @@ fn a_full_disk_passes_the_marks_one_by_one_and_hard_states_still_go() {
 fn promise(log: &mut Log<TestDisk>, disk: &TestDisk, term: u32) {
     let hard_state = HardState {
         term: Term::new(term),
-        voted_for: None,
+        ..HardState::default()
     };
     let written = log.save_hard_state(GROUP, hard_state, WriteId(u64::from(term)));
     written.unwrap();
@@ -187,7 +187,7 @@ fn memory_for_elections_of_all_groups_is_kept_back() {
         for group in &groups[1..] {
             let hard_state = HardState {
                 term: Term::new(term),
-                voted_for: None,
+                ..HardState::default()
             };
             let write = WriteId(u64::from(term) * 1000);
             log.save_hard_state(*group, hard_state, write).unwrap();

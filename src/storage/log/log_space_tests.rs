@@ -358,3 +358,43 @@ fn truncations_do_not_pile_up_behind_a_checkpoint_at_rest() {
     }
     assert!(log.used_segments() <= 5, "{log:?}");
 }
+
+/// Whatever the open batch has room for. Otherwise a power cut between two batches could leave no replica at all.
+#[test]
+fn a_replica_takes_the_place_of_another_in_one_batch() {
+    let born = |disk: &TestDisk| {
+        let options = RecoveryOptions {
+            log: options(),
+            process_life: ProcessLife::new(2),
+            peers: Peers::Some,
+        };
+        let recovered = run(recover(disk.clone(), Path::new(DIRECTORY), &options)).unwrap();
+        let groups = recovered.groups.into_iter();
+        let mut groups = groups.filter(|group| group.group == GROUP);
+        let found = groups.next().expect("it has a replica");
+        (found.identity.unwrap().replica.number(), found.last.index)
+    };
+    let next = Created {
+        replica: ReplicaNumber::new(4),
+        ..created()
+    };
+    for before in 0..2 * options().runs_max() {
+        let disk = TestDisk::new();
+        let mut log = with_groups(&disk, options());
+        append(&mut log, GROUP, b"of the old one");
+        settle(&mut log, &disk);
+        for term in 0..before {
+            let term = Term::new(u32::try_from(term).unwrap() + 1);
+            let promised = HardState {
+                term,
+                ..HardState::default()
+            };
+            let write = WriteId(u64::from(term.number()) + 100);
+            log.save_hard_state(OTHER, promised, write).unwrap();
+        }
+        log.replace_group(GROUP, &next).unwrap();
+        assert_eq!(log.last(GROUP), Position::ZERO);
+        settle(&mut log, &disk);
+        assert_eq!(born(&disk), (4, Index::ZERO));
+    }
+}

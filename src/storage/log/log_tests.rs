@@ -346,6 +346,7 @@ fn every_segment_gets_a_head_of_every_group() {
     let hard_state = HardState {
         term: Term::new(1),
         voted_for: Some(ReplicaNumber::new(1)),
+        ..HardState::default()
     };
     log.save_hard_state(OTHER, hard_state, WriteId(1)).unwrap();
     while log.segments.len() < 2 {

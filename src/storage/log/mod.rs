@@ -17,13 +17,17 @@
 //! * Nothing is written before the restart batch of this process life is durable. [`LogContents`] exist only then.
 //! * After a failed write, nothing more is written, and every call returns the cause.
 //!
-//! The other methods of the log are in `append`, `checkpoint`, `tail`, `heads`, `room`, `space`, `lent` and `load`.
+//! The other methods of the log are in `append`, `checkpoint`, `tail`, `heads`, `room`, `space`, `lent`, `load`,
+//! `pinned`, `mending` and `doubtful`.
 
 pub(crate) mod append;
 pub(crate) mod checkpoint;
+pub(crate) mod doubtful;
 pub(crate) mod heads;
 pub(crate) mod lent;
 pub(crate) mod load;
+pub(in crate::storage) mod mending;
+pub(crate) mod pinned;
 pub(crate) mod room;
 pub(crate) mod space;
 pub(crate) mod tail;
@@ -46,7 +50,7 @@ use crate::storage::options::{LogOptions, Sequence};
 use crate::storage::segments::spares::{SpareState, Spares};
 use margay_raft::{Position, WriteId};
 use margay_types::{GroupId, Index, Term};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::io;
 use std::rc::Rc;
@@ -89,8 +93,14 @@ pub struct Log<D: Disk> {
     pub(super) ledger: Ledger,
     /// Recovery found damage, so segments are freed oldest first for the rest of this process life.
     pub(super) frees_in_order: bool,
+    /// Numbers of segments with damaged data.
+    pub(super) doubtful: BTreeSet<u32>,
+    /// Numbers of listed segments that lost all their batches.
+    pub(super) lost: Vec<u32>,
     /// Bytes of all groups' checkpoints, including those still being written.
     pub(super) checkpoint_bytes: u64,
+    /// Bytes of the largest record of recollections, without its header.
+    pub(super) recollection_bytes_max: usize,
     /// Number of items in the indexes of all groups, and its limit.
     pub(super) index_items: usize,
     pub(super) index_items_max: usize,
@@ -140,6 +150,8 @@ impl<D: Disk> Log<D> {
         let mut groups = GroupLogs::default();
         let mut ledger = Ledger::default();
         let (mut index_items, mut checkpoint_bytes) = (0, 0);
+        let recollections = contents.groups.iter().map(|it| it.recollections.len());
+        let recollection_bytes_max = recollections.max().unwrap_or(0);
         for group in contents.groups {
             let id = group.group;
             let group = GroupLog::new(group);
@@ -161,7 +173,10 @@ impl<D: Disk> Log<D> {
             spares,
             ledger,
             frees_in_order: contents.is_damaged,
+            doubtful: BTreeSet::new(),
+            lost: contents.held.iter().map(|it| it.name.number).collect(),
             checkpoint_bytes,
+            recollection_bytes_max,
             index_items,
             index_items_max: limits::INDEX_ITEMS_MAX,
             next_sequence: restart.sequence + 1,
@@ -249,6 +264,12 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn groups_max(&self) -> usize {
         groups_max(self.segment_bytes)
+    }
+
+    /// Size of each segment.
+    #[must_use]
+    pub fn segment_bytes(&self) -> u64 {
+        self.segment_bytes
     }
 
     /// Number of groups in this log.

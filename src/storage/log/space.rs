@@ -186,17 +186,27 @@ impl<D: Disk> Log<D> {
 
     /// Segments that are unused but must wait for older ones: their number, and the uses of those older ones.
     fn waiting(&self) -> (usize, BTreeMap<u32, Uses>) {
-        let (mut waiting, mut in_front, mut older) = (0, BTreeMap::new(), BTreeMap::new());
+        let (mut waiting, mut in_front, mut older) = (0, 0, Vec::new());
         for (live, uses) in self.full_segments() {
             let waits = live.keeps_dead || self.frees_in_order;
             if uses != Uses::default() {
-                older.insert(live.name.number, uses);
+                older.push((live.name.number, uses));
             } else if waits && !older.is_empty() {
                 waiting += 1;
-                in_front.clone_from(&older);
+                in_front = older.len();
             }
         }
-        (waiting, in_front)
+        older.truncate(in_front);
+        (waiting, older.into_iter().collect())
+    }
+
+    /// Number of unused segments that wait for older ones, if these are among them.
+    pub(super) fn waiting_behind(&self, mut segments: impl Iterator<Item = u32>) -> usize {
+        let (waiting, in_front) = self.waiting();
+        match segments.any(|segment| in_front.contains_key(&segment)) {
+            true => waiting,
+            false => 0,
+        }
     }
 
     /// Groups whose checkpoints keep `waiting` unused segments from being freed. Empty if entries keep them, too, or
@@ -267,6 +277,7 @@ impl<D: Disk> Log<D> {
         if is_blocked {
             moved.extend(self.checkpoints_in_front(waiting, &in_front));
         }
+        moved.extend(self.doubted_holders());
         holders.extend(moved.into_iter().filter(|id| applied(*id) > Index::ZERO));
         holders.sort_unstable();
         holders.dedup();
@@ -297,6 +308,13 @@ impl<D: Disk> Log<D> {
         self.spares.state().borrow().listed_count()
     }
 
+    /// How many segments more the log may have, if the disk has room for them.
+    #[must_use]
+    pub fn segments_left(&self) -> usize {
+        let listed = self.listed_segments();
+        self.options.segments_max.saturating_sub(listed)
+    }
+
     /// Total size of the segments that hold batches.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
@@ -309,6 +327,19 @@ impl<D: Disk> Log<D> {
         let listed = spares.state().borrow().listed_count();
         let most = self.options.segments_max.saturating_sub(listed) as u64 * self.segment_bytes;
         async move { Ok(disk.free_bytes(spares.directory()).await?.min(most)) }
+    }
+
+    /// No damaged group needs its records any more: new replicas have taken the places of all. Their segments can be
+    /// freed.
+    pub fn let_go_of_damage(&mut self) {
+        for segment in &mut self.segments {
+            segment.live.is_held = false;
+        }
+        if !self.lost.is_empty() {
+            let lost = std::mem::take(&mut self.lost);
+            self.spares.state().borrow_mut().forget(&lost);
+            self.spares.wake();
+        }
     }
 
     /// Frees unused segments and has spares filled. Called now and then, and when room is short.
@@ -325,6 +356,7 @@ impl<D: Disk> Log<D> {
             let Some(freed) = self.segments.remove(at) else {
                 break;
             };
+            self.doubtful.remove(&freed.live.name.number);
             self.spares.state().borrow_mut().free(FreedSegment {
                 name: freed.live.name,
                 file: freed.live.file,

@@ -56,6 +56,16 @@ impl<D: Disk> Log<D> {
         Ok(&mut open.batch)
     }
 
+    /// Makes sure that the next two records, of these sizes, go into the same batch.
+    pub(super) fn open_for_two(&mut self, first: usize, second: usize) -> Result<(), StorageError> {
+        let open = self.open.as_ref();
+        if open.is_some_and(|open| !open.batch.has_room_beside(first, second)) {
+            self.close();
+        }
+        self.open_for(first + second + directory::RUN_BYTES)?;
+        Ok(())
+    }
+
     /// Closes the open batch to new records. It keeps its place in the segment until it is written. If many small
     /// records filled its directory, most of its block is still unused and goes to the next batch.
     fn close(&mut self) {
@@ -85,6 +95,9 @@ impl<D: Disk> Log<D> {
         if lead == Lead::SegmentHeader {
             self.switch_segment()?;
         }
+        if !fits {
+            self.spares.state().borrow_mut().on_used_up();
+        }
         let left = self.segment_bytes - self.tail_offset;
         let bytes_max = usize::try_from(left)
             .unwrap_or(usize::MAX)
@@ -110,6 +123,10 @@ impl<D: Disk> Log<D> {
     /// much of the disk as a full one.
     fn leaves_unfilled(&self) -> bool {
         let segment = self.segments.back().expect("a log writes to a segment");
+        let is_doubtful = self.doubtful.contains(&segment.live.name.number);
+        if is_doubtful && self.spares.state().borrow().ready_count() > limits::RESERVE_SEGMENTS {
+            return true;
+        }
         segment.live.name.is_unfilled()
             && self.tail_offset >= self.segment_bytes / limits::UNFILLED_SHARE
             && self.spares.state().borrow().has_filled()

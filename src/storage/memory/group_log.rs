@@ -45,6 +45,10 @@ pub(crate) struct GroupLog {
     pub(crate) checkpoint_covered: Index,
     pub(crate) next_checkpoint: Option<NextCheckpoint>,
     pub(crate) identity: ReplicaIdentity,
+    /// What the replica remembers of the other members, as last written.
+    pub(crate) recollections: Vec<u8>,
+    /// Entries in batches up to this one are read from disk: the index does not know their runs in memory.
+    pub(crate) found_up_to: u64,
 }
 
 impl GroupLog {
@@ -56,6 +60,7 @@ impl GroupLog {
             .map_or(Index::ZERO, |at| at.at.index);
         let group = Self {
             identity: contents.identity,
+            recollections: contents.recollections,
             hard_state: contents.hard_state,
             last: contents.last,
             floor: contents.floor,
@@ -68,6 +73,7 @@ impl GroupLog {
             next_checkpoint: None,
             noted_at: 0,
             noted_in: 0,
+            found_up_to: 0,
         };
         assert!(
             group.tail.is_whole(),
@@ -82,6 +88,11 @@ impl GroupLog {
             );
         }
         group
+    }
+
+    /// The group has this recovery number now.
+    pub(crate) fn on_recovered(&mut self, number: u32) {
+        self.identity.recovery_number = number;
     }
 
     /// Index of the newest checkpoint, durable or not.

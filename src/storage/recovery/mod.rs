@@ -16,13 +16,14 @@
 //! The modules, each of which uses only those below it:
 //!
 //! ```text
-//!   restarting   continues the log                    inspecting   what tools show of it
+//!   restarting   continues the log, and repairs       inspecting   what tools show of it
 //!   judging      which batches are the log, and what each group may do
 //!   reading      bytes, batches, records
 //! ```
 //!
 //! A single node decides only what is certain without its peers. If a group lost anything that it may have promised, it
-//! is reported and does not serve, and none of its data is freed. All other groups serve.
+//! is reported and does not serve, and none of its data is freed. All other groups serve. If only entries are missing,
+//! those of others repair it.
 
 pub(crate) mod inspecting;
 pub(crate) mod judging;
@@ -31,6 +32,8 @@ mod restarting;
 
 pub use judging::merge::FoundCheckpoint;
 pub use judging::verdict::{Damage, GroupStatus, RecoveredGroup, TermRun};
+pub use judging::wound::{Hole, Wound};
+pub use reading::check::is_intact;
 pub use reading::fact::{Origin, Place};
 pub use restarting::order::{Peers, RecoveryError, RecoveryOptions};
 
@@ -156,7 +159,7 @@ async fn contents<D: Disk>(
         .iter()
         .any(|group| group.status != GroupStatus::Serves);
     // Beside a segment whose batches are unknown, a freed segment would look lost, too.
-    let is_damaged = is_held || restarted.roles.has_lost_name;
+    let is_damaged = restarted.roles.has_lost_name;
     let segments = restarted.roles.open_used(&files, is_held, keepers).await?;
     let spares = restarted.roles.open_spares(&files).await?;
     let groups: Vec<GroupContents> = groups.iter_mut().filter_map(contents_of).collect();

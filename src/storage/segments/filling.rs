@@ -9,6 +9,9 @@
 //! and a durable write waits for both. To avoid that, segments are filled once with zeros before they are used. A new
 //! log does not wait for this: it starts in a segment that is only reserved, with a second one as its reserve.
 //! [`super::spares`] fills others while the log is already in use.
+//!
+//! A log that grows faster than segments are filled would write every byte twice. So filling stops when the log needs
+//! the segment. It has generation 1 all the same: the log's own large batches fill the rest.
 
 use crate::limits;
 use crate::storage::device::block::Block;
@@ -23,17 +26,25 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+/// How filling goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pace {
+    AtOnce,
+    After(Duration),
+    /// The rest stays only reserved. It reads as zeros, too.
+    Stop,
+}
+
 /// Creates a file of a segment's size, fills it with zeros and syncs it. An existing file is left over from an
-/// interrupted filling, and is removed first. `pause` is called after each piece. It returns how long to wait, or
-/// `None` to continue at once.
+/// interrupted filling, and is removed first. `pace` is asked after each piece.
 pub(crate) async fn fill<D: Disk>(
     disk: &D,
     path: &Path,
     size_bytes: u64,
-    pause: impl Fn() -> Option<Duration>,
+    pace: impl Fn() -> Pace,
 ) -> io::Result<D::File> {
     let file = reserve(disk, path, size_bytes).await?;
-    write_zeros(disk, &file, size_bytes, pause).await?;
+    write_zeros(disk, &file, size_bytes, pace).await?;
     Ok(file)
 }
 
@@ -60,7 +71,7 @@ pub(crate) async fn write_zeros<D: Disk>(
     disk: &D,
     file: &D::File,
     size_bytes: u64,
-    pause: impl Fn() -> Option<Duration>,
+    pace: impl Fn() -> Pace,
 ) -> io::Result<()> {
     let mut zeros = Block::with_capacity(limits::FILL_BYTES);
     zeros.append_zeros(limits::FILL_BYTES);
@@ -75,8 +86,10 @@ pub(crate) async fn write_zeros<D: Disk>(
             return Err(io::ErrorKind::StorageFull.into());
         }
         at += length as u64;
-        if let Some(pause) = pause() {
-            disk.pause(pause).await?;
+        match pace() {
+            Pace::AtOnce => {}
+            Pace::After(pause) => disk.pause(pause).await?,
+            Pace::Stop => break,
         }
     }
     disk.sync(file).await

@@ -14,7 +14,8 @@
 //! A spare is listed in the manifest *before* it is used, so a switch of segments does not write the manifest. It is
 //! also filled before it is used: in small pieces without sync, and then synced once. There are pauses between the
 //! pieces as long as another spare is ready. Only the first segments of a log start unfilled. A log that writes to one
-//! soon switches to a filled segment, and the unfilled ones are filled when there are enough others.
+//! soon switches to a filled segment, and the unfilled ones are filled when there are enough others. The
+//! exception is a log that outruns the filling: see [`super::filling`].
 //!
 //! The number of segments in use rises and falls with every checkpoint. So a spare is surplus only if it was not needed
 //! during many switches. If spares were removed as soon as there are more than wanted, they would soon have to be
@@ -30,7 +31,7 @@ use crate::storage::format::log_manifest::{FullSegment, LogManifest, SegmentEntr
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::segment::segment_path;
 use crate::storage::manifest::ManifestFiles;
-use crate::storage::segments::filling::{fill, write_zeros};
+use crate::storage::segments::filling::{Pace, fill, write_zeros};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -63,17 +64,22 @@ pub(crate) struct SpareState<F> {
     fewest_ready: usize,
     /// Number of spares that were not needed for a long time.
     too_many: usize,
+    /// For this many more switches, new segments are not filled.
+    outrun_switches: usize,
     is_running: bool,
     /// The last attempt to create a segment found no room on the disk.
     is_disk_full: bool,
     /// One more attempt is allowed.
     may_try_again: bool,
     failure: Option<StorageError>,
+    /// The manifest lists files that are not needed any more.
+    pub(crate) is_stale: bool,
 }
 
 /// The next piece of work for the task.
 #[derive(Debug)]
 enum Step<F> {
+    List,
     Recycle(FreedSegment<F>),
     Remove(SpareSegment<F>),
     Fill(u32),
@@ -94,6 +100,7 @@ impl<F: Clone> SpareState<F> {
             taken: 0,
             fewest_ready: ready.len(),
             too_many: 0,
+            outrun_switches: 0,
             ready: ready.into(),
             freed: VecDeque::new(),
             wanted,
@@ -102,6 +109,7 @@ impl<F: Clone> SpareState<F> {
             is_disk_full: false,
             may_try_again: false,
             failure: None,
+            is_stale: false,
         }
     }
 
@@ -116,6 +124,14 @@ impl<F: Clone> SpareState<F> {
             (self.taken, self.fewest_ready) = (0, self.ready.len());
         }
         taken
+    }
+
+    /// The log has used a segment up, and has taken the next one. If that was the last spare, it outruns the filling.
+    pub(crate) fn on_used_up(&mut self) {
+        self.outrun_switches = match self.ready.len() > limits::RESERVE_SEGMENTS {
+            true => self.outrun_switches.saturating_sub(1),
+            false => limits::OUTRUN_SEGMENTS,
+        };
     }
 
     /// Number of segments that can be taken now.
@@ -151,6 +167,12 @@ impl<F: Clone> SpareState<F> {
         entry.full = Some(full);
     }
 
+    /// These files are lost, and so is nothing that is needed.
+    pub(crate) fn forget(&mut self, numbers: &[u32]) {
+        self.entries.retain(|number, _| !numbers.contains(number));
+        self.is_stale = true;
+    }
+
     /// Takes back a segment that is no longer needed.
     pub(crate) fn free(&mut self, segment: FreedSegment<F>) {
         self.freed.push_back(segment);
@@ -167,7 +189,11 @@ impl<F: Clone> SpareState<F> {
     }
 
     fn has_work(&self) -> bool {
-        self.can_reuse() || self.has_too_many() || self.must_fill() || self.unfilled().is_some()
+        self.is_stale
+            || self.can_reuse()
+            || self.has_too_many()
+            || self.must_fill()
+            || self.unfilled().is_some()
     }
 
     /// Position of an unfilled spare, if there are enough spares to fill it now.
@@ -198,6 +224,9 @@ impl<F: Clone> SpareState<F> {
     }
 
     fn next_step(&mut self) -> Option<Step<F>> {
+        if std::mem::take(&mut self.is_stale) {
+            return Some(Step::List);
+        }
         if let Some(freed) = self.freed.pop_front_if(|freed| is_unpinned(freed)) {
             return Some(Step::Recycle(freed));
         }
@@ -322,6 +351,7 @@ impl<D: Disk> Spares<D> {
         manifest: &mut ManifestFiles<D>,
     ) -> Result<(), StorageError> {
         match step {
+            Step::List => self.write_manifest(manifest).await,
             Step::Recycle(freed) => self.recycle(freed, manifest).await,
             Step::Remove(SpareSegment { name, file }) => {
                 self.state.borrow_mut().entries.remove(&name.number);
@@ -413,9 +443,15 @@ impl<D: Disk> Spares<D> {
 
     /// The pause between two pieces, as long as there is a spare besides the reserve. Without one, the log may soon
     /// have to stop, which is worse than slow writes.
-    fn pace(&self) -> Option<Duration> {
-        let has_spare = self.state.borrow().ready_count() > limits::RESERVE_SEGMENTS;
-        has_spare.then_some(self.pause)
+    fn pace(&self) -> Pace {
+        let state = self.state.borrow();
+        if state.outrun_switches > 0 {
+            Pace::Stop
+        } else if state.ready_count() > limits::RESERVE_SEGMENTS {
+            Pace::After(self.pause)
+        } else {
+            Pace::AtOnce
+        }
     }
 
     async fn write_manifest(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
@@ -435,229 +471,5 @@ impl<D: Disk> Spares<D> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::storage::device::block::Block;
-    use crate::storage::device::disk::OpenMode;
-    use crate::storage::device::test_disk::{TestDisk, TestFile, run};
-    use crate::storage::manifest::ManifestKind;
-    use crate::storage::options::LogOptions;
-    use crate::storage::segments::filling::format_log;
-
-    const DIRECTORY: &str = "data/log-1";
-    const SEGMENT_BYTES: u64 = 128 << 10;
-
-    /// A log with four blank segments. `ready` of them are spares, and `wanted` spares are to be kept.
-    fn spares(disk: &TestDisk, ready: usize, wanted: usize) -> Spares<TestDisk> {
-        let directory = Path::new(DIRECTORY);
-        let segments = (1..=4).map(|number| {
-            let path = segment_path(directory, number);
-            run(fill(disk, &path, SEGMENT_BYTES, || None)).unwrap();
-            let name = SegmentName {
-                number,
-                generation: 1,
-            };
-            SegmentEntry { name, full: None }
-        });
-        let body = LogManifest {
-            log_id: 1,
-            segment_bytes: SEGMENT_BYTES,
-            segments: segments.collect(),
-        };
-        let manifest =
-            ManifestFiles::create(disk.clone(), directory, ManifestKind::Log, body.encode());
-        let manifest = run(manifest).unwrap();
-        let listed = listed(disk);
-        let segment = |entry: &SegmentEntry| {
-            let path = segment_path(directory, entry.name.number);
-            let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
-            SpareSegment {
-                name: entry.name,
-                file,
-            }
-        };
-        let ready = listed.iter().rev().take(ready).map(segment).collect();
-        let state = SpareState::new(listed, ready, wanted, 16);
-        let numbers = (1, SEGMENT_BYTES, Duration::ZERO);
-        Spares::new(disk.clone(), directory.to_owned(), manifest, numbers, state)
-    }
-
-    fn listed(disk: &TestDisk) -> Vec<SegmentEntry> {
-        let directory = Path::new(DIRECTORY);
-        let (_, body) = run(ManifestFiles::open(
-            disk.clone(),
-            directory,
-            ManifestKind::Log,
-        ))
-        .unwrap();
-        LogManifest::parse(&body).unwrap().segments
-    }
-
-    fn freed(disk: &TestDisk, number: u32) -> FreedSegment<TestFile> {
-        let path = segment_path(Path::new(DIRECTORY), number);
-        let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
-        let name = SegmentName {
-            number,
-            generation: 1,
-        };
-        FreedSegment {
-            name,
-            file,
-            pin: Rc::new(()),
-        }
-    }
-
-    /// Takes `count` spares and frees them again.
-    fn switch(spares: &Spares<TestDisk>, disk: &TestDisk, count: usize) {
-        let mut state = spares.state().borrow_mut();
-        let taken: Vec<_> = (0..count).filter_map(|_| state.take_ready()).collect();
-        assert_eq!(taken.len(), count, "there are spares enough");
-        for SpareSegment { name, file } in taken {
-            let pin = Rc::new(());
-            state.free(FreedSegment { name, file, pin });
-        }
-        drop(state);
-        spares.wake();
-        disk.run_tasks();
-    }
-
-    #[test]
-    fn a_new_spare_is_filled_and_listed_before_it_can_be_taken() {
-        let disk = TestDisk::new();
-        let spares = spares(&disk, 1, 3);
-        spares.wake();
-        disk.run_tasks();
-        assert_eq!(spares.state().borrow().ready_count(), 3);
-        let numbers: Vec<u32> = listed(&disk)
-            .iter()
-            .map(|entry| entry.name.number)
-            .collect();
-        assert_eq!(numbers, [1, 2, 3, 4, 5, 6]);
-        let path = segment_path(Path::new(DIRECTORY), 6);
-        assert_eq!(disk.contents(&path).unwrap().len(), 128 << 10);
-    }
-
-    /// The first segments of a log are not filled. The names show that the next ones are.
-    #[test]
-    fn a_new_log_has_its_spares_filled_while_it_serves() {
-        let disk = TestDisk::new();
-        let directory = Path::new(DIRECTORY);
-        let options = LogOptions {
-            segment_bytes: SEGMENT_BYTES,
-            ..LogOptions::small()
-        };
-        run(format_log(&disk, directory, 1, &options)).unwrap();
-        let manifest = ManifestFiles::open(disk.clone(), directory, ManifestKind::Log);
-        let (manifest, _) = run(manifest).unwrap();
-        let listed = || listed(&disk);
-        let [first, reserve] = listed()[..] else {
-            panic!("one to begin in, and the reserve");
-        };
-        assert!(first.name.is_unfilled() && reserve.name.is_unfilled());
-        let file = run(disk.open(&segment_path(directory, 2), OpenMode::Existing)).unwrap();
-        let name = reserve.name;
-        let state = SpareState::new(listed(), vec![SpareSegment { name, file }], 3, 16);
-        let numbers = (1, SEGMENT_BYTES, Duration::ZERO);
-        let spares = Spares::new(disk.clone(), directory.to_owned(), manifest, numbers, state);
-        spares.wake();
-        disk.run_tasks();
-        let generations = listed().into_iter().map(|entry| entry.name.generation);
-        assert_eq!(generations.collect::<Vec<_>>(), [0, 1, 1, 1]);
-        assert!(spares.state().borrow().has_filled());
-    }
-
-    #[test]
-    fn a_remain_of_an_interrupted_filling_is_filled_anew() {
-        let disk = TestDisk::new();
-        let spares = spares(&disk, 1, 2);
-        let path = segment_path(Path::new(DIRECTORY), 5);
-        let remain = run(disk.open(&path, OpenMode::New)).unwrap();
-        run(disk.write(&remain, 0, Block::holding(b"half").whole())).unwrap();
-        spares.wake();
-        disk.run_tasks();
-        assert_eq!(spares.state().borrow().ready_count(), 2);
-        assert!(disk.contents(&path).unwrap().iter().all(|byte| *byte == 0));
-    }
-
-    #[test]
-    fn segments_that_come_and_go_are_neither_removed_nor_filled() {
-        let disk = TestDisk::new();
-        let spares = spares(&disk, 4, 1);
-        for _ in 0..limits::SPARES_REVIEW_SEGMENTS {
-            switch(&spares, &disk, 3);
-        }
-        let entries = listed(&disk);
-        let numbers: Vec<u32> = entries.iter().map(|entry| entry.name.number).collect();
-        assert_eq!(numbers, [1, 2, 3, 4]);
-        let was_used_anew = |entry: &SegmentEntry| entry.name.generation > 1;
-        assert!(entries.iter().all(was_used_anew), "{entries:?}");
-        assert_eq!(disk.punched.get(), 0);
-    }
-
-    #[test]
-    fn spares_that_nobody_needed_for_long_are_removed_piece_by_piece() {
-        let disk = TestDisk::new();
-        let spares = spares(&disk, 4, 1);
-        for _ in 1..limits::SPARES_REVIEW_SEGMENTS {
-            switch(&spares, &disk, 1);
-        }
-        assert_eq!(listed(&disk).len(), 4, "one could still be needed");
-        switch(&spares, &disk, 1);
-        assert_eq!(listed(&disk).len(), 2, "one was in use, one is to be ready");
-        assert_eq!(spares.state().borrow().ready_count(), 2);
-        assert_eq!(disk.names().len(), 2);
-        assert_eq!(disk.punched.get(), 2 * (128 << 10));
-    }
-
-    #[test]
-    fn a_pinned_segment_waits_until_its_reader_is_done() {
-        let disk = TestDisk::new();
-        let spares = spares(&disk, 1, 2);
-        let segment = freed(&disk, 1);
-        let pin = Rc::clone(&segment.pin);
-        spares.state().borrow_mut().free(segment);
-        spares.wake();
-        disk.run_tasks();
-        assert_eq!(spares.state().borrow().ready_count(), 1);
-        drop(pin);
-        spares.wake();
-        disk.run_tasks();
-        assert_eq!(spares.state().borrow().ready_count(), 2);
-    }
-
-    /// A vote or acknowledgement may wait for the next spare. A read may wait until its result is taken.
-    #[test]
-    fn a_spare_is_made_while_reads_hold_all_that_could_be_used_anew() {
-        let disk = TestDisk::new();
-        let spares = spares(&disk, 0, 2);
-        let held: Vec<_> = (1..=2).map(|number| freed(&disk, number)).collect();
-        let _pins: Vec<_> = held.iter().map(|it| Rc::clone(&it.pin)).collect();
-        for segment in held {
-            spares.state().borrow_mut().free(segment);
-        }
-        spares.wake();
-        disk.run_tasks();
-        assert_eq!(spares.state().borrow().ready_count(), 1);
-    }
-
-    #[test]
-    fn a_full_disk_is_no_failure_and_is_tried_again_only_when_told() {
-        let disk = TestDisk::new();
-        let spares = spares(&disk, 1, 2);
-        disk.free.set(1000);
-        spares.wake();
-        disk.run_tasks();
-        assert!(!spares.state().borrow().can_make());
-        assert!(spares.state().borrow().failure().is_none());
-        disk.free.set(u64::MAX);
-        spares.wake();
-        disk.run_tasks();
-        assert_eq!(spares.state().borrow().ready_count(), 1);
-        spares.state().borrow_mut().try_again();
-        assert!(!spares.state().borrow().can_make(), "nothing is known yet");
-        spares.wake();
-        disk.run_tasks();
-        assert_eq!(spares.state().borrow().ready_count(), 2);
-        assert!(spares.state().borrow().can_make());
-    }
-}
+#[path = "spares_tests.rs"]
+mod tests;

@@ -132,7 +132,7 @@ fn place_of(link: &Link) -> BatchPlace {
             extent: Some(batch.extent()),
             item: None,
         },
-        Link::Lost { sequence, item } => BatchPlace {
+        Link::Lost { sequence, item, .. } => BatchPlace {
             sequence: *sequence,
             fate: Fate::Lost,
             extent: item.as_ref().map(|item| Extent {

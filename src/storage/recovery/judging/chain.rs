@@ -96,7 +96,9 @@ pub(crate) enum Link {
     Kept(FoundBatch),
     /// The batch was durable but cannot be read. Only a witness may describe it.
     Lost {
-        /// Sequence of the batch.
+        /// Sequence of the first of them.
+        first: u64,
+        /// Sequence of the last of them.
         sequence: u64,
         /// Place, header hash and directory of the batch, if a witness is left.
         item: Option<WitnessItem>,
@@ -402,14 +404,42 @@ impl<'a> Walk<'a> {
         if let Some(item) = item {
             self.links.pop();
             self.links.push(Link::Lost {
+                first: item.sequence,
                 sequence: item.sequence,
                 item: Some(item),
             });
         }
     }
 
-    fn lose(&mut self, sequence: u64) {
-        let item = self.witness_item(sequence).cloned();
+    fn lose(&mut self, first: u64) {
+        let item = self.witness_item(first).cloned();
+        // Nothing is known of the batches up to the next one that a batch, a witness or a segment names.
+        let known = [
+            self.batches
+                .range(first + 1..)
+                .next()
+                .map(|(next, _)| *next),
+            self.told.range(first + 1..).next().map(|(next, _)| *next),
+            self.live
+                .iter()
+                .filter_map(LiveSegment::start)
+                .map(|(next, _)| next)
+                .filter(|next| *next > first)
+                .min(),
+            self.full()
+                .map(|full| full.last_sequence)
+                .filter(|last| *last > first)
+                .min(),
+        ];
+        let last = known
+            .into_iter()
+            .flatten()
+            .min()
+            .map_or(first, |next| next - 1);
+        let sequence = match item.is_none() && self.is_covered(last) {
+            true => last,
+            false => first,
+        };
         self.epoch = item.as_ref().map_or(self.epoch, |item| item.recovery_epoch);
         self.tail = Tail {
             sequence: sequence + 1,
@@ -418,7 +448,11 @@ impl<'a> Walk<'a> {
                 .as_ref()
                 .map(|item| (item.segment, item.offset + item.length)),
         };
-        self.links.push(Link::Lost { sequence, item });
+        self.links.push(Link::Lost {
+            first,
+            sequence,
+            item,
+        });
     }
 }
 

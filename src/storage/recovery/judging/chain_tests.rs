@@ -69,9 +69,11 @@ fn kept(chain: &Chain) -> Vec<(u64, u64)> {
 fn lost(chain: &Chain) -> Vec<u64> {
     let lost = chain.links.iter().filter_map(|link| match link {
         Link::Kept(_) => None,
-        Link::Lost { sequence, .. } => Some(*sequence),
+        Link::Lost {
+            first, sequence, ..
+        } => Some(*first..=*sequence),
     });
-    lost.collect()
+    lost.flatten().collect()
 }
 
 #[test]

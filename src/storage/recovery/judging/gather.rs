@@ -157,7 +157,7 @@ pub(crate) async fn tell<D: Disk>(
                 let place = Place::of_batch(&batch.extent(), batch.header.sequence);
                 told.tell(std::mem::take(&mut batch.summary), place);
             }
-            Link::Lost { sequence, item } => {
+            Link::Lost { sequence, item, .. } => {
                 told.damaged_count += 1;
                 let read = match item {
                     Some(item) => reread(window, item).await,

@@ -89,7 +89,7 @@ impl Held {
         }
         let behind = self.take_behind(item.last);
         self.index.push(item);
-        self.grows = behind.is_empty();
+        self.grows = true;
         self.put_back(&behind);
     }
 
@@ -135,7 +135,7 @@ impl Held {
     }
 
     /// Removes the entries after `last` from the index, and returns them as items.
-    fn take_behind(&mut self, last: Index) -> Vec<IndexItem> {
+    pub(crate) fn take_behind(&mut self, last: Index) -> Vec<IndexItem> {
         let first = last.next();
         if self.index.last().is_none_or(|last| last.index < first) {
             return Vec::new();
@@ -150,7 +150,9 @@ impl Held {
         behind
     }
 
-    fn put_back(&mut self, items: &[IndexItem]) {
+    /// Adds these entries behind all others.
+    pub(crate) fn put_back(&mut self, items: &[IndexItem]) {
+        self.grows &= items.is_empty();
         for item in items {
             self.index.push(item);
         }
@@ -183,6 +185,11 @@ impl Held {
         let mut spans: Vec<Span> = good.chain(faulty).collect();
         spans.sort_unstable_by_key(|span| span.first);
         spans
+    }
+
+    /// The places of the good entries, one after the other.
+    pub(crate) fn items(&self) -> impl Iterator<Item = IndexItem> {
+        self.index.all()
     }
 
     /// The places of the good entries.

@@ -8,9 +8,11 @@
 //! | --- | --- |
 //! | entry | takes its index, and replaces an earlier entry there |
 //! | truncation | removes all entries from its index on |
-//! | hard state | the greatest term counts, and in it a vote beats no vote; two votes in one term are corruption |
+//! | hard state | the last standing and the greatest term count, and in it a vote; two votes are corruption |
 //! | checkpoint pointer | the last of the greatest (stream epoch, index) counts; a stream's replaces older entries |
 //! | group removed | removes everything that came before |
+//! | recollections | replace earlier ones |
+//! | accepted | excuses every loss before it |
 //! | head | repeats the state of the group, and so shows what was lost |
 //!
 //! Damaged records take part. A bad entry keeps its index as *faulty*, until a later truncation or entry replaces it.
@@ -71,12 +73,15 @@ pub(crate) struct Merged {
     pub(crate) created: Option<(Created, Place)>,
     pub(crate) head: Option<Head>,
     pub(crate) hard_state: HardState,
+    pub(crate) recollections: Vec<u8>,
     pub(crate) entries: Held,
     pub(crate) configurations: BTreeMap<Index, Vec<u8>>,
     pub(crate) checkpoint: Option<FoundCheckpoint>,
     pub(crate) losses: Vec<(Origin, Loss)>,
     /// Sequence of the last batch with a head record of the group, or with its `created` record.
     pub(crate) head_sequence: u64,
+    /// Sequence of the last batch with an operator's decision to keep what is left.
+    pub(crate) accepted_sequence: u64,
     pub(crate) identity: Option<ReplicaIdentity>,
     pub(crate) chunks: BTreeMap<(u64, Index, u32), Place>,
 }
@@ -135,7 +140,7 @@ fn merge(groups: &mut BTreeMap<GroupId, Merged>, group: GroupId, origin: Origin,
 }
 
 impl Merged {
-    fn apply(&mut self, origin: Origin, record: FoundRecord, place: Place) {
+    pub(crate) fn apply(&mut self, origin: Origin, record: FoundRecord, place: Place) {
         let FoundRecord {
             fields, content, ..
         } = record;
@@ -166,12 +171,29 @@ impl Merged {
                 self.chunks.insert(key, place);
             }
             Content::Pointer(pointer) => self.point(origin, *pointer, place),
+            Content::Recollections(recollections) => self.recollections = recollections,
+            Content::Accepted => {
+                self.losses.clear();
+                self.head_sequence = origin.sequence;
+                self.accepted_sequence = origin.sequence;
+            }
+            Content::Recovered(number) => {
+                if let Some(identity) = &mut self.identity {
+                    identity.recovery_number = number;
+                }
+                if let Some((created, _)) = &mut self.created {
+                    created.recovery_number = number;
+                }
+            }
             Content::Removed | Content::Other => {}
         }
     }
 
     fn store(&mut self, run: &EntryRun, place: Place, between: Between) {
         self.forget_configurations(run.first, run.last);
+        if !self.losses.is_empty() {
+            self.forgive_found(run);
+        }
         let item = IndexItem {
             first: run.first,
             last: run.last,
@@ -183,6 +205,21 @@ impl Merged {
             first_run: 0,
         };
         self.entries.store(&item, between);
+    }
+
+    /// A head record named an entry that was not there. It was written again.
+    fn forgive_found(&mut self, run: &EntryRun) {
+        self.losses.retain(|(_, loss)| match loss {
+            Loss::Head(named) => {
+                named.term != run.term || !(run.first..=run.last).contains(&named.index)
+            }
+            Loss::HardState
+            | Loss::TwoVotes(_)
+            | Loss::Truncation(_)
+            | Loss::Other(_)
+            | Loss::Pointer(_)
+            | Loss::Birth => true,
+        });
     }
 
     /// Removes configurations whose entries are being replaced.
@@ -225,8 +262,15 @@ impl Merged {
     fn promise(&mut self, origin: Origin, hard_state: HardState) {
         self.losses
             .retain(|(lost, loss)| *loss != Loss::HardState || *lost > origin);
-        let HardState { term, voted_for } = hard_state;
+        let HardState {
+            term,
+            voted_for,
+            standing,
+        } = hard_state;
         let known = &mut self.hard_state;
+        if term >= known.term {
+            known.standing = standing;
+        }
         match (known.term.cmp(&term), known.voted_for, voted_for) {
             (std::cmp::Ordering::Less, _, _) => *known = hard_state,
             (std::cmp::Ordering::Equal, Some(before), Some(now)) if before != now => {
@@ -327,6 +371,7 @@ impl Merged {
             }
             RunClass::HardState => self.losses.push((origin, Loss::HardState)),
             RunClass::Truncation => self.losses.push((origin, Loss::Truncation(bad.first))),
+            RunClass::Recollections => {}
             RunClass::Other => self.losses.push((origin, Loss::Other(bad.first))),
         }
     }

@@ -52,6 +52,7 @@ fn hard_state(term: u32, vote: u16) -> Fact {
         Content::HardState(HardState {
             term: Term::new(term),
             voted_for,
+            ..HardState::default()
         }),
     )
 }
@@ -288,4 +289,23 @@ proptest! {
         let (ordered, shuffled) = facts;
         prop_assert_eq!(merge_numbered(ordered), merge_numbered(shuffled));
     }
+}
+
+/// Without the record, the loss of a truncation counts for ever.
+#[test]
+fn what_an_operator_accepted_is_no_damage_any_more() {
+    let origin = |sequence| Origin {
+        sequence,
+        offset: 0,
+    };
+    let lost = |facts: &mut Facts| {
+        facts.tell(GROUP, origin(1), entry(1, 1));
+        facts.tell(GROUP, origin(2), bad(0, 2, 2, RunClass::Truncation));
+    };
+    let losses = |facts: Facts| facts.merge()[&GROUP].losses.len();
+    let mut facts = Facts::default();
+    lost(&mut facts);
+    assert_eq!(losses(facts.clone()), 1);
+    facts.tell(GROUP, origin(3), record(0, 2, Content::Accepted));
+    assert_eq!(losses(facts), 0);
 }

@@ -10,3 +10,4 @@ pub(crate) mod gather;
 pub(crate) mod held;
 pub(crate) mod merge;
 pub(crate) mod verdict;
+pub(crate) mod wound;

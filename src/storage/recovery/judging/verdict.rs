@@ -8,6 +8,7 @@ use crate::storage::format::payload::{Created, Head};
 use crate::storage::memory::index::TailIndex;
 use crate::storage::recovery::judging::held::Span;
 use crate::storage::recovery::judging::merge::{FoundCheckpoint, Loss, Merged};
+use crate::storage::recovery::judging::wound::Wound;
 use crate::storage::recovery::reading::fact::Place;
 use margay_raft::{HardState, Position};
 #[cfg(feature = "mutants")]
@@ -69,6 +70,24 @@ pub enum GroupStatus {
     },
 }
 
+impl GroupStatus {
+    /// Would the replica be whole with some entries of others?
+    fn lacks_only_entries(&self) -> bool {
+        match self {
+            Self::Serves => false,
+            Self::Damaged { reason, .. } => match reason {
+                Damage::Entries | Damage::Configuration | Damage::Gap => true,
+                Damage::HardState
+                | Damage::TwoVotes
+                | Damage::Head
+                | Damage::Truncation
+                | Damage::Checkpoint
+                | Damage::Birth => false,
+            },
+        }
+    }
+}
+
 /// Consecutive entries of one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TermRun {
@@ -91,6 +110,8 @@ pub struct RecoveredGroup {
     pub head: Option<Head>,
     /// Term and vote. If the replica is damaged, it may have promised more than this.
     pub hard_state: HardState,
+    /// What the replica remembers of the other members of its group.
+    pub recollections: Vec<u8>,
     /// The position before the first entry of the contiguous log. It is never after the checkpoint.
     pub floor: Position,
     /// The terms of the entries after the floor.
@@ -107,20 +128,31 @@ pub struct RecoveredGroup {
     pub(crate) index: TailIndex,
     /// Whether the group may act.
     pub status: GroupStatus,
+    /// What a repair needs, if it is damaged.
+    pub(crate) wound: Option<Box<Wound>>,
 }
 
 /// Judges one group. `unnamed` are the sequences of batches with losses that cannot be identified.
 pub(crate) fn judge(group: GroupId, mut merged: Merged, unnamed: &[u64]) -> RecoveredGroup {
+    let accepted = unnamed.partition_point(|lost| *lost < merged.accepted_sequence);
+    let unnamed = &unnamed[accepted..];
     let last = merged.last();
     let checkpoint = merged
         .checkpoint
         .as_ref()
         .map_or(Position::ZERO, |it| it.pointer.at);
     forget_doubtful(&mut merged, checkpoint.index, unnamed);
+    forget_replaced(&mut merged);
     let status = match find_damage(&merged, checkpoint.index, last.index, unnamed) {
         Some((range, reason)) => GroupStatus::Damaged { range, reason },
         None => GroupStatus::Serves,
     };
+    let wound = (status != GroupStatus::Serves).then(|| Wound {
+        group,
+        merged: merged.clone(),
+        unnamed: unnamed.to_vec(),
+        lacks_only_entries: status.lacks_only_entries(),
+    });
     let released = merged
         .checkpoint
         .as_ref()
@@ -140,6 +172,7 @@ pub(crate) fn judge(group: GroupId, mut merged: Merged, unnamed: &[u64]) -> Reco
         created: merged.created,
         head: merged.head,
         hard_state: merged.hard_state,
+        recollections: merged.recollections,
         floor,
         term_runs: term_runs(&spans, floor.index),
         last,
@@ -147,6 +180,7 @@ pub(crate) fn judge(group: GroupId, mut merged: Merged, unnamed: &[u64]) -> Reco
         checkpoint: merged.checkpoint,
         index,
         status,
+        wound: wound.map(Box::new),
     }
 }
 
@@ -170,6 +204,15 @@ fn forget_doubtful(merged: &mut Merged, checkpoint: Index, unnamed: &[u64]) {
     if let Some(latest) = unnamed.iter().max() {
         let is_doubtful = |sequence| sequence <= *latest;
         merged.entries.bury(checkpoint, is_doubtful);
+    }
+}
+
+/// The state of another replica replaced what this one had up to there. The record that said so may be damaged, and
+/// later checkpoints may have taken its place. They all tell a floor that is not below.
+fn forget_replaced(merged: &mut Merged) {
+    let newest = merged.checkpoint.as_ref().map(|it| it.pointer);
+    if let Some(pointer) = newest.filter(|pointer| pointer.stream_epoch > 0) {
+        merged.entries.bury(pointer.floor.index, |_| true);
     }
 }
 
@@ -311,6 +354,8 @@ fn damaged_entries(above: &[Span], checkpoint: Index, last: Index) -> Option<Fin
     for span in above {
         let bad = match (span.first <= expected, span.faulty) {
             (true, None) => None,
+            #[cfg(feature = "mutants")]
+            (true, Some(_)) if mutant::is(Mutant::FaultyEntryCounts) => None,
             (true, Some(_)) => Some((span.first, span.last)),
             (false, _) => {
                 reason = Damage::Gap;

@@ -6,6 +6,7 @@
 //!                       └──window──> one batch after the other
 //! ```
 
+pub(crate) mod check;
 pub(crate) mod fact;
 pub(crate) mod read;
 pub(crate) mod runs;

@@ -35,6 +35,18 @@ pub(crate) struct FoundRecord {
     pub(crate) content: Content,
 }
 
+impl FoundRecord {
+    /// Decodes a record. `None` if it is intact but has impossible values.
+    pub(crate) fn of(record: &RecordView<'_>, offset: u32) -> Option<Self> {
+        Some(Self {
+            fields: *record.fields(),
+            offset,
+            bytes: u32::try_from(record.bytes().len()).ok()?,
+            content: Content::of(record)?,
+        })
+    }
+}
+
 /// The content of a record, as far as recovery uses it. Most records are entries, so large and rare contents are boxed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
@@ -54,6 +66,12 @@ pub(crate) enum Content {
     Chunk(ChunkHeader),
     /// Completes a checkpoint.
     Pointer(Box<CheckpointPointer>),
+    /// What the replica remembers of the other members.
+    Recollections(Vec<u8>),
+    /// An operator keeps what is left of the replica.
+    Accepted,
+    /// The group has this recovery number now.
+    Recovered(u32),
     /// The replica was removed.
     Removed,
     /// A record that recovery does not act on: marks, restarts, witnesses.
@@ -76,7 +94,10 @@ impl Content {
             RecordKind::CheckpointPointer => {
                 Self::Pointer(Box::new(CheckpointPointer::parse(record)?))
             }
+            RecordKind::Recollections => Self::Recollections(record.payload().to_vec()),
             RecordKind::GroupRemoved => Self::Removed,
+            RecordKind::Accepted => Self::Accepted,
+            RecordKind::Recovered => Self::Recovered(record.term().number()),
             RecordKind::Marks
             | RecordKind::Adopt
             | RecordKind::Copy
@@ -91,12 +112,18 @@ impl Content {
     /// the start of a life, and removed or truncated entries are on disk until their segment is freed.
     pub(crate) fn keeps_dead(&self) -> bool {
         match self {
-            Self::Configuration(_) | Self::Truncation | Self::Removed | Self::Other => true,
+            Self::Configuration(_)
+            | Self::Truncation
+            | Self::Removed
+            | Self::Accepted
+            | Self::Other => true,
             Self::Pointer(pointer) => pointer.first_origin > 0,
             Self::Entry(_)
             | Self::Created(_)
             | Self::HardState(_)
             | Self::Head(_)
+            | Self::Recollections(_)
+            | Self::Recovered(_)
             | Self::Chunk(_) => false,
         }
     }
@@ -213,10 +240,8 @@ fn chain_to_end(bytes: &[u8], run: &Run, start: usize, expected: u64) -> Option<
         return None;
     }
     let last = run.first.number() + u64::from(run.count) - 1;
-    let first = RecordView::parse(bytes.get(start..)?)
-        .ok()?
-        .index()
-        .number();
+    // A payload can look like a long record at every offset. A checksum for each would take time by the square.
+    let first = RecordView::claimed_index(bytes.get(start..)?, run.group, run.term)?.number();
     if first <= expected || first > last {
         return None;
     }
@@ -241,12 +266,7 @@ fn belonging<'a>(bytes: &'a [u8], run: &Run, index: u64) -> Option<RecordView<'a
 }
 
 fn found(record: &RecordView<'_>, offset: usize) -> Option<FoundRecord> {
-    Some(FoundRecord {
-        fields: *record.fields(),
-        offset: u32::try_from(offset).ok()?,
-        bytes: u32::try_from(record.bytes().len()).ok()?,
-        content: Content::of(record)?,
-    })
+    FoundRecord::of(record, u32::try_from(offset).ok()?)
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ pub(crate) fn contents_of(group: &mut RecoveredGroup) -> Option<GroupContents> {
             group: group.group,
             identity: group.identity?,
             hard_state: group.hard_state,
+            recollections: group.recollections.clone(),
             last: group.last,
             floor: group.floor,
             configurations: configurations(group),

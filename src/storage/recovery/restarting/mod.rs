@@ -2,10 +2,12 @@
 //!
 //! ```text
 //!   order ──> restart ──roles of the segments, files──> restart batch durable        group: what the log gets
+//!   mending: while the log runs, entries of others repair what was damaged
 //! ```
 
 pub(crate) mod files;
 pub(crate) mod group;
+mod mending;
 pub(crate) mod order;
 pub(crate) mod restart;
 pub(crate) mod roles;

@@ -28,7 +28,7 @@ use crate::storage::recovery::reading::window::Window;
 use crate::storage::recovery::restarting::files::LogFiles;
 use crate::storage::recovery::restarting::order::{RecoveryError, RecoveryOptions};
 use crate::storage::recovery::restarting::roles::{Roles, assign};
-use crate::storage::segments::filling::fill;
+use crate::storage::segments::filling::{Pace, fill};
 use crate::storage::segments::spares::free_number;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
@@ -239,7 +239,10 @@ impl<D: Disk> LogFiles<D> {
         }
         let number = free_number(segments.iter().map(|entry| entry.name.number));
         let path = segment_path(&self.directory, number);
-        let filled = fill(&self.disk, &path, self.manifest.segment_bytes, || None).await;
+        let filled = fill(&self.disk, &path, self.manifest.segment_bytes, || {
+            Pace::AtOnce
+        })
+        .await;
         match filled {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {

@@ -5,7 +5,7 @@ use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
 use crate::storage::format::names::{HeaderHash, SegmentName};
-use crate::storage::recovery::judging::chain::{Chain, LiveSegment, Look};
+use crate::storage::recovery::judging::chain::{Chain, Link, LiveSegment, Look};
 use crate::storage::recovery::restarting::files::LogFiles;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,7 +98,11 @@ fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
     for link in &chain.links {
         let sequence = link.sequence();
         let Some((name, hash)) = link.placed() else {
-            lost_from.get_or_insert(sequence);
+            let first = match link {
+                Link::Lost { first, .. } => *first,
+                Link::Kept(_) => sequence,
+            };
+            lost_from.get_or_insert(first);
             continue;
         };
         let span = spans.entry(name).or_insert(BatchSpan {

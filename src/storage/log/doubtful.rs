@@ -1,0 +1,91 @@
+//! Segments whose data is damaged although the replicas are whole. They are emptied like any others: new checkpoints
+//! take the place of what is there, and members that need old entries get the state. Then the file is written anew.
+
+use crate::storage::device::disk::Disk;
+use crate::storage::error::StorageError;
+use crate::storage::format::names::SegmentName;
+use crate::storage::log::Log;
+use crate::storage::memory::group_log::GroupLog;
+use margay_types::GroupId;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+/// A segment, for a check. Its file is not reused meanwhile.
+#[derive(Clone, Debug)]
+pub struct ToCheck {
+    pub(in crate::storage) directory: PathBuf,
+    pub(in crate::storage) log_id: u32,
+    pub(in crate::storage) segment_bytes: u64,
+    /// The segment.
+    pub name: SegmentName,
+    /// Sequence of its first batch.
+    pub first_sequence: u64,
+    pub(in crate::storage) last_sequence: u64,
+    _pin: Rc<()>,
+}
+
+impl<D: Disk> Log<D> {
+    /// The first segment that begins behind this batch, or else the oldest one. `None` if there is none.
+    #[must_use]
+    pub fn next_to_check(&self, behind_sequence: u64) -> Option<ToCheck> {
+        let covered = self.commit.covered();
+        let is_full = |segment: &&super::Segment<D::File>| {
+            !segment.live.is_held && segment.live.first_sequence <= covered
+        };
+        let full = || self.segments.iter().filter(is_full);
+        let mut behind = full().filter(|segment| segment.live.first_sequence > behind_sequence);
+        let segment = behind.next().or_else(|| full().next())?;
+        Some(ToCheck {
+            directory: self.spares.directory().to_owned(),
+            log_id: self.log_id,
+            segment_bytes: self.segment_bytes,
+            name: segment.live.name,
+            first_sequence: segment.live.first_sequence,
+            last_sequence: segment.live.last_sequence.min(covered),
+            _pin: Rc::clone(&segment.pin),
+        })
+    }
+
+    /// Data in this segment is damaged. It must not be needed any more.
+    pub fn doubt(&mut self, name: SegmentName) {
+        let mut segments = self.segments.iter();
+        if segments.any(|segment| segment.live.name == name) {
+            self.doubtful.insert(name.number);
+        }
+    }
+
+    /// The damaged segment that made a read fail, unless it is known already.
+    #[must_use]
+    pub fn newly_damaged(&self, error: &StorageError) -> Option<SegmentName> {
+        let number = error.damaged_segment()?;
+        let mut names = self.segments.iter().map(|segment| segment.live.name);
+        names.find(|name| name.number == number && !self.doubtful.contains(&number))
+    }
+
+    /// Does the group need anything in a damaged segment?
+    #[must_use]
+    pub fn is_in_doubt(&self, group: GroupId) -> bool {
+        let state = self.groups.expect(group);
+        let mut segments = state.entry_segments().chain(state.checkpoint_segments());
+        !self.doubtful.is_empty() && segments.any(|number| self.doubtful.contains(&number))
+    }
+
+    /// Groups that should take a checkpoint because of damaged segments.
+    pub(super) fn doubted_holders(&self) -> Vec<GroupId> {
+        if self.doubtful.is_empty() {
+            return Vec::new();
+        }
+        let groups = self.groups.from(GroupId::SYSTEM);
+        let helps = |group: &GroupLog| {
+            let is_doubtful = |number: u32| self.doubtful.contains(&number);
+            let checkpoint = group.checkpoint_index();
+            group.checkpoint_segments().any(is_doubtful)
+                || group
+                    .tail
+                    .stretches()
+                    .any(|it| it.last > checkpoint && is_doubtful(it.segment))
+        };
+        let holders = groups.filter(|(_, group)| helps(group));
+        holders.map(|(id, _)| id).collect()
+    }
+}

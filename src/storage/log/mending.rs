@@ -1,0 +1,115 @@
+//! Repairs a damaged replica that the log does not know yet: its missing entries are written again, and then the log
+//! takes it up.
+
+use crate::storage::contents::GroupContents;
+use crate::storage::device::disk::Disk;
+use crate::storage::error::StorageError;
+use crate::storage::format::names::SegmentName;
+use crate::storage::format::payload;
+use crate::storage::format::record::{RecordKind, RecordView};
+use crate::storage::log::Log;
+use crate::storage::log::append::OwnRecord;
+use crate::storage::memory::group_log::GroupLog;
+use crate::storage::memory::ledger::Use;
+use crate::storage::options::Waiter;
+use margay_raft::{EntryKind, HardState};
+use margay_types::{GroupId, Index, Term};
+
+/// Where an entry was written again.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::storage) struct Again {
+    pub(in crate::storage) segment: SegmentName,
+    /// Offset of the batch in the segment.
+    pub(in crate::storage) batch: u32,
+    /// Offset of the record in the batch.
+    pub(in crate::storage) offset: u32,
+    pub(in crate::storage) sequence: u64,
+}
+
+impl<D: Disk> Log<D> {
+    /// Appends an entry of a group that this log does not know, byte for byte.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub(in crate::storage) fn append_again(
+        &mut self,
+        record: &RecordView<'_>,
+    ) -> Result<Again, StorageError> {
+        let placed = self.open_for(record.bytes().len())?.append_framed(record);
+        let open = self.open.as_ref().expect("a record was just placed in it");
+        let again = Again {
+            segment: open.segment,
+            batch: open.offset,
+            offset: placed.offset,
+            sequence: open.batch.sequence(),
+        };
+        if record.kind() == RecordKind::Entry(EntryKind::Configuration) {
+            self.keep_dead();
+        }
+        self.hold();
+        Ok(again)
+    }
+
+    /// Appends the term and the standing of a group that this log may not know.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub(in crate::storage) fn promise_again(
+        &mut self,
+        group: GroupId,
+        hard_state: HardState,
+    ) -> Result<(), StorageError> {
+        let own = OwnRecord::new(RecordKind::HardState, group).at(hard_state.term, Index::ZERO);
+        let payload = payload::encode_hard_state(&hard_state);
+        self.append_own(own, &[&payload], Waiter::Nobody)?;
+        self.hold();
+        Ok(())
+    }
+
+    /// A damaged group needs what was just written, and the ledger does not know it.
+    fn hold(&mut self) {
+        let segment = self.segments.back_mut().expect("a log writes to a segment");
+        segment.live.is_held = true;
+    }
+
+    /// Appends two records: the group's log ends before `from`, and earlier losses count no more.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub(in crate::storage) fn accept(
+        &mut self,
+        group: GroupId,
+        from: Index,
+    ) -> Result<(), StorageError> {
+        for kind in [RecordKind::Truncation, RecordKind::Accepted] {
+            let own = OwnRecord::new(kind, group).at(Term::ZERO, from);
+            self.append_own(own, &[], Waiter::Nobody)?;
+            self.keep_dead();
+        }
+        Ok(())
+    }
+
+    /// Adds a replica that was repaired. All its records are durable.
+    ///
+    /// # Panics
+    /// If the log already has its group.
+    pub(in crate::storage) fn take_up(&mut self, contents: GroupContents) {
+        let id = contents.group;
+        let recollections = contents.recollections.len();
+        self.recollection_bytes_max = self.recollection_bytes_max.max(recollections);
+        let mut group = GroupLog::new(contents);
+        group.found_up_to = self.commit.durable();
+        self.ledger.add(Use::Entries, group.entry_segments());
+        self.ledger
+            .add(Use::Checkpoint, group.checkpoint_segments());
+        self.index_items += group.tail.len();
+        self.checkpoint_bytes += group.bytes_of_checkpoints();
+        self.groups.insert(id, group);
+        self.note_group_count();
+        // No segment has a head record of it yet, and its term and vote may be in the oldest one.
+        for segment in &mut self.segments {
+            segment.heads_complete = None;
+        }
+        self.heads_from = Some(GroupId::SYSTEM);
+    }
+}

@@ -1,0 +1,51 @@
+//! Reads a segment again while its log runs, to find damage before the data is needed.
+//!
+//! A disk may lose what it has stored without a word. As long as the replicas run, their memory has everything, so the
+//! segment can be emptied: see `log/doubtful`.
+
+use crate::limits::{BATCH_BYTES_MAX, SEGMENT_HEADER_BYTES};
+use crate::storage::device::disk::Disk;
+use crate::storage::format::log_manifest::LogManifest;
+use crate::storage::log::doubtful::ToCheck;
+use crate::storage::recovery::reading::scan::{Extent, batch_at};
+use crate::storage::recovery::reading::window::Window;
+use std::time::Duration;
+
+/// After this many bytes, others have their turn.
+const PIECE_BYTES: u32 = 256 << 10;
+
+/// The pause between two pieces. So a check takes a small part of the disk.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// Is every batch of the segment as it was written? `None` if the segment may not be opened, or the shard stops.
+pub async fn is_intact<D: Disk>(disk: &D, wanted: &ToCheck) -> Option<bool> {
+    let manifest = LogManifest {
+        log_id: wanted.log_id,
+        segment_bytes: wanted.segment_bytes,
+        segments: Vec::new(),
+    };
+    let mut window = Window::new(disk, &wanted.directory, &manifest);
+    let segment_bytes = u32::try_from(wanted.segment_bytes).ok()?;
+    let mut offset = u32::try_from(SEGMENT_HEADER_BYTES).ok()?;
+    let mut paused = offset;
+    for sequence in wanted.first_sequence..=wanted.last_sequence {
+        let most = u32::try_from(BATCH_BYTES_MAX).ok()?;
+        let extent = Extent {
+            segment: wanted.name,
+            offset,
+            length: most.min(segment_bytes.saturating_sub(offset)),
+        };
+        let bytes = window.bytes(&extent).await;
+        let found = batch_at(bytes, offset as usize, wanted.log_id, wanted.name);
+        let found = found.filter(|(batch, _)| batch.is_whole && batch.header.sequence == sequence);
+        let Some((batch, _)) = found else {
+            return window.refusal().is_none().then_some(false);
+        };
+        offset = batch.end();
+        if offset - paused >= PIECE_BYTES {
+            disk.pause(PAUSE).await.ok()?;
+            paused = offset;
+        }
+    }
+    Some(true)
+}

@@ -1,0 +1,239 @@
+use super::*;
+use crate::storage::device::block::Block;
+use crate::storage::device::disk::OpenMode;
+use crate::storage::device::test_disk::{TestDisk, TestFile, run};
+use crate::storage::manifest::ManifestKind;
+use crate::storage::options::LogOptions;
+use crate::storage::segments::filling::format_log;
+
+const DIRECTORY: &str = "data/log-1";
+const SEGMENT_BYTES: u64 = 128 << 10;
+
+/// A log with four blank segments. `ready` of them are spares, and `wanted` spares are to be kept.
+fn spares(disk: &TestDisk, ready: usize, wanted: usize) -> Spares<TestDisk> {
+    let directory = Path::new(DIRECTORY);
+    let segments = (1..=4).map(|number| {
+        let path = segment_path(directory, number);
+        run(fill(disk, &path, SEGMENT_BYTES, || Pace::AtOnce)).unwrap();
+        let name = SegmentName {
+            number,
+            generation: 1,
+        };
+        SegmentEntry { name, full: None }
+    });
+    let body = LogManifest {
+        log_id: 1,
+        segment_bytes: SEGMENT_BYTES,
+        segments: segments.collect(),
+    };
+    let manifest = ManifestFiles::create(disk.clone(), directory, ManifestKind::Log, body.encode());
+    let manifest = run(manifest).unwrap();
+    let listed = listed(disk);
+    let segment = |entry: &SegmentEntry| {
+        let path = segment_path(directory, entry.name.number);
+        let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
+        SpareSegment {
+            name: entry.name,
+            file,
+        }
+    };
+    let ready = listed.iter().rev().take(ready).map(segment).collect();
+    let state = SpareState::new(listed, ready, wanted, 16);
+    let numbers = (1, SEGMENT_BYTES, Duration::ZERO);
+    Spares::new(disk.clone(), directory.to_owned(), manifest, numbers, state)
+}
+
+fn listed(disk: &TestDisk) -> Vec<SegmentEntry> {
+    let directory = Path::new(DIRECTORY);
+    let (_, body) = run(ManifestFiles::open(
+        disk.clone(),
+        directory,
+        ManifestKind::Log,
+    ))
+    .unwrap();
+    LogManifest::parse(&body).unwrap().segments
+}
+
+fn freed(disk: &TestDisk, number: u32) -> FreedSegment<TestFile> {
+    let path = segment_path(Path::new(DIRECTORY), number);
+    let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
+    let name = SegmentName {
+        number,
+        generation: 1,
+    };
+    FreedSegment {
+        name,
+        file,
+        pin: Rc::new(()),
+    }
+}
+
+/// Takes `count` spares and frees them again.
+fn switch(spares: &Spares<TestDisk>, disk: &TestDisk, count: usize) {
+    let mut state = spares.state().borrow_mut();
+    let taken: Vec<_> = (0..count).filter_map(|_| state.take_ready()).collect();
+    assert_eq!(taken.len(), count, "there are spares enough");
+    for SpareSegment { name, file } in taken {
+        let pin = Rc::new(());
+        state.free(FreedSegment { name, file, pin });
+    }
+    drop(state);
+    spares.wake();
+    disk.run_tasks();
+}
+
+#[test]
+fn a_new_spare_is_filled_and_listed_before_it_can_be_taken() {
+    let disk = TestDisk::new();
+    let spares = spares(&disk, 1, 3);
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(spares.state().borrow().ready_count(), 3);
+    let numbers: Vec<u32> = listed(&disk)
+        .iter()
+        .map(|entry| entry.name.number)
+        .collect();
+    assert_eq!(numbers, [1, 2, 3, 4, 5, 6]);
+    let path = segment_path(Path::new(DIRECTORY), 6);
+    assert_eq!(disk.contents(&path).unwrap().len(), 128 << 10);
+}
+
+/// The first segments of a log are not filled. The names show that the next ones are.
+#[test]
+fn a_new_log_has_its_spares_filled_while_it_serves() {
+    let disk = TestDisk::new();
+    let directory = Path::new(DIRECTORY);
+    let options = LogOptions {
+        segment_bytes: SEGMENT_BYTES,
+        ..LogOptions::small()
+    };
+    run(format_log(&disk, directory, 1, &options)).unwrap();
+    let manifest = ManifestFiles::open(disk.clone(), directory, ManifestKind::Log);
+    let (manifest, _) = run(manifest).unwrap();
+    let listed = || listed(&disk);
+    let [first, reserve] = listed()[..] else {
+        panic!("one to begin in, and the reserve");
+    };
+    assert!(first.name.is_unfilled() && reserve.name.is_unfilled());
+    let file = run(disk.open(&segment_path(directory, 2), OpenMode::Existing)).unwrap();
+    let name = reserve.name;
+    let state = SpareState::new(listed(), vec![SpareSegment { name, file }], 3, 16);
+    let numbers = (1, SEGMENT_BYTES, Duration::ZERO);
+    let spares = Spares::new(disk.clone(), directory.to_owned(), manifest, numbers, state);
+    spares.wake();
+    disk.run_tasks();
+    let generations = listed().into_iter().map(|entry| entry.name.generation);
+    assert_eq!(generations.collect::<Vec<_>>(), [0, 1, 1, 1]);
+    assert!(spares.state().borrow().has_filled());
+}
+
+#[test]
+fn filling_stops_while_the_log_outruns_it() {
+    let disk = TestDisk::new();
+    let spares = spares(&disk, 1, 3);
+    assert_eq!(spares.pace(), Pace::AtOnce);
+    spares.state().borrow_mut().on_used_up();
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(spares.state().borrow().ready_count(), 3);
+    for _ in 0..limits::OUTRUN_SEGMENTS {
+        assert_eq!(spares.pace(), Pace::Stop);
+        spares.state().borrow_mut().on_used_up();
+    }
+    assert_eq!(spares.pace(), Pace::After(Duration::ZERO));
+}
+
+#[test]
+fn a_remain_of_an_interrupted_filling_is_filled_anew() {
+    let disk = TestDisk::new();
+    let spares = spares(&disk, 1, 2);
+    let path = segment_path(Path::new(DIRECTORY), 5);
+    let remain = run(disk.open(&path, OpenMode::New)).unwrap();
+    run(disk.write(&remain, 0, Block::holding(b"half").whole())).unwrap();
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(spares.state().borrow().ready_count(), 2);
+    assert!(disk.contents(&path).unwrap().iter().all(|byte| *byte == 0));
+}
+
+#[test]
+fn segments_that_come_and_go_are_neither_removed_nor_filled() {
+    let disk = TestDisk::new();
+    let spares = spares(&disk, 4, 1);
+    for _ in 0..limits::SPARES_REVIEW_SEGMENTS {
+        switch(&spares, &disk, 3);
+    }
+    let entries = listed(&disk);
+    let numbers: Vec<u32> = entries.iter().map(|entry| entry.name.number).collect();
+    assert_eq!(numbers, [1, 2, 3, 4]);
+    let was_used_anew = |entry: &SegmentEntry| entry.name.generation > 1;
+    assert!(entries.iter().all(was_used_anew), "{entries:?}");
+    assert_eq!(disk.punched.get(), 0);
+}
+
+#[test]
+fn spares_that_nobody_needed_for_long_are_removed_piece_by_piece() {
+    let disk = TestDisk::new();
+    let spares = spares(&disk, 4, 1);
+    for _ in 1..limits::SPARES_REVIEW_SEGMENTS {
+        switch(&spares, &disk, 1);
+    }
+    assert_eq!(listed(&disk).len(), 4, "one could still be needed");
+    switch(&spares, &disk, 1);
+    assert_eq!(listed(&disk).len(), 2, "one was in use, one is to be ready");
+    assert_eq!(spares.state().borrow().ready_count(), 2);
+    assert_eq!(disk.names().len(), 2);
+    assert_eq!(disk.punched.get(), 2 * (128 << 10));
+}
+
+#[test]
+fn a_pinned_segment_waits_until_its_reader_is_done() {
+    let disk = TestDisk::new();
+    let spares = spares(&disk, 1, 2);
+    let segment = freed(&disk, 1);
+    let pin = Rc::clone(&segment.pin);
+    spares.state().borrow_mut().free(segment);
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(spares.state().borrow().ready_count(), 1);
+    drop(pin);
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(spares.state().borrow().ready_count(), 2);
+}
+
+/// A vote or acknowledgement may wait for the next spare. A read may wait until its result is taken.
+#[test]
+fn a_spare_is_made_while_reads_hold_all_that_could_be_used_anew() {
+    let disk = TestDisk::new();
+    let spares = spares(&disk, 0, 2);
+    let held: Vec<_> = (1..=2).map(|number| freed(&disk, number)).collect();
+    let _pins: Vec<_> = held.iter().map(|it| Rc::clone(&it.pin)).collect();
+    for segment in held {
+        spares.state().borrow_mut().free(segment);
+    }
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(spares.state().borrow().ready_count(), 1);
+}
+
+#[test]
+fn a_full_disk_is_no_failure_and_is_tried_again_only_when_told() {
+    let disk = TestDisk::new();
+    let spares = spares(&disk, 1, 2);
+    disk.free.set(1000);
+    spares.wake();
+    disk.run_tasks();
+    assert!(!spares.state().borrow().can_make());
+    assert!(spares.state().borrow().failure().is_none());
+    disk.free.set(u64::MAX);
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(spares.state().borrow().ready_count(), 1);
+    spares.state().borrow_mut().try_again();
+    assert!(!spares.state().borrow().can_make(), "nothing is known yet");
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(spares.state().borrow().ready_count(), 2);
+    assert!(spares.state().borrow().can_make());
+}

@@ -17,9 +17,8 @@
 //! order of a hash map does not compile here. Two modules need the feature `std`: `guard`, which catches panics, and
 //! `testing`.
 //!
-//! Not done: entries that stay in the log for as long as their effect lasts, events, and timers. The formats have room
-//! for them: the part count of the command header, the event counters of sessions and answers, and the empty lists of
-//! the effect chain.
+//! Not done: entries that stay in the log for as long as their effect lasts. The formats have room for them: the part
+//! count of the command header, and the list of releases in the effect chain.
 
 #![no_std]
 
@@ -43,10 +42,15 @@ pub use entries::command_header::{
     COMMAND_HEADER_BYTES, CommandHeader, CommandView, HeaderError, Level,
 };
 pub use entries::input::{Input, InputError};
-pub use entries::limits::{ENDED_SESSIONS_MAX, Limits, LimitsLayout, OUTPUT_OVERHEAD_BYTES};
+pub use entries::limits::{
+    ENDED_SESSIONS_MAX, EVENT_BYTES_MAX, GROUP_EVENT_BYTES_MAX, Limits, LimitsLayout,
+    OUTPUT_OVERHEAD_BYTES, PENDING_EVENT_BYTES_MAX, PENDING_EVENTS_MAX, TIMER_NS_MAX, TIMER_NS_MIN,
+    TIMERS_MAX, TIMERS_PER_ENTRY_MAX,
+};
 pub use entries::payload::{
-    EXPIRIES_PER_ENTRY_MAX, Open, REFRESHES_PER_ENTRY_MAX, Refresh, SESSION_TIMEOUT_MS_DEFAULT,
-    SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN, SessionNumber, Skip,
+    Callback, EXPIRIES_PER_ENTRY_MAX, Open, REFRESHES_PER_ENTRY_MAX, Refresh,
+    SESSION_TIMEOUT_MS_DEFAULT, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN, SessionNumber,
+    Skip,
 };
 pub use entries::settings::{OUTPUTS_MAX, OutputLimit, Settings};
 pub use host::checkpoint::FrozenHost;
@@ -54,19 +58,23 @@ pub use host::host::{Host, HostError, StopReason, Stopped};
 pub use host::keep_alives::KeepAlives;
 pub use host::reading::{CheckedCommand, Outcome, QueryError, Refusal, SessionView};
 pub use host::registry::{Registry, UnknownMachine};
+pub use host::thawed::ThawedHost;
 pub use interface::context::{Commit, Context, Place, SessionChange, View};
 pub use interface::machine::{Answer, Apply, Machine, Never, OUTPUT_BYTES_CEILING, Residual};
 pub use interface::operations::{
-    Call, Command, Frozen, OPERATION_ID_RESERVED, Operations, Query, SKIP, Unfit,
+    Call, Command, Frozen, OPERATION_ID_RESERVED, Operations, Query, SKIP, Thawed, Unfit,
 };
+pub use interface::surroundings::{PublishError, TimerError};
+pub use interface::timers::TimerKey;
 pub use results::answers::{Answers, HostAnswer, Recipient};
 pub use results::code::Code;
 pub use results::effect_chain::{CHAIN_HISTORY_COUNT, CHAIN_HISTORY_STRIDE};
+pub use results::event::{Awaited, Event};
 pub use sessions::session_table::End;
 pub use shared::session_map::SessionMap;
 
 pub use margay_types::{
-    ClientId, Index, LogTime, OperationId, Rules, SequenceNumber, SessionId, Term,
+    ClientId, Index, LogTime, OperationId, Overflow, Rules, SequenceNumber, SessionId, Term,
 };
 
 /// Names that the macros of this crate use. Do not use them directly.

@@ -176,6 +176,22 @@ impl CommandHeader {
         header.acknowledged_distance = distance.into();
     }
 
+    /// Changes a payload that is nothing but a session's header so far: it gets this level, and says what its client
+    /// has received.
+    ///
+    /// # Panics
+    /// If the payload is anything else.
+    pub fn amend(payload: &mut alloc::vec::Vec<u8>, level: Level, events_received: Option<u64>) {
+        let header = Self::mut_from_bytes(payload).expect("only the header is written");
+        if level == Level::Linearizable {
+            *header = header.linearizable();
+        }
+        if let Some(received) = events_received {
+            *header = header.with_events_received();
+            payload.extend_from_slice(&received.to_le_bytes());
+        }
+    }
+
     /// The bytes that go before the operation's.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {

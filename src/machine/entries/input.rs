@@ -3,7 +3,7 @@
 use crate::entries::command_header::{CommandView, HeaderError};
 use crate::entries::limits::{Limits, LimitsLayout};
 use crate::entries::payload::{
-    EXPIRIES_PER_ENTRY_MAX, Open, REFRESHES_PER_ENTRY_MAX, Refresh, SessionNumber, Skip,
+    Callback, EXPIRIES_PER_ENTRY_MAX, Open, REFRESHES_PER_ENTRY_MAX, Refresh, SessionNumber, Skip,
 };
 use crate::entries::settings::Settings;
 use margay_types::{Index, SessionId};
@@ -45,6 +45,8 @@ pub enum Input<'a> {
     Tick,
     /// An earlier entry was put out of the way.
     Skip(Index),
+    /// One call of the machine at an earlier entry was put out of the way.
+    SkipCallback(Callback),
     /// The state here becomes a checkpoint.
     Checkpoint,
     /// New limits, from here on.
@@ -72,11 +74,19 @@ impl<'a> Input<'a> {
     ///
     /// # Errors
     /// The entry is none that can be applied; see [`InputError`].
+    #[inline]
     pub fn decode(kind: u8, payload: &'a [u8]) -> Result<Self, InputError> {
+        match kind {
+            kind::COMMAND_PLAIN => Ok(Self::Command(CommandView::decode(payload)?)),
+            _ => Self::decode_rare(kind, payload),
+        }
+    }
+
+    #[cold]
+    fn decode_rare(kind: u8, payload: &'a [u8]) -> Result<Self, InputError> {
         Ok(match kind {
             kind::NO_OP => Self::NoOp,
             kind::CONFIGURATION => Self::Configuration,
-            kind::COMMAND_PLAIN => Self::Command(CommandView::decode(payload)?),
             kind::OPEN => {
                 let open = Open::ref_from_bytes(payload).map_err(|_| InputError::Payload)?;
                 if !open.is_legal() {
@@ -92,6 +102,9 @@ impl<'a> Input<'a> {
             kind::EXPIRE => Self::Expire(list(payload, EXPIRIES_PER_ENTRY_MAX)?),
             kind::REFRESH => Self::Refresh(list(payload, REFRESHES_PER_ENTRY_MAX)?),
             kind::TICK => Self::Tick,
+            kind::SKIP if let Ok(callback) = Callback::read_from_bytes(payload) => {
+                Self::SkipCallback(callback)
+            }
             kind::SKIP => Self::Skip(
                 Skip::ref_from_bytes(payload)
                     .map_err(|_| InputError::Payload)?

@@ -11,6 +11,44 @@ pub const OUTPUT_OVERHEAD_BYTES: u64 = 72;
 /// the one that ended first is forgotten. Test: `the_longest_ended_session_is_forgotten_first`.
 pub const ENDED_SESSIONS_MAX: usize = 4_096;
 
+/// The largest encoded event. A larger one is not published: `PublishError::TooLarge`.
+/// Test: `an_event_that_is_too_large_or_for_nobody_is_an_error`.
+pub const EVENT_BYTES_MAX: usize = 64 << 10;
+
+/// The memory that a pending event needs in addition to its bytes.
+pub(crate) const EVENT_OVERHEAD_BYTES: u64 = 64;
+
+/// Events that are kept for a session until the log says that it has received them. Beyond that, the session's
+/// [`Overflow`](crate::Overflow) decides. Test: `a_session_that_never_reads_loses_its_oldest_events_or_ends`.
+pub const PENDING_EVENTS_MAX: usize = 1_024;
+
+/// The same limit, in bytes. Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
+pub const PENDING_EVENT_BYTES_MAX: u64 = 1 << 20;
+
+/// Bytes of the pending events of all sessions. Beyond that, each session may only have an equal share of them.
+/// Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
+pub const GROUP_EVENT_BYTES_MAX: u64 = 256 << 20;
+
+/// Sessions that one entry ends because of their events. Others that overflow get no events behind their loss, and end
+/// at their next event, command or refresh. Test: `sessions_that_overflow_together_end_over_several_entries`.
+pub(crate) const OVERFLOWS_PER_ENTRY_MAX: usize = 64;
+
+/// Timers of a group. Further ones are not set: `TimerError::TooMany`. Test: `a_million_timers_are_too_many`.
+pub const TIMERS_MAX: usize = 250_000;
+
+/// Timers that fire at one entry. The others fire at the next entries, which the leader appends at once.
+/// They are few, because the commands of other groups wait for one such entry in each round trip.
+/// Test: `a_backlog_of_timers_keeps_its_order_through_a_checkpoint`.
+pub const TIMERS_PER_ENTRY_MAX: usize = 32;
+
+/// The longest delay and period of a timer: 100 years. A longer one is not set: `TimerError::TooFar`.
+/// Test: `a_timer_a_thousand_years_ahead_is_an_error`.
+pub const TIMER_NS_MAX: u64 = 100 * 365 * 24 * 3_600 * 1_000_000_000;
+
+/// The shortest period, and the shortest delay of a timer that another timer sets. Shorter ones are raised to it, so
+/// that timers cannot keep a group busy without time passing. Test: `a_timer_that_sets_itself_waits_ten_milliseconds`.
+pub const TIMER_NS_MIN: u64 = 10_000_000;
+
 /// Commands of a session that were issued and not acknowledged, at first; as wide as the distance in a command.
 const SESSION_WINDOW: u16 = 1_024;
 /// Sessions of a group, at first.

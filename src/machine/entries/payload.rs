@@ -1,15 +1,16 @@
 //! The payloads of a group's own entries, in fixed layouts.
 //!
 //! ```text
-//!  open      client id 16 | attempt u64 | timeout ms u32 | zero u32
+//!  open      client id 16 | attempt u64 | timeout ms u32 | overflow u32
 //!  close     session u64
 //!  expire    session u64, again and again
 //!  refresh   session u64 | acknowledged below u64 | events received u64, again and again
-//!  skip      index u64
+//!  skip      index u64, or: index u64 | number of the callback u64
 //!  settings  the limits, see `limits.rs`, or all settings, see `settings.rs`
 //!  no-op, configuration, tick, checkpoint: nothing that a machine's host reads
 //! ```
 
+use margay_types::Overflow;
 use margay_types::{ClientId, Index, SequenceNumber, SessionId};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -37,7 +38,7 @@ pub struct Open {
     client: [u8; 16],
     attempt: U64,
     timeout_ms: U32,
-    zero: U32,
+    overflow: U32,
 }
 
 impl Open {
@@ -56,8 +57,22 @@ impl Open {
             client: client.bytes(),
             attempt: attempt.into(),
             timeout_ms: timeout_ms.into(),
-            zero: U32::ZERO,
+            overflow: U32::ZERO,
         }
+    }
+
+    /// The same opening, with this policy. Only groups with [`Rules::EVENTS`](margay_types::Rules::EVENTS) know another
+    /// one than the default.
+    #[must_use]
+    pub fn with_overflow(self, overflow: Overflow) -> Self {
+        let overflow = U32::new(overflow as u32);
+        Self { overflow, ..self }
+    }
+
+    /// What happens when the session has too many pending events.
+    #[must_use]
+    pub fn overflow(&self) -> Overflow {
+        Overflow::from_number(self.overflow.get()).unwrap_or_default()
     }
 
     /// The client that opens the session.
@@ -82,7 +97,7 @@ impl Open {
     #[must_use]
     pub fn is_legal(&self) -> bool {
         let timeout_ms = self.timeout_ms.get();
-        self.zero == U32::ZERO
+        Overflow::from_number(self.overflow.get()).is_some()
             && (SESSION_TIMEOUT_MS_MIN..=SESSION_TIMEOUT_MS_MAX).contains(&timeout_ms)
     }
 }
@@ -159,6 +174,50 @@ impl SessionNumber {
 )]
 #[repr(C)]
 pub struct Skip(U64);
+
+/// One call of the machine: a timer, a command, or the news about a session. As a payload, it skips this call alone.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    FromBytes,
+    IntoBytes,
+    Immutable,
+    KnownLayout,
+    Unaligned,
+)]
+#[repr(C)]
+pub struct Callback {
+    index: U64,
+    number: U64,
+}
+
+impl Callback {
+    /// The call with this number at the entry at `index`. Each entry counts its calls from 1.
+    #[must_use]
+    pub fn new(index: Index, number: u64) -> Self {
+        Self {
+            index: index.number().into(),
+            number: number.into(),
+        }
+    }
+
+    /// The index of its entry.
+    #[must_use]
+    pub fn index(&self) -> Index {
+        Index::new(self.index.get())
+    }
+
+    /// Its number among the calls of that entry.
+    #[must_use]
+    pub fn number(&self) -> u64 {
+        self.number.get()
+    }
+}
 
 impl Skip {
     /// The skip of the entry at `index`.

@@ -6,17 +6,21 @@
 //!   number >  applied + 1   `NotNext`; never executed, and the number stays free
 //! ```
 
-use crate::entries::command_header::CommandView;
+use crate::entries::command_header::{CommandView, Level};
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
+use crate::entries::payload::Callback;
+use crate::host::callbacks::Cause;
 use crate::host::host::{Entry, Host, Mode, StopReason, Stopped};
-use crate::host::registry::Surroundings;
 use crate::interface::operations::{Call, SKIP, Unfit};
 use crate::results::answers::{Answers, HostAnswer, Recipient};
 use crate::results::code::Code;
 use crate::results::effects::Effects;
+use crate::results::event::Awaited;
 use crate::sessions::session::{CachedOutput, Standing};
 use crate::shared::session_map::Slot;
+use alloc::collections::BTreeMap;
 use alloc::string::String;
+use margay_types::SessionId;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 
@@ -45,6 +49,9 @@ impl Host {
             command.acknowledged_below,
             command.events_received,
         );
+        if self.sessions.at(slot).event_counter > 0 {
+            self.bound_events(entry, slot, &mut answers.effects.side);
+        }
         match self.sessions.at(slot).standing(command.sequence) {
             #[cfg(feature = "mutants")]
             Standing::Duplicate if mutant::is(Mutant::DuplicateExecuted) => {
@@ -86,10 +93,15 @@ impl Host {
             sequence == applied.next(),
             "command {sequence} of session {session} is applied behind {applied}"
         );
+        let of_timers = answers.events().len();
         let code = self.execute(entry, command, &mut answers.effects)?;
         let recipient = Recipient::Command { session, sequence };
         answers.push_applied(recipient, entry.index, event_counter, code);
-        let cached = CachedOutput::new(entry.index, event_counter, code, answers.effects.output());
+        let mut cached =
+            CachedOutput::new(entry.index, event_counter, code, answers.effects.output());
+        if command.level == Level::Linearizable && answers.events().len() > of_timers {
+            cached = cached.awaiting(awaited(entry, &answers.events()[of_timers..]));
+        }
         self.sessions.keep(slot, cached);
         Ok(code)
     }
@@ -129,32 +141,24 @@ impl Host {
             bytes: command.bytes,
             place: entry.place(command.session),
         };
-        let (around, out) = (
-            Surroundings {
-                version: self.version,
-                sessions: &self.sessions,
-            },
-            effects.output_mut(),
-        );
-        let machine = self
-            .machine
-            .as_mut()
-            .expect("a host that has not stopped has its machine");
-        let mut outcome = Ok(());
-        let guarded = (self.guard)(&mut || outcome = machine.apply(call, around, out));
-        let operation = Some(command.operation);
-        if let Err(message) = guarded {
-            return Err(self.stop(entry.index, operation, StopReason::Panicked, message));
-        }
-        match outcome {
-            Ok(()) => {}
-            Err(Unfit::Unknown | Unfit::Undecodable) => {
+        let cause = Cause::Command(command.operation);
+        match self.call(entry, cause, effects, |machine, around, out| {
+            machine.apply(call, around, out)
+        })? {
+            Some(Ok(())) => {}
+            Some(Err(Unfit::Unknown | Unfit::Undecodable)) => {
+                let operation = Some(command.operation);
                 return Err(self.stop(entry.index, operation, StopReason::Unfit, String::new()));
             }
+            None => return Ok(Code::Skipped),
         }
         if !self.chain.has_begun(entry.index, effects) {
             let message = String::from("its output replaced what `encode` was to append to");
-            return Err(self.stop(entry.index, operation, StopReason::Panicked, message));
+            return Err(self.fail(
+                Callback::new(entry.index, effects.callbacks),
+                cause,
+                message,
+            ));
         }
         if effects.output().len() > self.output_bytes_max(command) {
             effects.clear_output();
@@ -241,4 +245,14 @@ fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers)
         "{recipient:?} is refused with {code:?}, which says that it was decided"
     );
     answers.push_applied(recipient, entry.index, 0, code);
+}
+
+/// What a command waits for that has published these events: the last one of each session.
+fn awaited(entry: Entry, events: &[(SessionId, u64)]) -> Awaited {
+    let mut last = BTreeMap::new();
+    last.extend(events.iter().copied());
+    Awaited {
+        time: entry.time,
+        receivers: last.into_iter().collect(),
+    }
 }

@@ -18,10 +18,13 @@ use crate::entries::limits::Limits;
 use crate::entries::settings::OutputLimit;
 use crate::guard::Guard;
 use crate::host::registry::{AnyMachine, MachineType, Registry, UnknownMachine};
+use crate::host::skips::Skips;
 use crate::interface::context::Place;
+use crate::interface::timers::Timers;
 use crate::results::answers::Answers;
 use crate::results::code::Code;
 use crate::results::effect_chain::EffectChain;
+use crate::results::effects::Origin;
 use crate::sessions::expiry_queue::ExpiryQueue;
 use crate::sessions::session_table::SessionTable;
 use crate::shared;
@@ -30,6 +33,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use margay_types::{Index, LogTime, OperationId, Rules, SessionId, Term};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// A host that cannot be made.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -132,6 +136,10 @@ pub struct Host {
     pub(crate) rules: Rules,
     /// Of the machine.
     pub(crate) version: u32,
+    /// `None` until the machine sets one.
+    pub(crate) timers: Option<Box<Timers>>,
+    /// `None` until a callback fails.
+    pub(crate) skips: Option<Box<Skips>>,
     pub(crate) sessions: SessionTable,
     pub(crate) expiry: ExpiryQueue,
     pub(crate) skipped: shared::Map<u64, ()>,
@@ -154,6 +162,19 @@ impl Entry {
             index: self.index,
             time: self.time,
             session,
+        }
+    }
+
+    fn origin(self, input: &Input<'_>) -> Origin {
+        let digest = if let Input::Command(command) = input {
+            xxh3_64(command.bytes)
+        } else {
+            0
+        };
+        Origin {
+            time: self.time.number(),
+            term: self.term.number(),
+            digest,
         }
     }
 }
@@ -224,6 +245,16 @@ impl Host {
         host
     }
 
+    /// The host of a group whose state has yet to arrive. It applies nothing before.
+    #[must_use]
+    pub fn without_state(machine: &str) -> Self {
+        let mut host = Self::refused(machine, Index::ZERO, &HostError::Checkpoint);
+        if let Some(stopped) = &mut host.stopped {
+            stopped.message = "its state has not arrived yet".to_string();
+        }
+        host
+    }
+
     pub(crate) fn without_machine(name: &str, kind: &'static MachineType, guard: Guard) -> Self {
         Self {
             name: Arc::from(name),
@@ -236,6 +267,8 @@ impl Host {
             guard,
             machine: None,
             stopped: None,
+            timers: None,
+            skips: None,
             sessions: SessionTable::default(),
             expiry: ExpiryQueue::default(),
             chain: EffectChain::new(),
@@ -331,6 +364,10 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
         self.chain.begin(entry.index, &mut answers.effects);
+        let origin = (self.rules >= Rules::HEALING).then(|| entry.origin(&input));
+        if self.timers.is_some() {
+            self.fire_timers(entry, &mut answers.effects)?;
+        }
         let code = match input {
             Input::Command(command) => self.apply_command(entry, &command, answers)?,
             Input::NoOp => {
@@ -350,16 +387,21 @@ impl Host {
             Input::Open(open) => self.apply_open(entry, open, answers)?,
             Input::Close(session) => self.apply_close(entry, session, answers)?,
             Input::Expire(sessions) => self.apply_expire(entry, sessions, answers)?,
-            Input::Refresh(refreshes) => self.apply_refresh(entry, refreshes),
+            Input::Refresh(refreshes) => self.apply_refresh(entry, refreshes, answers),
             Input::Settings(limits) => {
                 self.limits = limits;
                 Code::Output
             }
             Input::Raise(settings) => self.apply_raise(entry, &settings)?,
             Input::Skip(skipped) => self.apply_skip(entry, skipped)?,
+            Input::SkipCallback(callback) => self.apply_callback_skip(entry, callback)?,
             Input::Configuration | Input::Tick | Input::Checkpoint => Code::Output,
         };
-        self.chain.finish(entry.index, code, &mut answers.effects);
+        if answers.effects.side.is_used {
+            self.end_overflowed(entry, answers)?;
+        }
+        self.chain
+            .finish(entry.index, code, origin.as_ref(), &mut answers.effects);
         self.applied_index = entry.index;
         self.log_time = entry.time;
         self.term = entry.term;

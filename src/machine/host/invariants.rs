@@ -69,6 +69,12 @@ impl SessionTable {
             self.ids().is_sorted_by(|a, b| a < b),
             "sessions do not ascend"
         );
+        let event_bytes: u64 = self.iter().map(Session::event_bytes).sum();
+        assert_eq!(
+            event_bytes,
+            self.event_bytes(),
+            "bytes of all pending events"
+        );
         for session in self.iter() {
             session.check();
             assert!(

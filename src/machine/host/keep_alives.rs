@@ -5,6 +5,7 @@
 //! meanwhile needs no place in it. A new leader starts with nothing, since its first entry
 //! refreshes all.
 
+use crate::entries::limits::{GROUP_EVENT_BYTES_MAX, PENDING_EVENT_BYTES_MAX, PENDING_EVENTS_MAX};
 use crate::entries::payload::Refresh;
 use crate::host::host::Host;
 use alloc::collections::BTreeMap;
@@ -61,7 +62,54 @@ impl KeepAlives {
         true
     }
 
+    /// The client of a session has received its events up to this one. Returns whether the refresh entry is due at
+    /// once, because the log lags by a quarter of a bound.
+    pub fn on_received(
+        &mut self,
+        host: &Host,
+        session: SessionId,
+        received: u64,
+        now: LogTime,
+    ) -> bool {
+        let Some(known) = host
+            .sessions
+            .find(session)
+            .map(|slot| host.sessions.at(slot))
+        else {
+            return false;
+        };
+        let ahead = received
+            .min(known.event_counter)
+            .saturating_sub(known.events_received);
+        if ahead == 0 {
+            return false;
+        }
+        self.note(
+            Refresh::new(session, known.acknowledged_below(), received),
+            now,
+            known.timeout_ns,
+        );
+        let is_urgent = ahead >= PENDING_EVENTS_MAX as u64 / REFRESH_PARTS
+            || known.event_bytes() >= PENDING_EVENT_BYTES_MAX / REFRESH_PARTS
+            || host.sessions.event_bytes() >= GROUP_EVENT_BYTES_MAX / REFRESH_PARTS;
+        if is_urgent {
+            self.due_at = Some(now);
+        }
+        is_urgent
+    }
+
     fn note(&mut self, refresh: Refresh, now: LogTime, timeout_ns: u64) {
+        let before = self
+            .waiting
+            .get(&refresh.session())
+            .map_or(refresh, |it| it.refresh);
+        let refresh = Refresh::new(
+            refresh.session(),
+            refresh
+                .acknowledged_below()
+                .max(before.acknowledged_below()),
+            refresh.events_received().max(before.events_received()),
+        );
         let due_at = now.plus_ns(timeout_ns / REFRESH_PARTS);
         self.due_at = Some(self.due_at.map_or(due_at, |earlier| earlier.min(due_at)));
         self.waiting

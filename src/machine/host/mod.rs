@@ -1,13 +1,15 @@
 //! The host of a group's machine. `host` has the state and takes the entries; the other files each add one ability.
 //!
 //! ```text
-//!   registry ── machine ──> host <── entries: command_apply, session_apply, raising
+//!   registry ── machine ──> host <── entries: command_apply, session_apply, raising ──> callbacks
 //!                            │
 //!                            ├──> reading               queries, checks of commands, facts about sessions
-//!                            ├──> checkpoint            the state as bytes, and back
+//!                            ├──> checkpoint            the state as bytes, with its `supplement`
+//!                            ├──> thawed                the state of bytes
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
 //! ```
 
+pub(crate) mod callbacks;
 pub(crate) mod checkpoint;
 pub(crate) mod command_apply;
 pub(crate) mod expiry;
@@ -22,3 +24,6 @@ pub(crate) mod raising;
 pub(crate) mod reading;
 pub(crate) mod registry;
 pub(crate) mod session_apply;
+pub(crate) mod skips;
+pub(crate) mod supplement;
+pub(crate) mod thawed;

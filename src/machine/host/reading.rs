@@ -8,10 +8,12 @@ use crate::host::host::{Host, Stopped};
 use crate::interface::context::View;
 use crate::interface::operations::{SKIP, Unfit};
 use crate::results::code::Code;
+use crate::results::event::{Awaited, Event};
 use crate::sessions::session::{Session, Standing};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
-use margay_types::{ClientId, Index, LogTime, OperationId, SequenceNumber, SessionId, Term};
+use margay_types::{ClientId, Index, LogTime, OperationId, Rules, SequenceNumber, SessionId, Term};
 
 /// A command that may be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +139,12 @@ impl Host {
             level: command.level,
             cached_bytes_max: OUTPUT_OVERHEAD_BYTES + output_bytes as u64,
         })
+    }
+
+    /// May clients send commands of level `None`?
+    #[must_use]
+    pub fn takes_loose_commands(&self) -> bool {
+        self.kind.takes_loose_commands && self.rules >= Rules::EVENTS
     }
 
     fn check_operation(&self, command: &CommandView<'_>) -> Result<(), Refusal> {
@@ -265,6 +273,36 @@ impl Host {
         }
     }
 
+    /// The pending events of a session with numbers above `number`. If the first one is not the next, those before it
+    /// are lost.
+    pub fn events_after(
+        &self,
+        session: SessionId,
+        number: u64,
+    ) -> impl Iterator<Item = (u64, &Event)> {
+        let session = self
+            .sessions
+            .find(session)
+            .map(|slot| self.sessions.at(slot));
+        let session = session.filter(|it| !it.is_cut_off_at(number.max(it.events_received)));
+        session
+            .into_iter()
+            .flat_map(move |it| it.events_after(number))
+    }
+
+    /// The events for which the answer to an applied command waits, if there are any.
+    #[must_use]
+    pub fn awaited(&self, session: SessionId, sequence: SequenceNumber) -> Option<&Arc<Awaited>> {
+        let slot = self.sessions.find(session)?;
+        self.sessions.at(slot).output(sequence)?.awaited()
+    }
+
+    /// How long such an answer waits at most, in log time.
+    #[must_use]
+    pub fn event_wait_ns_max(&self) -> u64 {
+        u64::from(self.kind.event_wait_ms_max) * 1_000_000
+    }
+
     /// Size of the outputs of a session that remain once its client needs none below `acknowledged_below`.
     #[must_use]
     pub fn kept_bytes(&self, session: SessionId, acknowledged_below: SequenceNumber) -> u64 {
@@ -337,6 +375,12 @@ impl Host {
         digest.number(self.log_time.number());
         digest.bytes(&self.chain.value());
         self.sessions.digest(&mut digest);
+        for timer in self.timers.iter().flat_map(|timers| timers.iter()) {
+            timer
+                .numbers()
+                .into_iter()
+                .for_each(|number| digest.number(number));
+        }
         if let Some(machine) = &self.machine {
             machine.digest(&mut digest);
             let mut residual = Vec::new();

@@ -6,21 +6,15 @@ use crate::encoding::pieces::{DecodeError, Stream};
 use crate::entries::limits::Limits;
 use crate::entries::settings::{OutputLimit, Settings};
 use crate::guard::{self, Guard};
-use crate::interface::context::{Context, Place, SessionChange, View};
+use crate::interface::context::{Context, SessionChange, View};
 use crate::interface::machine::Machine;
-use crate::interface::operations::{Call, Frozen, Operations, Unfit};
-use crate::sessions::session_table::SessionTable;
+use crate::interface::operations::{Call, Frozen, Operations, Thawed, Unfit};
+use crate::interface::surroundings::Surroundings;
+use crate::interface::timers::TimerKey;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use margay_types::{OperationId, Rules, SessionId};
-
-/// The data that a callback can use: the version in force, and the sessions.
-#[derive(Clone, Copy)]
-pub(crate) struct Surroundings<'a> {
-    pub(crate) version: u32,
-    pub(crate) sessions: &'a SessionTable,
-}
 
 /// A machine of whichever type.
 pub(crate) trait AnyMachine {
@@ -30,7 +24,8 @@ pub(crate) trait AnyMachine {
         around: Surroundings<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit>;
-    fn on_session(&mut self, change: SessionChange, place: Place, around: Surroundings<'_>);
+    fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>);
+    fn on_timer(&mut self, key: TimerKey, around: Surroundings<'_>);
     fn answer(
         &self,
         operation: OperationId,
@@ -50,14 +45,15 @@ impl<M: Operations> AnyMachine for M {
         around: Surroundings<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit> {
-        let mut context = Context::new(call.place, around.version, around.sessions);
-        self.apply_operation(call, &mut context, out)
+        self.apply_operation(call, &mut Context::new(around), out)
     }
 
-    fn on_session(&mut self, change: SessionChange, place: Place, around: Surroundings<'_>) {
-        let session: SessionId = place.session.expect("a change is of a session");
-        let mut context = Context::new(place, around.version, around.sessions);
-        Machine::on_session(self, session, change, &mut context);
+    fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>) {
+        Machine::on_session(self, session, change, &mut Context::new(around));
+    }
+
+    fn on_timer(&mut self, key: TimerKey, around: Surroundings<'_>) {
+        Machine::on_timer(self, key, &mut Context::new(around));
     }
 
     fn answer(
@@ -99,10 +95,14 @@ pub(crate) type Made = Result<Box<dyn AnyMachine>, DecodeError>;
 pub(crate) struct MachineType {
     pub(crate) version: u32,
     version_oldest: u32,
+    pub(crate) event_wait_ms_max: u32,
+    pub(crate) takes_loose_commands: bool,
     /// Of a version's options.
     pub(crate) new: fn(u32, &[u8]) -> Made,
+    /// Reads a version's residual.
+    pub(crate) thaw: fn(u32, &mut Stream) -> Result<Thawed, DecodeError>,
     /// Of a version's options and residual.
-    pub(crate) restore: fn(u32, &[u8], &mut Stream) -> Made,
+    pub(crate) restore: fn(u32, &[u8], Thawed) -> Made,
     /// The same, with nothing to show for it.
     pub(crate) try_state: fn(u32, &mut Stream) -> Result<(), DecodeError>,
     /// A version's options as the newest one writes them, defaults included, if it can.
@@ -133,10 +133,13 @@ impl MachineType {
         Self {
             version: M::VERSION,
             version_oldest: M::VERSION_OLDEST,
+            event_wait_ms_max: M::EVENT_WAIT_MS_MAX,
+            takes_loose_commands: M::TAKES_LOOSE_COMMANDS,
             new: |version, bytes| Ok(Box::new(M::new(options::<M>(version, bytes)?))),
+            thaw: M::thaw_state,
             restore: |version, bytes, residual| {
                 let options = options::<M>(version, bytes)?;
-                Ok(Box::new(M::restore_state(version, options, residual)?))
+                Ok(Box::new(M::restore_thawed(version, options, residual)?))
             },
             try_state: M::try_state,
             whole_options: |version, bytes| {
@@ -156,7 +159,10 @@ impl MachineType {
         Self {
             version: 0,
             version_oldest: 0,
+            event_wait_ms_max: 0,
+            takes_loose_commands: false,
             new: |_, _| Err(DecodeError),
+            thaw: |_, _| Err(DecodeError),
             restore: |_, _, _| Err(DecodeError),
             try_state: |_, _| Err(DecodeError),
             whole_options: |_, _| None,
@@ -249,6 +255,8 @@ pub struct UnknownMachine {
 #[derive(Clone)]
 pub struct Registry {
     machines: Vec<(&'static str, &'static MachineType)>,
+    /// The names that another machine may take.
+    replaceable: Vec<&'static str>,
     pub(crate) guard: Guard,
     limits: Limits,
 }
@@ -269,6 +277,7 @@ impl Registry {
         let guard: Guard = guard::call;
         Self {
             machines: Vec::new(),
+            replaceable: Vec::new(),
             guard,
             limits: Limits::default(),
         }
@@ -298,9 +307,23 @@ impl Registry {
     /// If the name is already taken.
     #[must_use]
     pub fn machine<M: Operations>(mut self, name: &'static str) -> Self {
+        if self.replaceable.extract_if(.., |it| *it == name).count() > 0 {
+            self.machines.retain(|(known, _)| *known != name);
+        }
         assert!(self.lookup(name).is_err(), "two machines are called {name}");
         let kind = const { &MachineType::of::<M>() };
         self.machines.push((name, kind));
+        self
+    }
+
+    /// Adds a machine, unless another one has the name or gets it later. A library adds new machines in this way,
+    /// because its users may have their own by that name.
+    #[must_use]
+    pub fn machine_by_default<M: Operations>(mut self, name: &'static str) -> Self {
+        if self.lookup(name).is_err() {
+            self = self.machine::<M>(name);
+            self.replaceable.push(name);
+        }
         self
     }
 

@@ -5,8 +5,8 @@
 //! second opening for a sign of life.
 
 use crate::entries::payload::{Open, Refresh, SessionNumber};
-use crate::host::host::{Entry, Host, Mode, StopReason, Stopped};
-use crate::host::registry::Surroundings;
+use crate::host::callbacks::Cause;
+use crate::host::host::{Entry, Host, Mode, Stopped};
 use crate::interface::context::SessionChange;
 use crate::results::answers::{Answers, HostAnswer, Recipient};
 use crate::results::code::Code;
@@ -32,7 +32,7 @@ impl Host {
                     self.sessions.begin(id, open, entry.time);
                 }
                 if let Some(replaced) = replaced {
-                    self.tell(entry, replaced, SessionChange::Expired)?;
+                    self.tell(entry, replaced, SessionChange::Expired, answers)?;
                     self.on_ended(entry, replaced, Code::SessionReplaced, answers);
                 }
                 if !lists_early {
@@ -41,7 +41,7 @@ impl Host {
                 self.expiry
                     .on_opened(id, entry.time.plus_ns(open.timeout_ns()));
                 self.expiry.prune(&self.sessions);
-                self.tell(entry, id, SessionChange::Opened)?;
+                self.tell(entry, id, SessionChange::Opened, answers)?;
                 (Some(id), Code::Output)
             }
             Opened::Same(same) => {
@@ -111,13 +111,39 @@ impl Host {
         Ok(Code::Output)
     }
 
-    pub(crate) fn apply_refresh(&mut self, entry: Entry, refreshes: &[Refresh]) -> Code {
+    pub(crate) fn apply_refresh(
+        &mut self,
+        entry: Entry,
+        refreshes: &[Refresh],
+        answers: &mut Answers,
+    ) -> Code {
         for refresh in refreshes {
             if let Some(slot) = self.sessions.find(refresh.session()) {
                 self.sessions.on_refresh(slot, refresh, entry.time);
+                self.bound_events(entry, slot, &mut answers.effects.side);
             }
         }
         Code::Output
+    }
+
+    /// Ends the sessions that could not keep up with their events. What the machine publishes then may end more.
+    pub(crate) fn end_overflowed(
+        &mut self,
+        entry: Entry,
+        answers: &mut Answers,
+    ) -> Result<(), Stopped> {
+        let mut place = 0;
+        while let Some(&session) = answers.effects.side.publications.overflowed.get(place) {
+            place += 1;
+            // The entry itself may have brought receipts since.
+            if let Some(slot) = self.sessions.find(session)
+                && !self.sessions.try_bound_events(slot, entry.time)
+            {
+                self.end(entry, slot, End::Expired, answers)?;
+            }
+        }
+        answers.effects.side.publications.overflowed.clear();
+        Ok(())
     }
 
     fn end(
@@ -133,7 +159,7 @@ impl Host {
             End::Closed => SessionChange::Closed,
             End::Expired | End::Replaced => SessionChange::Expired,
         };
-        self.tell(entry, session, change)?;
+        self.tell(entry, session, change, answers)?;
         self.on_ended(entry, session, end.code(), answers);
         Ok(())
     }
@@ -162,21 +188,16 @@ impl Host {
         entry: Entry,
         session: SessionId,
         change: SessionChange,
+        answers: &mut Answers,
     ) -> Result<(), Stopped> {
         if entry.mode == Mode::Skip {
             // What the machine does with this news is what was put out of the way.
             return Ok(());
         }
-        let place = entry.place(Some(session));
-        let around = Surroundings {
-            version: self.version,
-            sessions: &self.sessions,
-        };
-        let machine = self
-            .machine
-            .as_mut()
-            .expect("a host that has not stopped has its machine");
-        (self.guard)(&mut || machine.on_session(change, place, around))
-            .map_err(|message| self.stop(entry.index, None, StopReason::Panicked, message))
+        let cause = Cause::Session(session, change);
+        self.call(entry, cause, &mut answers.effects, |machine, around, _| {
+            machine.on_session(session, change, around)
+        })?;
+        Ok(())
     }
 }

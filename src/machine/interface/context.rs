@@ -1,7 +1,10 @@
 //! What a machine is told with a call: the commit, and what surrounds it.
 
-use crate::sessions::session_table::SessionTable;
+use crate::interface::surroundings::{Surroundings, TimerError};
+use crate::interface::timers::TimerKey;
 use core::marker::PhantomData;
+use core::time::Duration;
+use margay_types::Rules;
 use margay_types::{Index, LogTime, SessionId};
 
 /// The place of a command in the log, without the command itself.
@@ -39,22 +42,17 @@ pub enum SessionChange {
     Expired,
 }
 
-/// What the machine `M` can use while it applies a command.
+/// What the machine `M` can use in `apply`, `on_session` and `on_timer`. Queries have no context, so they can neither
+/// publish nor schedule.
 pub struct Context<'a, M> {
-    index: Index,
-    time: LogTime,
-    version: u32,
-    sessions: &'a SessionTable,
+    pub(crate) around: Surroundings<'a>,
     machine: PhantomData<fn(&M)>,
 }
 
 impl<'a, M> Context<'a, M> {
-    pub(crate) fn new(place: Place, version: u32, sessions: &'a SessionTable) -> Self {
+    pub(crate) fn new(around: Surroundings<'a>) -> Self {
         Self {
-            index: place.index,
-            time: place.time,
-            version,
-            sessions,
+            around,
             machine: PhantomData,
         }
     }
@@ -62,31 +60,68 @@ impl<'a, M> Context<'a, M> {
     /// Index of the entry that is applied.
     #[must_use]
     pub fn index(&self) -> Index {
-        self.index
+        self.around.index
     }
 
     /// Log time of the entry that is being applied. Commands use it to decide what has expired. Queries cannot: see
     /// [`View::time`].
     #[must_use]
     pub fn time(&self) -> LogTime {
-        self.time
+        self.around.time
     }
 
     /// The version of the machine that is in force: what this entry comes to is what that version made of it.
     #[must_use]
     pub fn version(&self) -> u32 {
-        self.version
+        self.around.version
     }
 
     /// The sessions that are open, in the order in which they were opened.
     pub fn sessions(&self) -> impl Iterator<Item = SessionId> + use<'a, M> {
-        self.sessions.ids()
+        self.around.sessions.ids()
     }
 
     /// Is this session open?
     #[must_use]
     pub fn is_open(&self, session: SessionId) -> bool {
-        self.sessions.find(session).is_some()
+        self.around.sessions.find(session).is_some()
+    }
+
+    /// Whether the group has events and timers. A cluster that was upgraded has them after `margay upgrade finalize`.
+    #[must_use]
+    pub fn has_events(&self) -> bool {
+        self.around.rules >= Rules::EVENTS
+    }
+
+    /// Sets a timer: `on_timer` is called with `key` when `after` has passed in log time, and then every `repeat`. It
+    /// replaces a timer with the same key. Periods, and delays that `on_timer` asks for, are at least 10 ms.
+    ///
+    /// # Errors
+    /// See [`TimerError`].
+    pub fn schedule(
+        &mut self,
+        key: TimerKey,
+        after: Duration,
+        repeat: Option<Duration>,
+    ) -> Result<(), TimerError> {
+        self.around.schedule(key, after, repeat)
+    }
+
+    /// Cancels a timer. Returns whether it was set.
+    pub fn cancel(&mut self, key: TimerKey) -> bool {
+        self.around.cancel(key)
+    }
+
+    /// In `on_timer`, the number of deadlines that this call stands for. It is above 1 if a repeating timer has missed
+    /// periods. In other callbacks it is 0.
+    #[must_use]
+    pub fn periods(&self) -> u64 {
+        self.around.periods
+    }
+
+    /// Draws a random number, the same on every replica. It follows from the log, so it is not a secret.
+    pub fn random(&mut self) -> u64 {
+        self.around.draw()
     }
 }
 

@@ -5,7 +5,7 @@ use crate::encoding::pieces::{Arena, DecodeError, Sink, Stream};
 use crate::encoding::trial;
 use crate::interface::context::{Commit, Context, View};
 use crate::interface::machine::{Answer, Apply, Machine, OUTPUT_BYTES_CEILING, Residual};
-use crate::interface::operations::{Call, Frozen, Unfit};
+use crate::interface::operations::{Call, Frozen, Thawed, Unfit};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
@@ -125,10 +125,30 @@ pub fn restore_residual<M: Residual>(
     options: M::Options,
     bytes: &mut Stream,
 ) -> Result<M, DecodeError> {
+    restore_thawed(version, options, thaw_residual::<M>(version, bytes)?)
+}
+
+/// Reads a residual. Only the code of the machine can read one from an older version, and it does so when the machine
+/// is made.
+pub fn thaw_residual<M: Residual>(version: u32, bytes: &mut Stream) -> Result<Thawed, DecodeError> {
     if version >= M::FROZEN_SINCE {
-        Ok(M::restore(options, read_residual::<M>(bytes)?))
+        Ok(Box::new(read_residual::<M>(bytes)?))
     } else {
-        M::restore_old(version, options, &bytes.rest())
+        Ok(Box::new(bytes.rest()))
+    }
+}
+
+pub fn restore_thawed<M: Residual>(
+    version: u32,
+    options: M::Options,
+    thawed: Thawed,
+) -> Result<M, DecodeError> {
+    if version >= M::FROZEN_SINCE {
+        let frozen = thawed.downcast::<M::Frozen>().map_err(|_| DecodeError)?;
+        Ok(M::restore(options, *frozen))
+    } else {
+        let bytes = thawed.downcast::<Vec<u8>>().map_err(|_| DecodeError)?;
+        M::restore_old(version, options, &bytes)
     }
 }
 

@@ -4,6 +4,8 @@ use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::digest::Digest;
 use crate::encoding::pieces::{DecodeError, Sink};
 use crate::interface::context::{Commit, Context, SessionChange, View};
+use crate::interface::surroundings::PublishError;
+use crate::interface::timers::TimerKey;
 use margay_types::SessionId;
 
 /// The largest output that may be declared.
@@ -61,8 +63,8 @@ pub const OUTPUT_BYTES_CEILING: usize = 64 << 10;
 /// ```
 ///
 /// A machine must be deterministic: its state may depend only on its commands and their log time. So it uses no clock
-/// except `commit.time`, no random numbers, no order of hash maps, and no I/O. It must also be quick, because it runs
-/// on the thread of its shard.
+/// except `commit.time`, no random numbers except [`Context::random`], no order of hash maps, and no I/O. It must
+/// also be quick, because it runs on the thread of its shard.
 ///
 /// Log time stops while the group has no leader. So a timeout of ten seconds does not expire during an outage. Queries
 /// only see the time of the last entry, which can be old, so decide in commands what has expired.
@@ -84,6 +86,11 @@ pub trait Machine: Sized + 'static {
     /// The oldest version that this type still behaves like: see [`Context::version`]. If it is below
     /// [`Self::VERSION`], the nodes of a cluster can get the new binary one by one.
     const VERSION_OLDEST: u32 = Self::VERSION;
+    /// How long a command of level `Linearizable` waits at most until its events are received.
+    const EVENT_WAIT_MS_MAX: u32 = 5_000;
+    /// Whether clients may send commands of level `None`. Their [`Commit::session`] is `None`, so set this only if no
+    /// command relies on a session.
+    const TAKES_LOOSE_COMMANDS: bool = false;
 
     /// Decodes the options that an older version wrote. Implement it when the type of the options has changed.
     ///
@@ -107,10 +114,45 @@ pub trait Machine: Sized + 'static {
         let _ = (session, change, context);
     }
 
+    /// Called when a timer of [`Context::schedule`] is due, before whatever else the entry does.
+    fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
+        let _ = (key, context);
+    }
+
     /// Adds state to a digest that tests and the simulator compare. The digest always contains the residual; implement
     /// this for state that is restored but not part of the residual.
     fn digest(&self, digest: &mut Digest) {
         let _ = digest;
+    }
+}
+
+impl<M: Machine> Context<'_, M> {
+    /// Sends an event to a session. Its client gets it once, and in order with its other events and answers.
+    ///
+    /// # Errors
+    /// See [`PublishError`].
+    pub fn publish(&mut self, session: SessionId, event: &M::Event) -> Result<(), PublishError> {
+        self.around.publish([session], event)
+    }
+
+    /// Sends an event to several sessions. It is encoded and stored once.
+    ///
+    /// # Errors
+    /// See [`PublishError`]. If some of the sessions are not open, the others get the event all the same.
+    pub fn publish_to(
+        &mut self,
+        sessions: impl IntoIterator<Item = SessionId>,
+        event: &M::Event,
+    ) -> Result<(), PublishError> {
+        self.around.publish(sessions, event)
+    }
+
+    /// Sends an event to all open sessions. It is encoded and stored once.
+    ///
+    /// # Errors
+    /// See [`PublishError`].
+    pub fn publish_all(&mut self, event: &M::Event) -> Result<(), PublishError> {
+        self.publish_to(self.sessions(), event)
     }
 }
 

@@ -5,3 +5,5 @@ pub(crate) mod context;
 pub mod expansion;
 pub(crate) mod machine;
 pub(crate) mod operations;
+pub(crate) mod surroundings;
+pub(crate) mod timers;

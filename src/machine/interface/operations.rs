@@ -20,6 +20,7 @@ use crate::interface::context::{Context, Place, View};
 use crate::interface::machine::Machine;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::any::Any;
 use margay_types::OperationId;
 
 /// Ids from here up are the host's own.
@@ -79,6 +80,9 @@ impl<T: Encode + Send> Frozen for T {
     }
 }
 
+/// A residual that was read, and is not in a machine yet.
+pub type Thawed = Box<dyn Any + Send>;
+
 /// Dispatch by wire id. Written by `operations!`, never by hand.
 pub trait Operations: Machine {
     /// Applies the command that `bytes` are, and appends its output to `out`.
@@ -137,6 +141,28 @@ pub trait Operations: Machine {
         options: Self::Options,
         bytes: &mut Stream,
     ) -> Result<Self, DecodeError>;
+
+    /// Reads a residual of this version, for [`Self::restore_thawed`]. Any thread may do that.
+    ///
+    /// # Errors
+    /// The bytes are not its residual.
+    fn thaw_state(version: u32, bytes: &mut Stream) -> Result<Thawed, DecodeError> {
+        let _ = version;
+        Ok(Box::new(bytes.rest()))
+    }
+
+    /// Restores the machine from what [`Self::thaw_state`] read.
+    ///
+    /// # Errors
+    /// If the bytes are not a residual of the machine.
+    fn restore_thawed(
+        version: u32,
+        options: Self::Options,
+        thawed: Thawed,
+    ) -> Result<Self, DecodeError> {
+        let bytes = thawed.downcast::<Vec<u8>>().map_err(|_| DecodeError)?;
+        Self::restore_state(version, options, &mut Stream::of(*bytes))
+    }
 
     /// Reads a residual of this version as `restore_state` does, and keeps nothing.
     ///
@@ -352,6 +378,21 @@ macro_rules! operations {
             bytes: &mut $crate::Stream,
         ) -> ::core::result::Result<Self, $crate::DecodeError> {
             $crate::macros::expansion::restore_residual(version, options, bytes)
+        }
+
+        fn thaw_state(
+            version: u32,
+            bytes: &mut $crate::Stream,
+        ) -> ::core::result::Result<$crate::Thawed, $crate::DecodeError> {
+            $crate::macros::expansion::thaw_residual::<Self>(version, bytes)
+        }
+
+        fn restore_thawed(
+            version: u32,
+            options: Self::Options,
+            thawed: $crate::Thawed,
+        ) -> ::core::result::Result<Self, $crate::DecodeError> {
+            $crate::macros::expansion::restore_thawed(version, options, thawed)
         }
 
         fn try_state(

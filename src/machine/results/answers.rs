@@ -93,6 +93,18 @@ impl Answers {
         })
     }
 
+    /// The events of the last entry that was applied: each session that got one, and the event's number there.
+    #[must_use]
+    pub fn events(&self) -> &[(SessionId, u64)] {
+        &self.effects.side.publications.numbered
+    }
+
+    /// Did the last entry that was applied set, cancel or fire a timer?
+    #[must_use]
+    pub fn has_changed_timers(&self) -> bool {
+        !self.effects.side.timers.is_empty()
+    }
+
     /// The number of answers.
     #[must_use]
     pub fn len(&self) -> usize {

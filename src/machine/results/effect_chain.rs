@@ -1,18 +1,22 @@
 //! The hash by which replicas notice that they have applied the same entries differently.
 //!
 //! ```text
-//!  H(i) = xxh3-128( H(i-1) 16 | i u64 | output | events | releases | timer changes )
+//!  H(i) = xxh3-128( H(i-1) 16 | i u64 | output | events | releases | timer changes | origin )
+//!  origin = log time u64 | term u32 | hash of the command u64
 //! ```
 //!
-//! Each of the four is length-prefixed with u32. The output is a code u16 and the bytes of the
-//! answer; the three lists are empty until machines publish, release and schedule.
+//! Each of the first four is length-prefixed with u32. The output is a code u16 and the bytes of the answer. `effects`
+//! draws the three lists.
+//!
+//! The origin is there from [`Rules::HEALING`](margay_types::Rules::HEALING) on. Two histories can get the same term if
+//! old copies of disks are put back. The origin shows that their entries differ, even if all outputs are equal.
 
 use alloc::collections::VecDeque;
 use margay_types::Index;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::results::code::Code;
-use crate::results::effects::Effects;
+use crate::results::effects::{Effects, Origin};
 
 /// The chain is remembered at multiples of this index.
 pub const CHAIN_HISTORY_STRIDE: u64 = 4_096;
@@ -47,6 +51,11 @@ impl EffectChain {
         self.value
     }
 
+    /// The same, without a copy.
+    pub(crate) fn lent(&self) -> &[u8; 16] {
+        &self.value
+    }
+
     pub(crate) fn history(&self) -> &VecDeque<(Index, [u8; 16])> {
         &self.history
     }
@@ -62,8 +71,14 @@ impl EffectChain {
     }
 
     /// Adds the effects of an entry with this result code to the chain.
-    pub(crate) fn finish(&mut self, index: Index, code: Code, effects: &mut Effects) {
-        self.value = xxh3_128(effects.finish(code)).to_le_bytes();
+    pub(crate) fn finish(
+        &mut self,
+        index: Index,
+        code: Code,
+        origin: Option<&Origin>,
+        effects: &mut Effects,
+    ) {
+        self.value = xxh3_128(effects.finish(code, origin)).to_le_bytes();
         if index.number().is_multiple_of(CHAIN_HISTORY_STRIDE) {
             if self.history.len() == CHAIN_HISTORY_COUNT {
                 self.history.pop_front();
@@ -81,7 +96,7 @@ mod tests {
         let mut effects = Effects::new();
         chain.begin(Index::new(index), &mut effects);
         effects.output_mut().extend_from_slice(output);
-        chain.finish(Index::new(index), Code::Output, &mut effects);
+        chain.finish(Index::new(index), Code::Output, None, &mut effects);
         chain.value()
     }
 

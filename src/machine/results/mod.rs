@@ -4,3 +4,5 @@ pub(crate) mod answers;
 pub(crate) mod code;
 pub(crate) mod effect_chain;
 pub(crate) mod effects;
+pub(crate) mod event;
+pub(crate) mod publications;

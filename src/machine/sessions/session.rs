@@ -15,14 +15,20 @@
 
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
 use crate::results::code::Code;
+use crate::results::event::{Awaited, Event};
+use crate::sessions::pending_events::PendingEvents;
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+use margay_types::Overflow;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{ClientId, Index, LogTime, SequenceNumber, SessionId};
 
 /// Outputs up to this size live inside the table.
 const INLINE_BYTES: usize = 32;
+/// What a kept output needs for each session that it waits for.
+const RECEIVER_BYTES: u64 = 16;
 /// A queue of outputs that is smaller than this is never shrunk.
 const OUTPUTS_SHRINK_ABOVE: usize = 16;
 
@@ -34,6 +40,8 @@ enum Bytes {
         bytes: [u8; INLINE_BYTES],
     },
     Shared(Arc<[u8]>),
+    /// The answer waits for these events, under any later leader, too.
+    Awaiting(Arc<[u8]>, Arc<Awaited>),
 }
 
 /// The result of a command.
@@ -69,12 +77,26 @@ impl CachedOutput {
     pub(crate) fn bytes(&self) -> &[u8] {
         match &self.bytes {
             Bytes::Inline { length, bytes } => &bytes[..usize::from(*length)],
-            Bytes::Shared(bytes) => bytes,
+            Bytes::Shared(bytes) | Bytes::Awaiting(bytes, _) => bytes,
+        }
+    }
+
+    /// The same result, which is answered when these events are received.
+    pub(crate) fn awaiting(self, awaited: Awaited) -> Self {
+        let bytes = Bytes::Awaiting(Arc::from(self.bytes()), Arc::new(awaited));
+        Self { bytes, ..self }
+    }
+
+    pub(crate) fn awaited(&self) -> Option<&Arc<Awaited>> {
+        match &self.bytes {
+            Bytes::Awaiting(_, awaited) => Some(awaited),
+            Bytes::Inline { .. } | Bytes::Shared(_) => None,
         }
     }
 
     pub(crate) fn cached_bytes(&self) -> u64 {
-        OUTPUT_OVERHEAD_BYTES + self.bytes().len() as u64
+        let receivers = self.awaited().map_or(0, |it| it.receivers.len() as u64);
+        OUTPUT_OVERHEAD_BYTES + self.bytes().len() as u64 + receivers * RECEIVER_BYTES
     }
 }
 
@@ -112,6 +134,9 @@ pub(crate) struct Session {
     pub(crate) attempt: u64,
     /// How long it lives without a sign of its client.
     pub(crate) timeout_ns: u64,
+    /// The events that its client may still need; `None` if there are none.
+    pub(crate) pending: Option<Box<PendingEvents>>,
+    pub(crate) overflow: Overflow,
 }
 
 impl Session {
@@ -130,6 +155,8 @@ impl Session {
             refreshed: now,
             events_received: 0,
             event_counter: 0,
+            pending: None,
+            overflow: Overflow::default(),
             acknowledged_below: SequenceNumber::new(1),
             cached_bytes: 0,
             outputs: VecDeque::new(),
@@ -210,7 +237,7 @@ impl Session {
     }
 
     /// The client was heard from.
-    pub(crate) fn on_heard(&mut self, now: LogTime, events_received: Option<u64>) {
+    pub(crate) fn on_heard(&mut self, now: LogTime) {
         assert!(
             self.refreshed <= now,
             "session {} was heard from at {}, and again at {now}",
@@ -218,9 +245,37 @@ impl Session {
             self.refreshed
         );
         self.refreshed = now;
-        if let Some(received) = events_received {
-            self.events_received = self.events_received.max(received.min(self.event_counter));
+    }
+
+    /// The client has received the events up to this one.
+    pub(crate) fn on_received(&mut self, received: u64) {
+        self.events_received = self.events_received.max(received.min(self.event_counter));
+        match (&mut self.pending, self.event_counter - self.events_received) {
+            (None, _) | (_, 0) => self.pending = None,
+            (Some(pending), left) => pending.keep_newest(left),
         }
+    }
+
+    /// Size of its pending events in bytes.
+    pub(crate) fn event_bytes(&self) -> u64 {
+        self.pending.as_ref().map_or(0, |pending| pending.bytes())
+    }
+
+    /// Is the event behind `number` lost, although the session would rather end than lose one?
+    pub(crate) fn is_cut_off_at(&self, number: u64) -> bool {
+        let is_lost = |(next, _)| next > number + 1;
+        self.overflow == Overflow::EndSession
+            && self.events_after(number).next().is_some_and(is_lost)
+    }
+
+    /// Its pending events with numbers above `number`.
+    pub(crate) fn events_after(&self, number: u64) -> impl Iterator<Item = (u64, &Event)> {
+        self.pending.iter().flat_map(move |pending| {
+            let all = pending.all();
+            let wanted = usize::try_from(self.event_counter.saturating_sub(number));
+            let count = wanted.unwrap_or(usize::MAX).min(all.len());
+            (self.event_counter - count as u64 + 1..).zip(all.range(all.len() - count..))
+        })
     }
 
     /// Drops the outputs below `below`, and says how many bytes that freed.

@@ -16,12 +16,17 @@
 //! * The table is copied in (nearly) constant time, so a checkpoint can freeze it.
 
 use crate::encoding::digest::Digest;
-use crate::entries::limits::{ENDED_SESSIONS_MAX, Limits};
+use crate::entries::limits::{
+    ENDED_SESSIONS_MAX, GROUP_EVENT_BYTES_MAX, Limits, PENDING_EVENT_BYTES_MAX,
+};
 use crate::entries::payload::{Open, Refresh};
 use crate::results::code::Code;
+use crate::results::event::Event;
+use crate::sessions::pending_events::Bounds;
 use crate::sessions::session::{CachedOutput, Session};
 use crate::shared;
 use crate::shared::session_map::{SessionMap, Slot};
+use margay_types::Overflow;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{ClientId, LogTime, SequenceNumber, SessionId};
@@ -92,11 +97,15 @@ pub(crate) enum Opened {
 pub(crate) struct SessionTable {
     cached_bytes: u64,
     refresh_floor: LogTime,
+    /// The session that was heard last. Its events and its next command usually look for it again.
+    last_heard: Option<(SessionId, Slot)>,
     open: SessionMap<Session>,
     clients: shared::Map<ClientId, Latest>,
     ended: shared::Map<SessionId, (u64, Ended)>,
     endings: shared::Map<u64, SessionId>,
     endings_count: u64,
+    /// Size of all pending events.
+    event_bytes: u64,
 }
 
 impl SessionTable {
@@ -121,7 +130,10 @@ impl SessionTable {
 
     /// Finds an open session. The slot holds until a session opens or ends.
     pub(crate) fn find(&self, id: SessionId) -> Option<Slot> {
-        self.open.find(id)
+        match self.last_heard {
+            Some((last, slot)) if last == id => Some(slot),
+            Some(_) | None => self.open.find(id),
+        }
     }
 
     /// The id of the session there, without a look at the session.
@@ -214,14 +226,18 @@ impl SessionTable {
                 session: id,
             },
         );
-        let session = Session::new(id, open.client(), open.attempt(), open.timeout_ns(), now);
+        let mut session = Session::new(id, open.client(), open.attempt(), open.timeout_ns(), now);
+        session.overflow = open.overflow();
+        self.last_heard = None;
         self.open.push(id, session);
     }
 
     /// Ends an open session.
     pub(crate) fn end(&mut self, slot: Slot, end: End) {
+        self.last_heard = None;
         let session = self.open.remove_at(slot);
         self.free(session.cached_bytes());
+        self.event_bytes -= session.event_bytes();
         self.remember(Ended {
             session: session.id,
             client: session.client,
@@ -247,6 +263,7 @@ impl SessionTable {
     }
 
     /// The client of this session was heard from.
+    #[inline]
     pub(crate) fn on_heard(
         &mut self,
         slot: Slot,
@@ -255,9 +272,68 @@ impl SessionTable {
         events_received: Option<u64>,
     ) {
         let session = self.open.at_mut(slot);
-        session.on_heard(now, events_received);
+        session.on_heard(now);
+        self.last_heard = Some((session.id, slot));
+        if let Some(received) = events_received.filter(|it| *it > session.events_received) {
+            self.event_bytes -= session.event_bytes();
+            session.on_received(received);
+            self.event_bytes += session.event_bytes();
+        }
         let freed = session.acknowledge(acknowledged_below);
         self.free(freed);
+    }
+
+    /// Gives a session its next event, and returns the event's number.
+    pub(crate) fn publish(&mut self, slot: Slot, event: Event) -> u64 {
+        let session = self.open.at_mut(slot);
+        self.event_bytes -= session.event_bytes();
+        session.pending.get_or_insert_default().push(event);
+        self.event_bytes += session.event_bytes();
+        session.event_counter += 1;
+        session.event_counter
+    }
+
+    /// Brings the pending events of a session within their bounds. Returns `false` if the session must end.
+    pub(crate) fn try_bound_events(&mut self, slot: Slot, now: LogTime) -> bool {
+        let session = self.at(slot);
+        let bounds = self.bounds_of(session, now);
+        if !session
+            .pending
+            .as_ref()
+            .is_some_and(|it| it.is_beyond(bounds))
+        {
+            return !session.is_cut_off_at(session.events_received);
+        }
+        let session = self.open.at_mut(slot);
+        let pending = session
+            .pending
+            .as_mut()
+            .expect("they are beyond their bounds");
+        self.event_bytes -= pending.bytes();
+        pending.lose_oldest(bounds);
+        self.event_bytes += pending.bytes();
+        session.overflow == Overflow::LoseOldest
+    }
+
+    fn bounds_of(&self, session: &Session, now: LogTime) -> Bounds {
+        let since = LogTime::new(now.number().saturating_sub(session.timeout_ns));
+        Bounds {
+            bytes_max: match self.event_bytes > GROUP_EVENT_BYTES_MAX {
+                true => PENDING_EVENT_BYTES_MAX.min(GROUP_EVENT_BYTES_MAX / self.len() as u64),
+                false => PENDING_EVENT_BYTES_MAX,
+            },
+            // Receipts that are not logged are lost with their leader, so a new term resets the age of events.
+            since: if self.refresh_floor < since {
+                since
+            } else {
+                LogTime::ZERO
+            },
+        }
+    }
+
+    /// Size of all pending events in bytes.
+    pub(crate) fn event_bytes(&self) -> u64 {
+        self.event_bytes
     }
 
     fn free(&mut self, bytes: u64) {
@@ -290,6 +366,13 @@ impl SessionTable {
                 digest.number(output.index.number());
                 digest.number(u64::from(output.code.number()));
                 digest.bytes(output.bytes());
+                digest.number(output.cached_bytes());
+            }
+            digest.number(session.overflow as u64);
+            for (number, event) in session.events_after(0) {
+                digest.number(number);
+                digest.number(event.time.number());
+                digest.bytes(&event.bytes);
             }
         }
         for ended in self.ended() {
@@ -372,6 +455,7 @@ impl SessionTable {
         };
         self.clients.insert(session.client, latest);
         self.cached_bytes += session.cached_bytes();
+        self.event_bytes += session.event_bytes();
         self.open.push(session.id, session);
     }
 

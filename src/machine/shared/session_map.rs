@@ -166,7 +166,11 @@ impl<V: Clone> SessionMap<V> {
             let behind = self.older.partition_point(|(first, _)| *first <= id);
             behind.checked_sub(1)?
         };
-        let position = self.chunk(chunk).ids().binary_search(&id).ok()?;
+        let ids = self.chunk(chunk).ids();
+        // Sessions that were opened together have consecutive ids, and need no search.
+        let guess = usize::try_from(id.number().checked_sub(ids.first()?.number())?).ok();
+        let guess = guess.filter(|guess| ids.get(*guess) == Some(&id));
+        let position = guess.or_else(|| ids.binary_search(&id).ok())?;
         Some(Slot { chunk, position })
     }
 

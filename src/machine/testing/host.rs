@@ -8,8 +8,11 @@ use crate::entries::payload::{Open, SessionNumber};
 use crate::entries::settings::Settings;
 use crate::host::registry::Registry;
 use crate::interface::operations::{Command, Operations, Query};
+use crate::interface::timers::TimerKey;
 use crate::results::answers::{Answers, Recipient};
 use crate::results::code::Code;
+use crate::results::event::Event;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::time::Duration;
@@ -25,6 +28,8 @@ const TERM: Term = Term::new(1);
 pub struct Drawn<M> {
     operation: OperationId,
     bytes: Vec<u8>,
+    /// Whether bytes decode as its output.
+    is_output: fn(&[u8]) -> bool,
     machine: PhantomData<fn(&M)>,
 }
 
@@ -37,6 +42,7 @@ impl<M: Operations> Drawn<M> {
         Self {
             operation: C::OPERATION,
             bytes,
+            is_output: |bytes| C::Output::decode(bytes).is_ok(),
             machine: PhantomData,
         }
     }
@@ -44,6 +50,9 @@ impl<M: Operations> Drawn<M> {
 
 /// Random operations for testing a machine.
 pub trait Workload: Operations {
+    /// Whether each timer belongs to a session. If so, `check` demands that none is left when all sessions have ended.
+    const TIMERS_END_WITH_SESSIONS: bool = false;
+
     /// Draws the next command. Few keys and values, so that commands meet each other.
     fn draw(random: &mut Random) -> Drawn<Self>;
 
@@ -62,6 +71,9 @@ pub struct Host<M> {
     answers: Answers,
     now: LogTime,
     clients: u64,
+    /// Events that sessions have received, and the test has not taken.
+    received: BTreeMap<SessionId, Vec<Event>>,
+    is_rebuilding: bool,
     machine: PhantomData<fn(&M)>,
 }
 
@@ -104,15 +116,18 @@ impl<M: Operations> Host<M> {
             "the machine has the versions {oldest} to {newest}, and not {version}"
         );
         let machine = (NAME, version);
-        let host =
+        let mut host =
             crate::host::host::Host::of_version(&registry, machine, options, Limits::default())
                 .expect("options of a test are the machine's");
+        host.rules = Rules::NEWEST;
         Self {
             registry,
             host,
             answers: Answers::new(),
             now: LogTime::ZERO,
             clients: 0,
+            received: BTreeMap::new(),
+            is_rebuilding: false,
             machine: PhantomData,
         }
     }
@@ -121,6 +136,51 @@ impl<M: Operations> Host<M> {
     pub fn advance(&mut self, by: Duration) {
         let nanoseconds = u64::try_from(by.as_nanos()).expect("a test is shorter than 584 years");
         self.now = self.now.plus_ns(nanoseconds);
+    }
+
+    /// Lets time pass as in a real group: each timer fires at its deadline. Sessions do not expire by themselves.
+    pub fn pass(&mut self, time: Duration) {
+        let begin = self.now;
+        self.advance(time);
+        let end = core::mem::replace(&mut self.now, begin);
+        while let Some(due) = self
+            .host
+            .timers
+            .as_ref()
+            .and_then(|it| it.next_at())
+            .filter(|due| *due <= end)
+        {
+            self.now = self.now.max(due);
+            self.tick();
+        }
+        self.now = end;
+    }
+
+    /// The same host, which does [`Self::rebuild`] after each step.
+    #[must_use]
+    pub fn rebuilding(self) -> Self {
+        Self {
+            is_rebuilding: true,
+            ..self
+        }
+    }
+
+    /// Takes the events that a session has got since the last call.
+    pub fn events(&mut self, session: SessionId) -> Vec<M::Event> {
+        let events = self.received.remove(&session).unwrap_or_default();
+        events.iter().map(decoded::<M>).collect()
+    }
+
+    /// The keys of the timers that are set, in the order in which they fire.
+    #[must_use]
+    pub fn timers(&self) -> Vec<TimerKey> {
+        let timers = self.host.timers.iter().flat_map(|timers| timers.iter());
+        timers.map(|timer| timer.key).collect()
+    }
+
+    /// A session that was not open when the last step published to it.
+    pub(super) fn missed(&self) -> Option<SessionId> {
+        self.answers.effects.side.publications.missed
     }
 
     /// A new client opens a session.
@@ -177,6 +237,29 @@ impl<M: Operations> Host<M> {
         C::Output::decode(&bytes).expect("an output decodes as its own type")
     }
 
+    /// Calls a command of level `None`, which has no session.
+    ///
+    /// # Panics
+    /// If the machine takes no such commands, or if there is no output.
+    pub fn call_loose<C: Command<M>>(&mut self, command: &C) -> C::Output {
+        assert!(M::TAKES_LOOSE_COMMANDS, "set `TAKES_LOOSE_COMMANDS`");
+        let bytes = self.apply_loose(&Drawn::command(command));
+        C::Output::decode(&bytes).expect("the command has an output")
+    }
+
+    pub(super) fn apply_loose(&mut self, drawn: &Drawn<M>) -> Vec<u8> {
+        let mut payload = CommandHeader::without_session(drawn.operation)
+            .bytes()
+            .to_vec();
+        payload.extend_from_slice(&drawn.bytes);
+        self.apply(Input::decode(3, &payload).expect("it was written just now"));
+        let answer = self
+            .answers
+            .iter()
+            .find(|it| it.recipient == Recipient::WithoutSession);
+        answer.expect("every command is answered").output.to_vec()
+    }
+
     /// Runs a query in a session, and passes the answer to `look`.
     ///
     /// # Panics
@@ -210,7 +293,7 @@ impl<M: Operations> Host<M> {
         let rebuilt = self.rebuilt();
         assert!(
             rebuilt.digest() == self.host.digest(),
-            "the machine rebuilt at {} differs from the running one",
+            "the machine rebuilt at {} differs from the running one: `freeze` or `restore` misses a field",
             self.host.applied_index()
         );
         self.host = rebuilt;
@@ -253,6 +336,12 @@ impl<M: Operations> Host<M> {
             .filter(|answer| answer.recipient == wanted);
         let answer = found.next().expect("every command is answered");
         if answer.code == Code::Output {
+            // A repeated number gets the output of the first command that had it.
+            assert!(
+                answer.index < self.host.applied_index() || (drawn.is_output)(answer.output),
+                "the output of command {} does not read back",
+                drawn.operation
+            );
             Ok(answer.output.to_vec())
         } else {
             Err(answer.code)
@@ -265,6 +354,24 @@ impl<M: Operations> Host<M> {
         self.host
             .apply(index, self.now, TERM, input, &mut self.answers)
             .unwrap_or_else(|stopped| panic!("the host has stopped: {stopped:?}"));
+        for &(session, number) in self.answers.events() {
+            let mut pending = self.host.events_after(session, number - 1);
+            if let Some((_, event)) = pending.next().filter(|(first, _)| *first == number) {
+                decoded::<M>(event);
+                self.received
+                    .entry(session)
+                    .or_default()
+                    .push(event.clone());
+            }
+        }
+        if self.is_rebuilding {
+            self.rebuild();
+        }
         index
     }
+}
+
+fn decoded<M: Operations>(event: &Event) -> M::Event {
+    M::Event::decode(&event.bytes)
+        .unwrap_or_else(|_| panic!("the event at {} does not read back", event.index))
 }

@@ -11,6 +11,15 @@ use zerocopy::IntoBytes;
 
 const STEPS_PER_SEED: u64 = 120;
 
+/// `freeze` runs on the thread of the shard, and may take this long.
+const FREEZE_TIME_MAX: Duration = Duration::from_millis(1);
+/// The fastest of so many tries counts, because the host may be busy.
+const FREEZE_TRIES: usize = 50;
+
+/// Why two hosts with the same log can differ.
+const CAUSES: &str =
+    "it uses the order of a hash map, a clock or a random number, or `freeze` misses a field";
+
 /// The first `count` seeds.
 #[must_use]
 pub fn seeds(count: u64) -> core::ops::Range<u64> {
@@ -64,12 +73,63 @@ impl<M: Workload> Run<M> {
             };
             assert!(
                 self.running.host.digest() == self.rebuilt.host.digest(),
-                "the rebuilt machine differs {by} {}",
+                "the rebuilt machine differs {by} {}: {CAUSES}",
                 self.running.host.applied_index()
             );
             if self.random.below(3) == 0 {
                 self.rebuilt.rebuild();
             }
+        }
+        self.demand_quick_freeze();
+        // Long timers of open sessions must fire, too.
+        if self.random.below(4) == 0 {
+            self.fire_timers();
+        }
+        self.end_sessions();
+    }
+
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "this measures a machine, and decides nothing in it"
+    )]
+    fn demand_quick_freeze(&self) {
+        extern crate std;
+        let is_quick = (0..FREEZE_TRIES).any(|_| {
+            let begun = std::time::Instant::now();
+            let _frozen = self.running.host.freeze();
+            begun.elapsed() <= FREEZE_TIME_MAX
+        });
+        assert!(
+            is_quick,
+            "`freeze` takes more than {FREEZE_TIME_MAX:?}: keep the state in a `shared::Map`"
+        );
+    }
+
+    /// Closes all sessions, and fires the timers that are left.
+    fn end_sessions(&mut self) {
+        for session in core::mem::take(&mut self.sessions) {
+            self.both(|host| host.close(session));
+        }
+        let left = self.running.timers();
+        assert!(
+            left.is_empty() || !M::TIMERS_END_WITH_SESSIONS,
+            "the timers {left:?} are not cancelled, although all sessions have ended"
+        );
+        self.fire_timers();
+    }
+
+    fn fire_timers(&mut self) {
+        if !self.running.timers().is_empty() {
+            self.both(|host| host.advance(Duration::from_secs(24 * 3_600)));
+            self.both(Host::tick);
+        }
+    }
+
+    fn demand_open_receivers(&self) {
+        if let Some(session) = self.running.missed() {
+            panic!(
+                "an event goes to session {session}, which has ended: forget it, and cancel its timers, in `on_session`"
+            );
         }
     }
 
@@ -89,6 +149,10 @@ impl<M: Workload> Run<M> {
                 self.both(|host| host.advance(silence));
             }
             5 => self.both(Host::tick),
+            6 if M::TAKES_LOOSE_COMMANDS => {
+                let drawn = self.draw();
+                self.both(|host| _ = host.apply_loose(&drawn));
+            }
             _ => self.command(),
         }
     }
@@ -96,6 +160,7 @@ impl<M: Workload> Run<M> {
     fn both(&mut self, step: impl Fn(&mut Host<M>)) {
         step(&mut self.running);
         step(&mut self.rebuilt);
+        self.demand_open_receivers();
     }
 
     /// Any session, also one that has ended.
@@ -121,10 +186,11 @@ impl<M: Workload> Run<M> {
         let drawn = self.draw();
         let sequence = self.running.next_sequence(session);
         let first = self.running.call_drawn(session, sequence, &drawn);
+        self.demand_open_receivers();
         let other = self.rebuilt.call_drawn(session, sequence, &drawn);
         assert!(
             first == other,
-            "the rebuilt machine answers otherwise at {sequence} of {session}"
+            "the rebuilt machine answers otherwise at {sequence} of {session}: {CAUSES}"
         );
         if self.random.below(5) == 0 {
             let other = self.draw();

@@ -128,6 +128,8 @@
 
 mod host;
 mod law;
+#[doc(hidden)]
+pub mod snapshot;
 
 pub use host::{Drawn, Host, Workload};
 pub use law::{check, check_decoding, seeds};

@@ -8,8 +8,9 @@
 use margay_machine::{
     Answer, Answers, Apply, ClientId, Code, CommandHeader, Commit, Context, ENDED_SESSIONS_MAX,
     Host, HostError, Index, Input, KeepAlives, Limits, LogTime, Machine, Never, Open, OperationId,
-    Outcome, QueryError, Recipient, Refresh, Refusal, Registry, Residual, SKIP, SequenceNumber,
-    SessionChange, SessionId, SessionNumber, StopReason, Stopped, Term, View, operations,
+    Outcome, QueryError, Recipient, Refresh, Refusal, Registry, Residual, Rules, SKIP,
+    SequenceNumber, SessionChange, SessionId, SessionNumber, Settings, StopReason, Stopped, Term,
+    View, operations,
 };
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -614,6 +615,25 @@ fn equal_entries_make_equal_chains_and_other_entries_other_ones() {
     };
     assert_eq!(run(b'n'), run(b'n'));
     assert_ne!(run(b'n'), run(b'p'));
+}
+
+/// Two histories with the same terms may differ in commands whose outputs are equal.
+#[test]
+fn other_commands_make_other_chains_though_their_outputs_are_equal() {
+    let run = |rules, byte| {
+        let mut group = Group::new();
+        let settings = registry().first_settings("journal", &[], (rules, 1));
+        let settings = settings.unwrap().unwrap();
+        let settings = Settings::decode(&settings).unwrap();
+        group.host = Host::with_settings(&registry(), "journal", &settings).unwrap();
+        let session = opened(&mut group);
+        group.apply_payload(&note(session, 1, 1, byte, 1));
+        group.host.chain()
+    };
+    assert_eq!(run(Rules::HEALING, b'n'), run(Rules::HEALING, b'n'));
+    assert_ne!(run(Rules::HEALING, b'n'), run(Rules::HEALING, b'p'));
+    let before = Rules::SLOTS;
+    assert_eq!(run(before, b'n'), run(before, b'p'), "as it always was");
 }
 
 /// Somebody put an old copy of a data directory back, and a leader went on from there. One group ends, not the node.

@@ -1,0 +1,186 @@
+//! Calls the machine. All callbacks pass here: they are numbered, guarded, perhaps skipped, and their events reach the
+//! sessions when they have returned.
+
+use crate::entries::limits::{OVERFLOWS_PER_ENTRY_MAX, TIMERS_PER_ENTRY_MAX};
+use crate::entries::payload::Callback;
+use crate::host::host::{Entry, Host, StopReason, Stopped};
+use crate::host::registry::AnyMachine;
+use crate::interface::context::SessionChange;
+use crate::interface::surroundings::Surroundings;
+use crate::interface::timers::TimerKey;
+use crate::results::code::Code;
+use crate::results::effects::{Effects, SideEffects, TimerChange};
+use crate::shared::session_map::Slot;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use margay_types::{OperationId, SessionId};
+
+/// Why the machine is called.
+#[derive(Clone, Copy)]
+pub(crate) enum Cause {
+    Command(OperationId),
+    Session(SessionId, SessionChange),
+    /// With the number of its deadlines that have passed.
+    Timer(TimerKey, u64),
+}
+
+impl Host {
+    /// The callback that has stopped this host, if one has.
+    #[must_use]
+    pub fn failed_callback(&self) -> Option<Callback> {
+        self.skips.as_ref()?.failed
+    }
+
+    /// Whether this callback was passed over.
+    #[must_use]
+    pub fn has_skipped(&self, callback: Callback) -> bool {
+        self.skips
+            .as_ref()
+            .is_some_and(|it| it.passed.contains(&callback))
+    }
+
+    /// A committed entry skips this callback. The host must know that before it applies the entry of the callback.
+    pub fn announce_skip(&mut self, callback: Callback) {
+        self.skips
+            .get_or_insert_default()
+            .announced
+            .insert(callback);
+    }
+
+    /// Runs `work`, which gets the machine, its surroundings and the buffer for an output. Returns `None` if the
+    /// callback is skipped.
+    #[inline]
+    pub(crate) fn call<T>(
+        &mut self,
+        entry: Entry,
+        cause: Cause,
+        effects: &mut Effects,
+        mut work: impl FnMut(&mut dyn AnyMachine, Surroundings<'_>, &mut Vec<u8>) -> T,
+    ) -> Result<Option<T>, Stopped> {
+        effects.callbacks += 1;
+        let callback = Callback::new(entry.index, effects.callbacks);
+        if let Some(skips) = &mut self.skips
+            && skips.announced.remove(&callback)
+        {
+            skips.passed.insert(callback);
+            return Ok(None);
+        }
+        let mut result = None;
+        let guarded = (self.guard)(&mut || {
+            let (out, effects) = effects.parts_mut();
+            let around = Surroundings {
+                index: entry.index,
+                time: entry.time,
+                rules: self.rules,
+                version: self.version,
+                callback: callback.number(),
+                periods: match cause {
+                    Cause::Timer(_, periods) => periods,
+                    Cause::Command(_) | Cause::Session(..) => 0,
+                },
+                drawn: 0,
+                chain: self.chain.lent(),
+                sessions: &self.sessions,
+                timers: &mut self.timers,
+                effects,
+            };
+            let machine = self.machine.as_deref_mut();
+            let machine = machine.expect("a host that has not stopped has its machine");
+            result = Some(work(machine, around, out));
+        });
+        if let Err(message) = guarded {
+            return Err(self.fail(callback, cause, message));
+        }
+        if effects.side.is_used {
+            self.number_events(entry, &mut effects.side);
+        }
+        Ok(result)
+    }
+
+    /// Stops the host, and names the callback.
+    #[cold]
+    pub(crate) fn fail(&mut self, callback: Callback, cause: Cause, message: String) -> Stopped {
+        self.skips.get_or_insert_default().failed = Some(callback);
+        let (operation, message) = match cause {
+            Cause::Command(operation) => (Some(operation), message),
+            Cause::Session(session, change) => (
+                None,
+                format!("{message} (in on_session: {session}, {change:?})"),
+            ),
+            Cause::Timer(key, _) => (None, format!("{message} (in on_timer: {key:?})")),
+        };
+        self.stop(callback.index(), operation, StopReason::Panicked, message)
+    }
+
+    /// Hands the events of a callback to their sessions.
+    fn number_events(&mut self, entry: Entry, effects: &mut SideEffects) {
+        let mut waiting = core::mem::take(&mut effects.publications.waiting);
+        for (session, event) in waiting.drain(..) {
+            let slot = self.sessions.find(session);
+            let slot = slot.expect("no session ends within a callback");
+            let number = self.sessions.publish(slot, event);
+            effects.publications.numbered.push((session, number));
+            self.bound_events(entry, slot, effects);
+        }
+        effects.publications.waiting = waiting;
+    }
+
+    /// Lets the policy of a session decide, if its pending events are beyond their bounds.
+    pub(crate) fn bound_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
+        if self.sessions.try_bound_events(slot, entry.time) {
+            return;
+        }
+        let (overflowed, session) = (
+            &mut effects.publications.overflowed,
+            self.sessions.id_at(slot),
+        );
+        if overflowed.len() < OVERFLOWS_PER_ENTRY_MAX && !overflowed.contains(&session) {
+            overflowed.push(session);
+            effects.is_used = true;
+        }
+    }
+
+    /// Fires the timers that are due at this entry, as many as one entry may. A skipped timer is cancelled.
+    #[inline(never)]
+    pub(crate) fn fire_timers(
+        &mut self,
+        entry: Entry,
+        effects: &mut Effects,
+    ) -> Result<(), Stopped> {
+        for _ in 0..TIMERS_PER_ENTRY_MAX {
+            let due = self.timers.as_mut().and_then(|it| it.take_due(entry.time));
+            let Some((timer, periods)) = due else { break };
+            let key = timer.key;
+            let numbers = [key.0, key.1, timer.deadline.number(), periods];
+            effects.side.note_timer(TimerChange::Fired, numbers);
+            let cause = Cause::Timer(key, periods);
+            let called = self.call(entry, cause, effects, |machine, around, _| {
+                machine.on_timer(key, around)
+            })?;
+            if let (None, Some(timers)) = (called, &mut self.timers) {
+                timers.cancel(key);
+            }
+        }
+        Ok(())
+    }
+
+    /// A skip refreshes all sessions, because a stopped group hears none. A host that has carried out the callback is
+    /// wrong from there on.
+    pub(crate) fn apply_callback_skip(
+        &mut self,
+        entry: Entry,
+        callback: Callback,
+    ) -> Result<Code, Stopped> {
+        let skips = self.skips.get_or_insert_default();
+        // If it is still announced, its entry had no such callback.
+        if skips.announced.remove(&callback) || skips.passed.contains(&callback) {
+            skips.passed.insert(callback);
+            self.sessions.refresh_all(entry.time);
+            return Ok(Code::Skipped);
+        }
+        skips.failed = Some(callback);
+        let message = format!("entry {}", callback.index());
+        Err(self.stop(entry.index, None, StopReason::SkipCameLate, message))
+    }
+}

@@ -1,0 +1,175 @@
+//! The parts that checkpoints of format 3 have in addition: events, timers, and skipped callbacks.
+//!
+//! ```text
+//!  behind each output     receivers: count u64, and if there are any: time u64, (session u64, number u64)*
+//!  behind each session    overflow u64 | events: count u64, (index u64, ordinal u64, the first time: time u64, bytes)*
+//!  behind all sessions    timers ever set u64 | timers: count u64, (key 16, deadline u64, period u64, creation u64)*
+//!                         | skipped callbacks: count u64, (index u64, number u64)*
+//! ```
+//!
+//! Index and ordinal name an event, so its payload is written once, however many sessions wait for it.
+
+use crate::encoding::pieces::{DecodeError, Sink, Stream};
+use crate::entries::payload::Callback;
+use crate::host::skips::Skips;
+use crate::interface::timers::{Timer, Timers};
+use crate::results::event::{Awaited, Event};
+use crate::sessions::session::{CachedOutput, Session};
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::collections::btree_map::Entry;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, LogTime, Overflow, SessionId};
+
+/// The events that were written or read so far, by index and ordinal.
+#[derive(Default)]
+pub(super) struct KnownEvents(BTreeMap<(Index, u64), Event>);
+
+impl KnownEvents {
+    pub(super) fn write(&mut self, session: &Session, sink: &mut dyn Sink) {
+        put(
+            sink,
+            [
+                session.overflow as u64,
+                session.events_after(0).count() as u64,
+            ],
+        );
+        for (_, event) in session.events_after(0) {
+            put(sink, [event.index.number(), event.ordinal]);
+            if let Entry::Vacant(place) = self.0.entry((event.index, event.ordinal)) {
+                put(sink, [event.time.number(), event.bytes.len() as u64]);
+                sink.put(&place.insert(event.clone()).bytes);
+            }
+        }
+    }
+
+    pub(super) fn read(
+        &mut self,
+        session: &mut Session,
+        bytes: &mut Stream,
+    ) -> Result<(), DecodeError> {
+        let [overflow, count] = take(bytes)?;
+        let overflow = u32::try_from(overflow).ok().and_then(Overflow::from_number);
+        session.overflow = overflow.ok_or(DecodeError)?;
+        if count > session.event_counter - session.events_received {
+            return Err(DecodeError);
+        }
+        for _ in 0..count {
+            let (index, ordinal) = (Index::new(bytes.u64()?), bytes.u64()?);
+            let event = match self.0.entry((index, ordinal)) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(place) => place.insert(Event {
+                    index,
+                    ordinal,
+                    time: LogTime::new(bytes.u64()?),
+                    bytes: Arc::from(bytes.bytes()?),
+                }),
+            };
+            #[cfg(feature = "mutants")]
+            if mutant::is(Mutant::EventsNotRestored) {
+                continue;
+            }
+            session.pending.get_or_insert_default().push(event.clone());
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn write_awaited(output: &CachedOutput, sink: &mut dyn Sink) {
+    let Some(awaited) = output.awaited() else {
+        return put(sink, [0]);
+    };
+    put(
+        sink,
+        [awaited.receivers.len() as u64, awaited.time.number()],
+    );
+    for (session, number) in &awaited.receivers {
+        put(sink, [session.number(), *number]);
+    }
+}
+
+pub(super) fn read_awaited(
+    output: CachedOutput,
+    bytes: &mut Stream,
+) -> Result<CachedOutput, DecodeError> {
+    let count = bytes.u64()?;
+    if count == 0 {
+        return Ok(output);
+    }
+    let (time, mut receivers) = (LogTime::new(bytes.u64()?), Vec::new());
+    for _ in 0..count {
+        receivers.push((SessionId::new(bytes.u64()?), bytes.u64()?));
+    }
+    Ok(output.awaiting(Awaited {
+        time,
+        receivers: receivers.into(),
+    }))
+}
+
+/// The part behind all sessions.
+#[derive(Default)]
+pub(super) struct Supplement {
+    pub(super) timers: Option<Box<Timers>>,
+    pub(super) skips: Option<Box<Skips>>,
+}
+
+impl Supplement {
+    pub(super) fn write(&self, sink: &mut dyn Sink) {
+        let timers = self.timers.clone().unwrap_or_default();
+        put(sink, [timers.created, timers.len() as u64]);
+        timers.iter().for_each(|timer| put(sink, timer.numbers()));
+        let passed = self.skips.clone().unwrap_or_default().passed;
+        put(sink, [passed.len() as u64]);
+        for callback in passed {
+            put(sink, [callback.index().number(), callback.number()]);
+        }
+    }
+
+    pub(super) fn read(bytes: &mut Stream) -> Result<Self, DecodeError> {
+        let (mut timers, mut last) = (Timers::default(), None);
+        timers.created = bytes.u64()?;
+        for _ in 0..bytes.u64()? {
+            let timer = Timer::of_numbers(take(bytes)?);
+            let rank = Some((timer.deadline, timer.creation));
+            if rank <= last || timer.creation > timers.created || timers.contains(timer.key) {
+                return Err(DecodeError);
+            }
+            last = rank;
+            #[cfg(feature = "mutants")]
+            if mutant::is(Mutant::TimersNotRestored) {
+                continue;
+            }
+            #[cfg(feature = "mutants")]
+            let timer = match mutant::is(Mutant::TimerTwiceAfterRestart) {
+                true => Timer {
+                    deadline: LogTime::new(timer.deadline.number().saturating_sub(timer.period_ns)),
+                    ..timer
+                },
+                false => timer,
+            };
+            timers.put(timer);
+        }
+        let mut skips: Option<Box<Skips>> = None;
+        for _ in 0..bytes.u64()? {
+            let callback = Callback::new(Index::new(bytes.u64()?), bytes.u64()?);
+            skips.get_or_insert_default().passed.insert(callback);
+        }
+        let timers = (timers.created > 0).then(|| Box::new(timers));
+        Ok(Self { timers, skips })
+    }
+}
+
+fn put<const N: usize>(sink: &mut dyn Sink, numbers: [u64; N]) {
+    sink.put(numbers.map(u64::to_le_bytes).as_flattened());
+}
+
+fn take<const N: usize>(bytes: &mut Stream) -> Result<[u64; N], DecodeError> {
+    let mut numbers = [0; N];
+    for number in &mut numbers {
+        *number = bytes.u64()?;
+    }
+    Ok(numbers)
+}

@@ -1,0 +1,331 @@
+//! Reads a checkpoint back, in the formats that `checkpoint.rs` draws.
+//!
+//! ```text
+//!   bytes ── ThawedHost::read, on any thread ──> ThawedHost ── restore, on the thread of the group ──> Host
+//! ```
+//!
+//! The state may be large, and comes in pieces. Making a machine of what was read is quick.
+
+use crate::encoding::pieces::{DecodeError, Stream};
+use crate::entries::limits::{ENDED_SESSIONS_MAX, LimitsLayout};
+use crate::entries::settings::Settings;
+use crate::host::checkpoint::{FORMAT_1, FORMAT_2, FORMAT_3, InForce, MAGIC, Position};
+use crate::host::host::{Host, HostError};
+use crate::host::registry::{Made, Registry};
+use crate::host::supplement::{self, KnownEvents, Supplement};
+use crate::interface::operations::Thawed;
+use crate::results::code::Code;
+use crate::results::effect_chain::{CHAIN_HISTORY_COUNT, EffectChain};
+use crate::sessions::session::{CachedOutput, Session};
+use crate::sessions::session_table::{End, Ended, SessionTable};
+use crate::shared;
+use alloc::collections::VecDeque;
+use alloc::string::ToString;
+use alloc::sync::Arc;
+use margay_types::{ClientId, Index, LogTime, SequenceNumber, SessionId, Term};
+use zerocopy::FromBytes;
+
+/// A host whose state was read, and which only needs its machine.
+pub struct ThawedHost {
+    name: Arc<str>,
+    in_force: InForce,
+    parts: Parts,
+    residual: Thawed,
+}
+
+const _: () = {
+    const fn is_send<T: Send>() {}
+    is_send::<ThawedHost>();
+};
+
+impl Host {
+    /// Restores a host from a checkpoint, with the limits and options in it.
+    ///
+    /// # Errors
+    /// If this binary cannot run the group: see [`HostError`].
+    pub fn restore(registry: &Registry, bytes: &[u8]) -> Result<Self, HostError> {
+        Self::restore_from(registry, &mut Stream::of(bytes.to_vec()))
+    }
+
+    /// The same, of a checkpoint that comes in pieces.
+    ///
+    /// # Errors
+    /// As for [`Self::restore`].
+    pub fn restore_from(registry: &Registry, bytes: &mut Stream) -> Result<Self, HostError> {
+        ThawedHost::read(registry, bytes)?.restore(registry)
+    }
+
+    /// Reads a checkpoint only to check that it can be read, before the entries that it replaces are deleted. It keeps
+    /// nothing of the state. So it may refuse a good checkpoint if the code that reads it looks at earlier values, or
+    /// if an older version of the machine wrote it. Only [`Self::restore_from`] can tell whether those can be restored.
+    ///
+    /// # Errors
+    /// As for [`Self::restore`].
+    pub fn try_checkpoint(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
+        let (host, ..) = Parts::read(registry, bytes)?;
+        let mut tried = Ok(());
+        let work = &mut || tried = (host.kind.try_state)(host.version, bytes);
+        (registry.guard)(work).map_err(|message| HostError::Panicked { message })?;
+        tried.map_err(|DecodeError| HostError::Checkpoint)
+    }
+}
+
+impl ThawedHost {
+    /// Reads a checkpoint. This takes as long as the state is large, and any thread may do it.
+    ///
+    /// # Errors
+    /// If this binary cannot run the group: see [`HostError`].
+    pub fn read(registry: &Registry, bytes: &mut Stream) -> Result<Self, HostError> {
+        let (host, in_force, parts) = Parts::read(registry, bytes)?;
+        let mut residual = None;
+        let thaw = &mut || residual = Some((host.kind.thaw)(host.version, bytes));
+        (registry.guard)(thaw).map_err(|message| HostError::Panicked { message })?;
+        let residual = residual.expect("a guard calls what it is given");
+        Ok(Self {
+            name: host.name.clone(),
+            in_force,
+            parts,
+            residual: residual.map_err(|DecodeError| HostError::Checkpoint)?,
+        })
+    }
+
+    /// The index of the state.
+    #[must_use]
+    pub fn index(&self) -> Index {
+        self.parts.position.index
+    }
+
+    /// Makes the machine, on the thread that it stays on.
+    ///
+    /// # Errors
+    /// As for [`Self::read`].
+    pub fn restore(self, registry: &Registry) -> Result<Host, HostError> {
+        let Self {
+            name,
+            in_force,
+            parts,
+            residual,
+        } = self;
+        let mut host = in_force.host(registry, &name)?;
+        let (version, options) = (host.version, host.options.clone());
+        let restore = host.kind.restore;
+        let (mut residual, mut machine): (_, Option<Made>) = (Some(residual), None);
+        let make = &mut || machine = residual.take().map(|it| restore(version, &options, it));
+        (registry.guard)(make).map_err(|message| HostError::Panicked { message })?;
+        let machine = machine.expect("a guard calls what it is given");
+        host.machine = Some(machine.map_err(|DecodeError| HostError::Checkpoint)?);
+        host.sessions = parts.sessions;
+        host.chain = EffectChain::restore(parts.chain, parts.history);
+        host.skipped = parts.skipped;
+        host.timers = parts.supplement.timers;
+        host.skips = parts.supplement.skips;
+        host.applied_index = parts.position.index;
+        host.log_time = parts.position.time;
+        host.term = parts.position.term;
+        host.expiry.refill(&host.sessions);
+        Ok(host)
+    }
+}
+
+impl InForce {
+    /// Reads version, options, limits and rules.
+    fn read(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
+        if format >= FORMAT_2 {
+            return Ok(Self::Settings(bytes.bytes()?.to_vec()));
+        }
+        let version = bytes.u32()?;
+        let options = Arc::from(bytes.bytes()?);
+        let layout = bytes.take(size_of::<LimitsLayout>())?;
+        let layout = LimitsLayout::read_from_bytes(layout).map_err(|_| DecodeError)?;
+        Ok(Self::First {
+            version,
+            options,
+            limits: layout.limits().ok_or(DecodeError)?,
+        })
+    }
+
+    /// A host that goes by these settings and has no machine yet, if this binary can go by them.
+    fn host(&self, registry: &Registry, name: &str) -> Result<Host, HostError> {
+        let mut host = Host::without_machine(name, registry.lookup(name)?, registry.guard);
+        match self {
+            Self::First {
+                version,
+                options,
+                limits,
+            } => {
+                if !host.kind.has(*version) {
+                    return Err(HostError::Version {
+                        checkpoint: *version,
+                        binary: host.kind.version,
+                    });
+                }
+                host.version = *version;
+                host.options = options.clone();
+                host.limits = *limits;
+            }
+            Self::Settings(settings) => {
+                let settings = Settings::decode(settings).ok_or(HostError::Checkpoint)?;
+                host.check_settings(&settings)?;
+                host.put_in_force(&settings);
+            }
+        }
+        Ok(host)
+    }
+}
+
+/// A checkpoint taken apart, up to the machine's residual.
+struct Parts {
+    position: Position,
+    chain: [u8; 16],
+    history: VecDeque<(Index, [u8; 16])>,
+    skipped: shared::Map<u64, ()>,
+    sessions: SessionTable,
+    supplement: Supplement,
+}
+
+impl Parts {
+    /// Reads everything before the residual, and makes a host that has no machine yet.
+    fn read(registry: &Registry, bytes: &mut Stream) -> Result<(Host, InForce, Self), HostError> {
+        let damaged = |DecodeError| HostError::Checkpoint;
+        let format = read_format(bytes).map_err(damaged)?;
+        let name = bytes.bytes().map_err(damaged)?;
+        let name = core::str::from_utf8(name).map_err(|_| HostError::Checkpoint)?;
+        let name = name.to_string();
+        registry.lookup(&name)?;
+        let in_force = InForce::read(format, bytes).map_err(damaged)?;
+        let host = in_force.host(registry, &name)?;
+        let parts = Self::decode(format, bytes).map_err(damaged)?;
+        if format == FORMAT_1 {
+            // The residual goes up to the end: its length says nothing more.
+            bytes.u64().map_err(damaged)?;
+        }
+        Ok((host, in_force, parts))
+    }
+
+    fn decode(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
+        let position = Position {
+            index: Index::new(bytes.u64()?),
+            term: Term::new(bytes.u32()?),
+            time: LogTime::new(bytes.u64()?),
+        };
+        let chain = bytes.array()?;
+        let history = decode_history(bytes)?;
+        let mut skipped = shared::Map::new();
+        for _ in 0..bytes.u32()? {
+            skipped.insert(bytes.u64()?, ());
+        }
+        Ok(Self {
+            position,
+            chain,
+            history,
+            skipped,
+            sessions: decode_sessions(
+                bytes,
+                position,
+                (format == FORMAT_3).then(KnownEvents::default),
+            )?,
+            supplement: match format {
+                FORMAT_3 => Supplement::read(bytes)?,
+                _ => Supplement::default(),
+            },
+        })
+    }
+}
+
+fn read_format(bytes: &mut Stream) -> Result<u16, DecodeError> {
+    let (magic, format) = (bytes.array()?, bytes.u16()?);
+    if magic == MAGIC && (FORMAT_1..=FORMAT_3).contains(&format) {
+        Ok(format)
+    } else {
+        Err(DecodeError)
+    }
+}
+
+fn decode_history(bytes: &mut Stream) -> Result<VecDeque<(Index, [u8; 16])>, DecodeError> {
+    let mut history = VecDeque::new();
+    for _ in 0..bytes.u32()? {
+        history.push_back((Index::new(bytes.u64()?), bytes.array()?));
+    }
+    if history.len() > CHAIN_HISTORY_COUNT {
+        Err(DecodeError)
+    } else {
+        Ok(history)
+    }
+}
+
+fn decode_sessions(
+    bytes: &mut Stream,
+    position: Position,
+    mut events: Option<KnownEvents>,
+) -> Result<SessionTable, DecodeError> {
+    let refresh_floor = LogTime::new(bytes.u64()?);
+    let mut table = SessionTable::starting_at(refresh_floor);
+    let ended_count = bytes.u32()?;
+    if refresh_floor > position.time || ended_count as usize > ENDED_SESSIONS_MAX {
+        return Err(DecodeError);
+    }
+    for _ in 0..ended_count {
+        let ended = Ended {
+            session: SessionId::new(bytes.u64()?),
+            client: ClientId::new(bytes.array()?),
+            attempt: bytes.u64()?,
+            end: End::from_number(bytes.byte()?).ok_or(DecodeError)?,
+        };
+        let is_ahead = ended.session.number() > position.index.number();
+        if is_ahead || table.why_missing(ended.session) != Code::UnknownSession {
+            return Err(DecodeError);
+        }
+        table.restore_ended(ended);
+    }
+    for _ in 0..bytes.u32()? {
+        let session = decode_session(bytes, position, events.as_mut())?;
+        let is_in_order = table.last_id() < Some(session.id);
+        let has_ended = table.why_missing(session.id) != Code::UnknownSession;
+        if session.id.number() > position.index.number() || !is_in_order || has_ended {
+            return Err(DecodeError);
+        }
+        table.restore_open(session);
+    }
+    Ok(table)
+}
+
+/// Reads a session and checks what the host relies on, because the bytes come from a disk or from another node.
+fn decode_session(
+    bytes: &mut Stream,
+    position: Position,
+    events: Option<&mut KnownEvents>,
+) -> Result<Session, DecodeError> {
+    let id = SessionId::new(bytes.u64()?);
+    let client = ClientId::new(bytes.array()?);
+    let (attempt, timeout_ns) = (bytes.u64()?, bytes.u64()?);
+    let refreshed = LogTime::new(bytes.u64()?);
+    let mut session = Session::new(id, client, attempt, timeout_ns, refreshed);
+    session.events_received = bytes.u64()?;
+    session.event_counter = bytes.u64()?;
+    let acknowledged_below = bytes.u64()?;
+    let output_count = bytes.u32()?;
+    let applied_next = acknowledged_below.checked_add(u64::from(output_count));
+    let is_ahead = refreshed > position.time || session.events_received > session.event_counter;
+    if acknowledged_below == 0 || applied_next.is_none() || is_ahead {
+        return Err(DecodeError);
+    }
+    let mut session = session.starting_at(SequenceNumber::new(acknowledged_below));
+    let mut newest = Index::ZERO;
+    for _ in 0..output_count {
+        let (index, event_counter) = (Index::new(bytes.u64()?), bytes.u64()?);
+        if index <= newest || index > position.index {
+            return Err(DecodeError);
+        }
+        newest = index;
+        let code = Code::from_number(bytes.u16()?).ok_or(DecodeError)?;
+        let output = CachedOutput::new(index, event_counter, code, bytes.bytes()?);
+        session.keep(match events {
+            Some(_) => supplement::read_awaited(output, bytes)?,
+            None => output,
+        });
+    }
+    if let Some(events) = events {
+        events.read(&mut session, bytes)?;
+    }
+    Ok(session)
+}

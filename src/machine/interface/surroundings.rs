@@ -1,0 +1,160 @@
+//! What one callback may read and change outside of its machine. `Context` gives it the machine's types.
+
+use crate::encoding::codec::Encode;
+use crate::entries::limits::{EVENT_BYTES_MAX, TIMER_NS_MAX, TIMER_NS_MIN, TIMERS_MAX};
+use crate::interface::timers::{TimerKey, Timers};
+use crate::results::effects::{SideEffects, TimerChange};
+use crate::results::event::Event;
+use crate::sessions::session_table::SessionTable;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use core::time::Duration;
+use margay_types::{Index, LogTime, Rules, SessionId};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+use zerocopy::IntoBytes;
+
+/// Why an event was not published.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PublishError {
+    /// The session has ended, or never existed. Forget sessions in `on_session`.
+    #[error("session {0} is not open")]
+    NotOpen(SessionId),
+    /// The encoded event has this many bytes. Publish a key instead, and let the client ask for the rest.
+    #[error("the event has {0} bytes; at most {EVENT_BYTES_MAX} are allowed")]
+    TooLarge(usize),
+    /// The group has older rules.
+    #[error("the group has no events before `margay upgrade finalize`")]
+    NotInForce,
+}
+
+/// Why a timer was not set. An earlier timer with its key stays as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TimerError {
+    /// The delay or the period is longer than [`TIMER_NS_MAX`].
+    #[error("a timer can be at most 100 years ahead")]
+    TooFar,
+    /// The group has [`TIMERS_MAX`] timers. Keep deadlines in the state, with one timer for the earliest.
+    #[error("the group has {TIMERS_MAX} timers already")]
+    TooMany,
+    /// The group has older rules.
+    #[error("the group has no timers before `margay upgrade finalize`")]
+    NotInForce,
+}
+
+/// The surroundings of one callback.
+pub(crate) struct Surroundings<'a> {
+    pub(crate) index: Index,
+    pub(crate) time: LogTime,
+    pub(crate) rules: Rules,
+    pub(crate) version: u32,
+    /// The number of the callback in its entry.
+    pub(crate) callback: u64,
+    /// The deadlines that have passed, if a timer fires; otherwise 0.
+    pub(crate) periods: u64,
+    /// Random numbers that it has drawn.
+    pub(crate) drawn: u64,
+    /// The effect chain before this entry. No two groups have the same.
+    pub(crate) chain: &'a [u8; 16],
+    pub(crate) sessions: &'a SessionTable,
+    /// `None` until the first timer is set.
+    pub(crate) timers: &'a mut Option<Box<Timers>>,
+    pub(crate) effects: &'a mut SideEffects,
+}
+
+impl Surroundings<'_> {
+    /// Publishes to those of the sessions that are open. The error names the last one that is not.
+    pub(crate) fn publish(
+        &mut self,
+        sessions: impl IntoIterator<Item = SessionId>,
+        event: &impl Encode,
+    ) -> Result<(), PublishError> {
+        let event = self.encode(event)?;
+        let SideEffects {
+            events,
+            publications,
+            ..
+        } = self.effects;
+        events.extend_from_slice(&(event.bytes.len() as u64).to_le_bytes());
+        events.extend_from_slice(&event.bytes);
+        let mut published = Ok(());
+        for session in sessions {
+            if self.sessions.find(session).is_some() {
+                events.extend_from_slice(&session.number().to_le_bytes());
+                publications.waiting.push((session, event.clone()));
+            } else {
+                publications.missed = Some(session);
+                published = Err(PublishError::NotOpen(session));
+            }
+        }
+        events.extend_from_slice(&[0; 8]);
+        published
+    }
+
+    fn encode(&mut self, event: &impl Encode) -> Result<Event, PublishError> {
+        if self.rules < Rules::EVENTS {
+            return Err(PublishError::NotInForce);
+        }
+        let encoded = &mut self.effects.encoded;
+        encoded.clear();
+        event.encode(encoded);
+        if encoded.len() > EVENT_BYTES_MAX {
+            return Err(PublishError::TooLarge(core::mem::take(encoded).len()));
+        }
+        self.effects.is_used = true;
+        self.effects.publications.count += 1;
+        Ok(Event {
+            index: self.index,
+            time: self.time,
+            ordinal: self.effects.publications.count,
+            bytes: Arc::from(&encoded[..]),
+        })
+    }
+
+    pub(crate) fn schedule(
+        &mut self,
+        key: TimerKey,
+        after: Duration,
+        repeat: Option<Duration>,
+    ) -> Result<(), TimerError> {
+        if self.rules < Rules::EVENTS {
+            return Err(TimerError::NotInForce);
+        }
+        let after_ns_min = if self.periods > 0 { TIMER_NS_MIN } else { 0 };
+        let deadline = self.time.plus_ns(nanoseconds(after)?.max(after_ns_min));
+        let period_ns = repeat.map(nanoseconds).transpose()?;
+        let period_ns = period_ns.map_or(0, |period_ns| period_ns.max(TIMER_NS_MIN));
+        let timers = self.timers.get_or_insert_default();
+        if timers.len() >= TIMERS_MAX && !timers.contains(key) {
+            return Err(TimerError::TooMany);
+        }
+        timers.set(key, deadline, period_ns);
+        let numbers = [key.0, key.1, deadline.number(), period_ns];
+        self.effects.note_timer(TimerChange::Set, numbers);
+        Ok(())
+    }
+
+    pub(crate) fn cancel(&mut self, key: TimerKey) -> bool {
+        let was_set = self.timers.as_mut().is_some_and(|it| it.cancel(key));
+        if was_set {
+            self.effects
+                .note_timer(TimerChange::Cancelled, [key.0, key.1, 0, 0]);
+        }
+        was_set
+    }
+
+    pub(crate) fn draw(&mut self) -> u64 {
+        self.drawn += 1;
+        let place = [self.index.number(), self.callback, self.drawn].map(u64::to_le_bytes);
+        let seed = xxh3_64_with_seed(self.chain, self.time.number());
+        xxh3_64_with_seed(place.as_bytes(), seed)
+    }
+}
+
+fn nanoseconds(time: Duration) -> Result<u64, TimerError> {
+    let time_ns = u64::try_from(time.as_nanos()).ok();
+    time_ns
+        .filter(|it| *it <= TIMER_NS_MAX)
+        .ok_or(TimerError::TooFar)
+}

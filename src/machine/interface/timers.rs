@@ -1,0 +1,135 @@
+//! The timers of a group, in the order in which they fire: by deadline, then by creation.
+//!
+//! The table is copied in constant time, so a checkpoint can freeze it.
+
+use crate::shared;
+use margay_types::LogTime;
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+
+/// The name of a timer, chosen by the machine. By convention: a kind, and a number within that kind.
+pub type TimerKey = (u64, u64);
+
+/// Deadline and creation number.
+type Rank = (LogTime, u64);
+
+/// A timer that is set.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timer {
+    pub(crate) key: TimerKey,
+    pub(crate) deadline: LogTime,
+    /// 0 if it fires once.
+    pub(crate) period_ns: u64,
+    pub(crate) creation: u64,
+}
+
+impl Timer {
+    /// All its fields, in the order in which a checkpoint has them.
+    pub(crate) fn numbers(&self) -> [u64; 5] {
+        [
+            self.key.0,
+            self.key.1,
+            self.deadline.number(),
+            self.period_ns,
+            self.creation,
+        ]
+    }
+
+    pub(crate) fn of_numbers([kind, number, deadline, period_ns, creation]: [u64; 5]) -> Self {
+        Self {
+            key: (kind, number),
+            deadline: LogTime::new(deadline),
+            period_ns,
+            creation,
+        }
+    }
+}
+
+/// All timers of a group.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Timers {
+    ranked: shared::Map<Rank, Timer>,
+    ranks: shared::Map<TimerKey, Rank>,
+    /// The number of timers that were ever set.
+    pub(crate) created: u64,
+}
+
+impl Timers {
+    pub(crate) fn len(&self) -> usize {
+        self.ranked.len()
+    }
+
+    /// All timers, in the order in which they fire.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Timer> {
+        self.ranked.iter().map(|(_, timer)| timer)
+    }
+
+    pub(crate) fn contains(&self, key: TimerKey) -> bool {
+        self.ranks.contains_key(&key)
+    }
+
+    /// The earliest deadline.
+    pub(crate) fn next_at(&self) -> Option<LogTime> {
+        self.ranked.first().map(|(_, timer)| timer.deadline)
+    }
+
+    /// Sets a timer, in the place of one with the same key.
+    pub(crate) fn set(&mut self, key: TimerKey, deadline: LogTime, period_ns: u64) {
+        self.cancel(key);
+        self.created += 1;
+        self.put(Timer {
+            key,
+            deadline,
+            period_ns,
+            creation: self.created,
+        });
+    }
+
+    /// Adds a timer whose key and rank are free.
+    pub(crate) fn put(&mut self, timer: Timer) {
+        let rank = (timer.deadline, timer.creation);
+        self.ranks.insert(timer.key, rank);
+        self.ranked.insert(rank, timer);
+        assert_eq!(
+            self.ranks.len(),
+            self.ranked.len(),
+            "{timer:?} is there twice"
+        );
+    }
+
+    /// Returns whether the timer was set.
+    pub(crate) fn cancel(&mut self, key: TimerKey) -> bool {
+        let Some(rank) = self.ranks.get(&key).copied() else {
+            return false;
+        };
+        self.ranks.remove(&key);
+        self.ranked.remove(&rank)
+    }
+
+    /// Takes the next timer that is due, with the number of its deadlines that have passed. One that repeats is set
+    /// again, for the first deadline of its phase that lies ahead.
+    pub(crate) fn take_due(&mut self, now: LogTime) -> Option<(Timer, u64)> {
+        #[cfg(feature = "mutants")]
+        let now = match mutant::is(Mutant::TimerFiresEarly) {
+            true => now.plus_ns(20_000_000),
+            false => now,
+        };
+        let (&rank, &timer) = self.ranked.first().filter(|(_, it)| it.deadline <= now)?;
+        self.ranked.remove(&rank);
+        let Some(missed) = now.since_ns(timer.deadline).checked_div(timer.period_ns) else {
+            self.ranks.remove(&timer.key);
+            return Some((timer, 1));
+        };
+        let periods = missed + 1;
+        let deadline = timer
+            .deadline
+            .plus_ns(periods.saturating_mul(timer.period_ns));
+        #[cfg(feature = "mutants")]
+        let deadline = match mutant::is(Mutant::RepeatDrifts) {
+            true => now.plus_ns(timer.period_ns),
+            false => deadline,
+        };
+        self.put(Timer { deadline, ..timer });
+        Some((timer, periods))
+    }
+}

@@ -1,0 +1,51 @@
+//! What the machine publishes while one entry is applied.
+//!
+//! A callback may walk through the sessions while it publishes. So its events wait here, and reach the sessions when it
+//! has returned.
+
+use crate::results::event::Event;
+use alloc::vec::Vec;
+use margay_types::SessionId;
+
+/// The events of the entry that is being applied.
+#[derive(Debug, Default)]
+pub(crate) struct Publications {
+    /// Events of the present callback.
+    pub(crate) waiting: Vec<(SessionId, Event)>,
+    /// Calls of `publish` at this entry.
+    pub(crate) count: u64,
+    /// Each event that has reached a session: the session, and the event's number there.
+    pub(crate) numbered: Vec<(SessionId, u64)>,
+    /// Sessions that end after this entry, because they cannot keep up.
+    pub(crate) overflowed: Vec<SessionId>,
+    /// A session that was not open when the machine published to it. Tests of machines report it.
+    pub(crate) missed: Option<SessionId>,
+}
+
+impl Publications {
+    pub(crate) const fn new() -> Self {
+        Self {
+            waiting: Vec::new(),
+            count: 0,
+            numbered: Vec::new(),
+            overflowed: Vec::new(),
+            missed: None,
+        }
+    }
+
+    /// Forgets the entry before, which may have ended in a panic.
+    pub(crate) fn clear(&mut self) {
+        #[cfg(feature = "mutants")]
+        let left = match margay_types::mutant::is(margay_types::mutant::Mutant::SkippedPublishes) {
+            true => self.waiting.clone(),
+            false => Vec::new(),
+        };
+        self.waiting.clear();
+        #[cfg(feature = "mutants")]
+        self.waiting.extend(left);
+        self.count = 0;
+        self.missed = None;
+        self.numbered.clear();
+        self.overflowed.clear();
+    }
+}

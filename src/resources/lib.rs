@@ -1,7 +1,8 @@
 //! The machines that come with Margay, one per file, with the types of their operations.
 //!
 //! * `bench` is for the load generator. Its outputs prove that each command is applied exactly once.
-//! * `map` stores byte keys and values, with versions for compare-and-set.
+//! * `map` stores byte keys and values, with versions for compare-and-set, and tells watchers of changes.
+//! * `lock` has named locks, with waiting and fences.
 //!
 //! `options` has the settings that users can choose when they create a keyspace with one of these machines.
 
@@ -10,6 +11,7 @@
 extern crate alloc;
 
 pub mod bench;
+pub mod lock;
 pub mod map;
 pub mod options;
 mod shared_bytes;
@@ -22,6 +24,7 @@ pub fn ready_machines(registry: Registry) -> Registry {
     registry
         .machine::<bench::Bench>("bench")
         .machine::<map::Map>("map")
+        .machine_by_default::<lock::Locks>("lock")
 }
 
 #[cfg(test)]
@@ -32,8 +35,20 @@ mod tests {
     #[test]
     fn the_ready_machines_are_known_by_name() {
         let registry = ready_machines(Registry::new());
-        assert_eq!(registry.names().collect::<Vec<_>>(), ["bench", "map"]);
+        assert_eq!(
+            registry.names().collect::<Vec<_>>(),
+            ["bench", "map", "lock"]
+        );
         assert_eq!(registry.takes_options("bench", &[]), Ok(true));
-        assert!(registry.takes_options("lock", &[]).is_err());
+        assert!(registry.takes_options("queue", &[]).is_err());
+    }
+
+    #[test]
+    fn a_program_keeps_its_own_machine_called_lock() {
+        let later = ready_machines(Registry::new()).machine::<map::Map>("lock");
+        let earlier = ready_machines(Registry::new().machine::<map::Map>("lock"));
+        for registry in [later, earlier] {
+            assert_eq!(registry.version("lock"), registry.version("map"));
+        }
     }
 }

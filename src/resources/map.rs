@@ -7,22 +7,37 @@
 //! All replicas decide the same, because the limit is an option of the group, and the count depends only on the
 //! entries. A checkpoint does not contain the count; a restored map computes it again.
 
+mod change;
 mod list;
+mod state;
+mod watch;
+mod watchers;
 
 pub use crate::shared_bytes::SharedBytes;
+pub use change::Change;
 pub use list::{List, Listed, Page};
+pub use state::{State, Versioned};
+pub use watch::{
+    DeletedAfter, NotWatched, SESSION_WATCHES_MAX, Unwatch, WATCHED_BYTES_MAX, WATCHES_MAX, Watch,
+};
+pub use watchers::{DELETED_BYTES_MAX, Reach};
 
 use crate::shared_bytes::whole;
 use core::borrow::Borrow;
 use core::error::Error;
 use core::fmt;
 use margay_machine::{
-    Answer, Apply, Commit, Context, Machine, Never, Residual, View, operations, shared,
+    Answer, Apply, Commit, Context, EVENT_BYTES_MAX, Machine, Residual, SessionChange, SessionId,
+    View, operations, shared,
 };
 use serde::{Deserialize, Serialize};
+use watchers::Watchers;
 
 /// Largest encoded output, in bytes: the number of an enum variant and up to two versions.
 const OUTPUT_BYTES: usize = 24;
+
+/// The most that an encoded change has besides its key and value.
+const CHANGE_OVERHEAD_BYTES: usize = 32;
 
 /// Size of an entry besides its key and value: its version, the partly filled nodes of the tree, reference counts, and
 /// the allocator's overhead. All replicas must agree on it, so it is a constant and not a measurement.
@@ -165,13 +180,6 @@ pub struct Found<'a> {
     pub value: &'a [u8],
 }
 
-/// The value of a key, and its version.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Versioned {
-    version: u64,
-    value: SharedBytes,
-}
-
 /// The machine for keyspaces with keys and values.
 #[derive(Debug)]
 pub struct Map {
@@ -179,6 +187,8 @@ pub struct Map {
     /// Size of the state, in bytes, as defined by [`entry_bytes`].
     state_bytes: u64,
     limits: Limits,
+    /// `None` until the first change or watch under version 3.
+    watchers: Option<Watchers>,
 }
 
 operations! { Map {
@@ -186,8 +196,11 @@ operations! { Map {
     command 2 Delete<'_>;
     command 3 CompareAndSet<'_>;
     command 4 CompareAndDelete<'_>;
+    command 5 Watch<'_>;
+    command 6 Unwatch<'_>;
     query 1 Get<'_>;
     query 2 List<'_>;
+    query 3 DeletedAfter<'_>;
     residual
 } }
 
@@ -197,7 +210,13 @@ impl Map {
     }
 
     /// Sets a key's value, unless the state would grow past its limit. Returns the version of the old value.
-    fn set(&mut self, key: &[u8], value: &[u8], version: u64) -> Result<Option<u64>, Full> {
+    fn set(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        context: &mut Context<Self>,
+    ) -> Result<Option<u64>, Full> {
+        let version = context.index().number();
         let known = self.entries.get(key);
         let replaced = known.map(|known| known.version);
         let before = known.map_or(0, |known| entry_bytes(key, known.value.borrow()));
@@ -219,16 +238,56 @@ impl Map {
             Some(_) => *self.entries.get_mut(key).expect("it was found") = versioned,
             None => self.entries.insert(key.into(), versioned),
         }
+        self.tell(key, Some(value), context);
         Ok(replaced)
     }
 
     /// Removes a key, and returns the version that it had.
-    fn remove(&mut self, key: &[u8]) -> Option<u64> {
+    fn remove(&mut self, key: &[u8], context: &mut Context<Self>) -> Option<u64> {
         let known = self.entries.get(key)?;
         let version = known.version;
         self.state_bytes -= entry_bytes(key, known.value.borrow());
         self.entries.remove(key);
+        self.tell(key, None, context);
         Some(version)
+    }
+
+    /// `None` under versions without them, whose checkpoints must stay as they were.
+    fn watchers(&mut self, context: &Context<Self>) -> Option<&mut Watchers> {
+        let first = || Watchers::after(context.index().number() - 1);
+        (context.version() >= 3).then(|| self.watchers.get_or_insert_with(first))
+    }
+
+    /// Tells the watchers of a key that it has a new value, or none.
+    fn tell(&mut self, key: &[u8], value: Option<&[u8]>, context: &mut Context<Self>) {
+        let Some(watchers) = self.watchers(context) else {
+            return;
+        };
+        let version = context.index().number();
+        if value.is_none() {
+            watchers.note_deleted(key, version);
+        }
+        let sessions = (watchers.len() > 0).then(|| watchers.of_key(key));
+        let Some(sessions) = sessions.filter(|it| !it.is_empty()) else {
+            return;
+        };
+        let change = match (
+            (EVENT_BYTES_MAX - CHANGE_OVERHEAD_BYTES).checked_sub(key.len()),
+            value,
+        ) {
+            (None, _) => Change::Untold { version },
+            (Some(_), None) => Change::Deleted {
+                key: key.to_vec(),
+                version,
+            },
+            (Some(room), Some(value)) => Change::Put {
+                key: key.to_vec(),
+                version,
+                value: (value.len() <= room).then(|| value.to_vec()),
+            },
+        };
+        // It fits, and watches end with their sessions.
+        let _ = context.publish_to(sessions, &change);
     }
 }
 
@@ -239,13 +298,19 @@ fn entry_bytes(key: &[u8], value: &[u8]) -> u64 {
 
 impl Machine for Map {
     type Options = Limits;
-    type Event = Never;
-    /// Version 2 added [`CompareAndDelete`], and changed nothing else.
-    const VERSION: u32 = 2;
+    type Event = Change;
+    /// Version 2 added [`CompareAndDelete`], and version 3 [`Watch`].
+    const VERSION: u32 = 3;
     const VERSION_OLDEST: u32 = 1;
 
     fn new(limits: Limits) -> Self {
-        Self::restore(limits, shared::Map::new())
+        Self::restore(limits, State::default())
+    }
+
+    fn on_session(&mut self, session: SessionId, _: SessionChange, _: &mut Context<Self>) {
+        if let Some(watchers) = &mut self.watchers {
+            watchers.remove_session(session.number());
+        }
     }
 }
 
@@ -253,9 +318,13 @@ impl Apply<Put<'_>> for Map {
     type Output = Result<Written, Full>;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
 
-    fn apply(&mut self, commit: Commit<Put<'_>>, _: &mut Context<Self>) -> Result<Written, Full> {
+    fn apply(
+        &mut self,
+        commit: Commit<Put<'_>>,
+        context: &mut Context<Self>,
+    ) -> Result<Written, Full> {
         let (Put { key, value }, version) = (commit.command, commit.index.number());
-        let replaced = self.set(key, value, version)?;
+        let replaced = self.set(key, value, context)?;
         Ok(Written { version, replaced })
     }
 }
@@ -264,8 +333,8 @@ impl Apply<Delete<'_>> for Map {
     type Output = Option<u64>;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
 
-    fn apply(&mut self, commit: Commit<Delete<'_>>, _: &mut Context<Self>) -> Option<u64> {
-        self.remove(commit.command.key)
+    fn apply(&mut self, commit: Commit<Delete<'_>>, context: &mut Context<Self>) -> Option<u64> {
+        self.remove(commit.command.key, context)
     }
 }
 
@@ -273,7 +342,11 @@ impl Apply<CompareAndSet<'_>> for Map {
     type Output = Compared;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
 
-    fn apply(&mut self, commit: Commit<CompareAndSet<'_>>, _: &mut Context<Self>) -> Compared {
+    fn apply(
+        &mut self,
+        commit: Commit<CompareAndSet<'_>>,
+        context: &mut Context<Self>,
+    ) -> Compared {
         let CompareAndSet {
             key,
             expected,
@@ -284,7 +357,7 @@ impl Apply<CompareAndSet<'_>> for Map {
             return Compared::Differs { version };
         }
         let version = commit.index.number();
-        match self.set(key, value, version) {
+        match self.set(key, value, context) {
             Ok(_) => Compared::Set { version },
             Err(full) => Compared::Full(full),
         }
@@ -299,14 +372,14 @@ impl Apply<CompareAndDelete<'_>> for Map {
     fn apply(
         &mut self,
         commit: Commit<CompareAndDelete<'_>>,
-        _: &mut Context<Self>,
+        context: &mut Context<Self>,
     ) -> ComparedDelete {
         let CompareAndDelete { key, expected } = commit.command;
         let version = self.version(key);
         if version != Some(expected) {
             return ComparedDelete::Differs { version };
         }
-        self.remove(key);
+        self.remove(key, context);
         ComparedDelete::Deleted
     }
 }
@@ -324,14 +397,17 @@ impl Answer<Get<'_>> for Map {
 }
 
 impl Residual for Map {
-    type Frozen = shared::Map<SharedBytes, Versioned>;
+    type Frozen = State;
     const FROZEN_SINCE: u32 = 1;
 
     fn freeze(&self) -> Self::Frozen {
-        self.entries.clone()
+        State {
+            entries: self.entries.clone(),
+            watchers: self.watchers.clone(),
+        }
     }
 
-    fn restore(limits: Limits, entries: Self::Frozen) -> Self {
+    fn restore(limits: Limits, State { entries, watchers }: State) -> Self {
         let counted = entries
             .iter()
             .map(|(key, known)| entry_bytes(key.borrow(), known.value.borrow()));
@@ -339,6 +415,7 @@ impl Residual for Map {
             state_bytes: counted.sum(),
             entries,
             limits,
+            watchers,
         }
     }
 
@@ -359,6 +436,16 @@ mod tests {
 
     impl Workload for Map {
         fn draw(random: &mut Random) -> Drawn<Self> {
+            if random.chance(1, 5) {
+                let watch = Watch {
+                    key: b"",
+                    reach: *random.pick(&[Reach::Key, Reach::Prefix]),
+                };
+                return match random.chance(1, 3) {
+                    true => Drawn::command(&Unwatch(watch)),
+                    false => Drawn::command(&watch),
+                };
+            }
             if random.below(4) > 0 {
                 return Self::draw_old(1, random);
             }

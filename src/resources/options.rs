@@ -29,7 +29,7 @@ pub enum Unit {
 #[must_use]
 pub fn named_options(machine: &str, bytes: &[u8]) -> Option<Vec<NamedOption>> {
     match machine {
-        "bench" => bytes.is_empty().then(Vec::new),
+        "bench" | "lock" => bytes.is_empty().then(Vec::new),
         "map" => {
             let limits = match bytes {
                 [] => Limits::default(),
@@ -61,7 +61,7 @@ pub fn options_bytes(machine: &str, options: &[NamedOption]) -> Vec<u8> {
     };
     let mut bytes = Vec::new();
     match machine {
-        "bench" => {}
+        "bench" | "lock" => {}
         "map" => {
             let default = Limits::default().state_bytes_max;
             let state_bytes_max = value("state_bytes_max").unwrap_or(default);
@@ -90,7 +90,7 @@ mod tests {
             assert_eq!(named_options(machine, &bytes), Some(options));
             assert_eq!(registry.takes_options(machine, &bytes), Ok(true));
         }
-        assert_eq!(named_options("lock", &[]), None);
+        assert_eq!(named_options("other", &[]), None);
         assert_eq!(named_options("map", b"\xff"), None);
     }
 }

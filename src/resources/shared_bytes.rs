@@ -84,6 +84,24 @@ pub(crate) fn whole<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok,
     serializer.serialize_bytes(bytes)
 }
 
+pub(crate) fn whole_or_none<S: Serializer>(
+    bytes: &Option<impl AsRef<[u8]>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    struct Whole<'a>(&'a [u8]);
+
+    impl Serialize for Whole<'_> {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            whole(self.0, serializer)
+        }
+    }
+
+    bytes
+        .as_ref()
+        .map(|it| Whole(it.as_ref()))
+        .serialize(serializer)
+}
+
 impl Serialize for SharedBytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         whole(self.bytes(), serializer)

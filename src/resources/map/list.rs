@@ -4,12 +4,13 @@
 //! is created or deleted meanwhile may be missing.
 
 use super::Map;
+use crate::shared_bytes::whole_or_none;
 use crate::shared_bytes::{SharedBytes, whole};
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::ops::Bound;
 use margay_machine::{Answer, View};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 /// Size limit of a page, in bytes. Only a single entry may exceed it. Commands wait while a page is created, so the
 /// limit is far below the largest answer.
@@ -58,18 +59,6 @@ pub struct Listed<'a> {
     /// The value, cut to the requested number of bytes.
     #[serde(serialize_with = "whole")]
     pub value: &'a [u8],
-}
-
-fn whole_or_none<S: Serializer>(bytes: &Option<&[u8]>, serializer: S) -> Result<S::Ok, S::Error> {
-    struct Whole<'a>(&'a [u8]);
-
-    impl Serialize for Whole<'_> {
-        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            whole(self.0, serializer)
-        }
-    }
-
-    bytes.map(Whole).serialize(serializer)
 }
 
 impl Answer<List<'_>> for Map {

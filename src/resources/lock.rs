@@ -1,0 +1,311 @@
+//! Named locks. A session holds a lock until it releases it or ends. Others wait, in the order in which they asked.
+//!
+//! ```text
+//!   Acquire ──> free ────────────────────────> held ── Release, or the session ends ──> the next one has it
+//!           └─> taken: waits ── its turn ───────^
+//!                        └── its time is over ──> not granted
+//! ```
+//!
+//! **Fences.** A holder may be stopped for so long that its session expires, and wake up without knowing it. So each
+//! grant has a fence, which is greater than that of all earlier grants of the lock. Pass it to whatever the lock
+//! protects, and let that refuse a smaller one than it has seen. The fence is the index of the request.
+
+use crate::shared_bytes::SharedBytes;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use core::time::Duration;
+use margay_machine::{
+    Answer, Apply, Commit, Context, Machine, Residual, SessionChange, SessionId, TimerKey, View,
+    operations, shared,
+};
+use serde::{Deserialize, Serialize};
+
+/// The longest name. Test: `requests_beyond_the_limits_are_refused`.
+pub const NAME_BYTES_MAX: usize = 1_024;
+
+/// Locks that one session holds or waits for. When it ends, they are released in batches.
+/// Test: `requests_beyond_the_limits_are_refused`.
+pub const SESSION_REQUESTS_MAX: usize = 1_024;
+
+/// Holders and waiters of all locks of a group. Further ones are refused: `Refused::TooMany`.
+pub const REQUESTS_MAX: usize = 200_000;
+
+const _: () = assert!(
+    REQUESTS_MAX + REQUESTS_MAX / CLEARED_AT_ONCE <= margay_machine::TIMERS_MAX,
+    "each waiter may have a timer"
+);
+
+/// The kind of the timers at which waiters give up.
+const GIVE_UP: u64 = 1;
+
+/// The kind of the timers at which more requests of an ended session are removed.
+const CLEAR: u64 = 2;
+
+/// Requests of an ended session that one callback removes, so that many sessions can end in one entry.
+const CLEARED_AT_ONCE: usize = 16;
+
+/// Asks for a lock. An event tells the outcome, whether that is known at once or later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Acquire<'a> {
+    /// The name of the lock.
+    pub name: &'a str,
+    /// How long to wait if it is taken; `None` for as long as the session lives.
+    pub wait: Option<Duration>,
+}
+
+/// The output of an [`Acquire`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Acquired {
+    /// The session holds the lock.
+    Granted {
+        /// The fence of this grant.
+        fence: u64,
+    },
+    /// The session waits.
+    Queued {
+        /// The fence that its grant will have.
+        fence: u64,
+    },
+    /// Nothing has changed.
+    Refused(Refused),
+}
+
+/// Why a session neither gets a lock nor waits for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refused {
+    /// It is held, perhaps by this session, and the request does not wait.
+    Taken,
+    /// The name has more than [`NAME_BYTES_MAX`] bytes. There is no event.
+    NameTooLong,
+    /// The session or the group has too many holders and waiters.
+    TooMany,
+    /// The group has no events before `margay upgrade finalize`.
+    NotInForce,
+}
+
+/// Releases a lock, or stops waiting for it. Returns whether the session had this request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    /// The fence of the request.
+    pub fence: u64,
+}
+
+/// Returns whether the session holds the lock with this fence. If so, it does not expire for one timeout from the
+/// moment at which this command was submitted. A query could not promise that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confirm {
+    /// The fence of the grant.
+    pub fence: u64,
+}
+
+/// Asks for the fence of the present holder; `None` if the lock is free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holder<'a> {
+    /// The name of the lock.
+    pub name: &'a str,
+}
+
+/// The outcome of an [`Acquire`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome {
+    /// The name of the lock.
+    pub name: String,
+    /// The fence of the request, as in its output. It tells several requests of one session apart.
+    pub fence: u64,
+    /// Whether the session holds the lock now. Otherwise it was refused, or its time is over.
+    pub is_granted: bool,
+}
+
+/// The machine for keyspaces with locks. They are not reentrant: a second request of a holder waits like any other.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Locks {
+    /// The session of each request, by name and fence. The first one of a name holds the lock.
+    queues: shared::Map<(SharedBytes, u64), u64>,
+    /// The name of each request, by fence.
+    names: shared::Map<u64, SharedBytes>,
+    /// Session and fence of each request.
+    owned: shared::Map<(u64, u64), ()>,
+}
+
+operations! { Locks {
+    command 1 Acquire<'_>;
+    command 2 Release;
+    command 3 Confirm;
+    query 1 Holder<'_>;
+    residual
+} }
+
+impl Locks {
+    /// The fence and the session of the holder.
+    fn holder(&self, name: &SharedBytes) -> Option<(u64, u64)> {
+        let ((next, fence), session) = self.queues.range((name.clone(), 0)..).next()?;
+        (next == name).then_some((*fence, *session))
+    }
+
+    fn fences_of(&self, session: u64) -> impl Iterator<Item = u64> {
+        let owned = self.owned.range((session, 0)..=(session, u64::MAX));
+        owned.map(|((_, fence), ())| *fence)
+    }
+
+    /// Removes some requests of a session, and sets a timer for the others.
+    fn clear(&mut self, session: u64, context: &mut Context<Self>) {
+        let fences: Vec<u64> = self.fences_of(session).take(CLEARED_AT_ONCE).collect();
+        for fence in fences {
+            self.leave(fence, context);
+        }
+        if self.fences_of(session).next().is_some() {
+            // This cannot fail: the limit of timers leaves room for these.
+            let _ = context.schedule((CLEAR, session), Duration::ZERO, None);
+        }
+    }
+
+    /// Removes a request. If it held the lock, the next one does. Returns its name and its session.
+    fn leave(&mut self, fence: u64, context: &mut Context<Self>) -> Option<(SharedBytes, u64)> {
+        let place = (self.names.get(&fence)?.clone(), fence);
+        let session = *self.queues.get(&place)?;
+        self.queues.remove(&place);
+        self.names.remove(&fence);
+        self.owned.remove(&(session, fence));
+        context.cancel((GIVE_UP, fence));
+        if let Some(next) = self.holder(&place.0).filter(|(next, _)| *next > fence) {
+            context.cancel((GIVE_UP, next.0));
+            tell(context, &place.0, next, true);
+        }
+        Some((place.0, session))
+    }
+}
+
+fn tell(
+    context: &mut Context<Locks>,
+    name: &SharedBytes,
+    (fence, session): (u64, u64),
+    is_granted: bool,
+) {
+    let name = String::from_utf8_lossy(name.borrow()).into_owned();
+    // The requests of a session that has ended are about to be removed.
+    let session = SessionId::new(session);
+    if context.is_open(session) {
+        let outcome = Outcome {
+            name,
+            fence,
+            is_granted,
+        };
+        context
+            .publish(session, &outcome)
+            .expect("names are short, and requests need events");
+    }
+}
+
+fn session_of<C>(commit: &Commit<C>) -> u64 {
+    commit.session.map_or(0, SessionId::number)
+}
+
+impl Machine for Locks {
+    type Options = ();
+    type Event = Outcome;
+
+    fn new((): ()) -> Self {
+        Self::default()
+    }
+
+    fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
+        self.clear(session.number(), context);
+    }
+
+    fn on_timer(&mut self, (kind, number): TimerKey, context: &mut Context<Self>) {
+        if kind == CLEAR {
+            return self.clear(number, context);
+        }
+        let fence = number;
+        if let Some((name, session)) = self.leave(fence, context) {
+            tell(context, &name, (fence, session), false);
+        }
+    }
+}
+
+impl Apply<Acquire<'_>> for Locks {
+    type Output = Acquired;
+    const OUTPUT_BYTES_MAX: usize = 16;
+
+    fn apply(&mut self, commit: Commit<Acquire<'_>>, context: &mut Context<Self>) -> Acquired {
+        let (Acquire { name, wait }, fence) = (commit.command, commit.index.number());
+        if !context.has_events() {
+            return Acquired::Refused(Refused::NotInForce);
+        }
+        if name.len() > NAME_BYTES_MAX {
+            return Acquired::Refused(Refused::NameTooLong);
+        }
+        let (name, session) = (SharedBytes::from(name.as_bytes()), session_of(&commit));
+        let is_taken = self.holder(&name).is_some();
+        let is_full = self.names.len() >= REQUESTS_MAX
+            || self.fences_of(session).count() >= SESSION_REQUESTS_MAX;
+        if is_full || (is_taken && wait == Some(Duration::ZERO)) {
+            tell(context, &name, (fence, session), false);
+            return Acquired::Refused(if is_full {
+                Refused::TooMany
+            } else {
+                Refused::Taken
+            });
+        }
+        self.queues.insert((name.clone(), fence), session);
+        self.names.insert(fence, name.clone());
+        self.owned.insert((session, fence), ());
+        if !is_taken {
+            tell(context, &name, (fence, session), true);
+            return Acquired::Granted { fence };
+        }
+        if let Some(wait) = wait {
+            // A wait of more than a hundred years needs no timer.
+            let _ = context.schedule((GIVE_UP, fence), wait, None);
+        }
+        Acquired::Queued { fence }
+    }
+}
+
+impl Apply<Release> for Locks {
+    type Output = bool;
+    const OUTPUT_BYTES_MAX: usize = 1;
+
+    fn apply(&mut self, commit: Commit<Release>, context: &mut Context<Self>) -> bool {
+        let fence = commit.command.fence;
+        self.owned.contains_key(&(session_of(&commit), fence))
+            && self.leave(fence, context).is_some()
+    }
+}
+
+impl Apply<Confirm> for Locks {
+    type Output = bool;
+    const OUTPUT_BYTES_MAX: usize = 1;
+
+    fn apply(&mut self, commit: Commit<Confirm>, _: &mut Context<Self>) -> bool {
+        let fence = commit.command.fence;
+        self.names.get(&fence).and_then(|name| self.holder(name))
+            == Some((fence, session_of(&commit)))
+    }
+}
+
+impl Answer<Holder<'_>> for Locks {
+    type Output<'a> = Option<u64>;
+
+    fn answer(&self, query: Holder<'_>, _: &View) -> Option<u64> {
+        self.holder(&query.name.as_bytes().into())
+            .map(|(fence, _)| fence)
+    }
+}
+
+impl Residual for Locks {
+    type Frozen = Self;
+
+    fn freeze(&self) -> Self {
+        self.clone()
+    }
+
+    fn restore((): (), frozen: Self) -> Self {
+        frozen
+    }
+}
+
+#[cfg(test)]
+#[path = "lock_tests.rs"]
+mod tests;

@@ -1,0 +1,121 @@
+//! Locks: who gets one, and when.
+
+use super::*;
+use margay_machine::testing::{self, Drawn, Host, Random, Workload};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Workload for Locks {
+    const TIMERS_END_WITH_SESSIONS: bool = true;
+
+    fn draw(random: &mut Random) -> Drawn<Self> {
+        let (name, fence) = (*random.pick(&["a", "b"]), random.below(100));
+        let wait = *random.pick(&[None, Some(Duration::ZERO), Some(SECOND), Some(SECOND * 600)]);
+        match random.below(4) {
+            0 => Drawn::command(&Release { fence }),
+            1 => Drawn::command(&Confirm { fence }),
+            _ => Drawn::command(&Acquire { name, wait }),
+        }
+    }
+}
+
+fn acquire(host: &mut Host<Locks>, session: SessionId, wait: Option<Duration>) -> u64 {
+    match host.call(session, &Acquire { name: "job", wait }) {
+        Acquired::Granted { fence } | Acquired::Queued { fence } => fence,
+        Acquired::Refused(why) => panic!("{why:?}"),
+    }
+}
+
+fn outcomes(host: &mut Host<Locks>, session: SessionId) -> Vec<(u64, bool)> {
+    host.events(session)
+        .iter()
+        .map(|it| (it.fence, it.is_granted))
+        .collect()
+}
+
+#[test]
+fn locks_keep_the_law() {
+    testing::check::<Locks>(testing::seeds(20));
+    testing::check_decoding::<Locks>(testing::seeds(500));
+}
+
+#[test]
+fn a_lock_passes_in_order_when_it_is_released_or_its_session_ends() {
+    let mut host = Host::<Locks>::new();
+    let sessions = [(); 3].map(|()| host.open());
+    let fences = sessions.map(|session| acquire(&mut host, session, Some(SECOND)));
+    assert_eq!(outcomes(&mut host, sessions[0]), [(fences[0], true)]);
+    assert!(
+        !host.call(sessions[1], &Release { fence: fences[0] }),
+        "it is another one's"
+    );
+    assert!(
+        !host.call(sessions[1], &Confirm { fence: fences[1] }),
+        "it only waits"
+    );
+    assert!(host.call(sessions[0], &Release { fence: fences[0] }));
+    assert_eq!(outcomes(&mut host, sessions[1]), [(fences[1], true)]);
+    assert_eq!(outcomes(&mut host, sessions[2]), []);
+    host.close(sessions[1]);
+    host.pass(SECOND * 2);
+    assert_eq!(outcomes(&mut host, sessions[2]), [(fences[2], true)]);
+    assert!(host.call(sessions[2], &Confirm { fence: fences[2] }));
+}
+
+#[test]
+fn a_waiter_gives_up_in_time_and_the_holder_stays() {
+    let mut host = Host::<Locks>::new();
+    let [holder, waiter] = [(); 2].map(|()| host.open());
+    let held = acquire(&mut host, holder, None);
+    let fence = acquire(&mut host, waiter, Some(SECOND));
+    host.pass(SECOND / 2);
+    assert_eq!(outcomes(&mut host, waiter), []);
+    host.pass(SECOND / 2);
+    assert_eq!(outcomes(&mut host, waiter), [(fence, false)]);
+    assert_eq!(outcomes(&mut host, holder), [(held, true)]);
+    let at_once = Acquire {
+        name: "job",
+        wait: Some(Duration::ZERO),
+    };
+    assert_eq!(
+        host.call(waiter, &at_once),
+        Acquired::Refused(Refused::Taken)
+    );
+    assert_eq!(
+        host.query(waiter, &Holder { name: "job" }, |it| it),
+        Some(held)
+    );
+}
+
+#[test]
+fn requests_beyond_the_limits_are_refused() {
+    let mut host = Host::<Locks>::new();
+    let session = host.open();
+    let (name, wait) = (&"n".repeat(NAME_BYTES_MAX + 1), None);
+    assert_eq!(
+        host.call(session, &Acquire { name, wait }),
+        Acquired::Refused(Refused::NameTooLong)
+    );
+    for _ in 0..SESSION_REQUESTS_MAX {
+        acquire(&mut host, session, Some(Duration::MAX));
+    }
+    assert_eq!(
+        host.call(session, &Acquire { name: "more", wait }),
+        Acquired::Refused(Refused::TooMany)
+    );
+    let next = host.open();
+    let fence = acquire(&mut host, next, None);
+    host.close(session);
+    assert_eq!(outcomes(&mut host, next), [], "one entry removes only some");
+    (0..100).for_each(|_| host.pass(SECOND / 100));
+    assert_eq!(outcomes(&mut host, next), [(fence, true)]);
+}
+
+margay_machine::wire_snapshot! { published_bytes_stay for Locks {
+    command Acquire { name: "a", wait: Some(SECOND) } => "1: 01 61 01 01 00";
+    command Release { fence: 7 } => "2: 07";
+    command Confirm { fence: 7 } => "3: 07";
+    query Holder { name: "a" } => "1: 01 61";
+    value Acquired::Queued { fence: 7 } => "01 07";
+    value Outcome { name: "a".into(), fence: 7, is_granted: true } => "01 61 07 01";
+} }

@@ -1,0 +1,64 @@
+//! What a checkpoint holds of a map: its entries, and since version 3 its watchers.
+//!
+//! The watchers follow the entries, and only if there are any. So all versions read a state in the same way, piece by
+//! piece, however large it is.
+
+use super::watchers::Watchers;
+use crate::shared_bytes::SharedBytes;
+use core::fmt;
+use margay_machine::shared;
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// The value of a key, and its version.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Versioned {
+    pub(super) version: u64,
+    pub(super) value: SharedBytes,
+}
+
+/// The frozen state of a map. Nothing may follow it in its encoding.
+#[derive(Debug, Default)]
+pub struct State {
+    pub(super) entries: shared::Map<SharedBytes, Versioned>,
+    pub(super) watchers: Option<Watchers>,
+}
+
+/// The byte before the watchers.
+const WATCHERS: u8 = 1;
+
+impl Serialize for State {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match &self.watchers {
+            Some(watchers) => (&self.entries, WATCHERS, watchers).serialize(serializer),
+            None => self.entries.serialize(serializer),
+        }
+    }
+}
+
+struct Parts;
+
+impl<'de> Visitor<'de> for Parts {
+    type Value = State;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("the state of a map")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<State, A::Error> {
+        let entries = parts.next_element()?.unwrap_or_default();
+        // Reading one byte fails only at the end.
+        let watchers = match parts.next_element().ok().flatten() {
+            Some(WATCHERS) => parts.next_element()?,
+            Some(_) => return Err(A::Error::custom("an unknown part")),
+            None => None,
+        };
+        Ok(State { entries, watchers })
+    }
+}
+
+impl<'de> Deserialize<'de> for State {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(3, Parts)
+    }
+}

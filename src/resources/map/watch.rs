@@ -1,0 +1,210 @@
+//! Sessions watch keys of a map, and get their changes as events. Since version 3 of the machine.
+//!
+//! To go on from an earlier version: send [`Watch`], which returns the version at which events begin. Between the two
+//! lie the keys of `List` with such versions, and those of [`DeletedAfter`].
+
+use super::Map;
+use super::watchers::Reach;
+use crate::shared_bytes::whole;
+use alloc::vec::Vec;
+use core::fmt;
+use margay_machine::{Answer, Apply, Commit, Context, SessionId, View};
+use serde::{Deserialize, Serialize};
+
+/// The longest key or prefix of a watch. Test: `watches_beyond_the_limits_are_refused`.
+pub const WATCHED_BYTES_MAX: usize = 1_024;
+
+/// Watches of one session. Test: `watches_beyond_the_limits_are_refused`.
+pub const SESSION_WATCHES_MAX: usize = 1_024;
+
+/// Watches of a group. Further ones are refused: `NotWatched::TooMany`.
+pub const WATCHES_MAX: usize = 200_000;
+
+/// Lets the session watch keys, until it ends. Returns a version: it gets all later changes as events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watch<'a> {
+    /// The key, or the prefix.
+    #[serde(serialize_with = "whole")]
+    pub key: &'a [u8],
+    /// Which of the two it is.
+    pub reach: Reach,
+}
+
+/// Ends a watch. Returns whether the session had it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unwatch<'a>(#[serde(borrow)] pub Watch<'a>);
+
+/// Why a [`Watch`] was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NotWatched {
+    /// The key has more than [`WATCHED_BYTES_MAX`] bytes.
+    TooLong,
+    /// The session or the group has too many watches.
+    TooMany,
+    /// The group has no events yet.
+    NotInForce,
+}
+
+impl fmt::Display for NotWatched {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TooLong => write!(
+                formatter,
+                "a watched key has at most {WATCHED_BYTES_MAX} bytes"
+            ),
+            Self::TooMany => formatter.write_str("there are too many watches"),
+            Self::NotInForce => {
+                formatter.write_str("there are no events before `margay upgrade finalize`")
+            }
+        }
+    }
+}
+
+impl core::error::Error for NotWatched {}
+
+/// Asks which of these keys were deleted after a version. Returns version and key of each deletion, oldest first;
+/// `None` if the map does not remember so far back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedAfter<'a> {
+    /// The keys.
+    #[serde(borrow)]
+    pub keys: Watch<'a>,
+    /// The last version that the asker knows.
+    pub version: u64,
+}
+
+impl Apply<Watch<'_>> for Map {
+    type Output = Result<u64, NotWatched>;
+    const OUTPUT_BYTES_MAX: usize = 16;
+    const SINCE: u32 = 3;
+
+    fn apply(&mut self, commit: Commit<Watch<'_>>, context: &mut Context<Self>) -> Self::Output {
+        let Watch { key, reach } = commit.command;
+        let watchers = self.watchers(context).filter(|_| context.has_events());
+        let (watchers, session) = watchers.zip(commit.session).ok_or(NotWatched::NotInForce)?;
+        if key.len() > WATCHED_BYTES_MAX {
+            return Err(NotWatched::TooLong);
+        }
+        // A watch that is repeated needs no second place.
+        watchers.remove(session.number(), reach, key);
+        if watchers.len() >= WATCHES_MAX
+            || watchers.of_session(session.number()).count() >= SESSION_WATCHES_MAX
+        {
+            return Err(NotWatched::TooMany);
+        }
+        watchers.add(session.number(), reach, key);
+        Ok(commit.index.number())
+    }
+}
+
+impl Apply<Unwatch<'_>> for Map {
+    type Output = bool;
+    const OUTPUT_BYTES_MAX: usize = 1;
+    const SINCE: u32 = 3;
+
+    fn apply(&mut self, commit: Commit<Unwatch<'_>>, _: &mut Context<Self>) -> bool {
+        let (Watch { key, reach }, session) = (
+            commit.command.0,
+            commit.session.map_or(0, SessionId::number),
+        );
+        self.watchers
+            .as_mut()
+            .is_some_and(|it| it.remove(session, reach, key))
+    }
+}
+
+impl Answer<DeletedAfter<'_>> for Map {
+    type Output<'a> = Option<Vec<(u64, &'a [u8])>>;
+
+    fn answer<'a>(&'a self, query: DeletedAfter<'_>, _: &View) -> Self::Output<'a> {
+        let deleted = self.watchers.as_ref()?.deleted_after(query.version)?;
+        Some(
+            deleted
+                .filter(|(_, key)| query.keys.reach.covers(query.keys.key, key))
+                .collect(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::map::{Change, Delete, Put};
+    use margay_machine::testing::Host;
+
+    const ALL: Watch<'static> = Watch {
+        key: b"",
+        reach: Reach::Prefix,
+    };
+
+    fn put(host: &mut Host<Map>, session: SessionId, key: &[u8], value: &[u8]) -> u64 {
+        host.call(session, &Put { key, value }).unwrap().version
+    }
+
+    #[test]
+    fn a_watcher_gets_each_change_of_its_keys_once() {
+        let mut host = Host::<Map>::new().rebuilding();
+        let [one, many] = [(); 2].map(|()| host.open());
+        let [key, prefix] = [Reach::Key, Reach::Prefix].map(|reach| Watch { key: b"a", reach });
+        for (session, watch) in [(one, key), (many, key), (many, prefix)] {
+            host.call(session, &watch).unwrap();
+        }
+        let versions = [&b"a"[..], b"ab", b"b"].map(|key| put(&mut host, one, key, b"1"));
+        let change = Change::Put {
+            key: b"a".into(),
+            version: versions[0],
+            value: Some(b"1".into()),
+        };
+        assert_eq!(host.events(one), [change]);
+        assert!(
+            host.events(many)
+                .iter()
+                .map(Change::version)
+                .eq(versions[..2].iter().copied())
+        );
+        assert!(host.call(one, &Unwatch(key)));
+        host.call(one, &Delete { key: b"a" });
+        assert_eq!(host.events(one), []);
+        assert!(matches!(host.events(many)[..], [Change::Deleted { .. }]));
+    }
+
+    #[test]
+    fn what_does_not_fit_into_an_event_is_left_out() {
+        let mut host = Host::<Map>::new();
+        let (session, large) = (host.open(), alloc::vec![7; 70_000]);
+        host.call(session, &ALL).unwrap();
+        put(&mut host, session, b"a", &large);
+        put(&mut host, session, &large, b"1");
+        assert!(matches!(
+            host.events(session)[..],
+            [Change::Put { value: None, .. }, Change::Untold { .. }]
+        ));
+    }
+
+    #[test]
+    fn a_watcher_that_was_away_too_long_is_told_so() {
+        let mut host = Host::<Map>::new();
+        let (session, key) = (host.open(), &alloc::vec![7; 300_000]);
+        let versions = [(); 3].map(|()| {
+            let version = put(&mut host, session, key, b"1");
+            host.call(session, &Delete { key });
+            version
+        });
+        let deleted = versions.map(|version| {
+            host.query(session, &DeletedAfter { keys: ALL, version }, |it| {
+                it.map(|it| it.len())
+            })
+        });
+        assert_eq!(deleted, [None, Some(2), Some(1)]);
+    }
+
+    #[test]
+    fn watches_beyond_the_limits_are_refused() {
+        let mut host = Host::<Map>::new();
+        let session = host.open();
+        let mut watch = |key: &[u8]| host.call(session, &Watch { key, ..ALL });
+        assert_eq!(watch(&[0; WATCHED_BYTES_MAX + 1]), Err(NotWatched::TooLong));
+        assert!((0..SESSION_WATCHES_MAX).all(|number| watch(&number.to_le_bytes()).is_ok()));
+        assert_eq!(watch(b"more"), Err(NotWatched::TooMany));
+    }
+}

@@ -1,0 +1,150 @@
+//! Who watches which keys of a map, and which keys were deleted lately.
+//!
+//! A map keeps no old values. A watcher that was away finds what it missed by the versions of the keys that are there,
+//! and by the deletions that are remembered here.
+
+use crate::shared_bytes::SharedBytes;
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use margay_machine::{SessionId, shared};
+use serde::{Deserialize, Serialize};
+
+/// Bytes of the deleted keys that are remembered, with 64 more for each. Beyond that, the oldest are forgotten. All
+/// fit into one answer. Test: `a_watcher_that_was_away_too_long_is_told_so`.
+pub const DELETED_BYTES_MAX: u64 = 768 << 10;
+
+const DELETED_OVERHEAD_BYTES: u64 = 64;
+
+/// Which keys a watch is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Reach {
+    /// This key alone.
+    Key,
+    /// All keys that begin with it.
+    Prefix,
+}
+
+impl Reach {
+    /// Whether a watch of `watched` is for this key.
+    #[must_use]
+    pub fn covers(self, watched: &[u8], key: &[u8]) -> bool {
+        match self {
+            Self::Key => key == watched,
+            Self::Prefix => key.starts_with(watched),
+        }
+    }
+}
+
+/// The watches of a map.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Watchers {
+    by_key: shared::Map<SharedBytes, shared::Map<(u64, Reach), ()>>,
+    by_session: shared::Map<(u64, Reach, SharedBytes), ()>,
+    /// How many watches have a key of each length. A change looks only for these beginnings of its key.
+    lengths: shared::Map<usize, u64>,
+    /// Deleted keys, by the version of their deletion.
+    deleted: shared::Map<u64, SharedBytes>,
+    deleted_bytes: u64,
+    /// All deletions after this version are remembered.
+    complete_after: u64,
+}
+
+impl Watchers {
+    /// Nobody watches, and the deletions up to this version are unknown.
+    pub(super) fn after(complete_after: u64) -> Self {
+        Self {
+            complete_after,
+            ..Self::default()
+        }
+    }
+
+    /// The number of watches.
+    pub(super) fn len(&self) -> usize {
+        self.by_session.len()
+    }
+
+    pub(super) fn of_session(&self, session: u64) -> impl Iterator<Item = (Reach, &SharedBytes)> {
+        let from = self
+            .by_session
+            .range((session, Reach::Key, SharedBytes::from(&[][..]))..);
+        from.map_while(move |((owner, reach, key), ())| {
+            (*owner == session).then_some((*reach, key))
+        })
+    }
+
+    /// Adds a watch that is not there.
+    pub(super) fn add(&mut self, session: u64, reach: Reach, key: &[u8]) {
+        *self.lengths.get_or_insert_with(&key.len(), || 0) += 1;
+        let key = SharedBytes::from(key);
+        self.by_key
+            .get_or_insert_with(&key, shared::Map::new)
+            .insert((session, reach), ());
+        self.by_session.insert((session, reach, key), ());
+    }
+
+    /// Returns whether the watch was there.
+    pub(super) fn remove(&mut self, session: u64, reach: Reach, key: &[u8]) -> bool {
+        if !self.by_session.remove(&(session, reach, key.into())) {
+            return false;
+        }
+        let sessions = self.by_key.get_mut(key).expect("each watch has its key");
+        sessions.remove(&(session, reach));
+        if sessions.is_empty() {
+            self.by_key.remove(key);
+        }
+        let count = self.lengths.get_mut(&key.len()).expect("and its length");
+        *count -= 1;
+        if *count == 0 {
+            self.lengths.remove(&key.len());
+        }
+        true
+    }
+
+    pub(super) fn remove_session(&mut self, session: u64) {
+        let watches: Vec<_> = self
+            .of_session(session)
+            .map(|(reach, key)| (reach, key.clone()))
+            .collect();
+        for (reach, key) in watches {
+            self.remove(session, reach, key.borrow());
+        }
+    }
+
+    /// The sessions that watch a key, each once.
+    pub(super) fn of_key(&self, key: &[u8]) -> Vec<SessionId> {
+        let mut found = Vec::new();
+        for (&length, _) in self.lengths.range(..=key.len()) {
+            let watches = self
+                .by_key
+                .get(&key[..length])
+                .into_iter()
+                .flat_map(shared::Map::iter);
+            let covering =
+                watches.filter(|((_, reach), ())| *reach == Reach::Prefix || length == key.len());
+            found.extend(covering.map(|((session, _), ())| SessionId::new(*session)));
+        }
+        found.sort_unstable();
+        found.dedup();
+        found
+    }
+
+    pub(super) fn note_deleted(&mut self, key: &[u8], version: u64) {
+        let bytes_of = |key: &[u8]| DELETED_OVERHEAD_BYTES + key.len() as u64;
+        self.deleted.insert(version, key.into());
+        self.deleted_bytes += bytes_of(key);
+        while self.deleted_bytes > DELETED_BYTES_MAX
+            && let Some((&oldest, key)) = self.deleted.first()
+        {
+            self.deleted_bytes -= bytes_of(key.borrow());
+            self.complete_after = oldest;
+            self.deleted.remove(&oldest);
+        }
+    }
+
+    /// The deletions after a version; `None` if some are forgotten.
+    pub(super) fn deleted_after(&self, version: u64) -> Option<impl Iterator<Item = (u64, &[u8])>> {
+        let later = self.deleted.range(version.saturating_add(1)..);
+        (version >= self.complete_after)
+            .then(|| later.map(|(version, key)| (*version, key.borrow())))
+    }
+}

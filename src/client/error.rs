@@ -126,3 +126,34 @@ impl ClientError {
         }
     }
 }
+
+/// The events of a session with these numbers will never arrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("events {from} to {to} are lost, because they were not read in time")]
+pub struct EventsLost {
+    /// The number of the first one.
+    pub from: u64,
+    /// The number of the last one.
+    pub to: u64,
+}
+
+/// What comes in the place of an event.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum EventError {
+    /// Some events are lost, and later ones follow. Ask the machine for what they would have told.
+    #[error(transparent)]
+    Lost(#[from] EventsLost),
+    /// No event came in time. Later ones may follow.
+    #[error("no event came in time")]
+    TimedOut,
+    /// The event with this number does not decode: client and server have different versions. Later ones follow.
+    #[error("cannot decode event {0}")]
+    Undecodable(u64),
+    /// The session has ended for this reason, and nothing follows. Its last events may be missing.
+    #[error("no more events: {0}")]
+    SessionEnded(Refusal),
+    /// The command of `call_until` has no output.
+    #[error(transparent)]
+    Call(#[from] ClientError),
+}

@@ -213,7 +213,7 @@ fn answer(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>) {
     } else if frame.kind == FrameKind::Close {
         memory.closed += 1;
         write_done(out, request, head, &[]);
-    } else {
+    } else if frame.kind != FrameKind::Listen {
         write_refusal(out, request, head, &Refusal::BadRequest);
     }
 }

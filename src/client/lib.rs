@@ -57,7 +57,7 @@
 //! The box is a state machine without sockets or a clock. Its behaviour depends only on its inputs, so tests can script
 //! it and the simulator can run it.
 //!
-//! Not implemented: events from machines, which are ignored. Queries of a session always go to the leader.
+//! Not implemented: a session always asks and listens at the leader.
 
 #![cfg_attr(
     not(feature = "tokio"),
@@ -84,11 +84,11 @@ pub mod sync;
 #[cfg(feature = "tokio")]
 pub use asynchronous::{Client, Keyspace, Session};
 pub use calls::answered::Answered;
-pub use calls::fate::{Fate, Reply};
-#[cfg(feature = "tokio")]
-pub use drivers::tokio;
+pub use calls::fate::{Delivered, Fate, Reply};
 pub use drivers::{blocking, blocking::typed, epoll, epoll::Driver};
-pub use error::{ClientError, Conclusion, SubmitError};
+#[cfg(feature = "tokio")]
+pub use drivers::{tokio, tokio::Events};
+pub use error::{ClientError, Conclusion, EventError, EventsLost, SubmitError};
 pub use option_builder::{OptionError, OptionsBuilder};
 pub use options::{Options, ReadFrom};
 pub use protocol::{
@@ -101,7 +101,7 @@ pub use protocol::{keys as connection, keys as query, keys as session};
 
 pub use margay_machine::{Command, Machine, Query};
 pub use margay_resources as resources;
-pub use margay_types::{GroupId, Index, OperationId};
+pub use margay_types::{GroupId, Index, OperationId, Overflow, SessionId};
 pub use margay_wire::Refusal;
 pub use margay_wire::client::QueryLevel;
 

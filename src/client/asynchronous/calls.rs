@@ -3,9 +3,14 @@
 use super::session::Session;
 use crate::calls::answered::Answered;
 use crate::calls::fate::Fate;
+use crate::calls::fate::{Delivered, loose_output};
+use crate::calls::request::Wish;
 use crate::clock::now_ns;
+use crate::drivers::tokio::Events;
 use crate::drivers::tokio::typed;
 use crate::error::ClientError;
+use crate::error::{EventError, SubmitError};
+use core::time::Duration;
 use margay_machine::{Command, Machine, Query};
 use margay_wire::client::QueryLevel;
 
@@ -26,6 +31,99 @@ impl<M: Machine> Session<M> {
     /// Runs a command. Without an output, the result says what is known, so that the caller can decide whether to run
     /// it again.
     pub async fn fate<C: Command<M>>(&self, command: &C) -> Fate<C::Output> {
+        self.fate_with(command, || Wish::Nothing).await
+    }
+
+    /// Runs a command of level `Linearizable`: it returns when every session has received the events that the command
+    /// published. It waits up to five seconds for a slow session, so give this handle more time than that.
+    ///
+    /// # Errors
+    /// See [`Self::call`].
+    pub async fn call_linearizable<C: Command<M>>(
+        &self,
+        command: &C,
+    ) -> Result<Delivered<C::Output>, ClientError> {
+        let mut receipt = None;
+        let output = self
+            .fate_with(command, Wish::each(Wish::Receipt, &mut receipt))
+            .await
+            .into_result()?;
+        Ok(Delivered {
+            output,
+            is_received_by_all: Wish::granted(receipt),
+        })
+    }
+
+    /// Runs a command of level `None`, which needs no session. It has no order with other commands, and may be applied
+    /// more than once. The machine must allow that: `Machine::TAKES_LOOSE_COMMANDS`.
+    ///
+    /// # Errors
+    /// `OutcomeUnknown` if it was not answered in time. Otherwise the refusal of its last sending.
+    pub async fn call_loose<C: Command<M>>(&self, command: &C) -> Result<C::Output, ClientError> {
+        let mut bytes = Vec::new();
+        command.encode(&mut bytes);
+        loose_output(
+            self.client
+                .driver()
+                .loose(self.group, C::OPERATION, bytes)
+                .await?,
+        )
+    }
+
+    /// Runs a command, and returns its output and the events behind its answer. Readers of [`Self::events`] get all
+    /// these events, too.
+    ///
+    /// # Errors
+    /// As [`Self::call`].
+    pub async fn call_and_listen<C: Command<M>>(
+        &self,
+        command: &C,
+    ) -> Result<(C::Output, Events<M::Event>), ClientError> {
+        let mut reader = None;
+        let fate = self
+            .fate_with(command, Wish::each(Wish::Events, &mut reader))
+            .await;
+        Ok((fate.into_result()?, Events::new(Wish::granted(reader))))
+    }
+
+    /// Runs a command, then waits for the first event behind its answer that `is_wanted` accepts. Both together take
+    /// at most the timeout of this handle. Use [`Self::call_and_listen`] if you need the output to recognize the event,
+    /// or to undo the command when none comes.
+    ///
+    /// # Errors
+    /// `Call` if the command has no output. After any other error, the command was applied.
+    pub async fn call_until<C: Command<M>>(
+        &self,
+        command: &C,
+        is_wanted: impl FnMut(&M::Event) -> bool,
+    ) -> Result<(C::Output, M::Event), EventError> {
+        let until_ns = self.client.driver().deadline_ns();
+        let (output, mut events) = self.call_and_listen(command).await?;
+        let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
+        Ok((output, events.until(left, is_wanted).await?))
+    }
+
+    /// The events of the session from now on. Ask for them before the command that causes them. If the session ends, so
+    /// do these events: ask again for those of the next one.
+    ///
+    /// # Errors
+    /// `Refused` or `TimedOut` if the session cannot be opened.
+    pub async fn events(&self) -> Result<Events<M::Event>, ClientError> {
+        let until_ns = self.client.driver().deadline_ns();
+        loop {
+            let session = self.open_until(until_ns).await?;
+            match session.events().await {
+                Err(ClientError::Submit(SubmitError::NotOpen)) => self.forget(&session).await,
+                events => return events,
+            }
+        }
+    }
+
+    async fn fate_with<C: Command<M>>(
+        &self,
+        command: &C,
+        mut wish: impl FnMut() -> Wish,
+    ) -> Fate<C::Output> {
         let until_ns = self.client.driver().deadline_ns();
         loop {
             let session = match self.open_until(until_ns).await {
@@ -34,7 +132,10 @@ impl<M: Machine> Session<M> {
             };
             let mut bytes = Vec::new();
             command.encode(&mut bytes);
-            let fate = session.untyped().fate_in_turn(C::OPERATION, bytes).await;
+            let fate = session
+                .untyped()
+                .fate_in_turn(C::OPERATION, bytes, wish())
+                .await;
             // The command was not sent, so another session may take it.
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate.decoded();

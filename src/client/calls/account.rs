@@ -19,11 +19,15 @@
 use super::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
 use super::request::{Command, Hold, Release, Result};
 use crate::calls::answer::{Answer, Ticket};
+use crate::calls::audience::Audience;
 use crate::calls::fate::{Fate, LOST};
+use crate::calls::request::Wish;
 use crate::clock::now_ns;
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::Protocol;
 use crate::protocol::SessionKey;
+use margay_machine::Level;
+use margay_types::SessionId;
 use margay_types::{GroupId, SequenceNumber};
 use margay_wire::Refusal;
 use std::collections::VecDeque;
@@ -51,6 +55,7 @@ enum Told {
 struct InFlight {
     sequence: SequenceNumber,
     answer: Answer<Fate>,
+    wish: Wish,
 }
 
 /// A call that waits for the end of the session.
@@ -70,6 +75,8 @@ pub(super) struct Account {
     /// follows.
     unknown: Vec<Answer<Fate>>,
     farewells: Vec<Farewell>,
+    /// The readers of its events, once it is open.
+    pub(super) audience: Option<Audience>,
 }
 
 impl Account {
@@ -90,6 +97,7 @@ impl Account {
             in_flight: VecDeque::new(),
             unknown: Vec::new(),
             farewells: Vec::new(),
+            audience: None,
         }
     }
 
@@ -100,7 +108,8 @@ impl Account {
 
     /// The session is open: passes it to the call that asked for it. If that call is gone, dropping the answer releases
     /// the session.
-    pub(super) fn on_opened(&mut self, key: SessionKey) {
+    pub(super) fn on_opened(&mut self, key: SessionKey, id: SessionId) {
+        self.audience = Some(Audience::new(id));
         let stage = core::mem::replace(&mut self.stage, Stage::Open);
         match stage {
             Stage::Opening {
@@ -115,6 +124,7 @@ impl Account {
 
     /// Queues a command, or refuses it before it has a number.
     pub(super) fn submit(&mut self, command: Command) {
+        self.audience.iter_mut().for_each(Audience::on_call);
         let bytes = self.waiting_bytes + command.bytes.len();
         let is_full = self.waiting.len() >= WAITING_COMMANDS_MAX || bytes > WAITING_BYTES_MAX;
         let refusal = match self.stage {
@@ -147,13 +157,18 @@ impl Account {
                 command.answer.send(Fate::NotSent(ClientError::TimedOut));
                 continue;
             }
-            let result = protocol.submit(key, operation, deadline_ns, |out| {
+            let level = match command.wish {
+                Wish::Receipt(_) => Level::Linearizable,
+                Wish::Nothing | Wish::Events(_) => Level::Sequential,
+            };
+            let result = protocol.submit_at(key, (operation, level), deadline_ns, |out| {
                 out.extend_from_slice(&command.bytes);
             });
             match result {
                 Ok(sequence) => self.in_flight.push_back(InFlight {
                     sequence,
                     answer: command.answer,
+                    wish: command.wish,
                 }),
                 Err(error) => {
                     command.answer.send(Fate::NotSent(error.into()));
@@ -170,16 +185,26 @@ impl Account {
     ///
     /// # Panics
     /// When it is not the oldest in flight.
-    pub(super) fn on_decided(&mut self, sequence: SequenceNumber, fate: Fate) {
+    pub(super) fn on_decided(
+        &mut self,
+        sequence: SequenceNumber,
+        fate: Fate,
+        is_received: impl FnOnce() -> bool,
+    ) {
         let oldest = self.in_flight.front().map(|oldest| oldest.sequence);
         assert_eq!(
             oldest,
             Some(sequence),
             "commands complete in the order of their numbers"
         );
-        let Some(InFlight { answer, .. }) = self.in_flight.pop_front() else {
+        let Some(InFlight { answer, wish, .. }) = self.in_flight.pop_front() else {
             return;
         };
+        match (wish, &mut self.audience) {
+            (Wish::Receipt(receipt), _) => receipt.send(is_received()),
+            (Wish::Events(events), Some(audience)) => events.send(audience.join()),
+            (Wish::Nothing | Wish::Events(_), _) => {}
+        }
         if matches!(fate, Fate::Unknown(_)) {
             self.unknown.push(answer);
         } else {
@@ -247,6 +272,9 @@ impl Account {
         if let Stage::Opening { answer, .. } = stage {
             let error = refusal.map_or(ClientError::TimedOut, ClientError::Refused);
             answer.send(Err(error));
+        }
+        if let Some((audience, why)) = self.audience.as_ref().zip(refusal) {
+            audience.end(why);
         }
         let why = refusal.map_or_else(|| LOST.to_owned(), |refusal| refusal.to_string());
         for answer in self.unknown.drain(..) {

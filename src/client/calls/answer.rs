@@ -108,18 +108,7 @@ impl<T> Awaited<T> {
 
     /// Like [`Self::wait`], but for at most `timeout`.
     pub(crate) fn wait_for(&mut self, timeout: Duration) -> Poll<Option<T>> {
-        let waker = Waker::from(Arc::new(Parked(thread::current())));
-        let mut context = Context::from_waker(&waker);
-        let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
-        let until_ns = now_ns().saturating_add(timeout_ns);
-        loop {
-            let polled = Pin::new(&mut *self).poll(&mut context);
-            let left_ns = until_ns.saturating_sub(now_ns());
-            if polled.is_ready() || left_ns == 0 {
-                return polled;
-            }
-            thread::park_timeout(Duration::from_nanos(left_ns));
-        }
+        block_on(timeout, |context| Pin::new(&mut *self).poll(context))
     }
 
     /// Identifies this answer to the sending side.
@@ -152,6 +141,25 @@ impl<T> Future for Awaited<T> {
 impl<T> Drop for Awaited<T> {
     fn drop(&mut self) {
         put(&self.0, Place::Over);
+    }
+}
+
+/// Blocks this thread until `poll` is ready, for at most `timeout`.
+pub(crate) fn block_on<T>(
+    timeout: Duration,
+    mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
+) -> Poll<T> {
+    let waker = Waker::from(Arc::new(Parked(thread::current())));
+    let mut context = Context::from_waker(&waker);
+    let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
+    let until_ns = now_ns().saturating_add(timeout_ns);
+    loop {
+        let polled = poll(&mut context);
+        let left_ns = until_ns.saturating_sub(now_ns());
+        if polled.is_ready() || left_ns == 0 {
+            return polled;
+        }
+        thread::park_timeout(Duration::from_nanos(left_ns));
     }
 }
 

@@ -79,12 +79,13 @@ impl Desk {
             Request::Open {
                 group,
                 deadline_ns,
+                overflow,
                 release,
                 answer,
             } => {
                 // A client that is ending opens no sessions. The answer is dropped, which tells the caller.
                 if matches!(self.life, Life::Running) {
-                    ledger.open(protocol, (group, deadline_ns), release, answer);
+                    ledger.open(protocol, (group, overflow, deadline_ns), release, answer);
                 }
             }
             Request::Submit { session, command } => ledger.submit(protocol, session, command),
@@ -105,6 +106,8 @@ impl Desk {
                 answer,
             } => ledger.close(protocol, session, deadline_ns, answer),
             Request::Ended { session, answer } => answer.send(ledger.ended(session)),
+            Request::Loose { group, command } => ledger.submit_loose(protocol, group, command),
+            Request::Events { session, answer } => answer.send(ledger.events(session)),
             Request::Release(session) => ledger.release(protocol, session),
             Request::End {
                 deadline_ns,

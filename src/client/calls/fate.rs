@@ -11,10 +11,12 @@
 //!
 //! A query changes nothing, so one that was cancelled or whose session ended counts as not sent.
 
+use crate::error::Conclusion;
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::Outcome;
 use margay_machine::DecodeOwned;
 use margay_types::Index;
+use margay_wire::Refusal;
 
 /// An output, and its position in the log of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,6 +112,30 @@ impl Fate {
 
 /// The reason when none is known.
 pub(crate) const LOST: &str = "the session was lost";
+
+/// The result of a command of level `Linearizable`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Delivered<T> {
+    /// The output of the command.
+    pub output: T,
+    /// Whether each session has received the command's events, was told that it lost them, or has ended. Otherwise the
+    /// command stopped waiting, and the events may still arrive.
+    pub is_received_by_all: bool,
+}
+
+/// The output of a command of level `None`. Unlike a query, it may have had an effect although it was not answered.
+pub(crate) fn loose_output<O: DecodeOwned>(fate: Fate) -> Result<O, ClientError> {
+    fate.decoded().into_result().map_err(|error| {
+        if error == ClientError::Refused(Refusal::OutputTooLarge) {
+            ClientError::NoOutput(Refusal::OutputTooLarge)
+        } else if error.conclusion() == Conclusion::NotApplied {
+            ClientError::OutcomeUnknown("not answered in time".to_owned())
+        } else {
+            error
+        }
+    })
+}
 
 #[cfg(test)]
 mod tests {

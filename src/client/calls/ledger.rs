@@ -4,12 +4,15 @@ use super::account::Account;
 use super::limits::{ENDED_SESSIONS_MAX, MAP_CALLS_MAX, QUERIES_MAX, SESSIONS_MAX};
 use super::request::{Command, Hold, Release, Result};
 use crate::calls::answer::{Answer, Ticket};
+use crate::calls::audience::Audience;
 use crate::calls::fate::Fate;
+use crate::calls::mailbox::Reader;
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::QueryKey;
 use crate::protocol::SessionKey;
 use crate::protocol::{Completion, Protocol, Question};
 use margay_types::GroupId;
+use margay_types::Overflow;
 use margay_wire::Refusal;
 use margay_wire::admin::{Map, SlotMap};
 use std::collections::{BTreeMap, VecDeque};
@@ -109,7 +112,7 @@ impl Ledger {
     pub(super) fn open(
         &mut self,
         protocol: &mut Protocol,
-        (group, deadline_ns): (GroupId, u64),
+        (group, overflow, deadline_ns): (GroupId, Overflow, u64),
         release: Release,
         answer: Answer<Result<Hold>>,
     ) {
@@ -117,7 +120,7 @@ impl Ledger {
             answer.send(Err(SubmitError::QueueFull.into()));
             return;
         }
-        let key = protocol.open_session(group);
+        let key = protocol.open_session_with(group, overflow);
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
         let account = Account::opening((group, deadline_ns), release, answer);
         self.sessions.insert(key, account);
@@ -150,6 +153,9 @@ impl Ledger {
             answer.send(Fate::NotSent(error));
             return;
         }
+        if let Some(audience) = question.session.and_then(|it| self.audience(it)) {
+            audience.on_call();
+        }
         let group = question.group;
         let key = protocol.ask(question, |out| out.extend_from_slice(bytes));
         self.queries.insert(key, QueryCall { group, answer });
@@ -176,6 +182,34 @@ impl Ledger {
         self.deadline_ns = self.deadline_ns.min(command.deadline_ns);
         account.submit(command);
         account.refill(session, protocol);
+    }
+
+    /// Submits a command of level `None`.
+    pub(super) fn submit_loose(
+        &mut self,
+        protocol: &mut Protocol,
+        group: GroupId,
+        command: Command,
+    ) {
+        let answer = command.answer;
+        if self.queries.len() >= QUERIES_MAX {
+            return answer.send(Fate::NotSent(SubmitError::QueueFull.into()));
+        }
+        let key = protocol.submit_loose(group, command.operation, command.deadline_ns, |out| {
+            out.extend_from_slice(&command.bytes)
+        });
+        self.queries.insert(key, QueryCall { group, answer });
+    }
+
+    /// A new reader of a session's events.
+    pub(super) fn events(&mut self, session: SessionKey) -> Result<Reader> {
+        self.audience(session)
+            .map(Audience::join)
+            .ok_or(SubmitError::NotOpen.into())
+    }
+
+    fn audience(&mut self, session: SessionKey) -> Option<&mut Audience> {
+        self.sessions.get_mut(&session)?.audience.as_mut()
     }
 
     /// Cancels a command whose outcome is not known yet.
@@ -253,9 +287,9 @@ impl Ledger {
             return Turn::Idle;
         };
         match completion {
-            Completion::Opened { session, .. } => {
+            Completion::Opened { session, id } => {
                 if let Some(account) = self.sessions.get_mut(&session) {
-                    account.on_opened(session);
+                    account.on_opened(session, id);
                 }
             }
             Completion::NotOpened { session, refusal } => self.end(session, Some(refusal)),
@@ -272,7 +306,9 @@ impl Ledger {
             } => {
                 let fate = Fate::of(index, outcome);
                 if let Some(account) = self.sessions.get_mut(&session) {
-                    account.on_decided(sequence, fate);
+                    account.on_decided(sequence, fate, || {
+                        !protocol.take_unreceived(session, sequence)
+                    });
                     account.refill(session, protocol);
                 }
             }
@@ -299,7 +335,16 @@ impl Ledger {
                     call.answer.send(Fate::NotSent(why));
                 }
             }
-            Completion::Event { .. } => {}
+            Completion::Event {
+                session,
+                number,
+                payload,
+                ..
+            } => {
+                if let Some(audience) = self.audience(session) {
+                    audience.on_event(number, payload);
+                }
+            }
         }
         Turn::Moved
     }

@@ -12,10 +12,12 @@
 mod account;
 pub(crate) mod answer;
 pub(crate) mod answered;
+mod audience;
 mod desk;
 pub(crate) mod fate;
 mod ledger;
 pub mod limits;
+pub(crate) mod mailbox;
 pub(crate) mod request;
 
 pub(crate) use desk::Desk;

@@ -1,10 +1,12 @@
 //! The requests that handles send to the driver of their client.
 
-use crate::calls::answer::{Answer, Ticket};
+use crate::calls::answer::{Answer, Awaited, Ticket, pair};
 use crate::calls::fate::Fate;
+use crate::calls::mailbox::Reader;
 use crate::error::ClientError;
 use crate::protocol::Question;
 use crate::protocol::SessionKey;
+use margay_types::Overflow;
 use margay_types::{GroupId, OperationId};
 use margay_wire::Refusal;
 use margay_wire::admin::SlotMap;
@@ -19,6 +21,38 @@ pub(crate) struct Command {
     pub(crate) bytes: Vec<u8>,
     pub(crate) deadline_ns: u64,
     pub(crate) answer: Answer<Fate>,
+    pub(crate) wish: Wish,
+}
+
+/// What the caller of a command wants besides its output. It is answered before the command is.
+#[derive(Debug)]
+pub(crate) enum Wish {
+    Nothing,
+    /// Level `Linearizable`, and whether all sessions have received the events.
+    Receipt(Answer<bool>),
+    /// The events that follow the answer.
+    Events(Answer<Reader>),
+}
+
+impl Wish {
+    /// A new wish for each attempt to send a command. `awaited` has the answer to the last one.
+    pub(crate) fn each<T>(
+        wish: fn(Answer<T>) -> Self,
+        awaited: &mut Option<Awaited<T>>,
+    ) -> impl FnMut() -> Self {
+        move || {
+            let (answer, answered) = pair();
+            *awaited = Some(answered);
+            wish(answer)
+        }
+    }
+
+    /// The answer to the wish of a command that has its output. It is there already, so this does not block.
+    pub(crate) fn granted<T>(awaited: Option<Awaited<T>>) -> T {
+        awaited
+            .and_then(Awaited::wait)
+            .expect("a wish is answered before its command")
+    }
 }
 
 /// A request of a handle.
@@ -33,6 +67,7 @@ pub(crate) enum Request {
     Open {
         group: GroupId,
         deadline_ns: u64,
+        overflow: Overflow,
         release: Release,
         answer: Answer<Result<Hold>>,
     },
@@ -49,6 +84,13 @@ pub(crate) enum Request {
         question: Question,
         bytes: Vec<u8>,
         answer: Answer<Fate>,
+    },
+    /// A command of level `None`.
+    Loose { group: GroupId, command: Command },
+    /// Asks for the events of a session.
+    Events {
+        session: SessionKey,
+        answer: Answer<Result<Reader>>,
     },
     Close {
         session: SessionKey,

@@ -72,6 +72,12 @@ impl Link {
         frame: &[u8],
         deadline: Deadline,
     ) -> Result<Q::Answer, OperatorError> {
+        if self.newest_rules < Q::SINCE {
+            return Err(OperatorError::Refused {
+                address: self.address,
+                refusal: Refusal::BadRequest,
+            });
+        }
         self.deadline = deadline;
         self.effect = Q::EFFECT;
         self.send(frame)?;

@@ -27,9 +27,9 @@ use margay_types::{GroupId, NodeId, Rules};
 use margay_wire::Refusal;
 use margay_wire::admin::{
     Bootstrap, BootstrapAnswer, Chain, ChainRequest, KeyspaceCreate, KeyspaceCreateSpread,
-    KeyspaceCreated, KeyspaceList, KeyspaceListRequest, Map, MapRequest, NodeInfo, NodeInfoRequest,
-    SlotMap, SlotMapRequest, Spread, SpreadCreated, Status, StatusRequest, UpgradeRequest,
-    write_request,
+    KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceList, KeyspaceListRequest, Map,
+    MapRequest, NodeInfo, NodeInfoRequest, SlotMap, SlotMapRequest, Spread, SpreadCreated, Status,
+    StatusRequest, UpgradeRequest, write_request,
 };
 use std::time::Duration;
 
@@ -156,6 +156,23 @@ pub fn keyspace_create_spread(
         return Ok(SpreadCreated::RulesNeeded(Rules::SLOTS));
     }
     created
+}
+
+/// Deletes a keyspace with its groups and everything in them, at the leader of group 0. [`KeyspaceList`] tells which
+/// entry created it.
+///
+/// # Errors
+/// `OutcomeUnknown` when the request was sent and not answered. Repeating it deletes no other keyspace.
+pub fn keyspace_delete(
+    endpoints: &[String],
+    request: &KeyspaceDelete,
+    timeout: Duration,
+) -> Result<KeyspaceDeleted, OperatorError> {
+    let deleted = ask_cluster(endpoints, request, Deadline::after(timeout));
+    if is_not_understood(&deleted) {
+        return Ok(KeyspaceDeleted::RulesNeeded(Rules::HEALING));
+    }
+    deleted
 }
 
 /// The map with the slots of keyspaces, which say which group has a key.

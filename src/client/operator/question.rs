@@ -1,8 +1,10 @@
 //! The requests of operators, and whether they change anything.
 
+use margay_types::Rules;
 use margay_wire::admin::{
-    Bootstrap, ChainRequest, Claim, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceDetailsRequest,
-    KeyspaceListRequest, MapRequest, NodeInfoRequest, Request, SlotMapRequest, StatusRequest,
+    Bootstrap, ChainRequest, Claim, GroupSkip, KeyspaceCreate, KeyspaceCreateSpread,
+    KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest, MapRequest, NodeInfoRequest,
+    NodeReplace, ReplicaRecover, ReplicaReplace, Request, SlotMapRequest, StatusRequest,
     UpgradeRequest,
 };
 
@@ -19,6 +21,9 @@ pub enum Effect {
 pub trait Question: Request {
     /// Whether the request changes the cluster.
     const EFFECT: Effect;
+    /// The first rules whose servers know the kind of its frame. It is not sent to older ones, which would close the
+    /// connection: they count as having refused it as a bad request.
+    const SINCE: Rules = Rules::FIRST;
 }
 
 macro_rules! questions {
@@ -44,4 +49,30 @@ questions! {
     SlotMapRequest = Reads;
     // The rules are raised step by step, and the request is repeated until that is done.
     UpgradeRequest = Reads;
+}
+
+/// Also done step by step.
+impl Question for ReplicaReplace {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::HEALING;
+}
+
+impl Question for ReplicaRecover {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::HEALING;
+}
+
+impl Question for NodeReplace {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::HEALING;
+}
+
+impl Question for KeyspaceDelete {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::HEALING;
+}
+
+impl Question for GroupSkip {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::EVENTS;
 }

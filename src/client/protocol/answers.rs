@@ -12,14 +12,14 @@
 //! | session unknown, expired, replaced, closed | the session is lost |
 
 use super::Protocol;
-use super::completion::{Completion, Outcome};
+use super::completion::Completion;
 use super::number::{GENERATION_MASK, Kind, Number, SEQUENCE_MASK};
 use super::reaction::Reaction;
 use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
-use crate::protocol::state::sequencer::Due;
+use crate::protocol::events::Stream;
 use crate::protocol::state::session::{Binding, Closing};
-use margay_types::{Index, SequenceNumber};
+use margay_types::SequenceNumber;
 use margay_wire::client::{self, Answer, Attachment, Response, ResponseHead};
 use margay_wire::{Code, Refusal, WireError};
 
@@ -44,7 +44,13 @@ impl Protocol {
             });
         };
         match number.kind {
-            Kind::Command => self.on_command_answer(number, response),
+            Kind::Command => {
+                if client::is_unreceived(body) {
+                    self.note_unreceived(number);
+                }
+                self.on_command_answer(number, response);
+            }
+            Kind::Listen => self.on_listen_refused(connection, number),
             Kind::Query => self.on_query_answer(number, response),
             Kind::Bind => self.on_bind_answer(connection, number, response)?,
             Kind::Close => self.on_close_answer(number, response),
@@ -54,9 +60,20 @@ impl Protocol {
         Ok(())
     }
 
-    fn session_of(&self, number: Number) -> Option<SessionKey> {
+    pub(super) fn session_of(&self, number: Number) -> Option<SessionKey> {
         self.sessions
             .key(number.slot, number.generation, GENERATION_MASK)
+    }
+
+    fn note_unreceived(&mut self, number: Number) {
+        let command = self.session_of(number).and_then(|key| {
+            let sequencer = &self.sessions.get(key)?.sequencer;
+            Some((
+                key,
+                sequencer.in_flight_number(number.sequence, SEQUENCE_MASK)?,
+            ))
+        });
+        self.unreceived.extend(command);
     }
 
     fn on_command_answer(&mut self, number: Number, response: Response<'_>) {
@@ -89,6 +106,11 @@ impl Protocol {
                 // A decided outcome is final, whatever the epoch. Any other refusal applies only to the sending that it
                 // answers.
                 let is_decided = Reaction::to(&refusal) == Reaction::Complete;
+                if is_decided {
+                    session
+                        .sequencer
+                        .place_behind(sequence, response.head.events);
+                }
                 if is_decided || session.sequencer.sent_in(sequence) == Some(number.epoch) {
                     self.on_command_refused(key, sequence, refusal);
                 }
@@ -116,9 +138,10 @@ impl Protocol {
             return;
         };
         session.seen = session.seen.max(head.index);
-        if !session.sequencer.is_oldest(sequence) {
+        if !session.sequencer.is_oldest(sequence) || head.events > session.events_passed() {
             session.sequencer.on_done(sequence, head.index, output);
-            return;
+            session.sequencer.place_behind(sequence, head.events);
+            return self.complete_due(key);
         }
         session.sequencer.complete_oldest();
         self.completions
@@ -126,16 +149,12 @@ impl Protocol {
         self.complete_due(key);
     }
 
-    /// Completes the answered commands at the front, which no longer wait for an earlier one.
+    /// Completes the answered commands at the front, which no longer wait for an earlier one or for an event.
     pub(super) fn complete_due(&mut self, key: SessionKey) {
-        let Some(session) = self.sessions.get_mut(key) else {
+        self.deliver(key, Stream::Open);
+        let Some(session) = self.sessions.get(key) else {
             return;
         };
-        let completions = &mut self.completions;
-        while session.sequencer.take_due(|sequence, due| match due {
-            Due::Done { index, output } => completions.push_output(key, sequence, index, output),
-            Due::Refused(refusal) => completions.push(refused(key, sequence, refusal)),
-        }) {}
         if session.closing == Closing::Wanted && session.sequencer.len() == 0 {
             self.transmit(key);
         }
@@ -309,6 +328,9 @@ impl Protocol {
             Code::AttemptTooLow | Code::BadRequest | Code::NotFound
         ) || (refusal.code() == Code::TooManySessions && !is_open);
         if is_final {
+            if refusal.code() == Code::NotFound {
+                self.router.on_deleted(session.group);
+            }
             self.lose(key, refusal);
         } else {
             self.on_session_refused(key, refusal);
@@ -362,47 +384,14 @@ impl Protocol {
         Ok(())
     }
 
-    fn session_at(&self, connection: ConnectionId, attachment: Attachment) -> Option<SessionKey> {
+    pub(super) fn session_at(
+        &self,
+        connection: ConnectionId,
+        attachment: Attachment,
+    ) -> Option<SessionKey> {
         self.link(connection)?
             .attachments
             .get(&attachment.0)
             .copied()
-    }
-
-    pub(super) fn on_event(
-        &mut self,
-        connection: ConnectionId,
-        body: &[u8],
-    ) -> Result<(), WireError> {
-        let event = client::event(body)?;
-        let Some(key) = self.session_at(connection, event.attachment) else {
-            return Ok(());
-        };
-        let Some(session) = self.sessions.get_mut(key) else {
-            return Ok(());
-        };
-        if event.number != session.events_received + 1 {
-            return Ok(());
-        }
-        session.events_received = event.number;
-        session.seen = session.seen.max(event.index);
-        self.completions
-            .push_event(key, event.number, event.index, event.payload);
-        Ok(())
-    }
-}
-
-/// The completion of a command that is decided without an output.
-fn refused(session: SessionKey, sequence: SequenceNumber, refusal: Refusal) -> Completion<'static> {
-    let outcome = if refusal.is_known_not_applied() {
-        Outcome::Refused(refusal)
-    } else {
-        Outcome::NoOutput(refusal)
-    };
-    Completion::Command {
-        session,
-        sequence,
-        index: Index::ZERO,
-        outcome,
     }
 }

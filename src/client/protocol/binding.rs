@@ -6,9 +6,10 @@ use super::number::{Kind, Number};
 use super::{Protocol, Timer};
 use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
+use crate::protocol::events::Stream;
 use crate::protocol::state::link::{Link, Target};
 use crate::protocol::state::sequencer::Trace;
-use crate::protocol::state::session::{Binding, Closing, Session};
+use crate::protocol::state::session::{Binding, Closing};
 use margay_types::{GroupId, Index, NodeId, SequenceNumber, Term};
 use margay_wire::Refusal;
 use margay_wire::client::{Attach, Attached, Close, Command, Open};
@@ -37,6 +38,10 @@ impl Protocol {
             return;
         }
         let (group, moves) = (session.group, session.moves);
+        if self.router.is_deleted(group) {
+            self.lose(key, Refusal::NotFound);
+            return;
+        }
         let Some(node) = self.router.target(group) else {
             self.want_newer_map();
             if self.router.map().is_some() {
@@ -67,10 +72,10 @@ impl Protocol {
         };
         session.begin_epoch();
         session.binding = Binding::Asked(connection);
-        let number = number_of(key, session, Kind::Bind, SequenceNumber::new(0)).pack();
+        let number = Number::of_session(key, session, Kind::Bind, SequenceNumber::new(0)).pack();
         let (client, group) = (session.client, session.group);
         let (timeout_ms, events_received) = (session.timeout_ms, session.events_received);
-        let (identity, attempt) = (session.identity, session.attempt);
+        let (identity, attempt, overflow) = (session.identity, session.attempt, session.overflow);
         self.write(connection, |out| match identity {
             None => Open {
                 client,
@@ -78,7 +83,7 @@ impl Protocol {
                 group,
                 timeout_ms,
             }
-            .write(out, number),
+            .write_with_overflow(out, number, overflow),
             Some(identity) => Attach {
                 client,
                 session: identity.session,
@@ -117,6 +122,10 @@ impl Protocol {
         let due_ns = self.now_ns + delay_ns;
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));
+        // If nobody leads for long, the leader may have taken the place of a node that still answers here.
+        if session.hops > HOPS_AT_ONCE && session.hops.is_power_of_two() {
+            self.want_map();
+        }
     }
 
     /// Resends everything in flight. If there are several connections to the shard, uses the next one.
@@ -223,7 +232,7 @@ impl Protocol {
         {
             return;
         }
-        let template = number_of(key, session, Kind::Command, SequenceNumber::new(0));
+        let template = Number::of_session(key, session, Kind::Command, SequenceNumber::new(0));
         // Borrows the two fields separately, so that commands go directly from the session to the link.
         let Some(link) = self.links.get_mut(connection.link as usize) else {
             return;
@@ -284,6 +293,7 @@ impl Protocol {
         };
         session.binding = Binding::Bound(connection, attachment);
         session.bound_ns = self.now_ns;
+        session.bindings += 1;
         session.sequencer.rewind_all();
         #[cfg(feature = "mutants")]
         session
@@ -296,13 +306,14 @@ impl Protocol {
                 self.timers.insert((due_ns, Timer::KeepAlive(connection)));
             }
         }
+        self.listen(key);
         self.transmit(key);
         self.send_queries_of(key);
     }
 
     /// The session is lost. Commands that were sent complete with an unknown outcome.
     pub(super) fn lose(&mut self, key: SessionKey, refusal: Refusal) {
-        self.complete_due(key);
+        self.deliver(key, Stream::Ended);
         let Some(mut session) = self.sessions.remove(key) else {
             return;
         };
@@ -361,21 +372,5 @@ impl Protocol {
             self.bind(key);
         }
         self.send_waiting_queries();
-    }
-}
-
-/// The number of a session's request.
-pub(super) fn number_of(
-    key: SessionKey,
-    session: &Session,
-    kind: Kind,
-    sequence: SequenceNumber,
-) -> Number {
-    Number {
-        kind,
-        slot: key.slot,
-        generation: key.generation & super::number::GENERATION_MASK,
-        epoch: session.epoch,
-        sequence: sequence.number(),
     }
 }

@@ -69,7 +69,8 @@ pub enum Completion<'a> {
         /// The query that was abandoned.
         query: QueryKey,
     },
-    /// An event of the session, in order and without gaps.
+    /// An event of the session, in order with its answers. Events are numbered from 1. If numbers are missing before
+    /// this one, those events are lost, because the client fell too far behind.
     Event {
         /// The session of the event.
         session: SessionKey,

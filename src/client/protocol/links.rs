@@ -89,6 +89,7 @@ impl Protocol {
             bytes = behind;
         }
         self.on_frames(connection, bytes);
+        self.acknowledge_events();
     }
 
     fn on_frames(&mut self, connection: ConnectionId, bytes: &[u8]) {
@@ -118,7 +119,7 @@ impl Protocol {
         let result = if frame.kind == FrameKind::Response {
             self.on_response(connection, frame.request, frame.body)
         } else if frame.kind == FrameKind::Event {
-            self.on_event(connection, frame.body)
+            self.on_event(connection, &frame)
         } else {
             return Err(format!(
                 "the server sent an unexpected {:?} frame",

@@ -9,11 +9,11 @@
 use super::Protocol;
 use super::number::{Kind, Number};
 use crate::protocol::keys::ConnectionId;
-use crate::protocol::state::link::Target;
+use crate::protocol::state::link::{Link, LinkState, Target};
 use crate::protocol::state::timer::Timer;
 use margay_types::Rules;
 use margay_wire::WireError;
-use margay_wire::admin::{self, MapRequest, SlotMapRequest};
+use margay_wire::admin::{self, MapNode, MapRequest, SlotMapRequest};
 use margay_wire::client::{Answer, Response};
 
 /// While there is no connection, the next address is tried after this time: the first node may be frozen.
@@ -164,6 +164,7 @@ impl Protocol {
             true => admin::read_answer::<SlotMapRequest>(output)?,
             false => admin::read_answer::<MapRequest>(output)?.into(),
         };
+        let known = self.router.map().map(|map| map.nodes.clone());
         let is_newer = self.router.install(map);
         self.maps.asked = None;
         self.maps.answered = self.maps.asked_count;
@@ -173,8 +174,33 @@ impl Protocol {
             // The node may be cut off from the others, so the next request goes elsewhere.
             self.endpoint_cursor += 1;
         }
+        self.leave_replaced(&known.unwrap_or_default());
         self.on_map();
         self.ask_map();
         Ok(())
+    }
+
+    /// Closes the connections to nodes whose place another one has taken. They may still run, and know no leader.
+    fn leave_replaced(&mut self, known: &[MapNode]) {
+        for old in known {
+            let map = self.router.map();
+            let place = map.and_then(|map| map.node(old.node));
+            if place.is_none_or(|place| place.incarnation == old.incarnation) {
+                continue;
+            }
+            let links = (0..).zip(&self.links);
+            let is_there =
+                |link: &Link| matches!(link.target, Target::Shard { node, .. } if node == old.node);
+            let links = links.filter(|(_, link)| is_there(link) && link.state != LinkState::Idle);
+            let left: Vec<_> = links
+                .map(|(link, it)| ConnectionId {
+                    link,
+                    life: it.life,
+                })
+                .collect();
+            for connection in left {
+                self.hang_up(connection, "another node has its place");
+            }
+        }
     }
 }

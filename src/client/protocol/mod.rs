@@ -13,8 +13,8 @@
 //! ```
 //!
 //! Files in this folder: `links` (connections), `binding` (sessions find their leader), `answers` and `reaction` (what
-//! a response means), `queries`, `maps` and `timers`. `number` packs into a request number what is needed to find the
-//! request of an answer. These files make the decisions; their data is in `state`.
+//! a response means), `events`, `queries`, `maps` and `timers`. `number` packs into a request number what is needed to
+//! find the request of an answer. These files make the decisions; their data is in `state`.
 //!
 //! Invariants:
 //! * Commands of a session are sent and complete in the order of their numbers.
@@ -24,6 +24,7 @@
 mod answers;
 mod binding;
 mod completion;
+mod events;
 pub mod keys;
 mod links;
 mod maps;
@@ -39,6 +40,8 @@ pub use keys::{ConnectionId, QueryKey, SessionKey};
 use crate::error::SubmitError;
 use crate::options::Options;
 use completion::Completions;
+use margay_machine::{CommandHeader, Level};
+use margay_types::Overflow;
 use margay_types::{ClientId, GroupId, Index, OperationId, Random, SequenceNumber};
 use margay_wire::Refusal;
 use margay_wire::admin::{Map, SlotMap};
@@ -102,6 +105,10 @@ pub struct Protocol {
     /// Connections with bytes to send, each at most once.
     unsent: VecDeque<ConnectionId>,
     completions: Completions,
+    /// Sessions that have received events, and not acknowledged them yet.
+    receivers: Vec<SessionKey>,
+    /// Commands of level `Linearizable` whose events were not received by all.
+    unreceived: BTreeSet<(SessionKey, SequenceNumber)>,
     /// Number of answers that refused a command.
     refused_count: u64,
     /// Why the last failed connection failed; `None` again once a connection is ready.
@@ -146,6 +153,8 @@ impl Protocol {
             hangups: VecDeque::new(),
             unsent: VecDeque::new(),
             completions: Completions::default(),
+            receivers: Vec::new(),
+            unreceived: BTreeSet::new(),
             refused_count: 0,
             last_failure: None,
             strange_since_ns: None,
@@ -211,15 +220,22 @@ impl Protocol {
 
     /// Opens a session in a group. `Opened` or `NotOpened` reports the result later.
     pub fn open_session(&mut self, group: GroupId) -> SessionKey {
+        self.open_session_with(group, Overflow::default())
+    }
+
+    /// The same, with a policy for the case that the session cannot keep up with its events.
+    pub fn open_session_with(&mut self, group: GroupId, overflow: Overflow) -> SessionKey {
         let mut bytes = self.client.bytes();
         for (byte, count) in bytes.iter_mut().zip(self.opened_count.to_le_bytes()) {
             *byte ^= count;
         }
         self.opened_count += 1;
         let timeout_ms = self.options.session_timeout_ms;
-        let key = self
-            .sessions
-            .insert(Session::new(group, ClientId::new(bytes), timeout_ms));
+        let session = Session::new(group, ClientId::new(bytes), timeout_ms);
+        let key = self.sessions.insert(Session {
+            overflow,
+            ..session
+        });
         self.bind(key);
         key
     }
@@ -286,6 +302,31 @@ impl Protocol {
         deadline_ns: u64,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<SequenceNumber, SubmitError> {
+        self.submit_at(key, (operation, Level::Sequential), deadline_ns, encode)
+    }
+
+    /// Submits a command that completes when the events that it publishes are received, or when it has waited long
+    /// enough for that. [`Self::take_unreceived`] then says which.
+    ///
+    /// # Errors
+    /// See [`Self::submit`].
+    pub fn submit_linearizable(
+        &mut self,
+        key: SessionKey,
+        operation: OperationId,
+        deadline_ns: u64,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<SequenceNumber, SubmitError> {
+        self.submit_at(key, (operation, Level::Linearizable), deadline_ns, encode)
+    }
+
+    pub(crate) fn submit_at(
+        &mut self,
+        key: SessionKey,
+        (operation, level): (OperationId, Level),
+        deadline_ns: u64,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<SequenceNumber, SubmitError> {
         let session = self.sessions.get_mut(key).ok_or(SubmitError::NotOpen)?;
         let identity = session.identity.ok_or(SubmitError::NotOpen)?;
         if session.closing != Closing::No {
@@ -294,6 +335,12 @@ impl Protocol {
         if !session.has_room(self.options.session_bytes_max) {
             return Err(SubmitError::WindowFull);
         }
+        let received = Some(session.events_received).filter(|it| *it > session.events_logged);
+        session.events_logged = session.events_received;
+        let encode = |out: &mut Vec<u8>| {
+            CommandHeader::amend(out, level, received);
+            encode(out);
+        };
         let sequence = session
             .sequencer
             .submit(identity.session, operation, deadline_ns, encode);
@@ -324,7 +371,40 @@ impl Protocol {
 
     /// Asks a query. `encode` appends its bytes. A query that is too large completes as refused.
     pub fn ask(&mut self, question: Question, encode: impl FnOnce(&mut Vec<u8>)) -> QueryKey {
+        self.ask_with(question, None, encode)
+    }
+
+    /// Submits a command of level `None`: it has no session and no order, and is sent again until it is answered, so it
+    /// may be applied more than once. It completes like a query.
+    pub fn submit_loose(
+        &mut self,
+        group: GroupId,
+        operation: OperationId,
+        deadline_ns: u64,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> QueryKey {
+        let question = Question {
+            session: None,
+            group,
+            operation,
+            level: QueryLevel::default(),
+            deadline_ns,
+        };
+        self.ask_with(
+            question,
+            Some(CommandHeader::without_session(operation)),
+            encode,
+        )
+    }
+
+    fn ask_with(
+        &mut self,
+        question: Question,
+        header: Option<CommandHeader>,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> QueryKey {
         let mut payload = self.queries.buffer();
+        payload.extend(header.iter().flat_map(CommandHeader::bytes));
         encode(&mut payload);
         let bytes = payload.len();
         self.asked_count = self.asked_count.wrapping_add(1);
@@ -332,6 +412,7 @@ impl Protocol {
             session: question.session,
             group: question.group,
             level: question.level,
+            is_command: header.is_some(),
             operation: question.operation,
             payload,
             deadline_ns: question.deadline_ns,

@@ -6,10 +6,16 @@
 //!   │ kind │   slot    │ generation │ epoch │  sequence │
 //! ```
 //!
-//! Kinds: bind, command, close, query, keep-alive, map. Only the low bits of generations and sequence numbers fit,
+//! Kinds: bind, command, close, query, keep-alive, map, listen.
+//!
+//! Only the low bits of generations and sequence numbers fit,
 //! which is enough: far fewer are in flight at a time. The slot of a query, however, may be reused hundreds of times
 //! while a slow node still works on its answer. So the number of a query has its whole generation, which also takes the
 //! place of the epoch and the sequence number.
+
+use crate::protocol::keys::SessionKey;
+use crate::protocol::state::session::Session;
+use margay_types::SequenceNumber;
 
 /// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +26,7 @@ pub(crate) enum Kind {
     Query = 4,
     KeepAlive = 5,
     Map = 6,
+    Listen = 7,
 }
 
 /// The fields of a request number.
@@ -43,6 +50,22 @@ const _: () = assert!(
 );
 
 impl Number {
+    /// The number of a session's request.
+    pub(super) fn of_session(
+        key: SessionKey,
+        session: &Session,
+        kind: Kind,
+        sequence: SequenceNumber,
+    ) -> Self {
+        Self {
+            kind,
+            slot: key.slot,
+            generation: key.generation & GENERATION_MASK,
+            epoch: session.epoch,
+            sequence: sequence.number(),
+        }
+    }
+
     pub(crate) const fn plain(kind: Kind) -> Self {
         Self {
             kind,
@@ -87,6 +110,7 @@ impl Number {
             4 => Kind::Query,
             5 => Kind::KeepAlive,
             6 => Kind::Map,
+            7 => Kind::Listen,
             _ => return None,
         };
         let bits = |shift: u32, mask: u32| {

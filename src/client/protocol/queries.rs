@@ -9,8 +9,12 @@ use crate::options::ReadFrom;
 use crate::protocol::ConnectionId;
 use crate::protocol::QueryKey;
 use crate::protocol::SessionKey;
+use crate::protocol::events::Stream;
+use crate::protocol::state::inbox::HeldAnswer;
 use crate::protocol::state::session::Binding;
+use margay_types::Rules;
 use margay_types::{GroupId, Index, NodeId, SequenceNumber};
+use margay_wire::client::LooseCommand;
 use margay_wire::client::{Answer, Attachment, Query, Response};
 use margay_wire::{Code, Refusal};
 
@@ -43,7 +47,13 @@ impl Protocol {
         let (session, group) = (query.session, query.group);
         let (passed_over, turn) = (query.passed_over, query.turn);
         let tried = query.backoff.failures() as usize;
-        let route = match (session, self.options.read_from) {
+        let is_command = query.is_command;
+        let read_from = if is_command {
+            ReadFrom::Leader
+        } else {
+            self.options.read_from
+        };
+        let route = match (session, read_from) {
             (Some(session), _) => self.route_in_session(session),
             (None, ReadFrom::Leader) => self.route_alone(group, key.slot),
             (None, ReadFrom::Followers | ReadFrom::Any) => {
@@ -51,6 +61,7 @@ impl Protocol {
             }
         };
         match route {
+            Route::On(connection, ..) if is_command => self.send_loose(key, connection),
             Route::On(connection, attachment, seen, issued) => {
                 let Some(query) = self.queries.get_mut(key) else {
                     return;
@@ -76,9 +87,31 @@ impl Protocol {
             // The queries of a session are sent when it is bound.
             Route::Wait if session.is_some() => {}
             Route::Wait => self.queries.waiting.push(key),
+            Route::NoGroup if self.router.is_deleted(group) => {
+                self.finish_query_refused(key, Refusal::NotFound);
+            }
             Route::NoGroup => self.await_group(key),
             Route::Gone => self.finish_query_refused(key, Refusal::UnknownSession),
         }
+    }
+
+    /// Sends a command of level `None`. A server that does not know the frame would close the connection.
+    fn send_loose(&mut self, key: QueryKey, connection: ConnectionId) {
+        if self
+            .link(connection)
+            .is_some_and(|link| link.protocol < Rules::EVENTS.number())
+        {
+            return self.finish_query_refused(key, Refusal::VersionRefused);
+        }
+        let Some(command) = self.queries.get_mut(key) else {
+            return;
+        };
+        command.sent_on = Some(connection);
+        let (group, payload) = (command.group, &command.payload.clone());
+        let number = Number::of_query(key.slot, key.generation).pack();
+        self.write(connection, |out| {
+            LooseCommand { group, payload }.write(out, number)
+        });
     }
 
     fn route_in_session(&self, key: SessionKey) -> Route {
@@ -197,9 +230,22 @@ impl Protocol {
         }
         match response.answer {
             Answer::Done(output) => {
-                let session = self.queries.get_mut(key).and_then(|query| query.session);
-                if let Some(session) = session.and_then(|key| self.sessions.get_mut(key)) {
+                let owner = self.queries.get_mut(key).and_then(|query| query.session);
+                if let Some(owner) = owner
+                    && let Some(session) = self.sessions.get_mut(owner)
+                {
                     session.seen = session.seen.max(response.head.index);
+                    let (index, events) = (response.head.index, response.head.events);
+                    if events > session.events_passed() || !session.inbox.answers.is_empty() {
+                        let output = output.to_vec();
+                        session.inbox.answers.push_back(HeldAnswer {
+                            query: key,
+                            index,
+                            events,
+                            output,
+                        });
+                        return self.deliver(owner, Stream::Open);
+                    }
                 }
                 self.completions
                     .push_answer(key, response.head.index, output);
@@ -210,8 +256,17 @@ impl Protocol {
     }
 
     fn on_query_refused(&mut self, key: QueryKey, refusal: Refusal) {
-        let is_transient = refusal.is_transient() || refusal.code() == Code::StoppedMachine;
+        // A command may be what has stopped the machine. Each copy of it would need a skip.
+        let is_transient = match refusal.code() == Code::StoppedMachine {
+            true => self.queries.get_mut(key).is_some_and(|it| !it.is_command),
+            false => refusal.is_transient(),
+        };
         if !is_transient {
+            if refusal.code() == Code::NotFound
+                && let Some(query) = self.queries.get_mut(key)
+            {
+                self.router.on_deleted(query.group);
+            }
             self.finish_query_refused(key, refusal);
             return;
         }
@@ -309,6 +364,9 @@ impl Protocol {
             if query.deadline_ns > self.now_ns {
                 earliest_ns = earliest_ns.min(query.deadline_ns);
                 continue;
+            }
+            if let Some(session) = query.session.and_then(|it| self.sessions.get_mut(it)) {
+                session.inbox.answers.retain(|held| held.query != key);
             }
             self.completions
                 .push(Completion::QueryTimedOut { query: key });

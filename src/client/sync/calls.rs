@@ -3,8 +3,14 @@
 use super::session::Session;
 use crate::calls::answered::Answered;
 use crate::calls::fate::Fate;
+use crate::calls::fate::{Delivered, loose_output};
+use crate::calls::request::Request;
+use crate::calls::request::Wish;
 use crate::clock::now_ns;
+use crate::drivers::blocking::Events;
 use crate::error::ClientError;
+use crate::error::{EventError, SubmitError};
+use core::time::Duration;
 use margay_machine::{Command, Machine, Query};
 use margay_wire::client::QueryLevel;
 
@@ -23,6 +29,98 @@ impl<M: Machine> Session<M> {
     /// Runs a command. Without an output, the result says what is known, so that the caller can decide whether to run
     /// it again.
     pub fn fate<C: Command<M>>(&self, command: &C) -> Fate<C::Output> {
+        self.fate_with(command, || Wish::Nothing)
+    }
+
+    /// Runs a command of level `Linearizable`: it returns when every session has received the events that the command
+    /// published. It waits up to five seconds for a slow session, so give this handle more time than that.
+    ///
+    /// # Errors
+    /// See [`Self::call`].
+    pub fn call_linearizable<C: Command<M>>(
+        &self,
+        command: &C,
+    ) -> Result<Delivered<C::Output>, ClientError> {
+        let mut receipt = None;
+        let output = self
+            .fate_with(command, Wish::each(Wish::Receipt, &mut receipt))
+            .into_result()?;
+        Ok(Delivered {
+            output,
+            is_received_by_all: Wish::granted(receipt),
+        })
+    }
+
+    /// Runs a command of level `None`, which needs no session. It has no order with other commands, and may be applied
+    /// more than once. The machine must allow that: `Machine::TAKES_LOOSE_COMMANDS`.
+    ///
+    /// # Errors
+    /// `OutcomeUnknown` if it was not answered in time. Otherwise the refusal of its last sending.
+    pub fn call_loose<C: Command<M>>(&self, command: &C) -> Result<C::Output, ClientError> {
+        let mut bytes = Vec::new();
+        command.encode(&mut bytes);
+        let (driver, group) = (self.client.driver(), self.group);
+        let mut call = driver.post_command((C::OPERATION, &bytes), Wish::Nothing, |command| {
+            Request::Loose { group, command }
+        })?;
+        loose_output(call.wait(Duration::MAX))
+    }
+
+    /// Runs a command, and returns its output and the events behind its answer. Readers of [`Self::events`] get all
+    /// these events, too.
+    ///
+    /// # Errors
+    /// As [`Self::call`].
+    pub fn call_and_listen<C: Command<M>>(
+        &self,
+        command: &C,
+    ) -> Result<(C::Output, Events<M::Event>), ClientError> {
+        let mut reader = None;
+        let fate = self.fate_with(command, Wish::each(Wish::Events, &mut reader));
+        Ok((fate.into_result()?, Events::new(Wish::granted(reader))))
+    }
+
+    /// Runs a command, then waits for the first event behind its answer that `is_wanted` accepts. Both together take
+    /// at most the timeout of this handle. Use [`Self::call_and_listen`] if you need the output to recognize the event,
+    /// or to undo the command when none comes.
+    ///
+    /// # Errors
+    /// `Call` if the command has no output. After any other error, the command was applied.
+    pub fn call_until<C: Command<M>>(
+        &self,
+        command: &C,
+        is_wanted: impl FnMut(&M::Event) -> bool,
+    ) -> Result<(C::Output, M::Event), EventError> {
+        let until_ns = self.client.driver().deadline_ns();
+        let (output, mut events) = self.call_and_listen(command)?;
+        let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
+        Ok((output, events.until(left, is_wanted)?))
+    }
+
+    /// The events of the session from now on. Ask for them before the command that causes them. If the session ends, so
+    /// do these events: ask again for those of the next one.
+    ///
+    /// # Errors
+    /// `Refused` or `TimedOut` if the session cannot be opened.
+    pub fn events(&self) -> Result<Events<M::Event>, ClientError> {
+        let until_ns = self.client.driver().deadline_ns();
+        loop {
+            let sessions = &self.client.shared().sessions;
+            let session = sessions.open(self.client.driver(), self.group, until_ns)?;
+            match self.client.driver().events(session) {
+                Err(ClientError::Submit(SubmitError::NotOpen)) => {
+                    sessions.forget(self.group, session)
+                }
+                events => return events,
+            }
+        }
+    }
+
+    fn fate_with<C: Command<M>>(
+        &self,
+        command: &C,
+        mut wish: impl FnMut() -> Wish,
+    ) -> Fate<C::Output> {
         let mut bytes = Vec::new();
         command.encode(&mut bytes);
         let until_ns = self.client.driver().deadline_ns();
@@ -35,8 +133,11 @@ impl<M: Machine> Session<M> {
                 Ok(session) => session,
                 Err(error) => return Fate::NotSent(error),
             };
-            let mut driver = self.client.driver().until(until_ns);
-            let fate = driver.fate(session, C::OPERATION, &bytes);
+            let driver = self.client.driver().until(until_ns);
+            let call = driver.post_command((C::OPERATION, &bytes), wish(), |command| {
+                Request::Submit { session, command }
+            });
+            let fate = call.map_or_else(Fate::NotSent, |mut call| call.wait(Duration::MAX));
             // The command was not sent, so another session may take it.
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate.decoded();

@@ -9,6 +9,7 @@ use crate::drivers::start::listed;
 use crate::error::ClientError;
 use crate::options::{Options, TIMEOUT};
 use margay_machine::Machine;
+use margay_types::Overflow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +68,16 @@ impl Client {
         Self {
             driver: self.driver.within(timeout),
             shared: Arc::clone(&self.shared),
+        }
+    }
+
+    /// A handle to the same client. The sessions that it opens have this policy for the case that they cannot keep up
+    /// with their events. Sessions that are open already keep theirs.
+    #[must_use]
+    pub fn on_overflow(&self, overflow: Overflow) -> Self {
+        Self {
+            driver: self.driver.on_overflow(overflow),
+            ..self.clone()
         }
     }
 

@@ -28,6 +28,7 @@ mod session;
 mod sessions;
 mod turns;
 
+pub use crate::drivers::blocking::Events;
 pub use client::Client;
 pub use keyspace::Keyspace;
 pub use session::Session;

@@ -18,15 +18,18 @@
 //! [`Client::submit`]: you can wait for that call again, or cancel it.
 
 mod call;
+mod events;
 mod line;
 pub mod typed;
 
 pub use crate::calls::fate::Reply;
 pub use crate::calls::limits;
 pub use call::Call;
+pub use events::Events;
 
 use crate::calls::answer::{Answer, pair};
 use crate::calls::fate::Fate;
+use crate::calls::request::Wish;
 use crate::calls::request::{Command, Release, Request};
 use crate::clock::now_ns;
 use crate::drivers::start::start;
@@ -35,6 +38,8 @@ use crate::options::Options;
 use crate::protocol::Question;
 use crate::protocol::SessionKey;
 use line::Line;
+use margay_machine::DecodeOwned;
+use margay_types::Overflow;
 use margay_types::{GroupId, OperationId};
 use margay_wire::Refusal;
 use margay_wire::admin::{Map, SlotMap};
@@ -50,6 +55,7 @@ pub struct Client {
     map: Arc<SlotMap>,
     endpoints: Arc<[String]>,
     timeout_ns: u64,
+    overflow: Overflow,
 }
 
 impl Client {
@@ -73,6 +79,7 @@ impl Client {
             map: Arc::new(map),
             endpoints,
             timeout_ns,
+            overflow: Overflow::default(),
         })
     }
 
@@ -82,6 +89,16 @@ impl Client {
         let mut client = self.clone();
         client.timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
         client
+    }
+
+    /// A handle to the same client. The sessions that it opens have this policy for the case that they cannot keep up
+    /// with their events. Sessions that are open already keep theirs.
+    #[must_use]
+    pub fn on_overflow(&self, overflow: Overflow) -> Self {
+        Self {
+            overflow,
+            ..self.clone()
+        }
     }
 
     /// The newest map that this handle has seen.
@@ -127,6 +144,7 @@ impl Client {
     pub fn open(&mut self, group: GroupId) -> Result<SessionKey, ClientError> {
         let deadline_ns = self.deadline_ns();
         let hold = self.ask(|answer| Request::Open {
+            overflow: self.overflow,
             group,
             deadline_ns,
             release: Release::with_client(),
@@ -166,14 +184,37 @@ impl Client {
         operation: OperationId,
         bytes: &[u8],
     ) -> Result<Call, ClientError> {
+        self.post_command((operation, bytes), Wish::Nothing, |command| {
+            Request::Submit { session, command }
+        })
+    }
+
+    /// The events of a session from now on; from its opening on, if this is its first call. Each call of this function
+    /// gets all of them.
+    ///
+    /// # Errors
+    /// `Submit` with `NotOpen` if the session has ended.
+    pub fn events<E: DecodeOwned>(&self, session: SessionKey) -> Result<Events<E>, ClientError> {
+        self.ask(|answer| Request::Events { session, answer })
+            .map(Events::new)
+    }
+
+    /// Puts the request into the queue that `request` makes of a command.
+    pub(crate) fn post_command(
+        &self,
+        (operation, bytes): (OperationId, &[u8]),
+        wish: Wish,
+        request: impl FnOnce(Command) -> Request,
+    ) -> Result<Call, ClientError> {
         let (answer, answered) = pair();
         let command = Command {
             operation,
             bytes: bytes.to_vec(),
             deadline_ns: self.deadline_ns(),
             answer,
+            wish,
         };
-        self.line.post(Request::Submit { session, command })?;
+        self.line.post(request(command))?;
         Ok(Call::new(answered, Arc::clone(&self.endpoints)))
     }
 

@@ -13,6 +13,7 @@ use crate::protocol::SessionKey;
 use core::marker::PhantomData;
 use margay_machine::{Command, DecodeOwned, Machine, Query};
 use margay_types::GroupId;
+use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
 use std::time::Duration;
 
@@ -40,6 +41,17 @@ impl<M: Machine> Session<M> {
     /// # Errors
     /// See [`Client::groups`] and [`Client::open`].
     pub fn open(client: &mut Client, keyspace: &str) -> Result<Self, ClientError> {
+        match Self::open_first(client, keyspace) {
+            // The map was older than the deletion of the keyspace. A newer one may have another keyspace by this name.
+            Err(ClientError::Refused(Refusal::NotFound)) => {
+                client.refresh_map()?;
+                Self::open_first(client, keyspace)
+            }
+            told => told,
+        }
+    }
+
+    fn open_first(client: &mut Client, keyspace: &str) -> Result<Self, ClientError> {
         let groups = client.groups(keyspace)?;
         let group = groups
             .first()
@@ -125,6 +137,14 @@ impl<M: Machine> Session<M> {
         let place = (self.group, Some(self.key));
         let reply = client.query(place, Q::OPERATION, level, &bytes)?;
         Ok(Answered::new(reply))
+    }
+
+    /// The events of this session, like [`Client::events`].
+    ///
+    /// # Errors
+    /// See [`Client::events`].
+    pub fn events(&self, client: &Client) -> Result<blocking::Events<M::Event>, ClientError> {
+        client.events(self.key)
     }
 
     /// Closes the session.

@@ -5,14 +5,18 @@ use super::driver::Driver;
 use super::session::Session;
 use super::turns::Turns;
 use crate::calls::answer::{Answer, Awaited, pair};
+use crate::calls::fate::Fate;
 use crate::calls::limits::QUEUE_PLACES;
+use crate::calls::request::{Command, Wish};
 use crate::calls::request::{Hold, Release, Request};
 use crate::clock::now_ns;
 use crate::drivers::start::start;
 use crate::error::{ClientError, SubmitError, not_reached};
 use crate::options::Options;
 use crate::protocol::Question;
+use margay_types::Overflow;
 use margay_types::{GroupId, OperationId};
+use margay_wire::Refusal;
 use margay_wire::admin::{Map, SlotMap};
 use margay_wire::client::QueryLevel;
 use std::sync::Arc;
@@ -28,6 +32,7 @@ pub struct Client {
     endpoints: Arc<[String]>,
     options: Options,
     timeout_ns: u64,
+    overflow: Overflow,
     /// The places for concurrent queries.
     asks: Turns,
 }
@@ -55,6 +60,7 @@ impl Client {
             endpoints: endpoints.into(),
             options,
             timeout_ns,
+            overflow: Overflow::default(),
             asks: Turns::new(),
         };
         client.refresh_map().await?;
@@ -67,6 +73,38 @@ impl Client {
         let mut client = self.clone();
         client.timeout_ns = nanoseconds(timeout);
         client
+    }
+
+    /// A handle to the same client. The sessions that it opens have this policy for the case that they cannot keep up
+    /// with their events. Sessions that are open already keep theirs.
+    #[must_use]
+    pub fn on_overflow(&self, overflow: Overflow) -> Self {
+        Self {
+            overflow,
+            ..self.clone()
+        }
+    }
+
+    /// Runs a command of level `None` when it is its turn.
+    pub(crate) async fn loose(
+        &self,
+        group: GroupId,
+        operation: OperationId,
+        bytes: Vec<u8>,
+    ) -> Result<Fate, ClientError> {
+        let deadline_ns = self.deadline_ns();
+        let turn = self.asks.wait(bytes.len(), deadline_ns).await;
+        let _turn = turn.ok_or(ClientError::TimedOut)?;
+        let (answer, call) = Call::new(self.ended());
+        let command = Command {
+            operation,
+            bytes,
+            deadline_ns,
+            answer,
+            wish: Wish::Nothing,
+        };
+        self.post_in_turn(Request::Loose { group, command }).await?;
+        Ok(call.fate().await)
     }
 
     /// Gets a new map from the cluster, for example to find groups that were created recently.
@@ -123,6 +161,7 @@ impl Client {
             place.send(Request::Release(session));
         });
         let request = Request::Open {
+            overflow: self.overflow,
             group,
             deadline_ns: self.deadline_ns(),
             release,
@@ -138,6 +177,14 @@ impl Client {
     /// # Errors
     /// See [`Self::groups`] and [`Self::open`].
     pub async fn open_in(&self, keyspace: &str) -> Result<Session, ClientError> {
+        match self.open_first(keyspace).await {
+            // The map was older than the deletion of the keyspace. A newer one may have another keyspace by this name.
+            Err(ClientError::Refused(Refusal::NotFound)) => self.open_first(keyspace).await,
+            told => told,
+        }
+    }
+
+    async fn open_first(&self, keyspace: &str) -> Result<Session, ClientError> {
         let groups = self.groups(keyspace).await?;
         let group = groups
             .first()

@@ -49,6 +49,7 @@
 mod call;
 mod client;
 mod driver;
+mod events;
 mod session;
 mod sockets;
 mod turns;
@@ -57,6 +58,7 @@ pub mod typed;
 pub use crate::calls::limits;
 pub use call::Call;
 pub use client::Client;
+pub use events::Events;
 pub use session::Session;
 
 #[cfg(test)]

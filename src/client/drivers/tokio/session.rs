@@ -2,13 +2,16 @@
 
 use super::call::Call;
 use super::client::Client;
+use super::events::Events;
 use super::turns::Turns;
 use crate::calls::answer::pair;
 use crate::calls::fate::{Fate, Reply};
+use crate::calls::request::Wish;
 use crate::calls::request::{Command, Hold, Request};
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::Question;
 use crate::protocol::SessionKey;
+use margay_machine::DecodeOwned;
 use margay_types::{GroupId, OperationId};
 use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
@@ -65,7 +68,12 @@ impl Session {
     /// in time, and never will be. `OutcomeUnknown`: it was sent, and was not answered in time or its session was lost.
     /// Otherwise the call fails with the refusal. [`Call::fate`] distinguishes these cases.
     pub fn submit(&self, operation: OperationId, bytes: impl Into<Vec<u8>>) -> Call {
-        let submitted = self.command(self.client.deadline_ns(), operation, bytes.into());
+        let submitted = self.command(
+            self.client.deadline_ns(),
+            operation,
+            bytes.into(),
+            Wish::Nothing,
+        );
         let submitted = submitted.and_then(|(request, call)| {
             self.client.post(request)?;
             Ok(call)
@@ -83,17 +91,24 @@ impl Session {
         operation: OperationId,
         bytes: impl Into<Vec<u8>>,
     ) -> Result<Reply, ClientError> {
-        let fate = self.fate_in_turn(operation, bytes.into()).await;
+        let fate = self
+            .fate_in_turn(operation, bytes.into(), Wish::Nothing)
+            .await;
         fate.into_result()
     }
 
     /// Runs a command when it is its turn. Without an output, the result says what is known.
-    pub(crate) async fn fate_in_turn(&self, operation: OperationId, bytes: Vec<u8>) -> Fate {
+    pub(crate) async fn fate_in_turn(
+        &self,
+        operation: OperationId,
+        bytes: Vec<u8>,
+        wish: Wish,
+    ) -> Fate {
         let deadline_ns = self.client.deadline_ns();
         let Some(_turn) = self.turns.wait(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
-        let (request, call) = match self.command(deadline_ns, operation, bytes) {
+        let (request, call) = match self.command(deadline_ns, operation, bytes, wish) {
             Ok(command) => command,
             Err(error) => return Fate::NotSent(error),
         };
@@ -142,6 +157,7 @@ impl Session {
         deadline_ns: u64,
         operation: OperationId,
         bytes: Vec<u8>,
+        wish: Wish,
     ) -> Result<(Request, Call), ClientError> {
         let bytes_max = self.client.command_bytes_max();
         if bytes.len() > bytes_max {
@@ -155,6 +171,7 @@ impl Session {
             bytes,
             deadline_ns,
             answer,
+            wish,
         };
         Ok((Request::Submit { session, command }, call))
     }
@@ -180,6 +197,22 @@ impl Session {
     ) -> Call {
         let question = self.question(operation, level);
         self.client.ask(question, bytes.into())
+    }
+
+    /// The events of this session from now on; from its opening on, if this is its first call. Each call of this
+    /// function gets all of them.
+    ///
+    /// # Errors
+    /// `Submit` with `NotOpen` if the session has ended.
+    pub async fn events<E: DecodeOwned>(&self) -> Result<Events<E>, ClientError> {
+        let (session, (answer, answered)) = (self.hold.key, pair());
+        self.client
+            .post_in_turn(Request::Events { session, answer })
+            .await?;
+        answered
+            .await
+            .ok_or_else(|| self.client.ended())?
+            .map(Events::new)
     }
 
     /// Why the session was lost; `None` while it lives, or when it was closed.

@@ -120,6 +120,14 @@ impl<M: Machine> Session<M> {
         }
     }
 
+    /// The events of this session, like [`super::Session::events`].
+    ///
+    /// # Errors
+    /// See [`super::Session::events`].
+    pub async fn events(&self) -> Result<super::Events<M::Event>, ClientError> {
+        self.session.events().await
+    }
+
     /// Closes the session for all its handles, after the commands that were submitted before.
     ///
     /// # Errors

@@ -8,6 +8,7 @@
 pub(crate) mod allowance;
 pub(crate) mod backoff;
 pub(crate) mod buffers;
+pub(crate) mod inbox;
 pub(crate) mod link;
 pub(crate) mod map_search;
 pub(crate) mod query;

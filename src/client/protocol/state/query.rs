@@ -17,6 +17,8 @@ pub(crate) struct PendingQuery {
     pub(crate) session: Option<SessionKey>,
     pub(crate) group: GroupId,
     pub(crate) level: QueryLevel,
+    /// A command of level `None` may be repeated like a query, so it is kept as one.
+    pub(crate) is_command: bool,
     pub(crate) operation: OperationId,
     pub(crate) payload: Vec<u8>,
     pub(crate) deadline_ns: u64,

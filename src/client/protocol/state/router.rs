@@ -30,6 +30,8 @@ pub(crate) struct Router {
     routes: BTreeMap<GroupId, Route>,
     /// The member at which this client starts.
     start: usize,
+    /// The greatest number of a group in all maps so far.
+    last_group: GroupId,
 }
 
 impl Router {
@@ -39,7 +41,25 @@ impl Router {
             slots: Vec::new(),
             routes: BTreeMap::new(),
             start,
+            last_group: GroupId::SYSTEM,
         }
+    }
+
+    /// A node says that the group was deleted. Its keyspace is taken out of the map, so that whoever looks for the name
+    /// asks for a newer one.
+    pub(crate) fn on_deleted(&mut self, group: GroupId) {
+        if let Some(map) = &mut self.map {
+            map.keyspaces.retain(|known| !known.groups.contains(&group));
+            map.groups.retain(|known| known.group != group);
+            self.last_group = self.last_group.max(group);
+        }
+    }
+
+    /// Whether the group was deleted. Groups get ascending numbers, which are never given again, so a group that is
+    /// missing in the map although it has later ones is gone.
+    pub(crate) fn is_deleted(&self, group: GroupId) -> bool {
+        let map = self.map.as_ref();
+        group <= self.last_group && map.is_some_and(|map| map.group(group).is_none())
     }
 
     pub(crate) const fn map(&self) -> Option<&Map> {
@@ -64,6 +84,7 @@ impl Router {
             return false;
         }
         for group in &map.groups {
+            self.last_group = self.last_group.max(group.group);
             if let Some(hint) = group.leader {
                 self.on_hint(group.group, Some(hint.node), hint.term, None);
             }
@@ -216,6 +237,26 @@ mod tests {
                 leader,
             }],
         }
+    }
+
+    #[test]
+    fn a_group_that_a_later_map_lacks_was_deleted() {
+        let mut router = Router::new(0);
+        assert!(!router.is_deleted(GROUP));
+        router.install(map(None).into());
+        assert!(!router.is_deleted(GROUP));
+        router.on_deleted(GROUP);
+        assert!(router.is_deleted(GROUP));
+        router.install(map(None).into());
+        let later = Map {
+            version: Index::new(2),
+            groups: vec![],
+            ..map(None)
+        };
+        router.install(later.into());
+        assert!(router.is_deleted(GROUP));
+        let next = GroupId::new(GROUP.number() + 1);
+        assert!(!router.is_deleted(next), "it may be too new for the map");
     }
 
     #[test]

@@ -54,6 +54,8 @@ struct InFlight {
     /// When to report that it is still pending; `u64::MAX` after that, or for never.
     deadline_ns: u64,
     fate: Fate,
+    /// The last event that comes before its answer.
+    events: u64,
 }
 
 /// Whether an abandoned command may have been applied.
@@ -143,6 +145,7 @@ impl Sequencer {
             open_sendings: 0,
             deadline_ns,
             fate: Fate::Waiting,
+            events: 0,
         });
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
         sequence
@@ -275,6 +278,27 @@ impl Sequencer {
         }
     }
 
+    /// The answer to a command comes behind the events up to this one.
+    pub(crate) fn place_behind(&mut self, sequence: SequenceNumber, events: u64) {
+        if let Some(command) = self.find(sequence) {
+            command.events = events;
+        }
+    }
+
+    /// The last event before the answer to the oldest command; `None` if that is not answered.
+    pub(crate) fn events_before_oldest(&self) -> Option<u64> {
+        let oldest = self.in_flight.front()?;
+        matches!(oldest.fate, Fate::Done { .. } | Fate::Refused(_)).then_some(oldest.events)
+    }
+
+    /// The index of the oldest command; zero if that has no output.
+    pub(crate) fn index_of_oldest(&self) -> Index {
+        match self.in_flight.front().map(|oldest| &oldest.fate) {
+            Some(Fate::Done { index, .. }) => *index,
+            _ => Index::ZERO,
+        }
+    }
+
     /// One sending of a command was refused, and is known to have changed nothing.
     pub(crate) fn on_not_taken(&mut self, sequence: SequenceNumber) {
         if let Some(command) = self.find(sequence) {
@@ -348,16 +372,13 @@ impl Sequencer {
         Some((sequence, trace))
     }
 
-    /// Reports each command whose deadline has passed, once.
+    /// Reports each command whose deadline has passed, once. Its answer may be here and wait for its turn.
     pub(crate) fn take_overdue(&mut self, now_ns: u64, mut report: impl FnMut(SequenceNumber)) {
         let mut earliest = u64::MAX;
         for (number, command) in (self.acknowledged_below..).zip(&mut self.in_flight) {
-            let unanswered = matches!(command.fate, Fate::Waiting | Fate::Skipping(_));
             if command.deadline_ns <= now_ns {
                 command.deadline_ns = u64::MAX;
-                if unanswered {
-                    report(SequenceNumber::new(number));
-                }
+                report(SequenceNumber::new(number));
             }
             earliest = earliest.min(command.deadline_ns);
         }

@@ -15,7 +15,9 @@
 use crate::protocol::keys::{ConnectionId, SessionKey};
 use crate::protocol::state::allowance::Allowance;
 use crate::protocol::state::backoff::Backoff;
+use crate::protocol::state::inbox::Inbox;
 use crate::protocol::state::sequencer::Sequencer;
+use margay_types::Overflow;
 use margay_types::{ClientId, GroupId, Index, SessionId};
 use margay_wire::Refusal;
 use margay_wire::client::Attachment;
@@ -82,6 +84,12 @@ pub(crate) struct Session {
     pub(crate) seen: Index,
     /// Number of events received, without gaps.
     pub(crate) events_received: u64,
+    /// The last event whose receipt a command has carried into the log.
+    pub(crate) events_logged: u64,
+    /// How often the session has begun to listen.
+    pub(crate) bindings: u32,
+    pub(crate) overflow: Overflow,
+    pub(crate) inbox: Inbox,
 }
 
 impl Session {
@@ -106,6 +114,10 @@ impl Session {
             window: 1,
             seen: Index::ZERO,
             events_received: 0,
+            events_logged: 0,
+            bindings: 0,
+            overflow: Overflow::default(),
+            inbox: Inbox::default(),
         }
     }
 
@@ -131,6 +143,13 @@ impl Session {
             Binding::Unbound | Binding::Waiting => None,
             Binding::Asked(connection) | Binding::Bound(connection, _) => Some(connection),
         }
+    }
+
+    /// The program has got all events up to this one, or will never get them.
+    pub(crate) fn events_passed(&self) -> u64 {
+        self.inbox
+            .oldest()
+            .map_or(self.events_received, |it| it.number - 1)
     }
 
     /// Whether another command may be submitted.

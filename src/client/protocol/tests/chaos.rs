@@ -109,6 +109,9 @@ impl Cluster {
             write_map(&mut wire.out, (request, frame.body), head, &map().into());
             return;
         }
+        if frame.kind == FrameKind::Listen {
+            return;
+        }
         if frame.kind == FrameKind::KeepAlive {
             write_detached(&mut wire.out, request, core::iter::empty());
             return;

@@ -233,3 +233,40 @@ fn a_session_that_finds_no_room_to_attach_lives_on() {
     assert!(!world.dials.is_empty());
     assert_eq!(world.news(), [""; 0]);
 }
+
+/// Another node took the place of `n2` and leads. The old one still runs and knows no leader, and the others name `n2`.
+#[test]
+fn a_node_that_was_replaced_is_left() {
+    let (mut world, key) = World::with_session();
+    world.submit(key, b"a");
+    let mut newer = map(None);
+    newer.version = Index::new(2);
+    newer.nodes[1].address = "new:1".to_owned();
+    newer.nodes[1].incarnation = Incarnation::new([9; 16]);
+    let mut accepted = BTreeSet::from(["n1:1".to_owned(), "e1:1".to_owned()]);
+    for _ in 0..100 {
+        world.pass(100);
+        for address in world.connections.keys().cloned().collect::<Vec<_>>() {
+            if accepted.insert(address.clone()) {
+                world.accept(&address);
+            }
+            let (leader, term) = match address.as_str() {
+                "n2:1" => (None, Term::new(1)),
+                _ => (Some(node(2)), Term::new(3)),
+            };
+            for asked in world.asked(&address) {
+                if asked.kind == FrameKind::Map {
+                    world.tell_map(&address, &asked, &newer);
+                } else if asked.kind != FrameKind::KeepAlive {
+                    world.refuse(&address, &asked, Refusal::NotLeader { leader, term });
+                }
+            }
+        }
+        if accepted.contains("new:1") {
+            break;
+        }
+    }
+    assert!(accepted.contains("n2:1") && accepted.contains("new:1"));
+    let old = world.at("n2:1");
+    assert_eq!(world.protocol.next_hangup(), Some(old));
+}

@@ -215,6 +215,8 @@ impl World {
         splitter
             .split(&bytes)
             .map(|frame| frame.expect("whole frames"))
+            // It has no answer. The simulator and the tests of events judge it.
+            .filter(|frame| frame.kind != FrameKind::Listen)
             .map(|frame| Asked {
                 kind: frame.kind,
                 request: frame.request,

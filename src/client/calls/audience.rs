@@ -1,0 +1,68 @@
+//! The readers of one session's events. Each gets all events from the moment at which it joined.
+
+use crate::calls::mailbox::{Mailbox, Reader, mailbox};
+use margay_types::SessionId;
+use margay_wire::Refusal;
+use std::sync::Arc;
+
+/// What is kept for a session that has made no call yet, and may never want events.
+const UNASKED_BYTES: usize = 2 * margay_machine::EVENT_BYTES_MAX;
+
+/// The readers of an open session. Without any, no event is kept.
+#[derive(Debug)]
+pub(super) struct Audience {
+    session: SessionId,
+    /// The last event that was passed on.
+    last: u64,
+    mailboxes: Vec<Mailbox>,
+    /// Has the events from the opening on, in case the first call of the session asks for events.
+    first: Option<Reader>,
+}
+
+impl Audience {
+    pub(super) fn new(session: SessionId) -> Self {
+        let (mailbox, first) = mailbox(session, 0);
+        Self {
+            session,
+            last: 0,
+            mailboxes: vec![mailbox],
+            first: Some(first),
+        }
+    }
+
+    /// The session has a command or a query.
+    pub(super) fn on_call(&mut self) {
+        if self.first.take().is_some() {
+            self.mailboxes.clear();
+        }
+    }
+
+    pub(super) fn join(&mut self) -> Reader {
+        self.first.take().unwrap_or_else(|| {
+            let (mailbox, reader) = mailbox(self.session, self.last);
+            self.mailboxes.retain(Mailbox::has_reader);
+            self.mailboxes.push(mailbox);
+            reader
+        })
+    }
+
+    pub(super) fn on_event(&mut self, number: u64, payload: &[u8]) {
+        self.last = number;
+        self.mailboxes.retain(Mailbox::has_reader);
+        let mut shared = None;
+        for mailbox in &self.mailboxes {
+            mailbox.put(
+                number,
+                Arc::clone(shared.get_or_insert_with(|| Arc::from(payload))),
+            );
+            if self.first.is_some() {
+                mailbox.trim(UNASKED_BYTES);
+            }
+        }
+    }
+
+    /// The session is lost.
+    pub(super) fn end(&self, why: Refusal) {
+        self.mailboxes.iter().for_each(|mailbox| mailbox.end(why));
+    }
+}

@@ -1,0 +1,190 @@
+//! Carries the events of a session from the driver of a client to one reader: a task, or a thread that blocks.
+
+use crate::calls::limits::UNREAD_EVENT_BYTES_MAX;
+use crate::error::{EventError, EventsLost};
+use core::task::{Context, Poll, Waker};
+use margay_machine::DecodeOwned;
+use margay_types::SessionId;
+use margay_wire::Refusal;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// What an event counts in addition to its payload.
+const OVERHEAD_BYTES: usize = 64;
+
+/// After passing over this many events, a reader lets its caller look at the time.
+const EVENTS_PER_POLL: usize = 32;
+
+/// The state that both sides share.
+#[derive(Debug, Default)]
+struct Unread {
+    /// With their numbers.
+    events: VecDeque<(u64, Arc<[u8]>)>,
+    bytes: usize,
+    /// Why no more events come.
+    end: Option<Refusal>,
+    waker: Option<Waker>,
+}
+
+/// The sending side.
+#[derive(Debug)]
+pub(crate) struct Mailbox(Arc<Mutex<Unread>>);
+
+/// The receiving side.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    unread: Arc<Mutex<Unread>>,
+    pub(crate) session: SessionId,
+    /// The last event that was read or reported as lost.
+    last: u64,
+    is_over: bool,
+}
+
+/// Creates both sides, for the events of a session behind `last`.
+pub(crate) fn mailbox(session: SessionId, last: u64) -> (Mailbox, Reader) {
+    let unread = Arc::default();
+    (
+        Mailbox(Arc::clone(&unread)),
+        Reader {
+            unread,
+            session,
+            last,
+            is_over: false,
+        },
+    )
+}
+
+/// No code that can panic runs while the lock is held.
+fn look(unread: &Mutex<Unread>) -> MutexGuard<'_, Unread> {
+    unread.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Unread {
+    fn trim(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max {
+            self.pop();
+        }
+    }
+
+    fn pop(&mut self) -> Arc<[u8]> {
+        let (_, payload) = self.events.pop_front().unwrap_or_default();
+        self.bytes -= OVERHEAD_BYTES + payload.len();
+        payload
+    }
+}
+
+impl Mailbox {
+    pub(crate) fn has_reader(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
+    pub(crate) fn put(&self, number: u64, payload: Arc<[u8]>) {
+        self.change(|unread| {
+            unread.bytes += OVERHEAD_BYTES + payload.len();
+            unread.events.push_back((number, payload));
+            unread.trim(UNREAD_EVENT_BYTES_MAX);
+        });
+    }
+
+    /// Drops the oldest events beyond this size.
+    pub(crate) fn trim(&self, bytes_max: usize) {
+        look(&self.0).trim(bytes_max);
+    }
+
+    /// The session has ended. The first reason counts.
+    pub(crate) fn end(&self, why: Refusal) {
+        self.change(|unread| unread.end = unread.end.or(Some(why)));
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Unread)) {
+        let mut unread = look(&self.0);
+        change(&mut unread);
+        let waker = unread.waker.take();
+        drop(unread);
+        waker.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Drop for Mailbox {
+    fn drop(&mut self) {
+        self.end(Refusal::SessionClosed);
+    }
+}
+
+impl Reader {
+    /// The next event. The end of the session is reported once, and then there is `None`.
+    pub(crate) fn poll_next<E: DecodeOwned>(
+        &mut self,
+        context: &Context<'_>,
+    ) -> Poll<Option<Result<E, EventError>>> {
+        let mut unread = look(&self.unread);
+        let Some(&(number, _)) = unread.events.front() else {
+            let Some(why) = unread.end else {
+                unread.waker = Some(context.waker().clone());
+                return Poll::Pending;
+            };
+            let is_news = !core::mem::replace(&mut self.is_over, true);
+            return Poll::Ready(is_news.then_some(Err(EventError::SessionEnded(why))));
+        };
+        if number > self.last + 1 {
+            let lost = EventsLost {
+                from: self.last + 1,
+                to: number - 1,
+            };
+            self.last = lost.to;
+            return Poll::Ready(Some(Err(lost.into())));
+        }
+        self.last = number;
+        let payload = unread.pop();
+        drop(unread);
+        Poll::Ready(Some(
+            E::decode(&payload).map_err(|_| EventError::Undecodable(number)),
+        ))
+    }
+
+    /// The next event that `is_wanted` accepts, or the first error.
+    pub(crate) fn poll_until<E: DecodeOwned>(
+        &mut self,
+        context: &Context<'_>,
+        is_wanted: &mut impl FnMut(&E) -> bool,
+    ) -> Poll<Result<E, EventError>> {
+        for _ in 0..EVENTS_PER_POLL {
+            let next = core::task::ready!(self.poll_next(context));
+            let event = next.unwrap_or(Err(EventError::SessionEnded(Refusal::SessionClosed)))?;
+            if is_wanted(&event) {
+                return Poll::Ready(Ok(event));
+            }
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_machine::Encode;
+
+    #[test]
+    fn a_program_that_never_reads_loses_the_oldest_events() {
+        let (mailbox, mut reader) = mailbox(SessionId::new(1), 10);
+        let mut payload = Vec::new();
+        "x".repeat((1 << 20) - 100).encode(&mut payload);
+        (11..=30).for_each(|number| mailbox.put(number, payload[..].into()));
+        mailbox.end(Refusal::SessionExpired);
+        drop(mailbox);
+        let mut next = || reader.poll_next::<String>(&Context::from_waker(Waker::noop()));
+        assert_eq!(
+            next(),
+            Poll::Ready(Some(Err(EventsLost { from: 11, to: 14 }.into())))
+        );
+        for _ in 15..=30 {
+            assert!(matches!(next(), Poll::Ready(Some(Ok(_)))));
+        }
+        assert_eq!(
+            next(),
+            Poll::Ready(Some(Err(EventError::SessionEnded(Refusal::SessionExpired))))
+        );
+        assert_eq!(next(), Poll::Ready(None));
+    }
+}

@@ -1,0 +1,189 @@
+//! Loads with events and timers, for `tuning/events.py`. It drives the protocol itself, to have many sessions cheaply.
+//!
+//! ```text
+//!   crowd puts GROUP SECONDS       64 sessions put into a `map`, 16 commands each at a time; prints puts a second
+//!   crowd events GROUP SECONDS     the same, and each put is an event for its session
+//!   crowd timers GROUP COUNT       so many requests wait for a `lock`, and give up at the same moment
+//!   crowd sessions GROUP COUNT     so many sessions open, and their client ends without closing them
+//! ```
+
+use margay_client::clock::now_ns;
+use margay_client::resources::lock::{Acquire, Locks};
+use margay_client::resources::map::{Map, Put, Reach, Unwatch, Watch};
+use margay_client::{
+    Command, Completion, Driver, GroupId, Machine, Options, Outcome, Protocol, SessionKey,
+};
+use margay_types::ClientId;
+use std::time::Duration;
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const SECOND_NS: u64 = 1_000_000_000;
+const RUN_NS_MAX: u64 = 120 * SECOND_NS;
+
+struct Crowd {
+    driver: Driver,
+    end_ns: u64,
+    sessions: Vec<SessionKey>,
+    answers: u64,
+    events: u64,
+}
+
+impl Crowd {
+    fn open(group: GroupId, count: u64) -> Result<Self> {
+        let endpoints = std::env::var("MARGAY_ENDPOINTS")?
+            .split(',')
+            .map(str::to_owned)
+            .collect();
+        let options = Options {
+            connections_per_shard: 4,
+            session_timeout_ms: 10_000,
+            ..Options::default()
+        };
+        let client = ClientId::new((u128::from(now_ns()) << 64).to_le_bytes());
+        let driver = Driver::new(Protocol::new(options, endpoints, client, now_ns()))?;
+        let mut crowd = Self {
+            driver,
+            end_ns: now_ns() + RUN_NS_MAX,
+            sessions: Vec::new(),
+            answers: 0,
+            events: 0,
+        };
+        for opened in 1..=count {
+            crowd
+                .sessions
+                .push(crowd.driver.protocol.open_session(group));
+            while crowd.answers + (count - opened).min(1_000) < opened {
+                crowd.turn()?;
+            }
+        }
+        Ok(Self {
+            answers: 0,
+            ..crowd
+        })
+    }
+
+    fn turn(&mut self) -> Result<()> {
+        self.driver.turn(now_ns() + SECOND_NS / 100)?;
+        while let Some(completion) = self.driver.protocol.next_completion() {
+            if let Completion::Event { .. } = completion {
+                self.events += 1;
+            } else if let Completion::Opened { .. }
+            | Completion::Command {
+                outcome: Outcome::Done(_),
+                ..
+            } = completion
+            {
+                self.answers += 1;
+            } else {
+                return Err(format!("{completion:?}").into());
+            }
+        }
+        if now_ns() < self.end_ns {
+            Ok(())
+        } else {
+            Err("this takes too long".into())
+        }
+    }
+
+    fn submit<M: Machine, C: Command<M>>(&mut self, at: usize, command: &C) -> Result<()> {
+        self.driver
+            .protocol
+            .submit(self.sessions[at], C::OPERATION, u64::MAX, |out| {
+                command.encode(out)
+            })?;
+        Ok(())
+    }
+}
+
+/// Each session watches a key. It writes the key that is `put` greater.
+fn puts(group: GroupId, seconds: u64, put: usize) -> Result<u64> {
+    let mut crowd = Crowd::open(group, 64)?;
+    for at in 0..64_usize {
+        crowd.submit::<Map, _>(
+            at,
+            &Watch {
+                key: &at.to_be_bytes(),
+                reach: Reach::Key,
+            },
+        )?;
+    }
+    let end_ns = now_ns() + seconds * SECOND_NS;
+    while now_ns() < end_ns {
+        for at in 0..64 {
+            while crowd.driver.protocol.in_flight(crowd.sessions[at]) < 16 {
+                crowd.submit::<Map, _>(
+                    at,
+                    &Put {
+                        key: &(at + put).to_be_bytes(),
+                        value: &[7; 256],
+                    },
+                )?;
+            }
+        }
+        crowd.turn()?;
+    }
+    let per_second = if put == 0 {
+        crowd.events
+    } else {
+        crowd.answers
+    } / seconds;
+    // The watches must not outlive this run.
+    for at in 0..64_usize {
+        crowd.submit::<Map, _>(
+            at,
+            &Unwatch(Watch {
+                key: &at.to_be_bytes(),
+                reach: Reach::Key,
+            }),
+        )?;
+    }
+    while crowd
+        .sessions
+        .iter()
+        .any(|it| crowd.driver.protocol.in_flight(*it) > 0)
+    {
+        crowd.turn()?;
+    }
+    Ok(per_second)
+}
+
+/// Returns the milliseconds from their deadline until all have heard of it.
+fn timers(group: GroupId, count: u64) -> Result<u64> {
+    let mut crowd = Crowd::open(group, count / 500 + 1)?;
+    let (name, due_ns) = (&now_ns().to_string(), now_ns() + 10 * SECOND_NS);
+    for (submitted, at) in (0..=count).zip((0..crowd.sessions.len()).cycle()) {
+        let wait = Some(Duration::from_nanos(
+            due_ns.checked_sub(now_ns()).ok_or("too slow")?,
+        ));
+        crowd.submit::<Locks, _>(at, &Acquire { name, wait })?;
+        while crowd.answers + 500 < submitted {
+            crowd.turn()?;
+        }
+    }
+    while crowd.events <= count {
+        crowd.turn()?;
+    }
+    Ok(now_ns().saturating_sub(due_ns) / 1_000_000)
+}
+
+#[expect(clippy::print_stdout, reason = "a program for people")]
+fn main() -> Result<()> {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    let [what, group, number] = &words[..] else {
+        return Err("usage: crowd puts|events|timers|sessions GROUP NUMBER".into());
+    };
+    let (group, number) = (
+        GroupId::new(group.parse()?),
+        number.parse::<std::num::NonZeroU64>()?.get(),
+    );
+    let figure = match what.as_str() {
+        "puts" => puts(group, number, 64)?,
+        "events" => puts(group, number, 0)?,
+        "timers" => timers(group, number)?,
+        "sessions" => Crowd::open(group, number)?.sessions.len() as u64,
+        other => return Err(format!("there is no load called {other}").into()),
+    };
+    println!("{figure}");
+    Ok(())
+}

@@ -1,0 +1,80 @@
+//! The events of a session that have arrived and wait for their turn, and the answers to queries that wait for them.
+
+use crate::protocol::keys::QueryKey;
+use margay_types::{Index, SequenceNumber};
+use std::collections::VecDeque;
+
+/// Bytes of the events of a session that wait for a slow command. Beyond that, the program loses the oldest.
+/// Test: `events_behind_a_slow_command_are_bounded`.
+const HELD_BYTES_MAX: usize = 16 << 20;
+
+/// What an event counts in addition to its payload.
+const OVERHEAD_BYTES: usize = 64;
+
+/// An event that has arrived.
+#[derive(Debug)]
+pub(crate) struct HeldEvent {
+    pub(crate) number: u64,
+    pub(crate) index: Index,
+    pub(crate) payload: Vec<u8>,
+    /// Commands from this number on were submitted after it arrived, so they come after it.
+    pub(crate) before: SequenceNumber,
+}
+
+/// The answer to a query that has seen events which the program has not.
+#[derive(Debug)]
+pub(crate) struct HeldAnswer {
+    pub(crate) query: QueryKey,
+    pub(crate) index: Index,
+    /// The last event before it.
+    pub(crate) events: u64,
+    pub(crate) output: Vec<u8>,
+}
+
+/// What waits in one session.
+#[derive(Debug, Default)]
+pub(crate) struct Inbox {
+    events: VecDeque<HeldEvent>,
+    bytes: usize,
+    pub(crate) answers: VecDeque<HeldAnswer>,
+}
+
+impl Inbox {
+    pub(crate) fn oldest(&self) -> Option<&HeldEvent> {
+        self.events.front()
+    }
+
+    pub(crate) fn push(&mut self, event: HeldEvent) {
+        self.bytes += OVERHEAD_BYTES + event.payload.len();
+        self.events.push_back(event);
+        while self.bytes > HELD_BYTES_MAX {
+            self.pop();
+        }
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<HeldEvent> {
+        let event = self.events.pop_front()?;
+        self.bytes -= OVERHEAD_BYTES + event.payload.len();
+        Some(event)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_behind_a_slow_command_are_bounded() {
+        let mut inbox = Inbox::default();
+        for number in 1..=20 {
+            let payload = vec![0; (1 << 20) - OVERHEAD_BYTES];
+            inbox.push(HeldEvent {
+                number,
+                index: Index::ZERO,
+                payload,
+                before: SequenceNumber::new(2),
+            });
+        }
+        assert_eq!(inbox.oldest().map(|event| event.number), Some(5));
+    }
+}

@@ -1,15 +1,26 @@
-//! The content of a checkpoint of group 0, in the format of each version of its machine. The nodes are not included,
-//! because they come from the genesis.
+//! The content of a checkpoint of group 0, in the format of each version of its machine. Of the nodes, it has only
+//! those that took the places of others. The rest come from the genesis.
 
+use super::deletions::Deletions;
 use super::system::{Founded, Founding, System};
 use margay_machine::{Decode, DecodeError, Encode, Machine, Residual, Sink, shared};
-use margay_wire::admin::system::Creation;
+use margay_types::Stamp;
+use margay_wire::admin::system::{Creation, Placed};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
-/// The format of version 3, the newest.
+/// The format of version 4, the newest.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
+    first: FrozenSystem3,
+    stamps: shared::Map<String, Stamp>,
+    deletions: Deletions,
+    places: shared::Map<u16, Placed>,
+}
+
+/// The format of version 3.
+#[derive(Clone, Serialize, Deserialize)]
+struct FrozenSystem3 {
     keyspaces: shared::Map<String, Keyspace>,
     groups: shared::Map<u32, Creation>,
     founded: shared::Map<String, Founded>,
@@ -38,26 +49,34 @@ impl Residual for System {
 
     fn freeze(&self) -> FrozenSystem {
         FrozenSystem {
-            keyspaces: self.keyspaces.clone(),
-            groups: self.groups.clone(),
-            founded: self.founded.clone(),
-            machines: self.machines.clone(),
-            slots: self.slots.clone(),
+            first: FrozenSystem3 {
+                keyspaces: self.keyspaces.clone(),
+                groups: self.groups.clone(),
+                founded: self.founded.clone(),
+                machines: self.machines.clone(),
+                slots: self.slots.clone(),
+            },
+            stamps: self.stamps.clone(),
+            deletions: self.deletions.clone(),
+            places: self.places.clone(),
         }
     }
 
     fn restore(options: Founding, frozen: FrozenSystem) -> Self {
-        Self {
-            keyspaces: frozen.keyspaces,
-            groups: frozen.groups,
-            founded: frozen.founded,
-            machines: frozen.machines,
-            slots: frozen.slots,
-            ..Self::new(options)
-        }
+        let mut system = Self {
+            stamps: frozen.stamps,
+            deletions: frozen.deletions,
+            places: frozen.places,
+            ..Self::restore_3(options, frozen.first)
+        };
+        system.follow_places();
+        system
     }
 
     fn restore_old(version: u32, options: Founding, bytes: &[u8]) -> Result<Self, DecodeError> {
+        if version > 2 {
+            return Ok(Self::restore_3(options, FrozenSystem3::decode(bytes)?));
+        }
         if version > 1 {
             let frozen = FrozenSystem2::decode(bytes)?;
             return Ok(Self {
@@ -79,6 +98,10 @@ impl Residual for System {
     }
 
     fn write_old(version: u32, frozen: &FrozenSystem, sink: &mut dyn Sink) {
+        let frozen = &frozen.first;
+        if version > 2 {
+            return frozen.encode_to(sink);
+        }
         if version > 1 {
             let frozen = FrozenSystem2 {
                 keyspaces: frozen.keyspaces.clone(),
@@ -102,6 +125,19 @@ impl Residual for System {
     }
 }
 
+impl System {
+    fn restore_3(options: Founding, frozen: FrozenSystem3) -> Self {
+        Self {
+            keyspaces: frozen.keyspaces,
+            groups: frozen.groups,
+            founded: frozen.founded,
+            machines: frozen.machines,
+            slots: frozen.slots,
+            ..Self::new(options)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -119,6 +155,7 @@ mod tests {
         let slots = Slots::even(&keyspace.groups).unwrap();
         system.slots.insert(keyspace.name.clone(), slots);
         system.machines.insert("queue".to_owned(), 7);
+        system.stamps.insert("jobs".to_owned(), Stamp::new(8));
         system.keyspaces.insert(keyspace.name.clone(), keyspace);
         system
     }
@@ -127,15 +164,17 @@ mod tests {
     #[test]
     fn each_version_reads_what_it_wrote() {
         let frozen = system().freeze();
-        for (version, has_machines) in [(1, false), (2, true)] {
+        for (version, has_machines, has_slots) in
+            [(1, false, false), (2, true, false), (3, true, true)]
+        {
             let mut bytes = Vec::new();
             System::write_old(version, &frozen, &mut bytes);
             let read = System::restore_old(version, Founding::default(), &bytes).unwrap();
             assert!(read.keyspaces.get("jobs").is_some(), "version {version}");
             assert_eq!(read.machines.get("queue").is_some(), has_machines);
-            assert!(read.slots.is_empty());
+            assert_eq!(read.slots.contains_key("jobs"), has_slots);
         }
         let read = System::restore(Founding::default(), frozen);
-        assert!(read.slots.contains_key("jobs"));
+        assert!(read.slots.contains_key("jobs") && read.stamps.contains_key("jobs"));
     }
 }

@@ -3,6 +3,8 @@
 //! Not done: changes of members and placement, and the HTTP endpoint for health and metrics.
 
 mod checkpoint;
+mod deletions;
+mod places;
 pub mod system;
 
 pub use checkpoint::FrozenSystem;

@@ -9,27 +9,28 @@
 //!
 //! Version 2 limits the size of a keyspace's settings and names, because every map contains the names. It also records
 //! the settings with which groups start, and the versions of machines that all nodes have. Version 3 can spread the
-//! keys of a keyspace over its groups, by slots.
+//! keys of a keyspace over its groups, by slots. Version 4 stamps groups and deletes keyspaces: see `deletions`.
 //!
 //! Invariants:
 //! * Group ids are assigned in ascending order and never reused.
 //! * The index at which a group was created never changes. So a node that has handled everything up to an index of
 //!   group 0 never creates another group for that index or a lower one.
 
+use super::deletions::Deletions;
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, GROUPS_PER_NODE_MAX, REPLICAS_DEFAULT};
 use margay_machine::{
     Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Machine, Never, Settings, View,
     operations, shared,
 };
-use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Stamp};
 use margay_wire::admin::system::{
     BirthSettings, Creation, CreationList, CreationMember, Creations, Directory, DirectoryAnswer,
     DirectoryGroup, KeyspaceFound, KeyspaceFoundSpread, MachineVersions, MachinesRaise,
-    SpreadKeyspaces,
+    PlaceChange, Placed, Places, SpreadKeyspaces,
 };
 use margay_wire::admin::{
-    Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
-    KeyspaceSlots, MapNode, Slots, SpreadCreated,
+    CensusRequest, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceList,
+    KeyspaceListRequest, KeyspaceRefusal, KeyspaceSlots, MapNode, Slots, SpreadCreated,
 };
 use margay_wire::genesis::{Genesis, check_name};
 use serde::{Deserialize, Serialize};
@@ -67,6 +68,11 @@ pub struct System {
     pub(super) machines: shared::Map<String, u32>,
     /// The slots of each keyspace, by name. Keyspaces whose first group has all slots are missing.
     pub(super) slots: shared::Map<String, Slots>,
+    /// The stamp of each keyspace's groups, by name. Keyspaces that older versions created are missing.
+    pub(super) stamps: shared::Map<String, Stamp>,
+    pub(super) deletions: Deletions,
+    /// The nodes whose data directory is not that of the genesis, by number.
+    pub(super) places: shared::Map<u16, Placed>,
 }
 
 /// How a keyspace was created.
@@ -84,12 +90,16 @@ operations! { System {
     command 3 KeyspaceFound;
     command 4 MachinesRaise;
     command 5 KeyspaceFoundSpread;
+    command 6 KeyspaceDelete;
+    command 7 PlaceChange;
     query 1 Creations;
     query 2 Directory;
     query 3 KeyspaceListRequest;
     query 4 BirthSettings;
     query 5 MachineVersions;
     query 6 SpreadKeyspaces;
+    query 7 CensusRequest;
+    query 8 Places;
     residual
 } }
 
@@ -105,7 +115,7 @@ pub const NAMES_BYTES_MAX: usize = 256 << 10;
 impl Machine for System {
     type Options = Founding;
     type Event = Never;
-    const VERSION: u32 = 3;
+    const VERSION: u32 = 5;
     const VERSION_OLDEST: u32 = 1;
 
     fn new(options: Founding) -> Self {
@@ -116,6 +126,9 @@ impl Machine for System {
             founded: shared::Map::new(),
             machines: shared::Map::new(),
             slots: shared::Map::new(),
+            stamps: shared::Map::new(),
+            deletions: Deletions::default(),
+            places: shared::Map::new(),
         }
     }
 }
@@ -185,9 +198,10 @@ impl System {
         members
     }
 
-    /// The first unused id. Id 0 is this group.
+    /// The first id that no group ever had. Id 0 is this group.
     fn next_group(&self) -> u32 {
-        self.groups.last().map_or(1, |(last, _)| last + 1)
+        let last = self.groups.last().map_or(0, |(last, _)| *last);
+        last.max(self.deletions.last_group) + 1
     }
 
     fn group_of(creation: &Creation) -> DirectoryGroup {
@@ -351,7 +365,9 @@ impl Apply<KeyspaceCreate> for System {
         {
             return KeyspaceCreated::Refused(refusal);
         }
-        self.create(commit.index, wanted)
+        let created = self.create(commit.index, wanted);
+        self.stamp(&created, commit.time, context.version());
+        created
     }
 }
 
@@ -359,8 +375,14 @@ impl Apply<KeyspaceFound> for System {
     type Output = KeyspaceCreated;
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
 
-    fn apply(&mut self, commit: Commit<KeyspaceFound>, _: &mut Context<Self>) -> KeyspaceCreated {
-        self.found(commit.index, commit.command, Keys::InFirstGroup)
+    fn apply(
+        &mut self,
+        commit: Commit<KeyspaceFound>,
+        context: &mut Context<Self>,
+    ) -> KeyspaceCreated {
+        let created = self.found(commit.index, commit.command, Keys::InFirstGroup);
+        self.stamp(&created, commit.time, context.version());
+        created
     }
 }
 
@@ -371,10 +393,12 @@ impl Apply<KeyspaceFoundSpread> for System {
     fn apply(
         &mut self,
         commit: Commit<KeyspaceFoundSpread>,
-        _: &mut Context<Self>,
+        context: &mut Context<Self>,
     ) -> SpreadCreated {
         let KeyspaceFoundSpread(found) = commit.command;
-        SpreadCreated::Answered(self.found(commit.index, found, Keys::Spread))
+        let created = self.found(commit.index, found, Keys::Spread);
+        self.stamp(&created, commit.time, context.version());
+        SpreadCreated::Answered(created)
     }
 }
 

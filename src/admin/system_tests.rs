@@ -1,6 +1,8 @@
 use super::*;
+use crate::admin::deletions::DELETIONS_MAX;
 use margay_machine::{Answers, CommandHeader, CommandView, Host, Input, Limits, Registry};
 use margay_types::{Incarnation, Index, LogTime, Rules, Term};
+use margay_wire::admin::KeyspaceDeleted;
 use margay_wire::admin::system::{SystemCommand, SystemQuery};
 use margay_wire::genesis::GenesisNode;
 
@@ -13,10 +15,14 @@ fn founded() -> Host {
     };
     let genesis = Genesis::new("one".to_owned(), vec![node]).unwrap().encode();
     let registry = Registry::new().machine::<System>("system");
-    Host::of_version(&registry, ("system", 3), &genesis, Limits::default()).unwrap()
+    Host::of_version(&registry, ("system", 4), &genesis, Limits::default()).unwrap()
 }
 
 fn apply<C: SystemCommand>(host: &mut Host, command: &C) -> C::Output {
+    apply_at(host, host.log_time(), command)
+}
+
+fn apply_at<C: SystemCommand>(host: &mut Host, time: LogTime, command: &C) -> C::Output {
     let mut payload = CommandHeader::without_session(C::OPERATION)
         .bytes()
         .to_vec();
@@ -24,7 +30,7 @@ fn apply<C: SystemCommand>(host: &mut Host, command: &C) -> C::Output {
     let input = Input::Command(CommandView::decode(&payload).unwrap());
     let index = host.applied_index().next();
     let mut answers = Answers::new();
-    let applied = host.apply(index, LogTime::ZERO, Term::new(1), input, &mut answers);
+    let applied = host.apply(index, time, Term::new(1), input, &mut answers);
     applied.unwrap();
     let output = answers.iter().next().unwrap().output;
     margay_wire::admin::decode("answer", output).unwrap()
@@ -95,6 +101,75 @@ fn the_keys_of_a_keyspace_are_spread_when_that_was_asked_for() {
     let refused = KeyspaceCreated::Refused(KeyspaceRefusal::Exists);
     assert_eq!(apply(&mut host, &unspread), refused);
     assert_eq!(apply(&mut host, &unspread.asked), refused);
+}
+
+fn census(host: &Host) -> margay_wire::admin::Census {
+    let mut output = Vec::new();
+    let mut asked = Vec::new();
+    let request = CensusRequest { known: None };
+    margay_wire::admin::encode(&mut asked, &request).unwrap();
+    host.answer(CensusRequest::OPERATION, &asked, None, &mut output)
+        .unwrap();
+    let census: Option<_> = margay_wire::admin::decode("census", &output).unwrap();
+    census.unwrap()
+}
+
+fn created(host: &mut Host, time: u64) -> Keyspace {
+    match apply_at(host, LogTime::new(time), &spread(3)) {
+        SpreadCreated::Answered(KeyspaceCreated::Created(keyspace)) => keyspace,
+        SpreadCreated::Answered(other) => panic!("{other:?}"),
+        SpreadCreated::RulesNeeded(rules) => panic!("rules {rules}"),
+    }
+}
+
+fn delete(keyspace: &Keyspace) -> KeyspaceDelete {
+    KeyspaceDelete {
+        name: keyspace.name.clone(),
+        created: keyspace.created,
+    }
+}
+
+#[test]
+fn a_deleted_keyspace_leaves_its_name_and_never_its_numbers() {
+    let mut host = founded();
+    let first = created(&mut host, 5);
+    let told = apply(&mut host, &delete(&first));
+    assert_eq!(told, KeyspaceDeleted::Deleted(first.clone()));
+    assert_eq!(slots(&mut host), []);
+    assert!(census(&host).is_deleted(GroupId::new(3)));
+    let second = created(&mut host, 6);
+    assert_eq!(second.groups, [4, 5, 6].map(GroupId::new));
+    // The first request is repeated, because its answer was lost.
+    assert_eq!(apply(&mut host, &delete(&first)), KeyspaceDeleted::Gone);
+    let living = census(&host).stamp_of(GroupId::new(4));
+    assert!(living.is_some_and(|stamp| stamp != Stamp::new(0)));
+}
+
+/// Group 0 has lost its entries, and creates something else in their place.
+#[test]
+fn groups_of_two_histories_have_different_stamps() {
+    let stamp = |time| {
+        let mut host = founded();
+        created(&mut host, time);
+        census(&host).stamp_of(GroupId::new(1))
+    };
+    assert_eq!(stamp(5), stamp(5));
+    assert_ne!(stamp(5), stamp(6));
+}
+
+/// A node that was away for so long keeps its replicas, and does not use them.
+#[test]
+fn the_oldest_deletions_are_forgotten() {
+    let mut host = founded();
+    for _ in 0..=DELETIONS_MAX {
+        let keyspace = created(&mut host, 5);
+        apply(&mut host, &delete(&keyspace));
+    }
+    let census = census(&host);
+    assert_eq!(census.deleted.len(), DELETIONS_MAX);
+    assert!(!census.is_deleted(GroupId::new(3)) && census.is_deleted(GroupId::new(4)));
+    assert!(census.fits(Index::new(1), Stamp::new(7)), "nobody knows");
+    assert!(!census.fits(Index::new(3), Stamp::new(7)));
 }
 
 #[test]

@@ -1,0 +1,143 @@
+//! Which groups exist, which existed, and how a keyspace is deleted.
+//!
+//! The number of a group is never given again. If group 0 itself loses entries, however, it may give a number to
+//! another group. So every group also has a stamp, computed from the entry that created it.
+
+use super::system::System;
+use margay_machine::{Answer, Apply, Commit, Context, View, shared};
+use margay_types::{GroupId, Index, LogTime, Stamp};
+use margay_wire::admin::{
+    Census, CensusRequest, Keyspace, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, Origin,
+};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The first version that stamps groups and deletes keyspaces.
+const VERSION: u32 = 4;
+
+/// Most deletions that group 0 remembers. Of more, the oldest are forgotten: a node that was away since then sets its
+/// replicas aside and does not delete them.
+/// Test: `the_oldest_deletions_are_forgotten`.
+pub(super) const DELETIONS_MAX: usize = 8_192;
+
+/// What is left of deleted keyspaces.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Deletions {
+    /// The greatest number that a deleted group had.
+    pub(super) last_group: u32,
+    /// The deleted groups, by the index of the entry that deleted them.
+    pub(super) known: shared::Map<u64, Origin>,
+    /// The groups of forgotten deletions were created by this entry or an earlier one.
+    forgotten: Index,
+}
+
+impl Default for Deletions {
+    fn default() -> Self {
+        Self {
+            last_group: 0,
+            known: shared::Map::new(),
+            forgotten: Index::ZERO,
+        }
+    }
+}
+
+impl Deletions {
+    fn add(&mut self, deleted: Index, origin: Origin) {
+        self.last_group = self.last_group.max(origin.last.number());
+        self.known.insert(deleted.number(), origin);
+        if self.known.len() > DELETIONS_MAX
+            && let Some((oldest, origin)) = self.known.first()
+        {
+            self.forgotten = self.forgotten.max(origin.created);
+            let oldest = *oldest;
+            self.known.remove(&oldest);
+        }
+    }
+}
+
+impl System {
+    /// Stamps the groups of a new keyspace, if the version in force does that.
+    pub(super) fn stamp(&mut self, created: &KeyspaceCreated, time: LogTime, version: u32) {
+        if let KeyspaceCreated::Created(keyspace) = created
+            && version >= VERSION
+        {
+            let stamp = stamp_of(keyspace.created, time);
+            self.stamps.insert(keyspace.name.clone(), stamp);
+        }
+    }
+
+    fn origin_of(&self, keyspace: &Keyspace) -> Option<Origin> {
+        let stamp = self.stamps.get(&keyspace.name);
+        Some(Origin {
+            first: *keyspace.groups.first()?,
+            last: *keyspace.groups.last()?,
+            created: keyspace.created,
+            stamp: stamp.copied().unwrap_or(Stamp::new(0)),
+        })
+    }
+
+    /// The last entry that created or deleted a keyspace.
+    fn changed(&self) -> Index {
+        let created = self.groups.last().map(|(_, last)| last.created);
+        let deleted = self.deletions.known.last();
+        let deleted = deleted.map(|(index, _)| Index::new(*index));
+        created.max(deleted).unwrap_or(Index::ZERO)
+    }
+}
+
+/// The stamp of the groups that this entry creates. It is never 0.
+fn stamp_of(created: Index, time: LogTime) -> Stamp {
+    let (created, time) = (created.number(), time.number());
+    let bytes = [created.to_le_bytes(), time.to_le_bytes()].concat();
+    Stamp::new(xxh3_64(&bytes).max(1))
+}
+
+impl Apply<KeyspaceDelete> for System {
+    type Output = KeyspaceDeleted;
+    const OUTPUT_BYTES_MAX: usize = 16 << 10;
+    const SINCE: u32 = VERSION;
+
+    fn apply(&mut self, commit: Commit<KeyspaceDelete>, _: &mut Context<Self>) -> KeyspaceDeleted {
+        let KeyspaceDelete { name, created } = commit.command;
+        let known = self.keyspaces.get(&name);
+        let Some(keyspace) = known.filter(|known| known.created == created).cloned() else {
+            return KeyspaceDeleted::Gone;
+        };
+        if let Some(origin) = self.origin_of(&keyspace) {
+            self.deletions.add(commit.index, origin);
+        }
+        for group in &keyspace.groups {
+            self.groups.remove(&group.number());
+        }
+        self.keyspaces.remove(&name);
+        self.founded.remove(&name);
+        self.slots.remove(&name);
+        self.stamps.remove(&name);
+        KeyspaceDeleted::Deleted(keyspace)
+    }
+}
+
+impl Answer<CensusRequest> for System {
+    type Output<'a> = Option<Census>;
+
+    fn answer(&self, query: CensusRequest, view: &View) -> Option<Census> {
+        let changed = self.changed();
+        if query.known == Some(changed) {
+            return None;
+        }
+        let by_number = |mut origins: Vec<Origin>| {
+            origins.sort_by_key(|origin: &Origin| -> GroupId { origin.first });
+            origins
+        };
+        let living = self.keyspaces.iter();
+        let living = living.filter_map(|(_, keyspace)| self.origin_of(keyspace));
+        let deleted = self.deletions.known.iter().map(|(_, origin)| *origin);
+        Some(Census {
+            changed,
+            taken: view.index,
+            living: by_number(living.collect()),
+            deleted: by_number(deleted.collect()),
+            forgotten: self.deletions.forgotten,
+        })
+    }
+}

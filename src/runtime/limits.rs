@@ -97,6 +97,9 @@ pub const LETTERS_TIME: Duration = Duration::from_millis(1);
 /// Test: `so_many_sockets_wait_for_a_shard_that_recovers_and_no_more`.
 pub const EARLY_SOCKETS_MAX: usize = 256;
 
+/// How long a node with a greater id waits after its start for a peer to dial, before it does so itself, once.
+pub const FIRST_DIAL: Duration = Duration::from_millis(40);
+
 /// Shortest wait before a peer is dialed again.
 pub const REDIAL_MIN: Duration = Duration::from_millis(20);
 

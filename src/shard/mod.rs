@@ -24,8 +24,7 @@
 //! The end of a turn sends appends to followers, then submits the open batch, then sends answers. Nothing here blocks,
 //! and the time comes only from `links::clock`.
 //!
-//! Not done: membership changes; refills from a checkpoint (until then, the log keeps every entry that a member lacks);
-//! repair of damaged replicas (`status` names them); reads by lease.
+//! Not done: adding and removing nodes; reads by lease.
 
 mod care;
 mod creation;

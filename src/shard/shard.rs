@@ -19,12 +19,15 @@ use crate::shard::links::clock::Clock;
 use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
 use crate::shard::node::facts::NodeFacts;
+use crate::shard::node::origins::Origins;
 use crate::shard::requests::askers::Operators;
-use crate::shard::schedule::cold::{ColdDone, LoadFor};
+use crate::shard::schedule::cold::ColdDone;
 use crate::shard::under_way::births::Births;
 use crate::shard::under_way::claim::Held;
 use crate::shard::under_way::hops::Siblings;
+use crate::shard::under_way::mendings::Mendings;
 use crate::shard::under_way::surveys::Surveys;
+use crate::shard::watch::checks::Checks;
 use crate::shard::watch::laggards::Laggards;
 use crate::shard::watch::news::News;
 use crate::shard::watch::room_left::RoomLeft;
@@ -34,9 +37,9 @@ use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{GroupTable, StorageError, WriteToken};
 use margay_machine::Registry;
 use margay_raft::Options;
-use margay_types::{ClusterId, GroupId, Index, NodeId};
+use margay_types::{ClusterId, GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::admin::MapNode;
-use margay_wire::admin::system::Directory;
+use margay_wire::admin::system::{Directory, Placed};
 use margay_wire::genesis::Genesis;
 use margay_wire::refusal::Refusal;
 use std::io;
@@ -72,9 +75,12 @@ pub struct Shard<S: Seams> {
     pub(crate) groups: GroupTable<Box<Hosted>>,
     /// Replicas that must be repaired first. They take part in nothing.
     pub(crate) damaged: Vec<DamagedGroup>,
+    pub(crate) mendings: Mendings,
+    pub(crate) checks: Checks,
     pub(crate) means: Means<S>,
     pub(crate) operators: Operators,
     pub(crate) births: Births,
+    pub(crate) origins: Origins,
     pub(crate) siblings: Siblings,
     pub(crate) surveys: Surveys,
     /// The genesis of the cluster that is being formed.
@@ -92,6 +98,8 @@ pub struct Shard<S: Seams> {
     pub(crate) laggards: Laggards,
     /// The groups of this node according to group 0, with the index of that state.
     pub(crate) created_here: (Index, Rc<[(GroupId, Index)]>),
+    /// The nodes with another data directory than at first, from group 0 and from peers that know more of it.
+    pub(crate) places: Vec<Placed>,
     /// Ticks of this turn that the groups have not received yet.
     pub(crate) ticks_to_tell: u64,
     /// Group 0 has applied entries in this turn and may have created groups.
@@ -120,6 +128,7 @@ impl<S: Seams> Shard<S> {
             &registry,
         );
         let started_ns = means.now_ns;
+        let mut damaged = recovered.found.damaged;
         let created_up_to = recovered.manifest.created_up_to;
         let mut shard = Self {
             raft_options: Arc::new(facts.raft),
@@ -128,10 +137,13 @@ impl<S: Seams> Shard<S> {
             manifest: recovered.manifest,
             manifest_files: recovered.manifest_files,
             groups: GroupTable::default(),
-            damaged: recovered.found.damaged,
+            mendings: Mendings::of(&mut damaged),
+            checks: Checks::default(),
+            damaged,
             means,
             operators: Operators::default(),
             births: Births::after(created_up_to),
+            origins: Origins::default(),
             siblings: Siblings::default(),
             surveys: Surveys::default(),
             founding: None,
@@ -144,6 +156,7 @@ impl<S: Seams> Shard<S> {
             room_left: RoomLeft::default(),
             laggards: Laggards::default(),
             created_here: Default::default(),
+            places: Vec::new(),
             ticks_to_tell: 0,
             // The first turn learns the versions and continues births. The log writes nothing before that.
             is_system_served: true,
@@ -160,6 +173,7 @@ impl<S: Seams> Shard<S> {
         shard.tell_siblings(|| Word::Ready);
         shard.follow_format();
         shard.adopt_founding();
+        shard.keep_genesis();
         shard.update_peers();
         shard
     }
@@ -173,7 +187,9 @@ impl<S: Seams> Shard<S> {
         if self.manifest.cluster.is_zero() {
             return Err(Refusal::NotFormed);
         }
-        let hosted = self.groups.get_mut(&group).ok_or(Refusal::UnknownGroup)?;
+        let hosted = self.groups.get_mut(&group);
+        let hosted = hosted.filter(|hosted| !hosted.kin.is_aside());
+        let hosted = hosted.ok_or_else(|| self.origins.refusal_of(group))?;
         hosted.catch_up(&mut self.means);
         Ok((&mut **hosted, &mut self.means))
     }
@@ -202,31 +218,48 @@ impl<S: Seams> Shard<S> {
         match done {
             ColdDone::Loaded {
                 group,
+                replica,
                 purpose,
                 result,
             } => {
                 self.give_load_place();
-                let Some(hosted) = self.groups.get_mut(&group) else {
+                if let Err(error) = &result {
+                    self.on_unread(error);
+                }
+                let hosted = self.groups.get_mut(&group);
+                let Some(hosted) = hosted.filter(|it| it.replica.number() == replica) else {
                     return;
                 };
-                match (purpose, result) {
-                    (LoadFor::Apply, Ok(records)) => {
-                        hosted.on_committed_loaded(&mut self.means, records.bytes);
-                    }
-                    (LoadFor::Append { to, append }, Ok(records)) => {
-                        hosted.on_piece_loaded(&mut self.means, to, append, &records);
-                    }
-                    (LoadFor::Apply, Err(error)) => hosted.on_unreadable(&mut self.means, &error),
-                    (LoadFor::Append { to, append }, Err(_)) => {
-                        hosted.on_piece_unreadable(&mut self.means, to, &append);
-                    }
-                }
+                hosted.on_loaded(&mut self.means, purpose, result);
             }
-            ColdDone::Encoded { group, piece } => {
-                if let Some(hosted) = self.groups.get_mut(&group) {
-                    hosted.on_piece(&mut self.means, piece);
-                }
+            ColdDone::Encoded {
+                group,
+                replica,
+                piece,
+            } => {
+                self.with_replica(group, replica, |it, means| it.on_piece(means, piece));
             }
+            ColdDone::Arrived {
+                group,
+                replica,
+                result,
+            } => {
+                self.with_replica(group, replica, |it, means| it.on_arrived(means, result));
+            }
+            ColdDone::Rebuilt {
+                group,
+                replica,
+                result,
+            } => {
+                self.with_replica(group, replica, |it, means| it.on_rebuilt(means, result));
+            }
+            ColdDone::Lent {
+                peer,
+                missing,
+                result,
+            } => self.on_lent(peer, &missing, result),
+            ColdDone::Mended { group, result } => self.on_mended(group, result),
+            ColdDone::Checked { segment, is_intact } => self.on_checked(segment, is_intact),
             ColdDone::Free(bytes) => self.on_free_bytes(bytes),
             ColdDone::FeedsDue => self.on_feeds_due(),
             ColdDone::Recorded {
@@ -235,14 +268,31 @@ impl<S: Seams> Shard<S> {
                 result,
             } => {
                 self.manifest_files = Some(files);
-                match result {
-                    Ok(()) => {
-                        self.follow_format();
-                        self.on_births_recorded(manifest);
-                    }
-                    Err(error) => self.fail(error.into()),
-                }
+                self.on_manifest_written(manifest, result);
             }
+        }
+    }
+
+    /// Hands a result to the replica that asked for it, unless that was replaced or deleted meanwhile.
+    fn with_replica(
+        &mut self,
+        group: GroupId,
+        replica: ReplicaNumber,
+        take: impl FnOnce(&mut Hosted, &mut Means<S>),
+    ) {
+        let hosted = self.groups.get_mut(&group);
+        if let Some(hosted) = hosted.filter(|it| it.replica.number() == replica) {
+            take(hosted, &mut self.means);
+        }
+    }
+
+    fn on_manifest_written(&mut self, manifest: NodeManifest, result: Result<(), StorageError>) {
+        match result {
+            Ok(()) => {
+                self.follow_format();
+                self.on_births_recorded(manifest);
+            }
+            Err(error) => self.fail(error.into()),
         }
     }
 
@@ -264,7 +314,10 @@ impl<S: Seams> Shard<S> {
         let (log_durable, now_ns) = (self.means.log.durable(), self.means.now_ns);
         self.means.feed_pace.speed.on_durable(log_durable, now_ns);
         self.births.on_durable(log_durable);
+        self.origins.on_durable(log_durable);
         self.record_births();
+        self.take_up_mended();
+        self.bear_invited();
     }
 
     /// Ends a turn: sends and applies what its events made possible, in the only correct order.
@@ -272,6 +325,7 @@ impl<S: Seams> Shard<S> {
         if self.failed.is_some() {
             return;
         }
+        self.greet_adopted();
         self.tell_ticks();
         if let Some(error) = self.means.failure.take() {
             // The refused write is not in the log, so nothing of this turn may be sent or applied.
@@ -283,6 +337,8 @@ impl<S: Seams> Shard<S> {
         self.apply_groups();
         if std::mem::take(&mut self.is_system_served) {
             self.learn_versions();
+            self.learn_census();
+            self.learn_places();
             self.carry_out_creations();
         }
         self.answer_maps();
@@ -377,7 +433,9 @@ impl<S: Seams> Shard<S> {
             return false;
         };
         let is_shared_leader = |hosted: &Hosted| {
-            hosted.replica.is_leader() && hosted.replica.configuration().voters.len() > 1
+            hosted.replica.is_leader()
+                && hosted.replica.configuration().voters.len() > 1
+                && !hosted.kin.is_aside()
         };
         self.means.alarms.tick() >= until
             || !self.groups.values().any(|hosted| is_shared_leader(hosted))
@@ -399,13 +457,19 @@ impl<S: Seams> Shard<S> {
     /// Shard 0 reads the nodes of the cluster from group 0. It sends them to the other shards, together with the
     /// identity of this node.
     pub(crate) fn update_peers(&mut self) {
-        let nodes = match self.ask_system(&Directory) {
+        let mut nodes = match self.ask_system(&Directory) {
             Ok(directory) => directory.nodes,
             Err(_) => match self.genesis_found() {
                 Some(genesis) => MapNode::all_of(&genesis),
                 None => return,
             },
         };
+        for placed in &self.places {
+            let mut known = nodes.iter_mut();
+            if let Some(node) = known.find(|node| node.node == placed.node.node) {
+                *node = placed.node.clone();
+            }
+        }
         let own = nodes.iter().find(|node| node.node == self.manifest.node);
         if let Some(text) = own.and_then(|own| self.facts.listens_elsewhere(&own.address)) {
             self.means.news.tell(News::of_other_address(text));
@@ -416,18 +480,6 @@ impl<S: Seams> Shard<S> {
             nodes: nodes.clone(),
         });
         self.set_nodes(nodes);
-    }
-
-    /// The genesis that group 0 was born with. It still names the nodes when group 0 is damaged or stopped, so the
-    /// other groups need not wait for its repair.
-    fn genesis_found(&self) -> Option<Genesis> {
-        let mut damaged = self.damaged.iter();
-        let damaged = damaged.find(|damaged| damaged.group == GroupId::SYSTEM);
-        let genesis = match self.groups.get(&GroupId::SYSTEM) {
-            Some(stopped) => &stopped.identity.description.options,
-            None => damaged?.genesis.as_ref()?,
-        };
-        Genesis::decode(genesis).ok()
     }
 
     /// The cluster of this node and its number there, as sent in hellos.

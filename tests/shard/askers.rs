@@ -2,14 +2,20 @@
 
 use crate::client::{Client, GROUP, Told, formed, keyspace, leader_of};
 use crate::world::World;
-use margay_types::{ClientId, GroupId, Index, OperationId, SequenceNumber, SessionId};
+use margay_machine::CommandHeader;
+use margay_types::{
+    ClientId, GroupId, Incarnation, Index, NodeId, OperationId, SequenceNumber, SessionId,
+};
+use margay_wire::admin::GroupSkip;
 use margay_wire::admin::{
-    Bootstrap, ChainRequest, KeyspaceListRequest, MapRequest, NodeInfoRequest, StatusRequest,
+    Bootstrap, ChainRequest, Intent, KeyspaceDelete, KeyspaceListRequest, MapNode, MapRequest,
+    NodeInfoRequest, NodeReplace, RecoverStep, ReplicaRecover, ReplicaReplace, StatusRequest,
     UpgradeRequest, write_request,
 };
 use margay_wire::client::{
     Attach, Attachment, Close, Command, KeepAlive, KeepAliveItem, Open, Query, QueryLevel,
 };
+use margay_wire::client::{Listen, LooseCommand};
 use margay_wire::frame::{FrameKind, header};
 use margay_wire::refusal::Refusal;
 
@@ -41,11 +47,35 @@ fn write(out: &mut Vec<u8>, number: u64, (kind, group): (FrameKind, GroupId), ge
         }
         FrameKind::Chain => write_request(out, number, &ChainRequest { group }),
         FrameKind::Upgrade => write_request(out, number, &UpgradeRequest::default()),
+        FrameKind::NodeReplace => write_request(out, number, &replace_nobody()),
+        FrameKind::GroupMembers => {
+            let asked = ReplicaReplace {
+                group,
+                node: NodeId::new(1),
+                replica: None,
+                intent: Intent::Plan,
+            };
+            write_request(out, number, &asked)
+        }
+        FrameKind::ReplicaRecover => {
+            let step = RecoverStep::Look;
+            write_request(out, number, &ReplicaRecover { group, step })
+        }
+        FrameKind::GroupSkip => write_request(out, number, &skip_nothing(group)),
+        FrameKind::KeyspaceDelete => {
+            let asked = KeyspaceDelete {
+                name: "nothing".to_owned(),
+                created: Index::ZERO,
+            };
+            write_request(out, number, &asked)
+        }
         FrameKind::Open
         | FrameKind::Attach
         | FrameKind::Command
         | FrameKind::Query
         | FrameKind::KeepAlive
+        | FrameKind::Listen
+        | FrameKind::LooseCommand
         | FrameKind::Close => {
             write_of_client(out, number, kind, group);
             return;
@@ -55,6 +85,12 @@ fn write(out: &mut Vec<u8>, number: u64, (kind, group): (FrameKind, GroupId), ge
         | FrameKind::PeerChains
         | FrameKind::PeerRoom
         | FrameKind::PeerRest
+        | FrameKind::PeerInvitation
+        | FrameKind::PeerStamps
+        | FrameKind::PeerStream
+        | FrameKind::PeerPleas
+        | FrameKind::PeerPlaces
+        | FrameKind::PeerMissing
         | FrameKind::Response
         | FrameKind::Event => {
             out.extend_from_slice(&header(kind, number, 0));
@@ -62,6 +98,27 @@ fn write(out: &mut Vec<u8>, number: u64, (kind, group): (FrameKind, GroupId), ge
         }
     };
     written.unwrap();
+}
+
+fn skip_nothing(group: GroupId) -> GroupSkip {
+    GroupSkip {
+        group,
+        callback: (Index::ZERO, 0),
+        intent: Intent::Plan,
+    }
+}
+
+/// The cluster has no such node.
+fn replace_nobody() -> NodeReplace {
+    let lost = Incarnation::new([9; 16]);
+    let new = MapNode {
+        node: NodeId::new(99),
+        incarnation: lost,
+        address: String::new(),
+        shards: 1,
+        shard_ports: Vec::new(),
+    };
+    NodeReplace::Replace { lost, new }
 }
 
 fn write_of_client(out: &mut Vec<u8>, number: u64, kind: FrameKind, group: GroupId) {
@@ -109,6 +166,17 @@ fn write_of_client(out: &mut Vec<u8>, number: u64, kind: FrameKind, group: Group
             events_received: 0,
         };
         KeepAlive::write(out, number, [item].into_iter());
+    } else if kind == FrameKind::Listen {
+        Listen {
+            attachment,
+            binding: 1,
+            received: 0,
+        }
+        .write(out, number);
+    } else if kind == FrameKind::LooseCommand {
+        let header = CommandHeader::without_session(OperationId::new(1));
+        let payload = &[header.bytes(), &[0, 0]].concat();
+        LooseCommand { group, payload }.write(out, number);
     } else {
         Close { attachment }.write(out, number);
     }
@@ -118,18 +186,25 @@ fn write_of_client(out: &mut Vec<u8>, number: u64, kind: FrameKind, group: Group
 fn expected(is_operator: bool, kind: FrameKind, group: GroupId) -> Result<(), Refusal> {
     let names_group = match kind {
         FrameKind::Map | FrameKind::NodeInfo => return Ok(()),
-        FrameKind::Open | FrameKind::Attach | FrameKind::Query if !is_operator => true,
-        FrameKind::Command | FrameKind::Close if !is_operator => {
+        FrameKind::Open | FrameKind::Attach | FrameKind::Query | FrameKind::LooseCommand
+            if !is_operator =>
+        {
+            true
+        }
+        FrameKind::Command | FrameKind::Close | FrameKind::Listen if !is_operator => {
             return Err(Refusal::UnknownAttachment);
         }
         // The answer lists the attachments that are unknown.
         FrameKind::KeepAlive if !is_operator => return Ok(()),
-        FrameKind::Chain if is_operator => true,
+        FrameKind::Chain | FrameKind::GroupMembers | FrameKind::GroupSkip if is_operator => true,
         FrameKind::Bootstrap
         | FrameKind::KeyspaceCreate
         | FrameKind::KeyspaceList
+        | FrameKind::KeyspaceDelete
         | FrameKind::Status
         | FrameKind::Upgrade
+        | FrameKind::NodeReplace
+        | FrameKind::ReplicaRecover
             if is_operator =>
         {
             false
@@ -139,6 +214,8 @@ fn expected(is_operator: bool, kind: FrameKind, group: GroupId) -> Result<(), Re
         | FrameKind::Command
         | FrameKind::Query
         | FrameKind::KeepAlive
+        | FrameKind::Listen
+        | FrameKind::LooseCommand
         | FrameKind::Close
         | FrameKind::Bootstrap
         | FrameKind::KeyspaceCreate
@@ -146,11 +223,22 @@ fn expected(is_operator: bool, kind: FrameKind, group: GroupId) -> Result<(), Re
         | FrameKind::Status
         | FrameKind::Chain
         | FrameKind::Upgrade
+        | FrameKind::GroupMembers
+        | FrameKind::GroupSkip
+        | FrameKind::KeyspaceDelete
+        | FrameKind::NodeReplace
+        | FrameKind::ReplicaRecover
         | FrameKind::PeerAppend
         | FrameKind::PeerMessages
         | FrameKind::PeerChains
         | FrameKind::PeerRoom
         | FrameKind::PeerRest
+        | FrameKind::PeerInvitation
+        | FrameKind::PeerStamps
+        | FrameKind::PeerStream
+        | FrameKind::PeerPleas
+        | FrameKind::PeerPlaces
+        | FrameKind::PeerMissing
         | FrameKind::Response
         | FrameKind::Event => return Err(Refusal::BadRequest),
     };

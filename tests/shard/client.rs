@@ -253,7 +253,7 @@ impl Client {
         (sequence, acknowledged_below): (u64, u64),
         answer_bytes: u32,
     ) -> u64 {
-        let filler = Vec::new();
+        let filler = String::new();
         let payload = postcard::to_allocvec(&Count {
             answer_bytes,
             filler,
@@ -275,7 +275,7 @@ impl Client {
         sequence: u64,
         filler_bytes: usize,
     ) -> u64 {
-        let filler = vec![7; filler_bytes];
+        let filler = "\x07".repeat(filler_bytes);
         let count = Count {
             answer_bytes: 0,
             filler,

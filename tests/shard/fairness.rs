@@ -1,7 +1,7 @@
 //! A busy group takes only its share of a turn, so other groups are served and heartbeats are sent in time.
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
-use crate::machine::slow_down;
+use crate::machine::{WAIT_NS, slow_down};
 use crate::world::{Turn, World};
 use margay::codes::Code;
 use margay::limits::{APPLY_BYTES_PER_TURN, GROUPS_AT_ONCE};
@@ -199,6 +199,26 @@ fn a_machine_that_is_slow_again_and_again_is_a_reason_in_health() {
         assert_eq!(is_told, sequence == 3, "{health:?}");
         assert!(is_told || codes.is_empty(), "{health:?}");
     }
+}
+
+#[test]
+fn a_machine_is_not_blamed_for_a_busy_host() {
+    let mut world = formed(1, 1);
+    let mut client = Client::connect(&mut world, 0, 1);
+    let session = client.open(&mut world);
+    for sequence in 1..=4 {
+        world.steps(20);
+        WAIT_NS.set(11_000_000);
+        let request = client.count(&mut world, session, (sequence, sequence), 0);
+        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        assert_eq!(WAIT_NS.get(), 0, "the shard has waited");
+    }
+    let asked = StatusRequest {
+        from_group: GROUP,
+        groups_max: 1,
+    };
+    let mut operator = Client::operate(&mut world, 0, 9);
+    assert_eq!(operator.admin(&mut world, &asked).health, []);
 }
 
 /// Each of 200 queries takes a millisecond. Heartbeats are due all the time.

@@ -1,11 +1,13 @@
 //! Logs without room, in a cluster whose shards tell each other about their room.
 
-use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
+use crate::client::{Client, GROUP, Session, Told, formed, formed_by, leader_of};
+use crate::deletions::delete;
 use crate::machine::break_at;
 use crate::world::World;
 use margay::codes::Code;
 use margay::limits::HOMING_TICKS;
 use margay::storage::Room;
+use margay_types::Rules;
 use margay_wire::admin::StatusRequest;
 use margay_wire::refusal::Refusal;
 
@@ -48,6 +50,34 @@ fn commands_are_refused_while_no_quorum_has_room() {
             matches!(client.wait(world, request), Told::Done(_)).then_some(())
         });
     }
+}
+
+/// All disks are full. A keyspace must still be deletable, and its space must serve the next one.
+#[test]
+fn a_keyspace_is_deleted_although_all_logs_are_full() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let mut hoarder = Client::connect(&mut world, leader, 2);
+    let hoard = hoarder.open_many(&mut world, 1)[0];
+    for sequence in 1..=60 {
+        let kept = hoarder.count(&mut world, hoard, (sequence, 1), 60_000);
+        hoarder.wait(&mut world, kept);
+    }
+    let mut client = Client::connect(&mut world, leader, 1);
+    let session = client.open(&mut world);
+    for node in &mut world.nodes {
+        node.disk.set_capacity_bytes(0);
+    }
+    write_until_refused(&mut world, &mut client, session);
+    world.steps(300);
+    assert!(world.shard(leader).room() > Room::Free, "it has room again");
+
+    delete(&mut world);
+    world.until("all logs have room again", |world| {
+        (0..3)
+            .all(|place| world.shard(place).room() == Room::Free)
+            .then_some(())
+    });
 }
 
 /// The leader's log is full, but those of the others are not. One of them must take over, and the group must stay away
@@ -132,10 +162,13 @@ fn grow(world: &mut World, leader: usize) {
     }
 }
 
+/// The last rules by which nobody gets the state of the others. Logs then only grow until an operator helps.
+const BEFORE_STREAMS: Rules = Rules::new(Rules::HEALING.number() - 1);
+
 /// One machine panics, so its node stores entries that it cannot apply. The other nodes continue.
 #[test]
 fn a_log_that_only_grows_says_how_long_there_is_room() {
-    let mut world = formed(3, 1);
+    let mut world = formed_by(BEFORE_STREAMS, 3, 1);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let broken = (leader + 1) % 3;
     break_at(broken);
@@ -148,7 +181,7 @@ fn a_log_that_only_grows_says_how_long_there_is_room() {
 
 #[test]
 fn while_a_node_is_away_its_leaders_say_how_long_there_is_room() {
-    let mut world = formed(3, 1);
+    let mut world = formed_by(BEFORE_STREAMS, 3, 1);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let away = (leader + 1) % 3;
     world.isolate(away);

@@ -3,8 +3,8 @@
 use crate::stranger::Stranger;
 use margay::admin::system::System;
 use margay_machine::{
-    Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Limits, Machine, Never, Registry,
-    Residual, View, operations,
+    Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Limits, Machine, Registry,
+    Residual, TimerKey, View, operations,
 };
 use margay_wire::admin::system;
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,9 @@ thread_local! {
     static BROKEN: Cell<Option<usize>> = const { Cell::new(None) };
     static COUNTING_NS: Cell<u64> = const { Cell::new(0) };
     static SPENT_NS: Cell<u64> = const { Cell::new(0) };
+    static WAITED_NS: Cell<u64> = const { Cell::new(0) };
+    /// How long a shard loses its processor when it next asks how long it has waited.
+    pub(crate) static WAIT_NS: Cell<u64> = const { Cell::new(0) };
     /// How often `Lengthy` was answered.
     pub(crate) static LENGTHY: Cell<u64> = const { Cell::new(0) };
     /// How many bytes of outputs a group may keep. Applies to groups that are created after it is set.
@@ -44,6 +47,14 @@ pub(crate) fn slow_down(counting_ns: u64) {
     COUNTING_NS.set(counting_ns);
 }
 
+/// Returns the sum of all waits.
+pub(crate) fn wait_for_processor() -> u64 {
+    let wait_ns = WAIT_NS.take();
+    SPENT_NS.set(SPENT_NS.get() + wait_ns);
+    WAITED_NS.set(WAITED_NS.get() + wait_ns);
+    WAITED_NS.get()
+}
+
 fn take_time() {
     SPENT_NS.set(SPENT_NS.get() + COUNTING_NS.get());
 }
@@ -57,7 +68,24 @@ pub(crate) fn spent_ns() -> u64 {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Count {
     pub(crate) answer_bytes: u32,
-    pub(crate) filler: Vec<u8>,
+    /// Text is encoded like bytes, but all at once.
+    pub(crate) filler: String,
+}
+
+/// Publishes this many events to all sessions: at once, or after so many milliseconds.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Tell(pub(crate) u64, pub(crate) Option<u64>);
+
+impl Apply<Tell> for Counter {
+    type Output = ();
+
+    fn apply(&mut self, commit: Commit<Tell>, context: &mut Context<Self>) {
+        let key = (commit.index.number(), commit.command.0);
+        match commit.command.1.map(std::time::Duration::from_millis) {
+            Some(after) => context.schedule(key, after, None).unwrap(),
+            None => self.on_timer(key, context),
+        }
+    }
 }
 
 /// Makes the machine panic.
@@ -94,11 +122,23 @@ pub(crate) struct Counter {
     counted: u64,
 }
 
-operations! { Counter { command 1 Count; command 2 Panic; query 1 Counted; query 2 Lengthy; residual } }
+operations! { Counter {
+    command 1 Count;
+    command 2 Panic;
+    command 3 Tell;
+    query 1 Counted;
+    query 2 Lengthy;
+    residual
+} }
 
 impl Machine for Counter {
     type Options = Filler;
-    type Event = Never;
+    type Event = u64;
+    const TAKES_LOOSE_COMMANDS: bool = true;
+
+    fn on_timer(&mut self, (_, count): TimerKey, context: &mut Context<Self>) {
+        (0..count).for_each(|_| context.publish_all(&self.counted).unwrap());
+    }
 
     fn new(_: Filler) -> Self {
         Self { counted: 0 }

@@ -6,7 +6,7 @@
 use margay_types::mutant::{self, Guard, Mutant};
 
 /// The rule that is broken, and the test that must fail.
-const BY_SCHEDULE: [(Mutant, &str); 3] = [
+const BY_SCHEDULE: [(Mutant, &str); 18] = [
     (
         Mutant::QuerySeesLess,
         "reads::a_follower_answers_once_it_has_what_the_asker_has_seen",
@@ -18,6 +18,66 @@ const BY_SCHEDULE: [(Mutant, &str); 3] = [
     (
         Mutant::KeepAlivesUnwritten,
         "sessions::a_session_that_is_heard_from_outlives_its_leaders",
+    ),
+    (
+        Mutant::BornTwice,
+        "replacing::an_invitation_is_carried_out_once",
+    ),
+    (
+        Mutant::CountedByNode,
+        "replacing::a_new_replica_counts_for_nobody_before_it_votes",
+    ),
+    (
+        Mutant::StampsIgnored,
+        "deletions::no_group_is_filled_by_another_one_of_its_number",
+    ),
+    (
+        Mutant::DeletionUnrecorded,
+        "deletions::a_deleted_group_does_not_come_back_with_its_node",
+    ),
+    (
+        Mutant::CreatedAgain,
+        "deletions::a_deleted_group_is_not_created_again",
+    ),
+    (
+        Mutant::RefillUncounted,
+        "streams::a_refilled_member_starts_from_its_own_later_checkpoints",
+    ),
+    (
+        Mutant::StreamedLogReleased,
+        "streams::the_log_behind_a_state_stays_until_the_member_has_it",
+    ),
+    (
+        Mutant::StreamEndsEarly,
+        "streams::a_state_of_many_chunks_arrives_whole",
+    ),
+    (
+        Mutant::ChunksNotAwaited,
+        "streams::a_state_is_installed_only_when_its_chunks_are_durable",
+    ),
+    (
+        Mutant::FaultyEntryCounts,
+        "damage::a_damaged_entry_comes_from_another_member",
+    ),
+    (
+        Mutant::ReplacedWithoutQuorum,
+        "replacing::what_would_cost_the_quorum_or_cannot_be_is_refused",
+    ),
+    (
+        Mutant::EventsLostAtReconnect,
+        "events::events_go_on_where_the_client_is_through_its_newest_binding",
+    ),
+    (
+        Mutant::SentCountsAsReceived,
+        "events::a_linearizable_command_waits_for_its_receivers_under_any_leader",
+    ),
+    (
+        Mutant::LossMiscounted,
+        "events::a_listener_that_comes_late_is_told_what_it_has_lost",
+    ),
+    (
+        Mutant::NoTicks,
+        "events::a_timer_fires_without_traffic_and_survives_its_leader",
     ),
 ];
 

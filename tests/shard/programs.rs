@@ -122,7 +122,7 @@ impl Program {
     fn pay(&mut self, key: SessionKey) -> SequenceNumber {
         let count = Count {
             answer_bytes: 2_000,
-            filler: Vec::new(),
+            filler: String::new(),
         };
         let bytes = postcard::to_allocvec(&count).unwrap();
         let taken = self

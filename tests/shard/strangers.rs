@@ -159,3 +159,86 @@ fn a_replica_that_goes_another_way_than_most_stops() {
         mend(Mended::Nowhere);
     }
 }
+
+/// Each replica computes another state, and nobody knows which is right. A checkpoint is the last that both applied.
+#[test]
+fn a_group_without_a_majority_for_any_state_stays_stopped() {
+    for commands in [53, 54] {
+        let mut world = formed(2, 0);
+        let asked = KeyspaceCreate {
+            name: "strangers".to_owned(),
+            machine: "stranger".to_owned(),
+            options: postcard::to_allocvec(&Mistake::Differ).unwrap(),
+            ..keyspace(1)
+        };
+        let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
+        mend(Mended::Everywhere);
+        Client::operate(&mut world, leader, 1).admin(&mut world, &asked);
+        let leader = world.until("it is led", |world| leader_of(world, GROUP));
+        mend(Mended::AllBut(1 - leader));
+        let mut client = Client::connect(&mut world, leader, 2);
+        let session = client.open(&mut world);
+        for sequence in 1..=commands {
+            let request = client.count_large(&mut world, session, sequence, 200 << 10);
+            if !matches!(client.wait(&mut world, request), Told::Done(_)) {
+                break;
+            }
+        }
+        let is_stopped = |world: &mut World| {
+            (0..2).all(|place| group(world, place, GROUP).is_some_and(|it| it.stopped.is_some()))
+        };
+        world.until("both stop", |world| is_stopped(world).then_some(()));
+        world.steps(500);
+        assert!(is_stopped(&mut world), "one serves again");
+        mend(Mended::Nowhere);
+    }
+}
+
+/// The leader computes another state than the second replica, and the third one needs a state. With that of the leader,
+/// the wrong one would have a majority.
+#[test]
+fn a_disputed_state_is_not_sent() {
+    let mut world = formed(3, 0);
+    let asked = KeyspaceCreate {
+        name: "strangers".to_owned(),
+        machine: "stranger".to_owned(),
+        options: postcard::to_allocvec(&Mistake::Differ).unwrap(),
+        ..keyspace(1)
+    };
+    let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
+    mend(Mended::Everywhere);
+    Client::operate(&mut world, leader, 1).admin(&mut world, &asked);
+    let leader = world.until("it is led", |world| leader_of(world, GROUP));
+    let away = (leader + 1) % 3;
+    world.steps(50);
+    world.isolate(away);
+    mend(Mended::AllBut(leader));
+    let mut client = Client::connect(&mut world, leader, 2);
+    let session = client.open(&mut world);
+    let needs_state = |world: &mut World| {
+        let [ours, theirs] = [leader, away].map(|place| {
+            let mut replicas = world.shard(place).replicas();
+            let found = replicas.find(|it| it.group == GROUP).unwrap();
+            (found.replica.log_floor().index, found.replica.last_index())
+        });
+        ours.0 > theirs.1
+    };
+    let mut sequences = 1..200;
+    while !needs_state(&mut world) {
+        let sequence = sequences.next().expect("the log is released");
+        let request = client.count_large(&mut world, session, sequence, 200 << 10);
+        if !matches!(client.wait(&mut world, request), Told::Done(_)) {
+            break;
+        }
+    }
+    world.cuts.clear();
+    world.until("the others stop", |world| {
+        let stops = |place| group(world, place, GROUP).is_some_and(|it| it.stopped.is_some());
+        let mut others = [leader, (leader + 2) % 3].map(stops).into_iter();
+        others.all(|stops| stops).then_some(())
+    });
+    let mut replicas = world.shard(away).replicas();
+    let refills = replicas.find(|it| it.group == GROUP).unwrap().refills;
+    assert_eq!(refills, 0, "it has the leader's state");
+    mend(Mended::Nowhere);
+}

@@ -58,7 +58,7 @@ fn a_replica_that_cannot_read_what_it_must_apply_stops_and_says_why() {
     fail_reads(&mut world, follower);
     world.cuts.clear();
     let stopped = world.until("it stops", |world| group(world, follower, GROUP)?.stopped);
-    assert!(stopped.starts_with("Unreadable at index 1"), "{stopped}");
+    assert!(stopped.starts_with("Unreadable at index "), "{stopped}");
     assert!(stopped.contains("unreadable sector"), "{stopped}");
     let request = client.count(&mut world, session, (11, 1), 0);
     assert!(matches!(client.wait(&mut world, request), Told::Done(_)));

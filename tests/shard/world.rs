@@ -6,10 +6,13 @@ use margay::shard::{
     SiblingMessage, boot, prepare,
 };
 use margay::storage::log_manifest::LOG_DIRECTORY_PREFIX;
+use margay::storage::manifest::{ManifestFiles, ManifestKind};
+use margay::storage::node_manifest::NodeManifest;
 use margay::storage::options::Sequence;
 use margay::storage::payload::Created;
+use margay::storage::record::{RECORD_ALIGNMENT, RecordView};
 use margay::storage::recovery::{Peers, RecoveryOptions, recover};
-use margay::storage::{LogOptions, Slice};
+use margay::storage::{Disk, Log, LogOptions, Slice, StorageError};
 use margay_simulation::booting::write_blank;
 use margay_simulation::disk::{Completion, DiskOptions, VirtualDisk};
 use margay_simulation::disk_fault::{Fate, Loss};
@@ -41,6 +44,10 @@ pub(crate) struct TestClock(Rc<Cell<u64>>);
 impl Clock for TestClock {
     fn now_ns(&self) -> u64 {
         self.0.get() + crate::machine::spent_ns()
+    }
+
+    fn waited_ns(&self) -> u64 {
+        crate::machine::wait_for_processor()
     }
 }
 
@@ -134,6 +141,8 @@ pub(crate) struct Node {
     pub(crate) incarnation: Incarnation,
     /// Groups whose replicas cannot be read when it starts.
     unreadable: Vec<GroupId>,
+    /// Its disk was damaged anywhere.
+    is_damaged: bool,
     held: Vec<Completion>,
     life: u64,
     outbox: TestOutbox,
@@ -179,8 +188,16 @@ pub(crate) struct World {
     pub(crate) answers: BTreeMap<(usize, ConnectionId), Vec<u8>>,
     /// How many bytes each place has received from each other place, by (sender, receiver).
     pub(crate) carried_bytes: BTreeMap<(usize, usize), usize>,
+    /// What the peers sent to each other, while a test records it: sender, receiver, bytes.
+    pub(crate) overheard: Option<Vec<(usize, usize, Vec<u8>)>>,
     up: BTreeSet<(usize, usize)>,
     pub(crate) now_ns: u64,
+}
+
+/// Where records of a group may begin in a segment. A checksum at every offset would take long.
+fn offsets_of(group: GroupId, bytes: &[u8]) -> impl Iterator<Item = usize> {
+    let offsets = (0..bytes.len() - 12).step_by(RECORD_ALIGNMENT);
+    offsets.filter(move |at| bytes[at + 8..at + 12] == group.number().to_le_bytes())
 }
 
 fn data() -> PathBuf {
@@ -198,10 +215,13 @@ impl World {
     /// Blank nodes that are running.
     pub(crate) fn blank(count: usize) -> Self {
         let mut world = Self {
-            nodes: (0..count).map(Node::format).collect(),
+            nodes: (0..count)
+                .map(|place| Node::format(place, place + 1))
+                .collect(),
             cuts: BTreeSet::new(),
             answers: BTreeMap::new(),
             carried_bytes: BTreeMap::new(),
+            overheard: None,
             up: BTreeSet::new(),
             now_ns: TICK_NS,
         };
@@ -224,6 +244,13 @@ impl World {
     pub(crate) fn start(&mut self, place: usize) {
         let now_ns = self.now_ns;
         self.node(place).start(place, now_ns);
+    }
+
+    /// Gives a node that is down an empty disk, formatted anew.
+    pub(crate) fn wipe(&mut self, place: usize) {
+        let life = self.nodes[place].life;
+        self.nodes[place] = Node::format(place, place + 101);
+        self.nodes[place].life = life;
     }
 
     /// Cuts the power of a node. Everything that was not durable is lost.
@@ -284,8 +311,10 @@ impl World {
             for b in a + 1..self.nodes.len() {
                 let wants = |from: usize, to: usize| {
                     let put = self.nodes[from].outbox.0.borrow();
+                    let wanted = (peer(to), self.nodes[to].incarnation);
+                    let mut known = put.wanted.iter();
                     self.nodes[from].shard.is_some()
-                        && put.wanted.iter().any(|address| address.peer == peer(to))
+                        && known.any(|address| (address.peer, address.incarnation) == wanted)
                 };
                 let pair = (a, b);
                 let can = wants(a, b) && wants(b, a) && !self.cuts.contains(&pair);
@@ -329,6 +358,9 @@ impl World {
             let to = usize::from(to.node.number()) - 1;
             if self.up.contains(&(from.min(to), from.max(to))) {
                 *self.carried_bytes.entry((from, to)).or_default() += bytes.len();
+                if let Some(overheard) = &mut self.overheard {
+                    overheard.push((from, to, bytes.clone()));
+                }
                 self.nodes[to].from_peers.push((peer(from), bytes));
             }
         }
@@ -355,13 +387,13 @@ impl World {
 }
 
 impl Node {
-    fn format(place: usize) -> Self {
+    fn format(place: usize, incarnation: usize) -> Self {
         let options = DiskOptions {
             seed: place as u64,
             ..DiskOptions::default()
         };
         let disk = VirtualDisk::new(options);
-        let incarnation = Incarnation::new([u8::try_from(place + 1).unwrap(); 16]);
+        let incarnation = Incarnation::new([u8::try_from(incarnation).unwrap(); 16]);
         disk.run(write_blank(disk.clone(), incarnation)).unwrap();
         Self {
             disk,
@@ -372,6 +404,7 @@ impl Node {
             watched: None,
             incarnation,
             unreadable: Vec::new(),
+            is_damaged: false,
             held: Vec::new(),
             life: 0,
             outbox: TestOutbox::default(),
@@ -387,6 +420,94 @@ impl Node {
 
     /// Writes a replica that this version cannot read, as another version would, while the node is down.
     pub(crate) fn write_unreadable(&mut self, group: GroupId) {
+        let created = Created {
+            incarnation: self.incarnation,
+            replica: ReplicaNumber::new(1),
+            recovery_number: 0,
+            machine: "count".to_owned(),
+            description: b"of a later version".to_vec(),
+        };
+        self.write_to_log(|log| log.replace_group(group, &created));
+        self.unreadable.push(group);
+    }
+
+    /// The number of files of its log, spares included.
+    pub(crate) fn segments(&self) -> usize {
+        let directory = data().join(format!("{LOG_DIRECTORY_PREFIX}0"));
+        let files = self.disk.run(self.disk.list(&directory)).unwrap();
+        files
+            .iter()
+            .filter(|file| file.ends_with(".segment"))
+            .count()
+    }
+
+    /// Flips a bit in the newest command of a group while the node is down.
+    pub(crate) fn damage(&mut self, group: GroupId) {
+        self.damage_before(group, 0);
+    }
+
+    /// Flips a bit in a command that has this many commands behind it.
+    pub(crate) fn damage_before(&mut self, group: GroupId, newer: usize) {
+        let directory = data().join(format!("{LOG_DIRECTORY_PREFIX}0"));
+        let files = self.disk.run(self.disk.list(&directory)).unwrap();
+        let segments = files.iter().filter(|file| file.ends_with(".segment"));
+        let mut commands = BTreeMap::new();
+        for path in segments.map(|file| directory.join(file)) {
+            let bytes = self.disk.bytes(&path).unwrap();
+            for offset in offsets_of(group, &bytes) {
+                let record = RecordView::parse(&bytes[offset..]);
+                let found = record.ok().filter(|record| {
+                    record.group() == group && record.entry().is_some_and(|it| it.kind.is_command())
+                });
+                if let Some(found) = found {
+                    commands.insert(found.index(), (path.clone(), offset));
+                }
+            }
+        }
+        let (_, (path, offset)) = commands.iter().rev().nth(newer).expect("so many commands");
+        self.disk.flip_bit(path, *offset as u64 + 60, 1).unwrap();
+        self.unreadable.push(group);
+    }
+
+    /// Flips a bit in every record of a group that is meant.
+    pub(crate) fn damage_all(
+        &mut self,
+        group: GroupId,
+        is_meant: impl Fn(&RecordView<'_>) -> bool,
+    ) {
+        let directory = data().join(format!("{LOG_DIRECTORY_PREFIX}0"));
+        let files = self.disk.run(self.disk.list(&directory)).unwrap();
+        let segments = files.iter().filter(|file| file.ends_with(".segment"));
+        for path in segments.map(|file| directory.join(file)) {
+            let bytes = self.disk.bytes(&path).unwrap();
+            for offset in offsets_of(group, &bytes) {
+                let record = RecordView::parse(&bytes[offset..]);
+                if record.is_ok_and(|record| record.group() == group && is_meant(&record)) {
+                    self.disk.flip_bit(&path, offset as u64 + 60, 1).unwrap();
+                }
+            }
+        }
+        self.unreadable.push(group);
+    }
+
+    /// Takes a replica out of the log while the node is down, as if its records were lost.
+    pub(crate) fn lose(&mut self, group: GroupId) {
+        self.write_to_log(|log| log.remove_group(group));
+    }
+
+    /// Writes a replica of a group that nobody created, with the birth of another one, while the node is down.
+    pub(crate) fn write_stray(&mut self, group: GroupId, other: GroupId) {
+        let disk = self.disk.clone();
+        self.write_to_log(|log| {
+            let created = disk.run(log.load_created(other)).unwrap();
+            log.create_group(group, &created)
+        });
+    }
+
+    fn write_to_log(
+        &self,
+        write: impl FnOnce(&mut Log<VirtualDisk>) -> Result<Sequence, StorageError>,
+    ) {
         let options = RecoveryOptions {
             log: log_options(),
             process_life: ProcessLife::new(u64::MAX),
@@ -395,14 +516,7 @@ impl Node {
         let directory = data().join(format!("{LOG_DIRECTORY_PREFIX}0"));
         let recovering = recover(self.disk.clone(), &directory, &options);
         let mut log = self.disk.run(recovering).unwrap().log;
-        let created = Created {
-            incarnation: self.incarnation,
-            replica: ReplicaNumber::new(1),
-            recovery_number: 0,
-            machine: "count".to_owned(),
-            description: b"of a later version".to_vec(),
-        };
-        let Sequence(sequence) = log.create_group(group, &created).unwrap();
+        let Sequence(sequence) = write(&mut log).unwrap();
         while log.durable().0 < sequence {
             log.submit().unwrap();
             self.disk
@@ -412,7 +526,28 @@ impl Node {
                 log.on_written(completion.token, completion.result).unwrap();
             }
         }
-        self.unreadable.push(group);
+    }
+
+    /// Its next starts may find any damage.
+    pub(crate) fn may_be_damaged(&mut self) {
+        self.is_damaged = true;
+    }
+
+    /// The unreadable replica was replaced.
+    pub(crate) fn is_mended(&mut self) {
+        self.unreadable.clear();
+    }
+
+    /// Changes the manifest while the node is down.
+    pub(crate) fn change_manifest(&self, change: impl FnOnce(&mut NodeManifest)) {
+        let (disk, path) = (self.disk.clone(), data());
+        self.disk.run(async {
+            let opened = ManifestFiles::open(disk, &path, ManifestKind::Node).await;
+            let (mut files, body) = opened.unwrap();
+            let mut manifest = NodeManifest::parse(&body).unwrap();
+            change(&mut manifest);
+            files.replace(manifest.encode()).await.unwrap();
+        });
     }
 
     fn start(&mut self, place: usize, now_ns: u64) {
@@ -439,7 +574,9 @@ impl Node {
         let restored = self.disk.run(booted).unwrap();
         let damaged = restored.found.damaged.iter().map(|found| found.group);
         let damaged: Vec<GroupId> = damaged.collect();
-        assert_eq!(damaged, self.unreadable, "nothing else was damaged");
+        if !self.is_damaged {
+            assert_eq!(damaged, self.unreadable, "nothing else was damaged");
+        }
         let facts = NodeFacts {
             incarnation: self.incarnation,
             life,

@@ -9,6 +9,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
+use std::time::Duration;
 
 /// Connections that the kernel completes before the core accepts them: all clients may come back at once. The kernel
 /// takes fewer if `net.core.somaxconn` says so.
@@ -87,6 +88,12 @@ pub(crate) fn is_vanished(error: &io::Error) -> bool {
 pub(crate) fn shut_down(socket: &OwnedFd) {
     // A socket that is not connected any more is shut down already.
     let _ = rustix::net::shutdown(socket, rustix::net::Shutdown::Both);
+}
+
+/// Lets the end of a connection be a reset. An ordinary end does not reach whoever writes without reading: it would be
+/// stuck for minutes.
+pub(crate) fn end_by_reset(socket: &OwnedFd) {
+    let _ = sockopt::set_socket_linger(socket, Some(Duration::ZERO));
 }
 
 /// Tells the other side that nothing follows.

@@ -125,11 +125,27 @@ pub(crate) fn describe(code: Code, hello: &Hello, me: &Identity) -> String {
     } else if code == Code::OtherCluster {
         let (other, own) = (cluster(hello.cluster), cluster(me.cluster));
         format!("{text}: it belongs to {other}, this node to {own}")
-    } else if code == Code::OtherNode || code == Code::UnknownPeer {
-        let (sender, receiver) = (hello.sender, hello.receiver);
-        format!("{text}: it is node incarnation {sender} and wanted {receiver}")
+    } else if code == Code::UnknownPeer || code == Code::OtherNode {
+        format!("{text}: {}", whose_directory(code, hello, me))
     } else {
         text.to_owned()
+    }
+}
+
+/// Says which side has a data directory that the other does not expect.
+fn whose_directory(code: Code, hello: &Hello, me: &Identity) -> String {
+    const REMEDY: &str =
+        "if `node replace` has replaced this data directory, it cannot return: stop this process";
+    let (own, other, wanted) = (me.incarnation, hello.sender, hello.receiver);
+    match (code == Code::UnknownPeer, hello.refusal.is_some()) {
+        (true, true) => format!("it does not know this node, incarnation {own}; {REMEDY}"),
+        (true, false) => {
+            format!("the cluster does not know node incarnation {other}, or has replaced it")
+        }
+        (false, false) if !wanted.is_zero() && wanted != own => {
+            format!("it expects node incarnation {wanted} here, but this is {own}; {REMEDY}")
+        }
+        (false, _) => format!("node incarnation {other} runs there, but another one is expected"),
     }
 }
 
@@ -323,12 +339,26 @@ mod tests {
         assert!(said(Code::VersionRefused).ends_with(&speaks));
         let other = said(Code::OtherCluster);
         assert!(other.ends_with(&format!("it belongs to none, this node to {}", me.cluster)));
-        for code in [Code::OtherNode, Code::UnknownPeer] {
-            let told = said(code);
-            assert!(told.contains(&hello.sender.to_string()), "{told}");
-            assert!(told.ends_with(&hello.receiver.to_string()), "{told}");
-        }
+        assert!(said(Code::UnknownPeer).contains(&hello.sender.to_string()));
         assert_eq!(said(Code::UnknownShard), "unknown shard");
+    }
+
+    #[test]
+    fn a_replaced_directory_does_not_blame_the_healthy_nodes() {
+        let me = identity(2);
+        let for_successor = dialing_hello(&identity(1), &address(3));
+        let refused = Hello {
+            refusal: Some(Code::UnknownPeer),
+            ..own_hello(&identity(3), HelloKind::Peer)
+        };
+        for (code, hello) in [
+            (Code::OtherNode, for_successor),
+            (Code::UnknownPeer, refused),
+        ] {
+            let told = describe(code, &hello, &me);
+            assert!(told.contains(&me.incarnation.to_string()), "{told}");
+            assert!(told.ends_with("stop this process"), "{told}");
+        }
     }
 
     #[test]

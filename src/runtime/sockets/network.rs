@@ -268,6 +268,9 @@ impl Network {
             let client = self.remote(key);
             self.notices
                 .tell(Notice::TooMuchUnread, around.now_ns, &client);
+            if let Some(connection) = self.connections.find(key) {
+                listener::end_by_reset(&connection.socket);
+            }
             self.end(key, around);
         }
     }

@@ -1,4 +1,6 @@
-//! Keeps a connection to every peer that the shard wants: of two nodes the one with the smaller id dials.
+//! Keeps a connection to every peer that the shard wants: of two nodes the one with the smaller id dials. The other one
+//! dials only once after its start: the first may have given up so often that it waits long before it tries again, and
+//! replicas ask the others what they remember before they vote.
 //!
 //! ```text
 //!                     due                 address            connected
@@ -16,7 +18,7 @@
 //!
 //! The back-off has jitter, so that nodes that lost each other at the same time do not all retry at the same time.
 
-use crate::runtime::limits::{REASONS_TOLD_MAX, REDIAL_MAX, REDIAL_MIN};
+use crate::runtime::limits::{FIRST_DIAL, REASONS_TOLD_MAX, REDIAL_MAX, REDIAL_MIN};
 use crate::runtime::slots::Key;
 use crate::shard::{PeerAddress, PeerId};
 use margay_types::NodeId;
@@ -49,6 +51,8 @@ struct Link {
     found: Option<SocketAddr>,
     /// Its name is being looked up.
     is_looked_up: bool,
+    /// It was neither up nor dialed yet.
+    is_new: bool,
     /// The reasons that were logged since it was last up.
     told: Vec<String>,
 }
@@ -132,11 +136,17 @@ impl PeerLinks {
     /// Peers to dial now.
     pub(crate) fn take_due(&mut self, me: NodeId, now_ns: u64) -> Vec<Due> {
         let due = self.links.values_mut().filter(|link| {
-            let is_time = matches!(link.state, State::Waiting { until_ns } if until_ns <= now_ns);
-            is_time && me < link.wanted.peer.node
+            let State::Waiting { until_ns } = link.state else {
+                return false;
+            };
+            match me < link.wanted.peer.node {
+                true => until_ns <= now_ns,
+                false => link.is_new && until_ns + FIRST_DIAL_NS <= now_ns,
+            }
         });
         due.map(|link| {
             link.state = State::Resolving;
+            link.is_new = false;
             Due {
                 wanted: link.wanted.clone(),
                 at: link.found.take().or(link.last),
@@ -230,6 +240,7 @@ impl PeerLinks {
     pub(crate) fn on_up(&mut self, peer: PeerId, key: Key) -> Option<Dropped> {
         let link = self.links.get_mut(&peer)?;
         link.back_off_ns = REDIAL_MIN_NS;
+        link.is_new = false;
         link.told.clear();
         link.found = None;
         if link.state == State::Dialing(key) {
@@ -260,6 +271,7 @@ impl Link {
             last: None,
             found: None,
             is_looked_up: false,
+            is_new: true,
             told: Vec::new(),
         }
     }
@@ -278,6 +290,8 @@ impl State {
 const REDIAL_MIN_NS: u64 = REDIAL_MIN.as_nanos() as u64;
 #[expect(clippy::cast_possible_truncation, reason = "a second")]
 const REDIAL_MAX_NS: u64 = REDIAL_MAX.as_nanos() as u64;
+#[expect(clippy::cast_possible_truncation, reason = "milliseconds")]
+const FIRST_DIAL_NS: u64 = FIRST_DIAL.as_nanos() as u64;
 const _: () = assert!(REDIAL_MIN_NS < REDIAL_MAX_NS, "the back-off grows");
 
 /// Marsaglia's xorshift: enough to spread dials.
@@ -312,6 +326,23 @@ mod tests {
         let mut links = PeerLinks::new(7);
         links.set(nodes.iter().map(|node| address(*node)).collect(), 0);
         links
+    }
+
+    /// The smaller one may wait for up to a second, because it has tried in vain for long.
+    #[test]
+    fn the_greater_id_dials_once_after_its_start_if_the_other_does_not() {
+        let mut links = links(&[1, 2]);
+        let me = NodeId::new(3);
+        links.on_up(address(2).peer, Slots::new().insert(()));
+        assert!(
+            links.take_due(me, 0).is_empty(),
+            "the other one comes first"
+        );
+        let due = links.take_due(me, FIRST_DIAL_NS);
+        assert_eq!(due.len(), 1);
+        assert_eq!(due[0].wanted, address(1));
+        links.on_failed(address(1).peer, FIRST_DIAL_NS);
+        assert!(links.take_due(me, 10 * REDIAL_MAX_NS).is_empty());
     }
 
     #[test]

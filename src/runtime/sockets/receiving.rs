@@ -168,7 +168,9 @@ impl Network {
                 let text = format!("{}: {reason}", self.remote(key));
                 // The others tell it of its cluster next, or say themselves that it does not belong to theirs.
                 let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
-                if !is_blank {
+                // A shard that has just started learns its peers from the first one.
+                let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
+                if !is_blank && !is_early {
                     self.notices
                         .tell(Notice::HelloRefused, around.now_ns, &text);
                 }
@@ -203,8 +205,8 @@ impl Network {
             Err(code) => {
                 let reason = handshake::describe(code, hello, &me);
                 let text = format!("{}: {reason}", wanted.address);
-                let is_blank = hello.cluster.is_zero();
-                if !is_blank || self.links.keeps_failing(peer) {
+                let may_be_starting = hello.cluster.is_zero() || code == Code::UnknownPeer;
+                if !may_be_starting || self.links.keeps_failing(peer) {
                     self.notices
                         .tell(Notice::HelloRefused, around.now_ns, &text);
                 }

@@ -17,16 +17,17 @@ use crate::shard::links::address::PeerId;
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::question::Question;
 use crate::shard::links::seams::Seams;
-use crate::shard::node::versions::{Format, Versions};
+use crate::shard::node::versions::Versions;
 use crate::shard::requests::requester::Requester;
 use crate::shard::schedule::cold::ColdDone;
 use crate::shard::shard::Shard;
 use crate::storage::Disk;
-use crate::storage::node_manifest::NodeManifest;
+use crate::storage::node_manifest::{self, NodeManifest};
 use margay_raft::EntryKind;
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::system::{Directory, MachineVersions, MachinesRaise};
 use margay_wire::admin::{MachineOffer, Raise, Upgrade, UpgradeRequest};
+use margay_wire::genesis::Genesis;
 use margay_wire::refusal::Refusal;
 use std::rc::Rc;
 
@@ -52,7 +53,8 @@ impl<S: Seams> Shard<S> {
         }
         let machines = self.ask_system(&MachineVersions).unwrap_or_default();
         let versions = Versions { rules, machines };
-        if *self.means.versions != versions {
+        // A new replica of group 0 begins with the versions of its birth.
+        if *self.means.versions != versions && !versions.are_before(&self.means.versions) {
             self.tell_siblings(|| Word::Versions(versions.clone()));
             self.follow_versions(versions);
         }
@@ -64,6 +66,10 @@ impl<S: Seams> Shard<S> {
         self.means.versions = Rc::new(versions);
         if is_raised {
             self.tell_room(None);
+            self.tell_all_stamps();
+            for hosted in self.groups.values_mut() {
+                hosted.begin_healing(&mut self.means);
+            }
         }
         for (group, hosted) in self.groups.iter() {
             if hosted.reign.is_some() {
@@ -74,19 +80,21 @@ impl<S: Seams> Shard<S> {
 
     /// A record waits for the newest manifest format. Shard 0 writes the manifest and tells the other shards.
     pub(crate) fn raise_format(&mut self) {
-        if self.means.format != Format::Wanted {
+        let Some(wanted) = self.means.format.take_wanted() else {
             return;
-        }
+        };
         if self.facts.shard != ShardId::FIRST {
-            self.means.format = Format::First;
-            let word = SiblingMessage(Word::RaiseFormat);
+            let word = SiblingMessage(Word::RaiseFormat(wanted));
             self.means.send_sibling(ShardId::FIRST, word);
             return;
         }
-        // The files are absent while another change of the manifest is under way. The end of that change checks again.
-        if let Some(mut files) = self.manifest_files.take() {
-            files.raise_format();
-            self.write_manifest(files, self.manifest.clone());
+        match self.manifest_files.take() {
+            Some(mut files) => {
+                files.raise_format(wanted);
+                self.write_manifest(files, self.manifest.clone());
+            }
+            // Another change of the manifest is under way. A later turn checks again.
+            None => self.means.format.want(wanted),
         }
     }
 
@@ -94,8 +102,14 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn write_manifest(
         &mut self,
         mut files: crate::storage::manifest::ManifestFiles<S::Disk>,
-        manifest: NodeManifest,
+        mut manifest: NodeManifest,
     ) {
+        if files.format() >= node_manifest::format_of(Rules::HEALING)
+            && manifest.genesis.is_empty()
+            && let Some(genesis) = self.genesis_known()
+        {
+            manifest.genesis = genesis;
+        }
         let inbox = self.means.cold.clone();
         self.means.log.disk().clone().spawn(Box::pin(async move {
             let result = files.replace(manifest.encode()).await;
@@ -107,15 +121,47 @@ impl<S: Seams> Shard<S> {
         }));
     }
 
+    /// The genesis that group 0 was born with. It still names the nodes when group 0 is damaged or stopped, so the
+    /// other groups need not wait for its repair.
+    pub(crate) fn genesis_found(&self) -> Option<Genesis> {
+        let mut damaged = self.damaged.iter();
+        let damaged = damaged.find(|damaged| damaged.group == GroupId::SYSTEM);
+        let genesis = match self.groups.get(&GroupId::SYSTEM) {
+            Some(stopped) => &stopped.identity.description.options,
+            None => {
+                let found = damaged.and_then(|damaged| damaged.genesis.as_ref());
+                found.unwrap_or(&self.manifest.genesis)
+            }
+        };
+        Genesis::decode(genesis).ok()
+    }
+
+    /// The genesis, for the manifest.
+    fn genesis_known(&self) -> Option<Vec<u8>> {
+        let system = self.groups.get(&GroupId::SYSTEM);
+        let born = system.map(|system| system.identity.description.options.clone());
+        let genesis = born.or_else(|| self.founding.as_ref().map(Genesis::encode));
+        genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
+    }
+
+    /// A process of before did not write the genesis into the manifest.
+    pub(crate) fn keep_genesis(&mut self) {
+        let is_missing = self.manifest.genesis.is_empty() && self.genesis_known().is_some();
+        if is_missing
+            && self.means.format.knows(Rules::HEALING)
+            && let Some(files) = self.manifest_files.take()
+        {
+            self.write_manifest(files, self.manifest.clone());
+        }
+    }
+
     /// The manifest is durable: records that waited for its format may be written.
     pub(crate) fn follow_format(&mut self) {
-        let files = self.manifest_files.as_ref();
-        let is_newest = files.is_some_and(|files| {
-            files.format() == crate::storage::manifest::ManifestKind::Node.format()
-        });
-        if is_newest && self.means.format != Format::Newest {
-            self.means.format = Format::Newest;
-            self.tell_siblings(|| Word::FormatRaised);
+        let Some(written) = self.manifest_files.as_ref().map(|files| files.format()) else {
+            return;
+        };
+        if self.means.format.on_written(written) {
+            self.tell_siblings(|| Word::FormatRaised(written));
             self.go_on_with_founding();
         }
     }
@@ -205,14 +251,12 @@ impl<S: Seams> Shard<S> {
         // The version of group 0's machine follows the rules.
         let version = u32::from(raise.rules.number());
         if let Some(settings) = hosted.host.raised_settings(raise.rules, version) {
-            if means.format == Format::Newest {
+            if means.format.demand(raise.rules) {
                 let is_under_way = hosted.reign.as_ref();
                 let applied = hosted.host.applied_index();
                 if is_under_way.is_some_and(|reign| reign.housekeeping <= applied) {
                     hosted.append_housekeeping(means, EntryKind::Settings, &settings);
                 }
-            } else {
-                means.format = Format::Wanted;
             }
             return Ok(Vec::new());
         }

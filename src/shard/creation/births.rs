@@ -37,8 +37,9 @@ impl<S: Seams> Shard<S> {
     /// created, too, as a stopped one that the status names: other groups must not wait for it.
     pub(crate) fn make_room_for(&mut self, birth: &Birth) -> bool {
         let bytes = record::record_bytes(birth.created.encode().len());
+        let is_replaced = self.groups.contains_key(&birth.group);
         let log = &mut self.means.log;
-        log.group_count() < log.groups_max() && log.make_room(bytes)
+        (is_replaced || log.group_count() < log.groups_max()) && log.make_room(bytes)
     }
 
     /// Carries out the new creations in group 0 that have this node as a member. If there is no room for one, it and
@@ -48,7 +49,7 @@ impl<S: Seams> Shard<S> {
             return;
         };
         let applied = system.host.applied_index();
-        if applied <= self.births.taken_up_to {
+        if applied <= self.births.taken_up_to || self.origins.barred.is_some() {
             return;
         }
         let above = self.births.taken_up_to;
@@ -61,14 +62,14 @@ impl<S: Seams> Shard<S> {
         for creation in list.creations {
             let is_here = self.groups.contains_key(&creation.group)
                 || self.is_damaged(creation.group)
-                || self.births.has(creation.group)
-                || creation.created <= self.manifest.created_up_to;
+                || self.births.has(creation.group);
             if is_here || self.births.resume(creation.group) {
                 continue;
             }
             let Some(mut birth) = Birth::of_creation(&creation, self.means.node) else {
                 continue;
             };
+            birth.stamp(self.origins.stamp_of(birth.group));
             let keyspace = creation.keyspace;
             match &settings {
                 Some((known, settings)) if *known == keyspace => birth.put_in_force(settings),
@@ -110,7 +111,10 @@ impl<S: Seams> Shard<S> {
             return;
         };
         let mut manifest = self.manifest.clone();
-        manifest.created_up_to = manifest.created_up_to.max(created);
+        if created > manifest.created_up_to {
+            manifest.created_up_to = created;
+            manifest.created_stamp = self.origins.stamp_at(created);
+        }
         if let Some(genesis) = &self.founding
             && let Some(member) = genesis.member(self.facts.incarnation)
         {
@@ -168,21 +172,20 @@ impl<S: Seams> Shard<S> {
             .description
             .configuration()
             .ok_or(ShardError::Birth { group })?;
-        let host = birth
-            .description
-            .host(&self.registry, &birth.created.machine);
+        let host = birth.description.host_of(&self.registry, &birth.created);
         let host =
             host.unwrap_or_else(|error| Host::refused(&birth.created.machine, Index::ZERO, &error));
         let recovered = margay_raft::Recovered {
             configurations: vec![(Index::ZERO, configuration.clone())],
             ..margay_raft::Recovered::default()
         };
-        let replica = Replica::new(
+        let mut replica = Replica::new(
             birth.created.replica,
             Arc::clone(&self.raft_options),
             recovered,
             self.seed_of(group),
         );
+        replica.note_birth();
         let hosted = Hosted::new(
             birth.identity(),
             replica,

@@ -6,11 +6,10 @@
 use crate::limits::{OVERLOADED_RETRY_MS, WAITING_FOUNDERS_MAX};
 use crate::shard::links::seams::Seams;
 use crate::shard::node::birth::Birth;
-use crate::shard::node::versions::Format;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use crate::shard::under_way::claim::Held;
-use margay_types::{ClusterId, Rules};
+use margay_types::ClusterId;
 use margay_wire::admin::{Bootstrap, BootstrapAnswer, Claim, Claimed, read_request};
 use margay_wire::client::ResponseHead;
 use margay_wire::frame::Frame;
@@ -77,6 +76,13 @@ impl<S: Seams> Shard<S> {
         held.filter(|held| held.cluster != cluster && held.until_ns > self.means.now_ns)
     }
 
+    /// Another cluster that this node is becoming part of, or is reserved for.
+    pub(crate) fn wanted_elsewhere(&self, cluster: ClusterId) -> Option<(ClusterId, String)> {
+        let held = self.kept_for_another(cluster);
+        let held = held.map(|held| (held.cluster, held.name.clone()));
+        self.other_cluster(cluster).or(held)
+    }
+
     /// The cluster that this node belongs to or is joining, if it is a different one.
     fn other_cluster(&self, cluster: ClusterId) -> Option<(ClusterId, String)> {
         let (own, name) = if !self.manifest.cluster.is_zero() {
@@ -131,8 +137,7 @@ impl<S: Seams> Shard<S> {
         let Some(genesis) = &self.founding else {
             return;
         };
-        if genesis.rules() > Rules::FIRST && self.means.format != Format::Newest {
-            self.means.format = Format::Wanted;
+        if !self.means.format.demand(genesis.rules()) {
             return;
         }
         let incarnation = self.facts.incarnation;

@@ -3,5 +3,8 @@
 
 pub(crate) mod births;
 pub(crate) mod founding;
+pub(crate) mod invitations;
+pub(crate) mod origins;
+pub(crate) mod places;
 pub(crate) mod recovered;
 pub(crate) mod sibling_births;

@@ -16,7 +16,8 @@ impl<S: Seams> Shard<S> {
     /// Adds a replica that recovery found on the disk.
     pub(crate) fn add_recovered(&mut self, found: RecoveredReplica) {
         let group = found.group;
-        if found.description.created > self.manifest.created_up_to {
+        let is_first = found.description.is_first_member(found.created.replica);
+        if is_first && found.description.created > self.manifest.created_up_to {
             self.births.on_interrupted(Birth {
                 group,
                 created: found.created,
@@ -25,7 +26,8 @@ impl<S: Seams> Shard<S> {
             return;
         }
         let machine = found.created.machine.clone();
-        let host = host_of(&self.registry, (&machine, &found.description), found.host);
+        let birth = (&found.created, &found.description);
+        let host = host_of(&self.registry, birth, found.host);
         // If this binary lacks what the group needs, it refuses only this group and serves the others. The replica
         // still stores entries and votes.
         let host =
@@ -68,8 +70,13 @@ impl<S: Seams> Shard<S> {
         if let Some(home) = hosted.home() {
             hosted.replica.prefer(home);
         }
+        hosted.begin_healing(&mut self.means);
         hosted.set_alarm(&mut self.means);
+        if hosted.replica.commit_index() > hosted.host.applied_index() {
+            hosted.touch(&mut self.means);
+        }
         hosted.arrange_upkeep(&mut self.means);
+        self.origins.adopted.push(hosted.group());
         self.groups.insert(hosted.group(), Box::new(hosted));
     }
 
@@ -85,12 +92,12 @@ impl<S: Seams> Shard<S> {
 /// If this binary cannot run the group.
 fn host_of(
     registry: &Registry,
-    (machine, description): (&str, &Description),
+    (created, description): (&Created, &Description),
     checkpoint: Option<VecDeque<Vec<u8>>>,
 ) -> Result<Host, HostError> {
     match checkpoint {
         Some(pieces) => Host::restore_from(registry, &mut Stream::new(pieces.into_iter())),
-        None => description.host(registry, machine),
+        None => description.host_of(registry, created),
     }
 }
 
@@ -108,11 +115,7 @@ pub fn refusal_of(
         None => Base::of_birth(group, created),
     };
     let host = match base {
-        Ok(base) => host_of(
-            registry,
-            (&base.created.machine, &base.description),
-            base.host,
-        ),
+        Ok(base) => host_of(registry, (&base.created, &base.description), base.host),
         Err(error) => return Some(error.to_string()),
     };
     host.err().map(|error| error.to_string())

@@ -47,7 +47,9 @@ impl<S: Seams> Shard<S> {
             if self.births.resume(birth.group) {
                 continue;
             }
-            if self.is_damaged(birth.group) {
+            let is_replaced =
+                self.groups.contains_key(&birth.group) || self.births.has_invited_of(birth.group);
+            if is_replaced || self.is_damaged(birth.group) {
                 self.births.on_damaged_here(birth.group);
                 continue;
             }

@@ -4,3 +4,4 @@ pub mod boot;
 pub(crate) mod encoding;
 pub mod recovery;
 pub(crate) mod stream;
+pub(crate) mod thawing;

@@ -4,10 +4,10 @@
 use crate::shard::disk::stream::Stream;
 use crate::shard::node::birth::Description;
 use crate::storage::payload::Created;
-use crate::storage::recovery::{FoundCheckpoint, GroupStatus, Peers, RecoveredGroup};
+use crate::storage::recovery::{FoundCheckpoint, GroupStatus, Peers, RecoveredGroup, Wound};
 use crate::storage::{Disk, Log, StorageError, record};
 use margay_raft::{Configuration, Position, TermRun};
-use margay_types::{GroupId, Index, LogTime};
+use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Stamp};
 use std::collections::VecDeque;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -67,6 +67,7 @@ impl ReplicaError {
 }
 
 /// A replica as recovered from the log, ready to start.
+#[derive(Debug)]
 pub struct RecoveredReplica {
     pub(crate) group: GroupId,
     pub(crate) created: Created,
@@ -85,8 +86,18 @@ pub struct DamagedGroup {
     pub group: GroupId,
     /// What it lost, for operators.
     pub reason: String,
+    /// Is something lost? Otherwise another version can read it.
+    pub is_lost: bool,
+    /// Its number in the group, if it is known.
+    pub replica: Option<ReplicaNumber>,
     /// For group 0: the genesis, if it can still be read.
     pub genesis: Option<Vec<u8>>,
+    /// The entry of group 0 that created the group, and the group's stamp, if they can still be read.
+    pub origin: Option<(Index, Stamp)>,
+    /// Its group's members as it knew them last.
+    pub(crate) members: Option<Configuration>,
+    /// What a repair needs.
+    pub(crate) wound: Option<Box<Wound>>,
 }
 
 /// All replicas of a log, sorted by whether they can start.
@@ -111,7 +122,8 @@ impl RecoveredReplicas {
         peers: Peers,
     ) -> Result<Self, ReplicaError> {
         let mut found = Self::default();
-        for group in groups {
+        for mut group in groups {
+            let mut is_lost = true;
             let reason = match &group.status {
                 GroupStatus::Serves => match read_group(log, &group).await {
                     Ok(whole) => {
@@ -119,7 +131,10 @@ impl RecoveredReplicas {
                         continue;
                     }
                     Err(error) => match error.reach(peers) {
-                        Reach::Replica => error.to_string(),
+                        Reach::Replica => {
+                            is_lost = !matches!(error, ReplicaError::Unreadable { .. });
+                            error.to_string()
+                        }
                         Reach::Start => return Err(error),
                     },
                 },
@@ -127,24 +142,29 @@ impl RecoveredReplicas {
                     format!("entries {} to {}: {reason}", range.start(), range.end())
                 }
             };
+            let base = read_base(log, &group).await.ok();
+            let members = base.as_ref().and_then(|base| {
+                let known = (base.configuration.0, base.configuration.1.clone());
+                let all = configurations_from(group.group, known, &group.configurations);
+                all.ok()?.pop().map(|(_, members)| members)
+            });
+            let description = base.map(|base| base.description);
             found.damaged.push(DamagedGroup {
                 group: group.group,
                 reason,
-                genesis: read_genesis(log, &group).await,
+                is_lost,
+                replica: group.identity.map(|identity| identity.replica),
+                origin: description.as_ref().map(Description::origin),
+                // It names the nodes; without it the other groups here could not find their members.
+                genesis: description
+                    .filter(|_| group.group == GroupId::SYSTEM)
+                    .map(|description| description.options),
+                members,
+                wound: group.wound.take(),
             });
         }
         Ok(found)
     }
-}
-
-/// The genesis from the birth of a damaged group 0. It names the nodes; without it the other groups here could not find
-/// their members.
-async fn read_genesis<D: Disk>(log: &Log<D>, found: &RecoveredGroup) -> Option<Vec<u8>> {
-    if found.group != GroupId::SYSTEM {
-        return None;
-    }
-    let base = read_base(log, found).await;
-    base.ok().map(|base| base.description.options)
 }
 
 /// The state below all entries of a group that the log still has: its newest checkpoint, or its birth.
@@ -157,14 +177,17 @@ pub(crate) struct Base {
     checkpoint_bytes: u64,
 }
 
-async fn read_group<D: Disk>(
+/// Reads a replica that storage found whole. The log is needed only to make the future.
+pub(crate) fn read_group<D: Disk>(
     log: &Log<D>,
     found: &RecoveredGroup,
-) -> Result<RecoveredReplica, ReplicaError> {
+) -> impl Future<Output = Result<RecoveredReplica, ReplicaError>> + use<D> {
     let group = found.group;
     let checkpoint = found.checkpoint.as_ref().map(|it| it.pointer.at);
     let checkpoint = checkpoint.unwrap_or(Position::ZERO);
-    let base = read_base(log, found).await?;
+    let base = read_base(log, found);
+    let last_entry = last_log_time(log, group, checkpoint.index, found.last.index);
+    let changes = found.configurations.clone();
     let term_runs = found.term_runs.iter().map(|run| TermRun {
         first: run.first,
         term: run.term,
@@ -175,30 +198,47 @@ async fn read_group<D: Disk>(
         term_runs: term_runs.collect(),
         last_index: found.last.index,
         commit_index: checkpoint.index,
-        configurations: configurations_from(group, base.configuration, &found.configurations)?,
+        configurations: Vec::new(),
+        memory: found.recollections.clone(),
     };
-    let log_time_max = last_log_time(log, group, checkpoint.index, found.last.index).await?;
-    Ok(RecoveredReplica {
-        group,
-        created: base.created,
-        description: base.description,
-        raft,
-        host: base.host,
-        checkpoint_bytes: base.checkpoint_bytes,
-        log_time_max,
-    })
+    async move {
+        let base = base.await?;
+        let configurations = configurations_from(group, base.configuration, &changes)?;
+        Ok(RecoveredReplica {
+            group,
+            created: base.created,
+            description: base.description,
+            raft: margay_raft::Recovered {
+                configurations,
+                ..raft
+            },
+            host: base.host,
+            checkpoint_bytes: base.checkpoint_bytes,
+            log_time_max: last_entry.await?,
+        })
+    }
 }
 
-async fn read_base<D: Disk>(log: &Log<D>, found: &RecoveredGroup) -> Result<Base, ReplicaError> {
-    match &found.checkpoint {
-        Some(checkpoint) => {
-            let chunks = read_stream(log, found.group, checkpoint).await?;
-            Base::of_checkpoint(found.group, chunks)
+fn read_base<D: Disk>(
+    log: &Log<D>,
+    found: &RecoveredGroup,
+) -> impl Future<Output = Result<Base, ReplicaError>> + use<D> {
+    let (group, own) = (found.group, found.identity);
+    let created = found.created.as_ref().map(|(created, _)| created.clone());
+    let checkpoint = found.checkpoint.as_ref();
+    let stream = checkpoint.map(|checkpoint| read_stream(log, group, checkpoint));
+    async move {
+        let Some(stream) = stream else {
+            return Base::of_birth(group, created);
+        };
+        let mut base = Base::of_checkpoint(group, stream.await?)?;
+        // Another replica may have written the stream.
+        if let Some(own) = own {
+            base.created.incarnation = own.incarnation;
+            base.created.replica = own.replica;
+            base.created.recovery_number = own.recovery_number;
         }
-        None => {
-            let created = found.created.as_ref().map(|(created, _)| created.clone());
-            Base::of_birth(found.group, created)
-        }
+        Ok(base.completed(created.as_ref()))
     }
 }
 
@@ -214,12 +254,26 @@ impl Base {
             what: "the checkpoint",
         })?;
         Ok(Self {
-            created: stream.created,
-            description: stream.description,
-            configuration: stream.configuration,
+            created: stream.opening.created,
+            description: stream.opening.description,
+            configuration: stream.opening.configuration,
             host: Some(stream.host),
             checkpoint_bytes,
         })
+    }
+
+    /// Adds the settings of the birth, which a checkpoint leaves out, if the log still has the birth. A new replica
+    /// that is filled from the first entry begins with them.
+    fn completed(self, created: Option<&Created>) -> Self {
+        let description = created.and_then(|created| Description::decode(&created.description));
+        match (created, description) {
+            (Some(created), Some(description)) if created.replica == self.created.replica => Self {
+                created: created.clone(),
+                description,
+                ..self
+            },
+            (Some(_) | None, _) => self,
+        }
     }
 
     /// Decodes a birth. Fails if there is none.
@@ -263,41 +317,48 @@ fn configurations_from(
     Ok(configurations)
 }
 
-async fn read_stream<D: Disk>(
+fn read_stream<D: Disk>(
     log: &Log<D>,
     group: GroupId,
     checkpoint: &FoundCheckpoint,
-) -> Result<VecDeque<Vec<u8>>, ReplicaError> {
-    let pointer = &checkpoint.pointer;
+) -> impl Future<Output = Result<VecDeque<Vec<u8>>, ReplicaError>> + use<D> {
+    let pointer = checkpoint.pointer;
     let at = (group, pointer.at.index);
-    let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
-    for number in 0..pointer.chunks {
-        let chunk = log.load_chunk_at(at, number, checkpoint.chunk(number));
-        let chunk = chunk.await?;
-        hash.update(&chunk);
-        chunks.push_back(chunk);
+    let stored = (0..pointer.chunks).map(|number| (number, checkpoint.chunk(number)));
+    let stored = stored.map(|(number, place)| log.load_chunk_at(at, number, place));
+    let stored: Vec<_> = stored.collect();
+    async move {
+        let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
+        for chunk in stored {
+            let chunk = chunk.await?;
+            hash.update(&chunk);
+            chunks.push_back(chunk);
+        }
+        if hash.digest128().to_le_bytes() != pointer.stream_hash {
+            return Err(ReplicaError::OtherCheckpoint { group });
+        }
+        Ok(chunks)
     }
-    if hash.digest128().to_le_bytes() != pointer.stream_hash {
-        return Err(ReplicaError::OtherCheckpoint { group });
-    }
-    Ok(chunks)
 }
 
 /// The log time of the last entry above the checkpoint, where a leader continues. Zero if there is none.
-async fn last_log_time<D: Disk>(
+fn last_log_time<D: Disk>(
     log: &Log<D>,
     group: GroupId,
     checkpoint: Index,
     last: Index,
-) -> Result<LogTime, ReplicaError> {
-    if last <= checkpoint {
-        return Ok(LogTime::ZERO);
+) -> impl Future<Output = Result<LogTime, ReplicaError>> + use<D> {
+    let entry = (last > checkpoint).then(|| log.load(group, last, last, 1));
+    async move {
+        let Some(entry) = entry else {
+            return Ok(LogTime::ZERO);
+        };
+        let loaded = entry.await?;
+        let record = record::records(&loaded.bytes).next().and_then(Result::ok);
+        Ok(record
+            .and_then(|record| record.log_time())
+            .unwrap_or(LogTime::ZERO))
     }
-    let loaded = log.load(group, last, last, 1).await?;
-    let record = record::records(&loaded.bytes).next().and_then(Result::ok);
-    Ok(record
-        .and_then(|record| record.log_time())
-        .unwrap_or(LogTime::ZERO))
 }
 
 #[cfg(test)]

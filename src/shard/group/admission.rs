@@ -59,14 +59,29 @@ impl Hosted {
         means: &mut Means<S>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
+        let has_room = means.log.make_room(record::record_bytes(payload_bytes));
+        self.admit_if(has_room)
+    }
+
+    /// Is there room for one more entry that will free space? It may use the reserve of the log.
+    pub(crate) fn admit_with_reserve<S: Seams>(
+        &self,
+        means: &mut Means<S>,
+        payload_bytes: usize,
+    ) -> Result<(), Refusal> {
+        let bytes = record::record_bytes(payload_bytes);
+        let has_room = means.log.make_room(bytes) || means.log.make_room_for_upkeep(bytes);
+        self.admit_if(has_room)
+    }
+
+    fn admit_if(&self, has_room: bool) -> Result<(), Refusal> {
         let unapplied = self.stored_last.since(self.host.applied_index());
-        let is_full = unapplied >= PROPOSALS_MAX as u64;
-        if is_full || !means.log.make_room(record::record_bytes(payload_bytes)) {
-            return Err(Refusal::Overloaded {
-                retry_after_ms: OVERLOADED_RETRY_MS,
-            });
+        if has_room && unapplied < PROPOSALS_MAX as u64 {
+            return Ok(());
         }
-        Ok(())
+        Err(Refusal::Overloaded {
+            retry_after_ms: OVERLOADED_RETRY_MS,
+        })
     }
 
     /// Does the command's output fit into the caches of its session and of the group, whatever the commands under way

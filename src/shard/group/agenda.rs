@@ -50,13 +50,16 @@ impl Hosted {
                 Effect::Send { .. }
                 | Effect::SendAppend { .. }
                 | Effect::SaveHardState { .. }
+                | Effect::SaveMemory { .. }
                 | Effect::Truncate { .. }
                 | Effect::Store { .. }
                 | Effect::StoreOwn { .. } => {}
                 Effect::Commit { .. } | Effect::ReadReady { .. } | Effect::ReadRefused { .. } => {
                     applies = true;
                 }
-                Effect::RoleChanged { .. } | Effect::ConfigurationChanged { .. } => {
+                Effect::RoleChanged { .. }
+                | Effect::ConfigurationChanged { .. }
+                | Effect::StandingChanged { .. } => {
                     (sends, applies) = (true, true);
                 }
             }

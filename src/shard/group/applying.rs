@@ -16,10 +16,11 @@ use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Purpose;
 use crate::shard::schedule::cold::{ColdDone, LoadFor, Loading};
 use crate::shard::watch::news::News;
-use crate::shard::watch::slow_machine::{SLOW_APPLY_NS, SlowMachine};
+use crate::shard::watch::slow_machine::{BUDGET_NS, SLOW_APPLY_NS, SlowMachine};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Disk, Lent};
-use margay_machine::{Answers, Host, Input, Recipient, Stopped};
+use crate::storage::{Loaded, StorageError};
+use margay_machine::{Answers, Host, Input, Recipient, StopReason, Stopped};
 use margay_raft::{Applies, Configuration, EntryKind, Position};
 use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
@@ -37,6 +38,10 @@ impl Hosted {
     pub(crate) fn apply_committed<S: Seams>(&mut self, means: &mut Means<S>) {
         if self.can_apply() {
             self.apply_some(means);
+            // Timers that did not fit into these entries get the next one at once.
+            if self.has_house_changed && !self.can_apply() {
+                self.append_due_tick(means);
+            }
         }
         let term = self.replica.term();
         let are_answered = self.reads.answer_ready(&self.host, term, means);
@@ -78,18 +83,55 @@ impl Hosted {
             means.loads.wait(self.group());
             return;
         }
+        self.load(means, (first, last), LoadFor::Apply);
+    }
+
+    /// Reads some of these entries from disk. The caller has taken a place among the loads.
+    pub(crate) fn load<S: Seams>(
+        &self,
+        means: &mut Means<S>,
+        (first, last): (Index, Index),
+        purpose: LoadFor,
+    ) {
         let load = means
             .log
             .load(self.group(), first, last, APPLY_BYTES_PER_TURN);
         let (group, inbox) = (self.group(), means.cold.clone());
+        let replica = self.replica.number();
         means.log.disk().spawn(Box::pin(async move {
             let result = load.await;
             inbox.push(ColdDone::Loaded {
                 group,
-                purpose: LoadFor::Apply,
+                replica,
+                purpose,
                 result,
             });
         }));
+    }
+
+    /// Something was read from the log for this replica.
+    pub(crate) fn on_loaded<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        purpose: LoadFor,
+        result: Result<Loaded, StorageError>,
+    ) {
+        match (purpose, result) {
+            (LoadFor::Skips, result) => self.on_skips_loaded(means, result),
+            (LoadFor::Apply, Ok(records)) => {
+                self.on_committed_loaded(means, records.bytes);
+            }
+            (LoadFor::Append { to, append }, Ok(records)) => {
+                self.on_piece_loaded(means, to, append, &records);
+            }
+            (LoadFor::Stream { to, number }, result) => {
+                self.on_chunk_loaded(means, (to, number), result);
+            }
+            (LoadFor::Apply, Err(error)) => self.on_unreadable(means, &error),
+            (LoadFor::Append { to, append }, Err(_)) => {
+                self.on_piece_unreadable(means, to, &append);
+            }
+        }
     }
 
     /// Committed entries have been read from disk.
@@ -111,11 +153,12 @@ impl Hosted {
     /// Applies whole records up to the commit index, while the turn has time. The records may begin at or before the
     /// applied index; applied ones are skipped. Returns the bytes of the records that are done.
     fn apply_records<S: Seams>(&mut self, means: &mut Means<S>, bytes: &[u8]) -> usize {
-        let mut answers = std::mem::take(&mut means.answers);
+        let mut answers = means.answers.take().unwrap_or_default();
         let (mut applied_bytes, mut since_ns) = (0, means.clock.now_ns());
         // Waiting for a processor long ago must not excuse a slow entry now.
         if since_ns - means.waited.1 >= SLOW_APPLY_NS {
-            means.take_waited_ns(since_ns);
+            means.take_waited_ns();
+            since_ns = means.waited.1;
         }
         for entry in record::lent_records(bytes) {
             if entry.index() > self.replica.commit_index()
@@ -131,7 +174,10 @@ impl Hosted {
                 let took_ns = now_ns.saturating_sub(since_ns);
                 since_ns = now_ns;
                 means.apply_ns_left = means.apply_ns_left.saturating_sub(took_ns);
-                self.on_applied_in(means, entry.index(), took_ns);
+                if took_ns >= BUDGET_NS {
+                    self.on_applied_in(means, &entry, took_ns);
+                    since_ns = means.waited.1;
+                }
             }
             let entry_bytes = entry.bytes().len();
             applied_bytes += entry_bytes;
@@ -140,7 +186,7 @@ impl Hosted {
                 means.apply_bytes_left = 0;
             }
         }
-        means.answers = answers;
+        means.answers = Some(answers);
         applied_bytes
     }
 
@@ -159,8 +205,12 @@ impl Hosted {
         };
         match applied {
             Ok(()) => {
-                self.end_attachments(means, answers);
                 self.route_answers(means, index, answers);
+                self.end_attachments(means, answers);
+                for (session, _) in answers.events() {
+                    self.send_events(means, *session);
+                }
+                self.has_house_changed |= answers.has_changed_timers();
                 self.after_apply(means, entry.position(), (view.kind, view.payload));
             }
             Err(stopped) => self.on_stopped(means, stopped),
@@ -171,8 +221,12 @@ impl Hosted {
     /// on other replicas; the next leader of the group knows the outcome.
     pub(crate) fn on_stopped<S: Seams>(&mut self, means: &mut Means<S>, stopped: Stopped) {
         means.news.tell(News::of_stopped(self.group(), &stopped));
+        if stopped.reason == StopReason::SkipCameLate {
+            self.give_up_checkpoint(means);
+        }
         self.stopped = Some(Box::new(stopped));
         self.replica.set_applies(Applies::Stopped);
+        self.refuse_waits(means);
         let Some(reign) = &mut self.reign else { return };
         for requester in reign.waiters.take_all() {
             means.refuse(requester, self.head(), &Refusal::StoppedMachine);
@@ -193,6 +247,8 @@ impl Hosted {
                 let configuration = configuration.expect("the core took it into force");
                 self.applied_configuration = (at.index, configuration);
             }
+            // A corrected binary would carry out the skipped callback, if it had to apply that entry again.
+            EntryKind::Skip => self.bytes_since_checkpoint += self.checkpoints.trigger_bytes(),
             // Commands only postpone the expiry of their session, so they never make the upkeep due earlier.
             EntryKind::CommandPlain | EntryKind::CommandKeeping => return,
             EntryKind::NoOp
@@ -201,7 +257,6 @@ impl Hosted {
             | EntryKind::Expire
             | EntryKind::Refresh
             | EntryKind::Tick
-            | EntryKind::Skip
             | EntryKind::Settings => {}
         }
         self.has_house_changed = true;
@@ -209,10 +264,12 @@ impl Hosted {
 
     /// Detaches ended sessions from the connections of this node, whether or not it leads: a client may have attached
     /// its session here before it went to another leader.
-    fn end_attachments<S: Seams>(&self, means: &mut Means<S>, answers: &Answers) {
+    fn end_attachments<S: Seams>(&mut self, means: &mut Means<S>, answers: &Answers) {
         for answer in answers.iter() {
             if let Recipient::Ended { session } = answer.recipient {
                 means.attachments.on_ended(self.group(), session);
+                self.listeners.sessions.remove(&session);
+                self.end_waits_for(means, session, u64::MAX);
             }
         }
     }
@@ -221,10 +278,11 @@ impl Hosted {
     fn route_answers<S: Seams>(&mut self, means: &mut Means<S>, index: Index, answers: &Answers) {
         let term = self.replica.term();
         let Some(reign) = &mut self.reign else { return };
-        let requester = reign.waiters.take_appended(index, |_| {
+        let mut requester = reign.waiters.take_appended(index, |_| {
             unreachable!("every appended entry that somebody waits for is applied in order")
         });
         for answer in answers.iter() {
+            let Some(reign) = &mut self.reign else { return };
             let head = ResponseHead {
                 term,
                 index: answer.index,
@@ -232,19 +290,17 @@ impl Hosted {
             };
             match answer.recipient {
                 Recipient::Command { session, sequence } => {
+                    let may_wait = !answers.events().is_empty() || answer.index != index;
+                    let waits = may_wait && self.host.awaited(session, sequence).is_some();
                     let attached = reign.waiters.take_attached((session, sequence));
                     for to in requester.into_iter().chain(attached) {
-                        respond(means, to, head, &answer);
+                        match waits {
+                            true => self.answer_when_received(means, to, (session, sequence)),
+                            false => respond(means, to, head, &answer),
+                        }
                     }
                     if leaves_number_free(answer.code) {
-                        reign.sequencing.forget(session);
-                        // The later commands of the session that were counted are not applied either, and some may be
-                        // in no log.
-                        let applied = self.host.session(session).map(|view| view.applied);
-                        let next = applied.unwrap_or(SequenceNumber::new(0)).next();
-                        for to in reign.waiters.take_attached_of(session) {
-                            means.refuse(to, head, &Refusal::NextIs { sequence: next });
-                        }
+                        self.forget_numbers(means, session, head);
                     }
                 }
                 Recipient::WithoutSession => {
@@ -274,11 +330,28 @@ impl Hosted {
                     for to in reign.waiters.take_attached_of(session) {
                         respond(means, to, head, &answer);
                     }
-                    if let Some(to) = requester.filter(|to| to.purpose == Purpose::Close) {
+                    if let Some(to) = requester.take_if(|to| to.purpose == Purpose::Close) {
                         means.answer(to, head, &[]);
                     }
                 }
             }
+        }
+    }
+
+    /// A command was not applied when its turn came. The later ones of its session that were counted are not applied
+    /// either, and some may be in no log.
+    fn forget_numbers<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        session: SessionId,
+        head: ResponseHead,
+    ) {
+        let Some(reign) = &mut self.reign else { return };
+        reign.sequencing.forget(session);
+        let applied = self.host.session(session).map(|view| view.applied);
+        let next = applied.unwrap_or(SequenceNumber::new(0)).next();
+        for to in reign.waiters.take_attached_of(session) {
+            means.refuse(to, head, &Refusal::NextIs { sequence: next });
         }
     }
 
@@ -287,20 +360,17 @@ impl Hosted {
     pub(crate) fn on_applied_in<S: Seams>(
         &mut self,
         means: &mut Means<S>,
-        index: Index,
+        entry: &RecordView<'_>,
         took_ns: u64,
     ) {
-        if took_ns < SLOW_APPLY_NS {
-            return;
-        }
-        let now_ns = means.clock.now_ns();
-        let took_ns = took_ns.saturating_sub(means.take_waited_ns(now_ns));
-        if took_ns < SLOW_APPLY_NS {
+        let took_ns = took_ns.saturating_sub(means.take_waited_ns());
+        let is_slow = took_ns >= SLOW_APPLY_NS;
+        if !is_slow && (took_ns < BUDGET_NS || !self.overruns.count(means.now_ns)) {
             return;
         }
         let (machine, _) = self.host.machine();
-        let last = News::of_slow_machine(self.group(), machine, index, took_ns);
-        if SlowMachine::count(&mut self.slow, &last, means.now_ns) {
+        let last = News::of_slow_machine(self.group(), machine, &name_of(entry), took_ns);
+        if !is_slow || SlowMachine::count(&mut self.slow, &last, means.now_ns) {
             means.news.tell(last);
         }
     }
@@ -316,5 +386,15 @@ fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
         attachment: AttachmentNumber::NONE,
         incarnation,
         window: u32::from(host.limits().window),
+    }
+}
+
+/// The index of an entry, and what it does.
+fn name_of(entry: &RecordView<'_>) -> String {
+    let (index, view) = (entry.index(), entry.entry().expect("the log lends entries"));
+    match Input::decode(view.kind.number(), view.payload) {
+        Ok(Input::Command(command)) => format!("{index} (command {})", command.operation),
+        Ok(Input::Tick) => format!("{index} (timers)"),
+        _ => format!("{index} ({:?})", view.kind).to_lowercase(),
     }
 }

@@ -87,6 +87,12 @@ impl Heard {
         }
     }
 
+    /// Had this member the same results up to an index?
+    pub(crate) fn is_equal(&self, voter: ReplicaNumber, up_to: Index) -> bool {
+        let mut equal = self.equal.iter();
+        equal.any(|(member, index)| *member == voter && *index >= up_to)
+    }
+
     /// Decides which chain is right, by a majority of the voters.
     pub(crate) fn judge(
         &self,
@@ -97,10 +103,7 @@ impl Heard {
         let Some(known) = &self.difference else {
             return Verdict::Wait;
         };
-        let is_equal = |voter: &ReplicaNumber| {
-            let mut equal = self.equal.iter();
-            equal.any(|(member, up_to)| member == voter && *up_to >= known.index)
-        };
+        let is_equal = |voter: &ReplicaNumber| self.is_equal(*voter, known.index);
         let chain = |voter: &ReplicaNumber| {
             let mut others = known.others.iter();
             let other = others.find(|(member, _)| member == voter);

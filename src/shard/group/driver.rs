@@ -15,7 +15,7 @@ use crate::storage::{Entries, Lent, NewEntry};
 use margay_raft::{
     AppendEntries, Effect, EntryKind, EntryView, Message, Proposed, Replica, WriteId,
 };
-use margay_types::{Index, ReplicaNumber, Ticks};
+use margay_types::{Index, ReplicaNumber, Rules, Ticks};
 use smallvec::SmallVec;
 
 /// Entries that the log lent for a request to one member. The next member gets the same ones if it needs the same
@@ -31,6 +31,10 @@ impl Hosted {
     /// behaves as if it had received each tick in time.
     pub(crate) fn catch_up<S: Seams>(&mut self, means: &mut Means<S>) {
         let tick = means.alarms.tick();
+        if self.kin.is_aside() {
+            self.counted_tick = tick;
+            return;
+        }
         if self.rest.is_resting {
             self.wake(means);
         }
@@ -116,7 +120,7 @@ impl Hosted {
 
     /// The next tick at which the core must do more than count, or at which all leaders send heartbeats.
     fn due_tick<S: Seams>(&self, means: &Means<S>) -> u64 {
-        if self.rest.is_resting {
+        if self.rest.is_resting || self.kin.is_aside() {
             return u64::MAX;
         }
         let due = self.counted_tick + u64::from(self.replica.ticks_until_due());
@@ -137,6 +141,20 @@ impl Hosted {
         self.touch(means);
     }
 
+    /// There is a new connection to the node of that member.
+    pub(crate) fn on_connected<S: Seams>(&mut self, means: &mut Means<S>, member: ReplicaNumber) {
+        if !self.replica.has_asked_all() {
+            self.step(means, |core, effects| core.on_connected(member, effects));
+        }
+    }
+
+    /// All nodes know how to find out who forgot something. They do from now on.
+    pub(crate) fn begin_healing<S: Seams>(&mut self, means: &mut Means<S>) {
+        if means.versions.rules >= Rules::HEALING {
+            self.step(means, Replica::begin_healing);
+        }
+    }
+
     /// A message from another member arrived.
     pub(crate) fn on_message<S: Seams>(
         &mut self,
@@ -146,7 +164,11 @@ impl Hosted {
     ) {
         let wants_checkpoint =
             matches!(&message, Message::HeartbeatResponse(answer) if answer.wants_checkpoint);
+        let is_heard = matches!(&message, Message::HeartbeatResponse(_));
         self.step(means, |core, effects| core.step(from, message, effects));
+        if is_heard && self.is_state_needed_by(from) {
+            means.upkeep.add(self.group());
+        }
         if wants_checkpoint && let Some(reign) = &mut self.reign {
             reign.asked_for_checkpoint = true;
             means.upkeep.add(self.group());
@@ -168,7 +190,7 @@ impl Hosted {
             return;
         }
         self.catch_up(means);
-        let has_room = means.make_room_for_append(records);
+        let has_room = means.make_room_for_append(self.group(), records);
         self.step_with(means, records, |core, effects| match has_room {
             true => core.on_append(from, append, &entries, effects),
             false => core.on_append_without_room(from, append, &entries, effects),
@@ -259,6 +281,11 @@ impl Hosted {
                 let written = means.log.save_hard_state(group, hard_state, write);
                 means.note(written);
             }
+            Effect::SaveMemory { ref memory } => {
+                if !means.save_recollections(group, memory) {
+                    self.replica.on_memory_dropped();
+                }
+            }
             Effect::Truncate { write, from } => {
                 let written = means.log.truncate(group, from, write);
                 means.note(written);
@@ -283,6 +310,11 @@ impl Hosted {
             Effect::SendAppend { to, append } => self.send_append(means, to, append, lent),
             Effect::ReadReady { read, index } => self.reads.on_ready(read, index),
             Effect::ReadRefused { read, .. } => self.on_read_refused(means, read),
+            Effect::StandingChanged { .. } => {
+                if let Some(news) = self.news_of_standing() {
+                    means.news.tell(news);
+                }
+            }
             Effect::Commit { .. }
             | Effect::RoleChanged { .. }
             | Effect::ConfigurationChanged { .. } => {}

@@ -164,6 +164,7 @@ impl Hosted {
         append: AppendEntries,
     ) {
         let (group, id) = (self.group(), self.feed_id(to));
+        let replica = self.replica.number();
         let feed = self.feed_to(to).expect("a piece is read for a feed");
         feed.is_waiting = true;
         if !means.loads.try_begin_for_follower() {
@@ -177,13 +178,14 @@ impl Hosted {
             let result = load.await;
             inbox.push(ColdDone::Loaded {
                 group,
+                replica,
                 purpose: LoadFor::Append { to, append },
                 result,
             });
         }));
     }
 
-    fn feed_id(&self, to: ReplicaNumber) -> FeedId {
+    pub(crate) fn feed_id(&self, to: ReplicaNumber) -> FeedId {
         FeedId {
             group: self.group(),
             to,
@@ -193,12 +195,14 @@ impl Hosted {
 
     /// A feed has got what it waited for: a turn, or a place to read.
     pub(crate) fn on_feed_place<S: Seams>(&mut self, means: &mut Means<S>, id: FeedId) {
-        if self.replica.term() == id.term
-            && let Some(feed) = self.feed_to(id.to)
-        {
+        if self.replica.term() != id.term {
+            return;
+        }
+        if let Some(feed) = self.feed_to(id.to) {
             feed.is_waiting = false;
             self.go_on_feeding(means, id.to);
         }
+        self.on_stream_place(means, id.to);
     }
 
     /// The node of these members can be reached again. Entries that were appended in the meantime are no reason to

@@ -13,21 +13,26 @@
 use crate::limits::TRANSFER_SILENCE_TICKS;
 use crate::shard::group::chains::Told;
 use crate::shard::group::checkpoints::Checkpoints;
+use crate::shard::group::kin::Kin;
 use crate::shard::group::leading::reign::Reign;
 use crate::shard::group::means::Means;
 use crate::shard::group::members::Members;
 use crate::shard::group::reads::Reads;
+use crate::shard::group::streams::incoming::Incoming;
 use crate::shard::links::seams::Seams;
 use crate::shard::node::birth::Identity;
+use crate::shard::requests::listeners::Listeners;
 use crate::shard::requests::requester::Requester;
 use crate::shard::requests::sequencing::Sequencing;
 use crate::shard::schedule::agenda::OnAgenda;
 use crate::shard::schedule::cold::Loading;
 use crate::shard::schedule::log_clock::Observed;
 use crate::shard::schedule::rest::Rest;
+use crate::shard::schedule::skips::Skips;
 use crate::shard::schedule::stay::Stay;
 use crate::shard::schedule::upkeep;
-use crate::shard::watch::slow_machine::SlowMachine;
+use crate::shard::watch::news::News;
+use crate::shard::watch::slow_machine::{Overruns, SlowMachine};
 use crate::storage::{Lent, StorageError, record};
 use margay_machine::{CommandView, Host, StopReason, Stopped};
 use margay_raft::{Configuration, MemberProgress, Replica};
@@ -57,6 +62,7 @@ pub(crate) struct Hosted {
     pub(crate) alarm_tick: u64,
     /// The nodes of the members, from the configuration in force.
     pub(crate) members: Members,
+    pub(crate) kin: Kin,
     pub(crate) replica: Replica,
     pub(crate) reads: Reads,
     pub(crate) checkpoints: Checkpoints,
@@ -89,7 +95,20 @@ pub(crate) struct Hosted {
     pub(crate) is_outvoted: bool,
     /// Entries that took too long to apply.
     pub(crate) slow: Option<SlowMachine>,
+    pub(crate) overruns: Overruns,
     pub(crate) rest: Rest,
+    /// A sender that no configuration here has, and its node: a member that was added later than the last entry here.
+    stranger: Option<(ReplicaNumber, NodeId)>,
+    /// The state that this replica receives, if its log lacks what the others have released.
+    pub(crate) incoming: Option<Box<Incoming>>,
+    /// No state is received before this time, because the last one found no room.
+    pub(crate) refill_after_ns: u64,
+    /// Was the last state that the leader offered from before the entry that stopped the machine?
+    pub(crate) needs_newer_state: bool,
+    /// The sessions that get their events from here.
+    pub(crate) listeners: Listeners,
+    /// The search for the skip of a callback that has failed.
+    pub(crate) skips: Skips,
 }
 
 impl Hosted {
@@ -107,6 +126,7 @@ impl Hosted {
         let checkpoints = Checkpoints::of_birth(host.rules() > Rules::FIRST);
         Self {
             group: identity.group,
+            kin: Kin::new(identity.description.stamp),
             identity,
             replica,
             host,
@@ -131,8 +151,49 @@ impl Hosted {
             told: Told::default(),
             is_outvoted: false,
             slow: None,
+            overruns: Overruns::default(),
             rest: Rest::default(),
+            stranger: None,
+            incoming: None,
+            refill_after_ns: 0,
+            needs_newer_state: false,
+            listeners: Listeners::default(),
+            skips: Skips::default(),
         }
+    }
+
+    /// Another replica takes the place of this one, or its group is deleted.
+    pub(crate) fn end<S: Seams>(mut self, means: &mut Means<S>) {
+        self.leave(means);
+        let bytes = self.state_bytes();
+        means.drop_apart(self.host, bytes);
+    }
+
+    /// Takes part in nothing any more. Everybody who waits here is told.
+    pub(crate) fn leave<S: Seams>(&mut self, means: &mut Means<S>) {
+        let (head, group) = (self.head(), self.group());
+        self.end_streams(means, |_, _| true);
+        self.refuse_waits(means);
+        if let Some(mut ended) = self.reign.take() {
+            let (leader, term) = (None, self.replica.term());
+            for requester in ended.waiters.take_all() {
+                means.refuse(requester, head, &Refusal::LeadershipLost { leader, term });
+            }
+        }
+        self.reads.end(head, means);
+        if let Some(writing) = &self.checkpoints.writing {
+            writing.flow.is_given_up.set(true);
+        }
+        means.attachments.on_replica_ended(group);
+        means.agenda.forget(group);
+        means.upkeep.forget(group, self.upkeep_ns);
+        means.loads.forget(group);
+        means.unread.retain(|unread| *unread != group);
+    }
+
+    /// How much the state has, or may have by now.
+    pub(crate) fn state_bytes(&self) -> u64 {
+        self.checkpoints.newest_bytes + self.bytes_since_checkpoint
     }
 
     /// The id of the group.
@@ -154,11 +215,22 @@ impl Hosted {
         }
     }
 
-    /// The node of a member, according to the configurations that this replica knows.
+    /// What operators should know if others do not count on this replica.
+    pub(crate) fn news_of_standing(&self) -> Option<News> {
+        let by = self.replica.evidence().and_then(|it| self.node_of(it.by));
+        News::of_standing(self.group(), &self.replica, by)
+    }
+
+    /// The node of a member, according to the configurations that this replica knows. A replica that is set aside knows
+    /// nobody.
     pub(crate) fn node_of(&self, number: ReplicaNumber) -> Option<NodeId> {
+        if self.kin.is_aside() {
+            return None;
+        }
         let node = self.members.node_of(number);
         debug_assert_eq!(node, self.replica.configuration().node_of(number));
-        node
+        let stranger = || self.stranger.filter(|(known, _)| *known == number);
+        node.or_else(|| stranger().map(|(_, node)| node))
     }
 
     /// The node of the leader, if it is known.
@@ -168,13 +240,30 @@ impl Hosted {
             .and_then(|leader| self.node_of(leader))
     }
 
-    /// Is this message addressed to this replica, and does it come from the node of the sending member? The node is not
-    /// checked if the sender is unknown: a new replica does not know the members yet.
-    pub(crate) fn accepts(&self, envelope: &Envelope, node: NodeId) -> bool {
-        envelope.to == self.replica.number()
-            && self
-                .node_of(envelope.from)
-                .is_none_or(|known| known == node)
+    /// Is this message addressed to this replica, does it mean the same group, and does it come from the node of the
+    /// sending member? A replica that is behind may not know the sender yet. It remembers the node for its answer.
+    pub(crate) fn accepts(&mut self, envelope: &Envelope, node: NodeId) -> bool {
+        if envelope.to != self.replica.number() || !self.kin.is_same(node) {
+            return false;
+        }
+        let known = self.members.node_of(envelope.from);
+        if known.is_none() {
+            self.stranger = Some((envelope.from, node));
+        }
+        known.is_none_or(|known| known == node)
+    }
+
+    /// Breaks the rule on purpose: takes what a node says for the word of its first member.
+    #[cfg(feature = "mutants")]
+    pub(crate) fn counted_as(&self, from: ReplicaNumber) -> ReplicaNumber {
+        let configuration = self.replica.configuration();
+        let mut members = configuration.members();
+        let node = configuration.node_of(from);
+        let first = members.find(|member| Some(member.node) == node);
+        match first.filter(|_| mutant::is(Mutant::CountedByNode)) {
+            Some(first) => first.number,
+            None => from,
+        }
     }
 
     /// Committed entries cannot be read from disk. The machine stops, and `status` names the group. If the read was
@@ -218,6 +307,8 @@ impl Hosted {
         if self.reign.as_ref().map(|reign| reign.term) == led {
             return;
         }
+        self.end_streams(means, |_, _| true);
+        self.refuse_waits(means);
         if let Some(mut ended) = self.reign.take() {
             let refusal = Refusal::LeadershipLost {
                 leader: self.leader_node(),
@@ -320,7 +411,13 @@ impl Hosted {
             || self.owes_chain()
             || self.has_divergence()
             || self.replays_without_versions()
-            || (leads && (self.stopped.is_some() || self.wants_checkpoint(false)))
+            || self.incoming.is_some()
+            || self.listeners.waiting_count() > 0
+            || !self.listeners.behind.is_empty()
+            || self.awaits_skip()
+            || self.streamed_from().is_some()
+            || (leads
+                && (self.stopped.is_some() || self.wants_checkpoint(false) || self.is_replacing()))
     }
 
     /// Does the periodic upkeep, which no event triggers. `holds_room` means that entries of this group prevent the log
@@ -329,7 +426,12 @@ impl Hosted {
         self.catch_up(means);
         self.reads.expire(self.head(), means);
         self.ask_for_maps(means);
+        self.send_events_behind(means);
+        self.end_late_waits(means);
+        self.look_after_skips(means);
         self.hand_over_if_stopped(means);
+        self.look_after_streams(means);
+        self.look_after_incoming(means);
         self.release_entries(means);
         self.go_on_with_checkpoint(means);
         if holds_room {
@@ -342,6 +444,7 @@ impl Hosted {
         }
         self.ask_for_checkpoint(holds_room || self.replays_without_versions());
         self.raise_versions(means);
+        self.go_on_replacing(means);
         self.tell_chain(means);
         self.settle_divergence(means);
     }
@@ -362,7 +465,7 @@ impl Hosted {
             .replica
             .progress()
             .filter(|member| configuration.is_voter(member.number))
-            .filter(|member| member.number != self.replica.number())
+            .filter(|member| member.number != self.replica.number() && !member.is_fenced)
             .filter(|member| member.silent.number() < TRANSFER_SILENCE_TICKS && is_fit(member))
             .max_by_key(|member| member.match_index);
         let Some(to) = best.map(|member| member.number) else {

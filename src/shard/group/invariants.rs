@@ -106,7 +106,7 @@ impl Hosted {
 
     /// The alarm rings no later than the core is due.
     fn check_alarm<S: Seams>(&self, means: &Means<S>) {
-        if self.on_agenda.sends() {
+        if self.on_agenda.sends() || self.kin.is_aside() {
             return;
         }
         let (group, now) = (self.group(), means.alarms.tick());

@@ -1,6 +1,7 @@
 //! What all groups of a shard share: the log, the outputs, the clock and reusable buffers.
 
-use crate::limits::SHARD_APPLY_BYTES_PER_TURN;
+use crate::limits::{DROPPED_AT_ONCE_BYTES_MAX, SHARD_APPLY_BYTES_PER_TURN};
+use crate::shard::disk::thawing::{self, Arrived, NotRead};
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::exit::Exit;
@@ -21,11 +22,12 @@ use crate::shard::schedule::feed_pace::{FeedId, FeedPace};
 use crate::shard::schedule::log_clock::Observed;
 use crate::shard::schedule::upkeep::Upkeep;
 use crate::shard::watch::news::Newsroom;
+use crate::storage::ChunkReader;
 use crate::storage::record::{RecordKind, RecordView};
 use crate::storage::{Disk, Log, Room, StorageError};
-use margay_machine::{Answers, LimitsLayout, Registry};
+use margay_machine::{Answers, Host, LimitsLayout, Registry, Settings};
 use margay_raft::{Effect, EntryKind};
-use margay_types::{GroupId, NodeId, ShardId};
+use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
 use std::rc::Rc;
@@ -85,6 +87,8 @@ pub(crate) struct Means<S: Seams> {
     pub(crate) loads: Loads,
     /// Encoders of large states that are running.
     pub(crate) encoders: Encoders,
+    /// Threads that read states which arrived.
+    pub(crate) readers: Encoders,
     /// The versions that groups should have.
     pub(crate) versions: Rc<Versions>,
     /// The log format that may be written.
@@ -96,7 +100,7 @@ pub(crate) struct Means<S: Seams> {
     /// Effects of the current step. Empty between steps.
     pub(crate) effects: Vec<Effect>,
     /// Answers of the entry that is being applied. Empty between entries.
-    pub(crate) answers: Answers,
+    pub(crate) answers: Option<Box<Answers>>,
     /// Groups that have work at the end of the turn.
     pub(crate) agenda: Agenda,
     /// The time that machines may still apply in this turn, in nanoseconds.
@@ -143,12 +147,13 @@ impl<S: Seams> Means<S> {
             cold: ColdInbox::default(),
             loads: Loads::default(),
             encoders: Encoders::default(),
+            readers: Encoders::default(),
             registry: registry.clone(),
             versions: Rc::default(),
             format: Format::default(),
             feed_pace: FeedPace::default(),
             effects: Vec::new(),
-            answers: Answers::new(),
+            answers: None,
             maps_due: Vec::new(),
             waits_for_clients: false,
             unread: Vec::new(),
@@ -198,6 +203,27 @@ impl<S: Seams> Means<S> {
         }
     }
 
+    /// Reads a checkpoint apart from the loop. The result comes back as what `done` makes of it.
+    pub(crate) fn thaw(
+        &self,
+        chunks: ChunkReader<S::Disk>,
+        done: impl FnOnce(Result<Box<Arrived>, NotRead>) -> ColdDone<S::Disk> + 'static,
+    ) {
+        let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
+        let (registry, readers) = (self.registry.clone(), self.readers.clone());
+        self.log.disk().spawn(Box::pin(async move {
+            let result = match readers.begin(&disk).await {
+                Ok(()) => {
+                    let result = thawing::read(&disk, registry, chunks).await;
+                    readers.end();
+                    result
+                }
+                Err(_) => Err(NotRead::GivenUp),
+            };
+            inbox.push(done(result.map(Box::new)));
+        }));
+    }
+
     /// Sends a message to another shard of this node.
     pub(crate) fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage) {
         self.outbox.send_sibling(shard, message);
@@ -211,14 +237,45 @@ impl<S: Seams> Means<S> {
         }
     }
 
-    /// Makes room for entries from a leader. Returns whether they may be accepted. None are accepted at the hard mark:
-    /// the rest of the log is reserved for the writes that free room.
-    pub(crate) fn make_room_for_append(&mut self, records: &[RecordView<'_>]) -> bool {
+    /// Drops a state. What was frozen shares it, so a large one can be dropped on another thread.
+    pub(crate) fn drop_apart(&mut self, host: Host, bytes: u64) {
+        if bytes < DROPPED_AT_ONCE_BYTES_MAX {
+            return;
+        }
+        if let Ok(frozen) = host.freeze() {
+            drop(host);
+            let disk = self.log.disk().clone();
+            self.log.disk().spawn(Box::pin(async move {
+                // Without a thread it is dropped here.
+                let _ = disk.aside(Box::new(move || drop(frozen))).await;
+            }));
+        }
+    }
+
+    /// Writes down what a replica remembers of the other members. This must not cost the room that others need, and
+    /// earlier binaries must not find it. Returns whether it was possible.
+    pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
+        let can = self.format.demand(Rules::HEALING) && self.log.make_room(recollections.len());
+        if can {
+            let written = self.log.save_recollections(group, recollections.to_vec());
+            self.note(written);
+        }
+        can
+    }
+
+    /// Makes room for entries from a leader. Returns whether they may be accepted. At the hard mark, the rest of the
+    /// log is reserved for the writes that free room. Those of group 0 may do that: they delete keyspaces.
+    pub(crate) fn make_room_for_append(
+        &mut self,
+        group: GroupId,
+        records: &[RecordView<'_>],
+    ) -> bool {
         let bytes = records.iter().map(|record| record.bytes().len()).sum();
-        records.is_empty()
-            || (self.log.room() < Room::Hard
-                && self.log.make_room(bytes)
-                && self.knows_format_of(records))
+        let log = &mut self.log;
+        let has_room = records.is_empty()
+            || (log.room() < Room::Hard && log.make_room(bytes))
+            || (group == GroupId::SYSTEM && log.make_room_for_upkeep(bytes));
+        has_room && self.knows_format_of(records)
     }
 
     /// Resets the limits in bytes and time that machines may apply.
@@ -228,10 +285,11 @@ impl<S: Seams> Means<S> {
     }
 
     /// How long the thread has waited for a processor since the last call, in nanoseconds.
-    pub(crate) fn take_waited_ns(&mut self, now_ns: u64) -> u64 {
+    pub(crate) fn take_waited_ns(&mut self) -> u64 {
         let (before_ns, _) = self.waited;
         let waited_ns = self.clock.waited_ns();
-        self.waited = (waited_ns, now_ns);
+        // The thread often loses its processor in that very call. The next entry must not be charged for it.
+        self.waited = (waited_ns, self.clock.now_ns());
         waited_ns.saturating_sub(before_ns)
     }
 
@@ -244,15 +302,13 @@ impl<S: Seams> Means<S> {
 impl<S: Seams> Means<S> {
     /// Does the log format allow these entries of a leader?
     pub(crate) fn knows_format_of(&mut self, records: &[RecordView<'_>]) -> bool {
-        let is_new = |record: &RecordView<'_>| {
-            record.kind() == RecordKind::Entry(EntryKind::Settings)
-                && record
-                    .entry()
-                    .is_some_and(|entry| entry.payload.len() != size_of::<LimitsLayout>())
-        };
-        self.format == Format::Newest || !records.iter().any(is_new) || {
-            self.format = Format::Wanted;
-            false
-        }
+        // Entries of the first rules have only limits.
+        let settings = records.iter().filter_map(|record| {
+            let is_settings = record.kind() == RecordKind::Entry(EntryKind::Settings);
+            let payload = record.entry().filter(|_| is_settings)?.payload;
+            (payload.len() != size_of::<LimitsLayout>()).then_some(payload)
+        });
+        let rules = settings.map(|it| Settings::decode(it).map_or(Rules::NEWEST, |it| it.rules));
+        rules.max().is_none_or(|rules| self.format.demand(rules))
     }
 }

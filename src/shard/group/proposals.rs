@@ -22,7 +22,6 @@ use margay_raft::{EntryKind, ProposeError};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, SequenceNumber, SessionId};
-use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 
 impl Hosted {
@@ -48,11 +47,7 @@ impl Hosted {
         payload: &[u8],
     ) -> Result<(), Refusal> {
         self.check_serving()?;
-        if payload.len() > COMMAND_BYTES_MAX {
-            let bytes_max = u32::try_from(COMMAND_BYTES_MAX).expect("a limit below 4 GiB");
-            return Err(Refusal::CommandTooLarge { bytes_max });
-        }
-        let header = CommandView::decode(payload).map_err(|_| Refusal::BadOperation)?;
+        let header = header_of(payload)?;
         if header.session != Some(attachment.session) {
             return Err(Refusal::BadRequest);
         }
@@ -69,6 +64,29 @@ impl Hosted {
             }
             Place::Gap { next } => Err(Refusal::NextIs { sequence: next }),
         }
+    }
+
+    /// A command of level `None`. It is appended as often as it arrives.
+    pub(crate) fn try_loose_command<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        to: Requester,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        self.check_serving()?;
+        let header = header_of(payload)?;
+        if header.session.is_some() {
+            return Err(Refusal::BadRequest);
+        }
+        self.admit(means, payload.len())?;
+        if !self.host.takes_loose_commands() || self.host.check_decoded(&header).is_err() {
+            return Err(Refusal::BadOperation);
+        }
+        let index = self.append(means, EntryKind::CommandPlain, payload)?;
+        let reign = self.reign.as_mut().expect("a replica that appends leads");
+        reign.door.on_taken();
+        reign.waiters.push(index, to, payload.len(), means.now_ns);
+        Ok(())
     }
 
     /// Checks that this replica can serve commands: it leads, and its machine applies.
@@ -184,22 +202,8 @@ impl Hosted {
     ) -> Result<(), Refusal> {
         let has_applied_own_term = self.has_applied_own_term();
         match self.host.outcome(session, sequence) {
-            Outcome::Decided {
-                index,
-                event_counter,
-                code,
-                output,
-            } => {
-                let term = self.replica.term();
-                let head = ResponseHead {
-                    term,
-                    index,
-                    events: event_counter,
-                };
-                match refusal_of(code, output) {
-                    None => means.answer(to, head, output),
-                    Some(refusal) => means.refuse(to, head, &refusal),
-                }
+            Outcome::Decided { .. } => {
+                self.answer_when_received(means, to, (session, sequence));
                 Ok(())
             }
             Outcome::Gone if has_applied_own_term => Err(Refusal::OutputGone),
@@ -223,4 +227,12 @@ impl Hosted {
             }
         }
     }
+}
+
+fn header_of(payload: &[u8]) -> Result<CommandView<'_>, Refusal> {
+    if payload.len() > COMMAND_BYTES_MAX {
+        let bytes_max = u32::try_from(COMMAND_BYTES_MAX).expect("a limit below 4 GiB");
+        return Err(Refusal::CommandTooLarge { bytes_max });
+    }
+    CommandView::decode(payload).map_err(|_| Refusal::BadOperation)
 }

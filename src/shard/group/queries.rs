@@ -15,7 +15,7 @@ use crate::shard::group::means::Means;
 use crate::shard::group::reads::Question;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
-use margay_raft::ReadId;
+use margay_raft::{ReadId, Standing};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, OperationId, SequenceNumber, SessionId};
@@ -35,6 +35,12 @@ impl Hosted {
             let refusal = Refusal::Overloaded {
                 retry_after_ms: OVERLOADED_RETRY_MS,
             };
+            means.refuse(to, self.head(), &refusal);
+            return;
+        }
+        if self.replica.standing() != Standing::Whole {
+            // What this replica has applied may be older than what was answered here before.
+            let refusal = self.not_leader();
             means.refuse(to, self.head(), &refusal);
             return;
         }

@@ -138,11 +138,21 @@ impl Reads {
 
     /// Refuses the queries that have waited too long.
     pub(crate) fn expire<S: Seams>(&mut self, head: ResponseHead, means: &mut Means<S>) {
-        let now_ns = means.now_ns;
+        self.refuse_until(means.now_ns, head, means);
+    }
+
+    /// Refuses all queries, because the replica ends.
+    pub(crate) fn end<S: Seams>(&mut self, head: ResponseHead, means: &mut Means<S>) {
+        let maps = std::mem::take(&mut self.leaderless);
+        means.maps_due.extend(maps.into_iter().map(|it| it.to));
+        self.refuse_until(u64::MAX, head, means);
+    }
+
+    fn refuse_until<S: Seams>(&mut self, until_ns: u64, head: ResponseHead, means: &mut Means<S>) {
         let refusal = Refusal::NotReady {
             retry_after_ms: NOT_READY_RETRY_MS,
         };
-        let is_late = |question: &Question| question.deadline_ns <= now_ns;
+        let is_late = |question: &Question| question.deadline_ns <= until_ns;
         for (_, late) in self
             .unconfirmed
             .extract_if(.., |_, question| is_late(question))

@@ -19,6 +19,7 @@ use margay_machine::{
 use margay_raft::EntryKind;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
+use margay_types::{LogTime, Overflow};
 use margay_types::{Rules, SequenceNumber, SessionId};
 use margay_wire::client::{Attach, Attached, Attachment as AttachmentNumber, KeepAliveItem};
 use margay_wire::code::Code;
@@ -36,8 +37,9 @@ impl Hosted {
         means: &mut Means<S>,
         to: Requester,
         open: &margay_wire::client::Open,
+        overflow: Overflow,
     ) {
-        if let Err(refusal) = self.try_open(means, to, open) {
+        if let Err(refusal) = self.try_open(means, to, open, overflow) {
             means.refuse(to, self.head(), &refusal);
         }
     }
@@ -47,10 +49,18 @@ impl Hosted {
         means: &mut Means<S>,
         to: Requester,
         open: &margay_wire::client::Open,
+        overflow: Overflow,
     ) -> Result<(), Refusal> {
         self.check_serving()?;
         if !(SESSION_TIMEOUT_MS_MIN..=SESSION_TIMEOUT_MS_MAX).contains(&open.timeout_ms) {
             return Err(Refusal::BadRequest);
+        }
+        if overflow != Overflow::default() && self.host.rules() < Rules::EVENTS {
+            return Err(if self.has_applied_own_term() {
+                Refusal::BadRequest
+            } else {
+                NOT_READY
+            });
         }
         if self.has_applied_own_term() && !self.host.has_place_for(open.client) {
             // Without this check, a client that keeps trying would make a full group write every refusal into its log.
@@ -62,7 +72,7 @@ impl Hosted {
             // Under later rules, the entry itself keeps the session alive.
             self.on_heard(means, session);
         }
-        let payload = Open::new(open.client, open.attempt, open.timeout_ms);
+        let payload = Open::new(open.client, open.attempt, open.timeout_ms).with_overflow(overflow);
         self.admit_upkeep(means, payload.as_bytes().len())?;
         let index = self.append(means, EntryKind::Open, payload.as_bytes())?;
         let reign = self.reign.as_mut().expect("a replica that appends leads");
@@ -106,6 +116,10 @@ impl Hosted {
     /// that has applied the session's opening can do this, not only the leader.
     fn bind(&self, attach: &Attach) -> Result<(Attachment, SequenceNumber), Refusal> {
         let session = attach.session;
+        if attach.incarnation != self.recovery_number() {
+            // An operator let the group continue without its quorum.
+            return Err(Refusal::UnknownSession);
+        }
         let Some(view) = self.host.session(session) else {
             // A session's number is the index of the entry that opened it. If that index is applied here and the
             // session does not exist, it has ended. Above the applied index it may exist, even if this replica does not
@@ -117,7 +131,7 @@ impl Hosted {
                 NOT_READY
             });
         };
-        if attach.incarnation != self.recovery_number() || view.client != attach.client {
+        if view.client != attach.client {
             return Err(Refusal::UnknownSession);
         }
         let attachment = Attachment {
@@ -232,15 +246,17 @@ impl Hosted {
         self.reign.as_ref().is_some_and(is_free)
             && self.has_applied_own_term()
             && self.stopped.is_none()
+            && !self.kin.is_aside()
     }
 
-    /// When the next refresh or expiry is due, in observed time. Always later than this turn.
+    /// When the next refresh, expiry or tick is due, in observed time. Always later than this turn.
     pub(crate) fn sessions_due(&self, observed_ns: u64) -> u64 {
-        let Some(reign) = self.reign.as_ref().filter(|_| self.may_keep_house()) else {
+        let Some(reign) = &self.reign else {
             return upkeep::NEVER;
         };
         let due = [reign.keep_alives.due_at(), self.host.next_due()];
-        let due = due.into_iter().flatten().min();
+        let due = due.into_iter().flatten().filter(|_| self.may_keep_house());
+        let due = due.chain(self.tick_due()).min();
         due.map_or(upkeep::NEVER, |due| {
             reign.clock.observed_at(due).max(observed_ns + 1)
         })
@@ -251,6 +267,7 @@ impl Hosted {
     pub(crate) fn keep_house<S: Seams>(&mut self, means: &mut Means<S>) {
         self.upkeep_ns = upkeep::NEVER;
         self.keep_sessions(means);
+        self.append_due_tick(means);
         self.has_house_changed = true;
         self.arrange_upkeep(means);
     }
@@ -261,13 +278,30 @@ impl Hosted {
         }
         self.catch_up(means);
         let Some(reign) = &mut self.reign else { return };
+        if let Some(callback) = reign.skip_again.take() {
+            return self.append_housekeeping(means, EntryKind::Skip, callback.as_bytes());
+        }
         let now = reign.clock.now(means.observed);
-        let due_at = reign.keep_alives.due_at();
-        // Keep-alives are only taken from the collection when they can be written to the log.
-        if due_at.is_some_and(|at| at <= now) && !self.can_refresh(means) {
+        let is_due = reign.keep_alives.due_at().is_some_and(|at| at <= now);
+        if is_due && !self.try_refresh(means, now) {
             return;
         }
-        let Some(reign) = &mut self.reign else { return };
+        let Some(reign) = &self.reign else { return };
+        let mut due = Vec::new();
+        self.host
+            .due_for_expiry(now, EXPIRIES_PER_ENTRY_MAX, &reign.keep_alives, &mut due);
+        let expired: Vec<SessionNumber> = due.into_iter().map(SessionNumber::new).collect();
+        if !expired.is_empty() {
+            self.append_housekeeping(means, EntryKind::Expire, expired.as_bytes());
+        }
+    }
+
+    /// Writes the refresh entry that is due. Returns `false` if the log cannot take it; then the keep-alives stay.
+    pub(crate) fn try_refresh<S: Seams>(&mut self, means: &mut Means<S>, now: LogTime) -> bool {
+        let can_refresh = self.can_refresh(means);
+        let Some(reign) = self.reign.as_mut().filter(|_| can_refresh) else {
+            return false;
+        };
         let mut refreshes = Vec::new();
         reign
             .keep_alives
@@ -276,16 +310,13 @@ impl Hosted {
         if mutant::is(Mutant::KeepAlivesUnwritten) {
             refreshes.clear();
         }
-        let mut due = Vec::new();
-        self.host
-            .due_for_expiry(now, EXPIRIES_PER_ENTRY_MAX, &reign.keep_alives, &mut due);
-        let expired: Vec<SessionNumber> = due.into_iter().map(SessionNumber::new).collect();
-        if !refreshes.is_empty() {
-            self.append_housekeeping(means, EntryKind::Refresh, refreshes.as_bytes());
+        if !refreshes.is_empty()
+            && let Ok(index) = self.append(means, EntryKind::Refresh, refreshes.as_bytes())
+            && let Some(reign) = &mut self.reign
+        {
+            reign.refresh = index;
         }
-        if !expired.is_empty() {
-            self.append_housekeeping(means, EntryKind::Expire, expired.as_bytes());
-        }
+        true
     }
 
     fn can_refresh<S: Seams>(&self, means: &mut Means<S>) -> bool {

@@ -4,12 +4,13 @@ use crate::shard::group::hosted::Hosted;
 use crate::shard::group::means::Means;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::seams::Seams;
+use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::{Purpose, Requester};
 use crate::shard::shard::Shard;
 use margay_types::{GroupId, Term};
 use margay_wire::client::{
     Attachment as AttachmentNumber, Detached, ResponseHead, attach, close, command, keep_alive,
-    open, query, write_detached,
+    listen, loose_command, open_with_overflow, query, write_detached,
 };
 use margay_wire::code::Code;
 use margay_wire::frame::{Frame, FrameKind};
@@ -88,6 +89,8 @@ impl<S: Seams> Shard<S> {
         };
         let taken = match frame.kind {
             FrameKind::Command => self.on_command(to, frame.body),
+            FrameKind::Listen => self.on_listen(to, frame.body),
+            FrameKind::LooseCommand => self.on_loose_command(to, frame.body),
             FrameKind::Query => self.on_query(to, frame.body),
             FrameKind::Open => self.on_open(to, frame.body),
             FrameKind::Attach => self.on_attach(to, frame.body),
@@ -100,7 +103,12 @@ impl<S: Seams> Shard<S> {
             | FrameKind::KeyspaceList
             | FrameKind::Status
             | FrameKind::Chain
-            | FrameKind::Upgrade => {
+            | FrameKind::Upgrade
+            | FrameKind::GroupMembers
+            | FrameKind::KeyspaceDelete
+            | FrameKind::NodeReplace
+            | FrameKind::GroupSkip
+            | FrameKind::ReplicaRecover => {
                 self.on_operator_frame(connection, frame);
                 Ok(())
             }
@@ -109,6 +117,12 @@ impl<S: Seams> Shard<S> {
             | FrameKind::PeerChains
             | FrameKind::PeerRoom
             | FrameKind::PeerRest
+            | FrameKind::PeerInvitation
+            | FrameKind::PeerStamps
+            | FrameKind::PeerStream
+            | FrameKind::PeerPleas
+            | FrameKind::PeerPlaces
+            | FrameKind::PeerMissing
             | FrameKind::Response
             | FrameKind::Event => Err(Refusal::BadRequest),
         };
@@ -117,15 +131,31 @@ impl<S: Seams> Shard<S> {
         }
     }
 
+    /// The session that has this number on the requester's connection.
+    fn attached(&self, to: Requester, number: AttachmentNumber) -> Result<Attachment, Refusal> {
+        let found = self.means.attachments.find(to.connection, number.0);
+        found.ok_or(Refusal::UnknownAttachment)
+    }
+
     fn on_command(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
         let command = command(body).map_err(|_| Refusal::BadRequest)?;
-        let attachment = self
-            .means
-            .attachments
-            .find(to.connection, command.attachment.0);
-        let attachment = attachment.ok_or(Refusal::UnknownAttachment)?;
+        let attachment = self.attached(to, command.attachment)?;
         let (hosted, means) = self.enter(attachment.group)?;
         hosted.on_command(means, to, &attachment, command.payload);
+        Ok(())
+    }
+
+    fn on_loose_command(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
+        let command = loose_command(body).map_err(|_| Refusal::BadRequest)?;
+        let (hosted, means) = self.group_of_clients(command.group)?;
+        hosted.try_loose_command(means, to, command.payload)
+    }
+
+    fn on_listen(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
+        let listen = listen(body).map_err(|_| Refusal::BadRequest)?;
+        let attachment = self.attached(to, listen.attachment)?;
+        let (hosted, means) = self.enter(attachment.group)?;
+        hosted.on_listen(means, to.connection, attachment.session, &listen);
         Ok(())
     }
 
@@ -134,11 +164,7 @@ impl<S: Seams> Shard<S> {
         let session = if query.attachment == AttachmentNumber::NONE {
             None
         } else {
-            let attachment = self
-                .means
-                .attachments
-                .find(to.connection, query.attachment.0);
-            let attachment = attachment.ok_or(Refusal::UnknownAttachment)?;
+            let attachment = self.attached(to, query.attachment)?;
             (attachment.group == query.group)
                 .then_some(Some(attachment.session))
                 .ok_or(Refusal::BadRequest)?
@@ -152,9 +178,9 @@ impl<S: Seams> Shard<S> {
     }
 
     fn on_open(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
-        let open = open(body).map_err(|_| Refusal::BadRequest)?;
+        let (open, overflow) = open_with_overflow(body).map_err(|_| Refusal::BadRequest)?;
         let (hosted, means) = self.group_of_clients(open.group)?;
-        hosted.on_open(means, to, &open);
+        hosted.on_open(means, to, &open, overflow);
         Ok(())
     }
 
@@ -167,11 +193,7 @@ impl<S: Seams> Shard<S> {
 
     fn on_close(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
         let close = close(body).map_err(|_| Refusal::BadRequest)?;
-        let attachment = self
-            .means
-            .attachments
-            .find(to.connection, close.attachment.0);
-        let attachment = attachment.ok_or(Refusal::UnknownAttachment)?;
+        let attachment = self.attached(to, close.attachment)?;
         let (hosted, means) = self.enter(attachment.group)?;
         hosted.on_close(means, to, &attachment);
         Ok(())

@@ -15,11 +15,11 @@ use margay_wire::admin::system::{
     SpreadKeyspaces, SystemCommand, SystemQuery,
 };
 use margay_wire::admin::{
-    Chain, ChainLink, ChainRequest, Formation, KeyspaceCreate, KeyspaceCreateSpread,
-    KeyspaceCreated, KeyspaceDetails, KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest,
-    KeyspaceRefusal, LeaderHint, Map, MapGroup, MapRequest, NodeInfo, NodeInfoRequest, Request,
-    SlotMap, SlotMapRequest, Spread, SpreadCreated, StatusRequest, UpgradeRequest, read_request,
-    write_answer,
+    Chain, ChainLink, ChainRequest, Formation, GroupSkip, KeyspaceCreate, KeyspaceCreateSpread,
+    KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails, KeyspaceDetailsRequest,
+    KeyspaceList, KeyspaceListRequest, KeyspaceRefusal, LeaderHint, Map, MapGroup, MapRequest,
+    NodeInfo, NodeInfoRequest, ReplicaReplace, Request, SlotMap, SlotMapRequest, Spread,
+    SpreadCreated, StatusRequest, UpgradeRequest, read_request, write_answer,
 };
 use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
 use margay_wire::frame::{Frame, FrameKind};
@@ -52,20 +52,41 @@ impl<S: Seams> Shard<S> {
             FrameKind::Chain => self.answer_with(to, frame, |shard, asked: ChainRequest| {
                 shard.chain(asked.group)
             }),
+            FrameKind::KeyspaceDelete => self.on_keyspace_delete(to, frame),
             FrameKind::Map => self.on_map(to, frame),
             FrameKind::Upgrade => read_request::<UpgradeRequest>(frame.body)
                 .map_err(|_| Refusal::BadRequest)
                 .and_then(|asked| self.on_upgrade(to, &asked)),
+            FrameKind::GroupMembers => {
+                self.answer_with(to, frame, |shard, asked: ReplicaReplace| {
+                    let (hosted, means) = shard.enter(asked.group)?;
+                    hosted.replace(means, &asked)
+                })
+            }
+            FrameKind::GroupSkip => self.answer_with(to, frame, |shard, asked: GroupSkip| {
+                let (hosted, means) = shard.enter(asked.group)?;
+                hosted.skip(means, &asked)
+            }),
+            FrameKind::NodeReplace => self.on_node_replace(to, frame.body),
+            FrameKind::ReplicaRecover => self.answer_with(to, frame, Self::recover_replica),
             FrameKind::PeerAppend
             | FrameKind::PeerMessages
             | FrameKind::PeerChains
             | FrameKind::PeerRoom
             | FrameKind::PeerRest
+            | FrameKind::PeerInvitation
+            | FrameKind::PeerStamps
+            | FrameKind::PeerStream
+            | FrameKind::PeerPleas
+            | FrameKind::PeerPlaces
+            | FrameKind::PeerMissing
             | FrameKind::Open
             | FrameKind::Attach
             | FrameKind::Command
             | FrameKind::Query
             | FrameKind::KeepAlive
+            | FrameKind::Listen
+            | FrameKind::LooseCommand
             | FrameKind::Close
             | FrameKind::Response
             | FrameKind::Event => Err(Refusal::BadRequest),
@@ -164,6 +185,17 @@ impl<S: Seams> Shard<S> {
         self.send_answer::<KeyspaceCreateSpread>(to, &answer)
     }
 
+    /// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied.
+    fn on_keyspace_delete(&mut self, to: Requester, frame: &Frame<'_>) -> Result<(), Refusal> {
+        let asked = read_request::<KeyspaceDelete>(frame.body).map_err(|_| Refusal::BadRequest)?;
+        self.demand_system_leader()?;
+        if self.rules() >= Rules::HEALING {
+            return self.propose_to_system(Some(to), &asked);
+        }
+        let needed = KeyspaceDeleted::RulesNeeded(Rules::HEALING);
+        self.send_answer::<KeyspaceDelete>(to, &needed)
+    }
+
     /// The settings for the groups of a new keyspace. Refuses if there is no room for the groups, or if a different
     /// keyspace has the same name.
     fn settings_of_new(
@@ -210,13 +242,19 @@ impl<S: Seams> Shard<S> {
         if !is_known || !self.registry.can_begin_with(&asked.machine, version) {
             return Err(KeyspaceRefusal::UnknownMachine);
         }
-        let wanted = (self.rules(), version);
-        let settings = self
-            .registry
-            .first_settings(&asked.machine, &asked.options, wanted);
-        settings
-            .map_err(unknown)?
-            .ok_or(KeyspaceRefusal::BadOptions)
+        let settings_of = |version| {
+            let wanted = (self.rules(), version);
+            let settings = self
+                .registry
+                .first_settings(&asked.machine, &asked.options, wanted);
+            settings.map_err(unknown)
+        };
+        let settings = match settings_of(version)? {
+            // Only a newer version may have these options.
+            None if asked.machine_version <= 1 && in_force.is_none() => settings_of(newest)?,
+            settings => settings,
+        };
+        settings.ok_or(KeyspaceRefusal::BadOptions)
     }
 
     /// Proposes a command to group 0. The request, if there is one, is answered when the command is applied.
@@ -230,7 +268,11 @@ impl<S: Seams> Shard<S> {
         margay_wire::admin::encode(&mut payload, command).map_err(|_| Refusal::BadRequest)?;
         self.demand_system_leader()?;
         let (hosted, means) = self.enter_system()?;
-        hosted.admit(means, payload.len())?;
+        if C::IS_UPKEEP {
+            hosted.admit_with_reserve(means, payload.len())?;
+        } else {
+            hosted.admit(means, payload.len())?;
+        }
         let index = hosted.append(means, EntryKind::CommandPlain, &payload)?;
         let reign = hosted.reign.as_mut().expect("a replica that appends leads");
         if let Some(to) = to {

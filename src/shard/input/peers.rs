@@ -23,11 +23,15 @@ impl<S: Seams> Shard<S> {
     pub fn on_peer_up(&mut self, peer: PeerId, life: ProcessLife) {
         self.wake_groups_with(peer);
         self.means.peers.on_up(peer);
+        // Nothing about a group may leave before its stamp.
+        self.tell_stamps(peer);
         self.tell_room(Some(peer));
+        self.tell_places(peer);
         for (group, hosted) in self.groups.iter_mut() {
             if self.means.peers.peer_of(peer.node, group) != peer {
                 continue;
             }
+            hosted.kin.forget(peer.node);
             let numbers: Vec<_> = hosted
                 .replica
                 .configuration()
@@ -37,11 +41,12 @@ impl<S: Seams> Shard<S> {
                 .collect();
             hosted.on_followers_back(&numbers, self.means.now_ns);
             hosted.tell_chain_again(&mut self.means, peer.node);
-            if hosted.peer_lives.insert(peer.node, life) == Some(life) {
-                continue;
-            }
+            let is_new_life = hosted.peer_lives.insert(peer.node, life) != Some(life);
             for number in numbers {
-                hosted.on_new_life(&mut self.means, number);
+                if is_new_life {
+                    hosted.on_new_life(&mut self.means, number);
+                }
+                hosted.on_connected(&mut self.means, number);
             }
         }
     }
@@ -67,20 +72,37 @@ impl<S: Seams> Shard<S> {
                     if hosted.accepts(&envelope, peer.node)
                         && self.means.peers.peer_of(peer.node, envelope.group) == peer
                     {
-                        hosted.on_message(&mut self.means, envelope.from, message);
+                        let from = envelope.from;
+                        #[cfg(feature = "mutants")]
+                        let from = hosted.counted_as(from);
+                        hosted.on_message(&mut self.means, from, message);
                         self.go_on_if_many();
+                    } else if hosted.kin.is_untold(peer.node) {
+                        self.ask_for_stamps(&[envelope.group]);
+                    } else if envelope.to > hosted.replica.number() && hosted.kin.is_same(peer.node)
+                    {
+                        self.mendings.outdated.insert(envelope.group);
                     }
                 }
             }
             FrameKind::PeerChains => self.on_chains(peer, frame.body),
             FrameKind::PeerRoom => self.on_peer_room(peer, frame.body),
             FrameKind::PeerRest => self.on_peer_rest(peer, frame.body),
+            FrameKind::PeerInvitation => self.on_invitation(peer, frame.body),
+            FrameKind::PeerStamps => self.on_peer_stamps(peer, frame.body),
+            FrameKind::PeerStream => self.on_peer_stream(peer, frame.body),
+            FrameKind::PeerPleas => self.on_pleas(peer, frame.body),
+            FrameKind::PeerPlaces => self.on_places(frame.body),
+            FrameKind::PeerMissing => self.on_missing(peer, frame.body),
             // Peers send no other kinds of frames.
             FrameKind::Open
             | FrameKind::Attach
             | FrameKind::Command
             | FrameKind::Query
             | FrameKind::KeepAlive
+            | FrameKind::Listen
+            | FrameKind::LooseCommand
+            | FrameKind::GroupSkip
             | FrameKind::Close
             | FrameKind::Map
             | FrameKind::Response
@@ -91,7 +113,22 @@ impl<S: Seams> Shard<S> {
             | FrameKind::KeyspaceList
             | FrameKind::Status
             | FrameKind::Chain
-            | FrameKind::Upgrade => {}
+            | FrameKind::Upgrade
+            | FrameKind::GroupMembers
+            | FrameKind::KeyspaceDelete
+            | FrameKind::NodeReplace
+            | FrameKind::ReplicaRecover => {}
+        }
+    }
+
+    fn on_peer_stream(&mut self, peer: PeerId, body: &[u8]) {
+        let Ok(word) = peer::stream(body) else { return };
+        let group = word.envelope.group;
+        if let Some(hosted) = self.groups.get_mut(&group)
+            && hosted.accepts(&word.envelope, peer.node)
+            && self.means.peers.peer_of(peer.node, group) == peer
+        {
+            hosted.on_stream(&mut self.means, &word);
         }
     }
 

@@ -16,15 +16,14 @@ use crate::shard::links::address::ConnectionId;
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
-use crate::shard::node::versions::Format;
 use crate::shard::shard::Shard;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, ShardId};
-use margay_wire::admin::{ChainRequest, read_request};
+use margay_wire::admin::{ChainRequest, GroupSkip, ReplicaRecover, ReplicaReplace, read_request};
 use margay_wire::client::{
     Attachment as AttachmentNumber, KeepAlive, KeepAliveItem, attach, close, command, keep_alive,
-    open, query,
+    listen, loose_command, open_with_overflow, query,
 };
 use margay_wire::frame::{Frame, FrameKind, header};
 use margay_wire::refusal::Refusal;
@@ -88,11 +87,17 @@ impl<S: Seams> Shard<S> {
                 self.set_nodes(nodes);
             }
             Word::Versions(versions) => self.follow_versions(versions),
-            Word::RaiseFormat => match self.means.format {
-                Format::Newest => self.tell_siblings(|| Word::FormatRaised),
-                Format::First | Format::Wanted => self.means.format = Format::Wanted,
-            },
-            Word::FormatRaised => self.means.format = Format::Newest,
+            Word::RaiseFormat(wanted) => {
+                let written = self.means.format.written();
+                if written >= wanted {
+                    self.tell_siblings(|| Word::FormatRaised(written));
+                }
+                self.means.format.want(wanted);
+            }
+            Word::FormatRaised(written) => {
+                self.means.format.on_written(written);
+            }
+            Word::Census(census) => self.follow_census(census),
             Word::Bear(births) => self.on_bear(births),
             Word::Logged(groups) => self.on_logged(&groups),
             Word::Recorded(groups) => self.on_recorded(&groups),
@@ -210,9 +215,26 @@ impl<S: Seams> Shard<S> {
                 .ok()
                 .and_then(|it| of_attachment(it.attachment)),
             FrameKind::Query => query(frame.body).ok().and_then(|it| of_group(it.group)),
-            FrameKind::Open => open(frame.body).ok().and_then(|it| of_group(it.group)),
+            FrameKind::Open => open_with_overflow(frame.body)
+                .ok()
+                .and_then(|(it, _)| of_group(it.group)),
+            FrameKind::Listen => listen(frame.body)
+                .ok()
+                .and_then(|it| of_attachment(it.attachment)),
+            FrameKind::LooseCommand => loose_command(frame.body)
+                .ok()
+                .and_then(|it| of_group(it.group)),
+            FrameKind::GroupSkip => read_request::<GroupSkip>(frame.body)
+                .ok()
+                .and_then(|it| of_group(it.group)),
             FrameKind::Attach => attach(frame.body).ok().and_then(|it| of_group(it.group)),
             FrameKind::Chain => read_request::<ChainRequest>(frame.body)
+                .ok()
+                .and_then(|it| of_group(it.group)),
+            FrameKind::GroupMembers => read_request::<ReplicaReplace>(frame.body)
+                .ok()
+                .and_then(|it| of_group(it.group)),
+            FrameKind::ReplicaRecover => read_request::<ReplicaRecover>(frame.body)
                 .ok()
                 .and_then(|it| of_group(it.group)),
             FrameKind::KeepAlive => return self.home_of_keep_alive(frame.body),
@@ -222,12 +244,20 @@ impl<S: Seams> Shard<S> {
             | FrameKind::KeyspaceCreate
             | FrameKind::KeyspaceList
             | FrameKind::Upgrade
+            | FrameKind::KeyspaceDelete
+            | FrameKind::NodeReplace
             | FrameKind::Status => Some(ShardId::FIRST),
             FrameKind::PeerAppend
             | FrameKind::PeerMessages
             | FrameKind::PeerChains
             | FrameKind::PeerRoom
             | FrameKind::PeerRest
+            | FrameKind::PeerInvitation
+            | FrameKind::PeerStamps
+            | FrameKind::PeerStream
+            | FrameKind::PeerPleas
+            | FrameKind::PeerPlaces
+            | FrameKind::PeerMissing
             | FrameKind::Response
             | FrameKind::Event => None,
         };

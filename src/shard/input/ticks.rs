@@ -59,6 +59,8 @@ impl<S: Seams> Shard<S> {
         self.look_at_disk();
         self.look_at_room_left();
         self.look_at_laggards();
+        self.plead();
+        self.look_at_segments();
         let holders = self.holders();
         let mut groups = self.means.upkeep.take_all();
         groups.extend(&holders);
@@ -68,6 +70,9 @@ impl<S: Seams> Shard<S> {
                 hosted.look_after(&mut self.means, holds_room);
                 hosted.arrange_upkeep(&mut self.means);
             }
+        }
+        if self.origins.is_behind {
+            self.compare_all();
         }
         self.means.log.tend();
         if !self.births.waiting.is_empty() {
@@ -89,7 +94,14 @@ impl<S: Seams> Shard<S> {
             false => log.upkeep_bytes_left(),
         };
         log.oldest_holders_for_checkpoint(|group| match self.groups.get(&group) {
-            Some(hosted) if hosted.can_take_checkpoint(bytes_max) => hosted.host.applied_index(),
+            Some(hosted)
+                if hosted.can_take_checkpoint(match log.is_in_doubt(group) {
+                    true => log.upkeep_bytes_left(),
+                    false => bytes_max,
+                }) =>
+            {
+                hosted.host.applied_index()
+            }
             Some(_) | None => Index::ZERO,
         })
     }

@@ -7,7 +7,8 @@ use crate::shard::node::birth::Birth;
 use crate::shard::node::versions::Versions;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::GroupId;
-use margay_wire::admin::MapNode;
+use margay_wire::admin::{Census, MapNode};
+use std::sync::Arc;
 
 /// A message from one shard of a node to another. Drivers carry it without looking inside.
 #[derive(Debug)]
@@ -47,10 +48,12 @@ pub(crate) enum Word {
     },
     /// From shard 0: the versions that groups should have.
     Versions(Versions),
-    /// To shard 0: a record waits until the manifest is in the newest format.
-    RaiseFormat,
-    /// From shard 0: the manifest is in the newest format.
-    FormatRaised,
+    /// To shard 0: a record waits until the manifest is in this format.
+    RaiseFormat(u16),
+    /// From shard 0: the manifest is in this format.
+    FormatRaised(u16),
+    /// From shard 0: the groups that exist, and those that were deleted.
+    Census(Arc<Census>),
     /// From shard 0: replicas that the receiver must create.
     Bear(Vec<Birth>),
     /// To shard 0: the records of these births are durable.

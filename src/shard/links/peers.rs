@@ -13,7 +13,9 @@ use margay_raft::{AppendEntries, Message};
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::MapNode;
 use margay_wire::peer::{
-    AppendHead, ChainWord, Envelope, MessagesWriter, RestWord, write_chains, write_rest, write_room,
+    AppendHead, ChainWord, Envelope, Invitation, MessagesWriter, Missing, Plea, RestWord,
+    StreamWord, write_chains, write_invitation, write_missing, write_pleas, write_rest, write_room,
+    write_stream,
 };
 
 /// An open connection to a peer.
@@ -123,6 +125,11 @@ impl Peers {
     pub(crate) fn on_down(&mut self, peer: PeerId) {
         self.links.retain(|(known, _)| *known != peer);
         self.count_full();
+    }
+
+    /// The peers that are connected.
+    pub(crate) fn connected(&self) -> Vec<PeerId> {
+        self.links.iter().map(|(peer, _)| *peer).collect()
     }
 
     /// A peer reported whether its log accepts commands.
@@ -272,6 +279,60 @@ impl Peers {
             outbox.send_peer(peer, &self.scratch);
         }
         is_there
+    }
+
+    /// Asks a node to give birth to a replica. If the node is not connected, the leader asks again later.
+    pub(crate) fn invite(
+        &mut self,
+        node: NodeId,
+        invitation: &Invitation<'_>,
+        outbox: &mut impl Outbox,
+    ) {
+        let peer = self.peer_of(node, invitation.envelope.group);
+        self.scratch.clear();
+        let written = write_invitation(&mut self.scratch, invitation);
+        if self.link(peer).is_some() && written.is_ok() {
+            outbox.send_peer(peer, &self.scratch);
+        }
+    }
+
+    /// Asks every peer for new replicas. Only leaders act on it.
+    pub(crate) fn plead(&mut self, pleas: &[Plea], outbox: &mut impl Outbox) {
+        self.scratch.clear();
+        write_pleas(&mut self.scratch, pleas);
+        for (peer, _) in &self.links {
+            outbox.send_peer(*peer, &self.scratch);
+        }
+    }
+
+    /// Asks a peer for missing entries, or sends it some.
+    pub(crate) fn send_missing(
+        &mut self,
+        peer: PeerId,
+        missing: &Missing,
+        records: &[u8],
+        outbox: &mut impl Outbox,
+    ) {
+        if self.link(peer).is_some() {
+            self.scratch.clear();
+            write_missing(&mut self.scratch, missing, records);
+            outbox.send_peer(peer, &self.scratch);
+        }
+    }
+
+    /// Sends a member a word about a stream.
+    pub(crate) fn send_stream(
+        &mut self,
+        node: NodeId,
+        word: &StreamWord<'_>,
+        outbox: &mut impl Outbox,
+    ) {
+        let peer = self.peer_of(node, word.envelope.group);
+        if self.link(peer).is_some() {
+            self.scratch.clear();
+            write_stream(&mut self.scratch, word);
+            outbox.send_peer(peer, &self.scratch);
+        }
     }
 
     /// The path for records, if they may leave now. Records beyond the window wait for acknowledgements instead.

@@ -3,9 +3,10 @@
 use crate::storage::payload::Created;
 use margay_machine::{Host, HostError, Limits, Registry, Settings};
 use margay_raft::{Configuration, Member};
-use margay_types::{GroupId, Incarnation, Index, NodeId, ReplicaNumber, Rules};
+use margay_types::{GroupId, Incarnation, Index, NodeId, ReplicaNumber, Rules, Stamp};
 use margay_wire::admin::system::Creation;
 use margay_wire::genesis::Genesis;
+use margay_wire::peer::Invitation;
 use serde::{Deserialize, Serialize};
 
 /// Version of a [`Description`] without settings.
@@ -13,6 +14,9 @@ const FORMAT: u16 = 1;
 
 /// Version of a [`Description`] that is followed by settings.
 const FORMAT_WITH_SETTINGS: u16 = 2;
+
+/// Version of a [`Description`] that is followed by the stamp of the group, and then by settings.
+const FORMAT_WITH_STAMP: u16 = 3;
 
 /// The part of a `created` record that storage does not read: postcard-encoded into the record's description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,15 +36,24 @@ pub(crate) struct Description {
     /// the encoded description. A checkpoint has settings of its own.
     #[serde(skip)]
     pub(crate) settings: Option<Vec<u8>>,
+    /// The stamp of the group. 0 for group 0, and under rules before [`Rules::HEALING`]. It follows the encoded
+    /// description.
+    #[serde(skip)]
+    pub(crate) stamp: Stamp,
 }
 
 impl Description {
     /// Decodes a description. `None` if the bytes have another version or are damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (mut known, settings) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        let (mut known, behind) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         match known.format {
             FORMAT => {}
-            FORMAT_WITH_SETTINGS => known.settings = Some(settings.to_vec()),
+            FORMAT_WITH_SETTINGS => known.settings = Some(behind.to_vec()),
+            FORMAT_WITH_STAMP => {
+                let (stamp, settings) = behind.split_first_chunk()?;
+                known.stamp = Stamp::new(u64::from_le_bytes(*stamp));
+                known.settings = (!settings.is_empty()).then(|| settings.to_vec());
+            }
             _ => return None,
         }
         Some(known)
@@ -66,14 +79,55 @@ impl Description {
         }
     }
 
+    /// The host that a replica begins with. A later member may lack what the first entries need: it waits for the
+    /// state.
+    ///
+    /// # Errors
+    /// If this binary cannot run the group.
+    pub(crate) fn host_of(
+        &self,
+        registry: &Registry,
+        created: &Created,
+    ) -> Result<Host, HostError> {
+        match self.is_enough_for(created.replica) {
+            true => self.host(registry, &created.machine),
+            false => Ok(Host::without_state(&created.machine)),
+        }
+    }
+
+    /// Can this replica begin with the first entry?
+    pub(crate) fn is_enough_for(&self, replica: ReplicaNumber) -> bool {
+        self.is_whole() || self.is_first_member(replica)
+    }
+
+    /// The entry of group 0 that created the group, and the group's stamp.
+    pub(crate) fn origin(&self) -> (Index, Stamp) {
+        (self.created, self.stamp)
+    }
+
     /// The initial configuration, the same for all first members.
     pub(crate) fn configuration(&self) -> Option<Configuration> {
         Configuration::decode(&self.configuration).ok()
     }
 
-    /// Encodes the description, followed by its settings.
+    /// Can a group begin with it? A checkpoint repeats the birth without its settings.
+    pub(crate) fn is_whole(&self) -> bool {
+        let settings = self.settings.as_ref();
+        self.format == FORMAT || settings.is_some_and(|settings| !settings.is_empty())
+    }
+
+    /// Was this replica there from the start? Others are born when the leader of the group asks for them.
+    pub(crate) fn is_first_member(&self, replica: ReplicaNumber) -> bool {
+        let configuration = self.configuration();
+        configuration.is_some_and(|first| first.is_member(replica))
+    }
+
+    /// Encodes the description, followed by its stamp and its settings.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = postcard::to_allocvec(self).expect("plain data with known lengths encodes");
+        if self.format == FORMAT_WITH_STAMP {
+            bytes.extend_from_slice(&self.stamp.number().to_le_bytes());
+        }
         bytes.extend_from_slice(self.settings.as_deref().unwrap_or_default());
         bytes
     }
@@ -110,6 +164,7 @@ impl Birth {
                     .map(|member| (member.replica, member.node)),
             ),
             settings: None,
+            stamp: Stamp::new(0),
         };
         let machine = margay_wire::admin::system::MACHINE;
         let number = own.replica;
@@ -127,8 +182,42 @@ impl Birth {
     /// Records the settings that are in force from the group's birth. There are none under the first rules.
     pub(crate) fn put_in_force(&mut self, settings: &Option<Vec<u8>>) {
         if let Some(settings) = settings {
-            self.description.format = FORMAT_WITH_SETTINGS;
+            let format = self.description.format.max(FORMAT_WITH_SETTINGS);
+            self.description.format = format;
             self.description.settings = Some(settings.clone());
+            self.created.description = self.description.encode();
+        }
+    }
+
+    /// The replica that the leader of its group asks for. `None` if the invitation cannot be read, or
+    /// asks for a first member: only group 0 creates those.
+    pub(crate) fn of_invitation(
+        invitation: &Invitation<'_>,
+        incarnation: Incarnation,
+    ) -> Option<Self> {
+        let description = Description::decode(invitation.description)?;
+        let replica = invitation.envelope.to;
+        if description.is_first_member(replica) {
+            return None;
+        }
+        Some(Self {
+            group: invitation.envelope.group,
+            created: Created {
+                incarnation,
+                replica,
+                recovery_number: invitation.recovery_number,
+                machine: invitation.machine.to_owned(),
+                description: invitation.description.to_vec(),
+            },
+            description,
+        })
+    }
+
+    /// Records the stamp of the group. Groups that older rules created have none.
+    pub(crate) fn stamp(&mut self, stamp: Stamp) {
+        if stamp != Stamp::new(0) {
+            self.description.format = FORMAT_WITH_STAMP;
+            self.description.stamp = stamp;
             self.created.description = self.description.encode();
         }
     }
@@ -146,6 +235,7 @@ impl Birth {
             options: creation.options.clone(),
             configuration: configuration_of(members),
             settings: None,
+            stamp: Stamp::new(0),
         };
         let number = own.replica;
         Some(Self::new(

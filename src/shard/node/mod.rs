@@ -2,4 +2,5 @@
 
 pub(crate) mod birth;
 pub(crate) mod facts;
+pub(crate) mod origins;
 pub(crate) mod versions;

@@ -26,7 +26,19 @@ impl<S: Seams> Shard<S> {
         let slow = self.groups.values();
         let slow = slow.filter_map(|hosted| hosted.slow.as_ref()?.reason(now_ns).cloned());
         let damaged = self.damaged.iter().map(News::of_damaged);
-        for news in damaged.chain(stopped).chain(slow) {
+        let barred = self.origins.barred.clone().map(News::of_other_history);
+        let others = self.groups.iter().flat_map(|(group, hosted)| {
+            let kin = &hosted.kin;
+            let aside = kin.is_aside().then(|| News::of_aside(group));
+            let others = kin.others().iter();
+            aside
+                .into_iter()
+                .chain(others.map(move |other| News::of_other_group(group, kin.stamp(), *other)))
+        });
+        let damaged = damaged.chain(barred).chain(others);
+        let forgot = self.groups.values();
+        let forgot = forgot.filter_map(|hosted| hosted.news_of_standing());
+        for news in damaged.chain(stopped).chain(slow).chain(forgot) {
             reasons.push(reason(own, news.code, news.group, news.text));
         }
         if self.stop_by_ticks.is_some() {
@@ -34,6 +46,10 @@ impl<S: Seams> Shard<S> {
         }
         reasons.extend(self.little_space().or_else(|| self.room_left_reason()));
         reasons.extend(self.laggard_reasons());
+        for (group, hosted) in self.groups.iter() {
+            let text = hosted.replacement_in_words();
+            reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(group), text)));
+        }
         reasons
     }
 

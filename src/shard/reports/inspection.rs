@@ -5,7 +5,7 @@ use crate::shard::shard::Shard;
 use crate::storage::{Lent, Room, Slice};
 use margay_machine::{Host, Stopped};
 use margay_raft::Replica;
-use margay_types::{GroupId, Index};
+use margay_types::{GroupId, Index, Rules};
 
 /// A replica with its machine.
 #[derive(Clone, Copy)]
@@ -20,6 +20,8 @@ pub struct ReplicaView<'a> {
     pub stopped: Option<&'a Stopped>,
     /// The number of requests that wait for an entry while it leads.
     pub waiters_count: usize,
+    /// How often the replica got the state of another one.
+    pub refills: u64,
 }
 
 impl<S: Seams> Shard<S> {
@@ -39,7 +41,18 @@ impl<S: Seams> Shard<S> {
                 .reign
                 .as_ref()
                 .map_or(0, |reign| reign.waiters.count()),
+            refills: self.means.log.stream_epoch(hosted.group()),
         })
+    }
+
+    /// Groups whose replicas here are damaged, and take no part.
+    pub fn damaged_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.damaged.iter().map(|damaged| damaged.group)
+    }
+
+    /// May this shard repair its replicas? Not before all nodes know how.
+    pub fn repairs(&self) -> bool {
+        self.means.format.knows(Rules::HEALING) && self.means.versions.rules >= Rules::HEALING
     }
 
     /// The records of these entries that are in memory, starting with the first.

@@ -10,7 +10,7 @@ use crate::shard::links::question::StatusPart;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::storage::Room;
-use margay_raft::Role;
+use margay_raft::{Role, Standing};
 use margay_types::Ticks;
 use margay_wire::admin::{
     GroupStatus, HealthReason, MemberStatus, MemberType, ReplicaRole, ShardStatus, SpaceMark,
@@ -133,7 +133,7 @@ impl<S: Seams> Shard<S> {
             replica: replica.number(),
             keyspace: hosted.identity.description.keyspace.clone(),
             shard: self.facts.shard,
-            role: if hosted.stopped.is_some() {
+            role: if hosted.stopped.is_some() || replica.standing() != Standing::Whole {
                 ReplicaRole::Inactive
             } else {
                 role(replica.role(), is_voter)

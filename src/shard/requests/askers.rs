@@ -31,6 +31,8 @@ impl Asker {
             | FrameKind::Command
             | FrameKind::Query
             | FrameKind::KeepAlive
+            | FrameKind::Listen
+            | FrameKind::LooseCommand
             | FrameKind::Close => matches!(self, Self::Client),
             FrameKind::Map | FrameKind::NodeInfo => true,
             FrameKind::Bootstrap
@@ -38,13 +40,24 @@ impl Asker {
             | FrameKind::KeyspaceList
             | FrameKind::Status
             | FrameKind::Chain
-            | FrameKind::Upgrade => matches!(self, Self::Operator),
+            | FrameKind::Upgrade
+            | FrameKind::GroupMembers
+            | FrameKind::KeyspaceDelete
+            | FrameKind::NodeReplace
+            | FrameKind::GroupSkip
+            | FrameKind::ReplicaRecover => matches!(self, Self::Operator),
             // Only servers send these.
             FrameKind::PeerAppend
             | FrameKind::PeerMessages
             | FrameKind::PeerChains
             | FrameKind::PeerRoom
             | FrameKind::PeerRest
+            | FrameKind::PeerInvitation
+            | FrameKind::PeerStamps
+            | FrameKind::PeerStream
+            | FrameKind::PeerPleas
+            | FrameKind::PeerPlaces
+            | FrameKind::PeerMissing
             | FrameKind::Response
             | FrameKind::Event => false,
         }

@@ -118,6 +118,28 @@ impl Attachments {
         }
     }
 
+    /// The replica of this group ended: its clients must attach their sessions again.
+    pub(crate) fn on_replica_ended(&mut self, group: GroupId) {
+        self.keep_open(group, |_| false);
+    }
+
+    /// The replica of this group got another state. Only these sessions are open in it.
+    pub(crate) fn keep_open(&mut self, group: GroupId, is_open: impl Fn(SessionId) -> bool) {
+        let connection = |shard, number| ConnectionId { shard, number };
+        let first = (group, SessionId::new(0), connection(ShardId::FIRST, 0));
+        let last = (
+            group,
+            SessionId::new(u64::MAX),
+            connection(ShardId::ANY, u64::MAX),
+        );
+        let sessions = self.numbers.range(first..=last);
+        let sessions = sessions.map(|((_, session, _), _)| *session);
+        let sessions: Vec<SessionId> = sessions.filter(|session| !is_open(*session)).collect();
+        for session in sessions {
+            self.on_ended(group, session);
+        }
+    }
+
     /// The session with this number on the connection.
     pub(crate) fn find(&self, connection: ConnectionId, number: u32) -> Option<Attachment> {
         let table = self.connections.get(&connection)?;

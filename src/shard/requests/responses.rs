@@ -1,5 +1,6 @@
 //! Answers to clients. Each is encoded once, into the frame that is sent.
 
+use crate::shard::links::address::ConnectionId;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::requests::requester::Requester;
 use margay_wire::client::{Attached, ResponseHead, write_attached, write_done, write_refusal};
@@ -23,6 +24,18 @@ impl Responses {
         self.frame.clear();
         write_done(&mut self.frame, to.request, head, output);
         outbox.send_client(to.connection, &self.frame);
+    }
+
+    /// Sends the frame that `write` appends.
+    pub(crate) fn send(
+        &mut self,
+        connection: ConnectionId,
+        outbox: &mut impl Outbox,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        self.frame.clear();
+        write(&mut self.frame);
+        outbox.send_client(connection, &self.frame);
     }
 
     /// The request was refused.

@@ -67,6 +67,12 @@ impl Agenda {
         std::mem::replace(&mut self.to_apply, next)
     }
 
+    /// The replica of this group ended, and has no more work.
+    pub(crate) fn forget(&mut self, group: GroupId) {
+        self.to_send.retain(|listed| *listed != group);
+        self.to_apply.retain(|listed| *listed != group);
+    }
+
     /// Returns a finished list, whose memory is reused.
     pub(crate) fn give_back(&mut self, mut list: Vec<GroupId>) {
         list.clear();

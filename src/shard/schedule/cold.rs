@@ -8,12 +8,16 @@
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
 use crate::shard::disk::encoding::Piece;
+use crate::shard::disk::recovery::{RecoveredReplica, ReplicaError};
+use crate::shard::disk::thawing::{Arrived, NotRead};
+use crate::shard::links::address::PeerId;
 use crate::shard::schedule::feed_pace::FeedId;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
-use crate::storage::{Disk, Loaded, StorageError};
+use crate::storage::{Disk, Loaded, SegmentName, StorageError};
 use margay_raft::AppendEntries;
 use margay_types::{GroupId, ReplicaNumber};
+use margay_wire::peer::Missing;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -23,12 +27,21 @@ use std::rc::Rc;
 pub(crate) enum LoadFor {
     /// The entries are to be applied.
     Apply,
+    /// The entries are searched for skips.
+    Skips,
     /// The entries are to be sent to a follower that is far behind.
     Append {
         /// The member to send them to.
         to: ReplicaNumber,
         /// The request that the entries belong to.
         append: AppendEntries,
+    },
+    /// A chunk of a checkpoint is to be sent to a member that needs the state.
+    Stream {
+        /// The member to send it to.
+        to: ReplicaNumber,
+        /// The number of the chunk.
+        number: u32,
     },
 }
 
@@ -39,15 +52,60 @@ pub(crate) enum ColdDone<D: Disk> {
     Loaded {
         /// The group of the entries.
         group: GroupId,
+        /// The replica that asked. Another one may have taken its place.
+        replica: ReplicaNumber,
         /// The purpose of the read.
         purpose: LoadFor,
         /// Whole records, starting with the first requested one.
         result: Result<Loaded, StorageError>,
     },
+    /// A checkpoint of another replica was read back.
+    Arrived {
+        /// The group of the checkpoint.
+        group: GroupId,
+        /// The replica that receives it.
+        replica: ReplicaNumber,
+        /// The state, or why there is none.
+        result: Result<Box<Arrived>, NotRead>,
+    },
+    /// A replica's own checkpoint was read, so that it can apply the log again.
+    Rebuilt {
+        /// The group of the replica.
+        group: GroupId,
+        /// The replica that asked.
+        replica: ReplicaNumber,
+        /// The state, or why there is none.
+        result: Result<Box<Arrived>, NotRead>,
+    },
+    /// Entries that a damaged replica of a member lacks were read.
+    Lent {
+        /// The node that asked.
+        peer: PeerId,
+        /// What it asked for.
+        missing: Missing,
+        /// Whole records, starting with the first requested one.
+        result: Result<Loaded, StorageError>,
+    },
+    /// A replica that was repaired was read.
+    Mended {
+        /// Its group.
+        group: GroupId,
+        /// The replica, ready to start.
+        result: Result<Box<RecoveredReplica>, ReplicaError>,
+    },
+    /// A segment of the log was read again.
+    Checked {
+        /// The segment.
+        segment: SegmentName,
+        /// Is it as it was written? `None` if nobody can say.
+        is_intact: Option<bool>,
+    },
     /// An encoder has the next piece of a checkpoint.
     Encoded {
         /// The group of the checkpoint.
         group: GroupId,
+        /// The replica whose state it is.
+        replica: ReplicaNumber,
         /// The piece, or the end of the stream.
         piece: Piece,
     },
@@ -102,6 +160,11 @@ impl Loads {
     /// Adds a group that waits for a place.
     pub(crate) fn wait(&mut self, group: GroupId) {
         self.waiting.push_back(group);
+    }
+
+    /// The replica of this group ended, and waits no more.
+    pub(crate) fn forget(&mut self, group: GroupId) {
+        self.waiting.retain(|waiting| *waiting != group);
     }
 
     /// Adds a follower that waits for a place.

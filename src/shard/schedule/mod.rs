@@ -8,5 +8,6 @@ pub(crate) mod feed_pace;
 pub(crate) mod feed_speed;
 pub(crate) mod log_clock;
 pub(crate) mod rest;
+pub(crate) mod skips;
 pub(crate) mod stay;
 pub(crate) mod upkeep;

@@ -46,6 +46,12 @@ impl Upkeep {
         self.now_and_then.insert(group);
     }
 
+    /// The replica of this group ended, and needs no attention. It was listed at the observed time `at`.
+    pub(crate) fn forget(&mut self, group: GroupId, at: u64) {
+        self.by_time.remove(&(at, group));
+        self.now_and_then.remove(&group);
+    }
+
     /// Whether a group is visited at intervals.
     pub(crate) fn contains(&self, group: GroupId) -> bool {
         self.now_and_then.contains(&group)

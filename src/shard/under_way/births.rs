@@ -4,7 +4,9 @@ use crate::shard::node::birth::Birth;
 use crate::shard::requests::requester::Requester;
 use crate::shard::under_way::sibling_births::SiblingBirths;
 use crate::storage::Sequence;
-use margay_types::{GroupId, Index};
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, Stamp};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Births under way, in the order of their steps.
@@ -29,6 +31,9 @@ pub(crate) struct Births {
     pub(crate) waiting: VecDeque<Birth>,
     /// The births on the siblings, as shard 0 knows them.
     pub(crate) siblings: SiblingBirths,
+    /// Replicas that the leader of their group asked for. Their records are in batches that are not durable yet. They
+    /// need no manifest: group 0 never creates them.
+    invited: BTreeMap<GroupId, (Sequence, Birth)>,
     /// Operators that wait until the cluster is formed.
     pub(crate) founders: Vec<Requester>,
 }
@@ -36,10 +41,20 @@ pub(crate) struct Births {
 impl Births {
     /// Everything that group 0 created up to this entry was finished in earlier lives.
     pub(crate) fn after(created_up_to: Index) -> Self {
+        #[cfg(feature = "mutants")]
+        let created_up_to = match mutant::is(Mutant::CreatedAgain) {
+            true => Index::ZERO,
+            false => created_up_to,
+        };
         Self {
             taken_up_to: created_up_to,
             ..Self::default()
         }
+    }
+
+    /// This node belongs to a cluster from now on, and creates nothing for entries up to this one.
+    pub(crate) fn begin_after(&mut self, created_up_to: Index) {
+        self.taken_up_to = self.taken_up_to.max(created_up_to);
     }
 
     /// Whether a birth of this group is under way.
@@ -47,12 +62,50 @@ impl Births {
         self.logging.contains_key(&group)
             || self.logged.contains_key(&group)
             || self.recording.contains_key(&group)
+            || self.invited.contains_key(&group)
             || self.siblings.has(group)
+    }
+
+    /// Whether an earlier life has begun the birth of this group's first member, and group 0 has not listed it again.
+    pub(crate) fn is_interrupted(&self, group: GroupId) -> bool {
+        self.interrupted.contains_key(&group)
+    }
+
+    /// The record of an invited replica went into the batch with this sequence.
+    pub(crate) fn on_invited(&mut self, sequence: Sequence, birth: Birth) {
+        self.invited.insert(birth.group, (sequence, birth));
+    }
+
+    /// Whether an invited replica of this group is being born.
+    pub(crate) fn has_invited_of(&self, group: GroupId) -> bool {
+        self.invited.contains_key(&group)
+    }
+
+    /// Whether records of invited replicas are not durable yet.
+    pub(crate) fn has_invited(&self) -> bool {
+        !self.invited.is_empty()
+    }
+
+    /// Takes the invited replicas whose records are durable. They may act now.
+    pub(crate) fn take_invited(&mut self, durable: Sequence) -> Vec<Birth> {
+        let returned = self.invited.extract_if(.., |_, (at, _)| *at <= durable);
+        returned.map(|(_, (_, birth))| birth).collect()
     }
 
     /// A `created` record was found, but the manifest does not cover it. So the replica has never acted.
     pub(crate) fn on_interrupted(&mut self, birth: Birth) {
         self.interrupted.insert(birth.group, birth);
+    }
+
+    /// The groups whose births an earlier life did not finish, each with its origin.
+    pub(crate) fn interrupted(&self) -> impl Iterator<Item = (GroupId, (Index, Stamp))> {
+        let births = self.interrupted.values();
+        births.map(|birth| (birth.group, birth.description.origin()))
+    }
+
+    /// The group was deleted before its birth was finished.
+    pub(crate) fn forget_interrupted(&mut self, group: GroupId) {
+        self.interrupted.remove(&group);
     }
 
     /// Group 0 lists the creation of this group. Returns whether its record is durable already, so that only the
@@ -78,8 +131,8 @@ impl Births {
         self.on_logged_here(returned);
     }
 
-    /// The log of this sibling has a record of the group but cannot use it. It is reported as logged, so that shard 0
-    /// does not wait for it.
+    /// The log of this sibling has a record of the group but cannot use it, or has a later replica. It is reported as
+    /// logged, so that shard 0 does not wait for it.
     pub(crate) fn on_damaged_here(&mut self, group: GroupId) {
         self.unreported.push(group);
     }
@@ -114,12 +167,11 @@ impl Births {
         std::mem::take(&mut self.unreported)
     }
 
-    /// The manifest is durable: takes these replicas of a sibling, which may act now.
+    /// The manifest is durable: takes these replicas of a sibling, which may act now. Those that were damaged, or have
+    /// been replaced meanwhile, are not there.
     pub(crate) fn take_logged(&mut self, groups: &[GroupId]) -> Vec<Birth> {
-        let recorded = groups.iter().map(|group| self.logged.remove(group));
-        recorded
-            .map(|birth| birth.expect("shard 0 records what was reported to it"))
-            .collect()
+        let recorded = groups.iter().filter_map(|group| self.logged.remove(group));
+        recorded.collect()
     }
 
     /// The manifest is durable: takes the replicas that it covers, which may act now.

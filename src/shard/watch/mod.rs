@@ -1,5 +1,6 @@
 //! Observations over time, so that operators are warned before anything stops.
 
+pub(crate) mod checks;
 pub(crate) mod laggards;
 pub(crate) mod news;
 pub(crate) mod reason;

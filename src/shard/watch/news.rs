@@ -3,8 +3,10 @@
 
 use crate::codes::Code;
 use crate::shard::disk::recovery::DamagedGroup;
+use crate::storage::SegmentName;
 use margay_machine::{StopReason, Stopped};
-use margay_types::{GroupId, Index};
+use margay_raft::{Replica, Standing};
+use margay_types::{GroupId, Index, NodeId, Stamp};
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeSet;
 
@@ -43,7 +45,7 @@ impl News {
     pub(crate) fn of_slow_machine(
         group: GroupId,
         machine: &str,
-        index: Index,
+        entry: &str,
         took_ns: u64,
     ) -> Self {
         let took_ms = took_ns / 1_000_000;
@@ -51,7 +53,7 @@ impl News {
             code: Code::SlowMachine,
             group: Some(group),
             text: format!(
-                "machine {machine} took {took_ms} ms to apply entry {index}, and blocked its core"
+                "machine {machine} took {took_ms} ms to apply entry {entry}, and blocked its core"
             ),
         }
     }
@@ -62,12 +64,127 @@ impl News {
         Self { code, group, text }
     }
 
+    /// A peer has another group by the same number.
+    pub(crate) fn of_other_group(
+        group: GroupId,
+        own: Stamp,
+        (node, stamp): (NodeId, Stamp),
+    ) -> Self {
+        Self {
+            code: Code::OtherGroup,
+            group: Some(group),
+            text: format!(
+                "node {node} has another group by this number: its stamp is {:x}, and here it is {:x}",
+                stamp.number(),
+                own.number(),
+            ),
+        }
+    }
+
+    /// Group 0 knows no group with the number and stamp of a replica.
+    pub(crate) fn of_aside(group: GroupId) -> Self {
+        Self {
+            code: Code::UnknownReplica,
+            group: Some(group),
+            text: "group 0 knows no such group; the replica is kept as it is".to_owned(),
+        }
+    }
+
+    /// Group 0 has another entry than the one that this node carried out.
+    pub(crate) fn of_other_history(text: String) -> Self {
+        Self {
+            code: Code::OtherHistory,
+            group: Some(GroupId::SYSTEM),
+            text,
+        }
+    }
+
+    /// The leader sent the state that this replica lacks, and it cannot be used here.
+    pub(crate) fn of_useless_state(group: GroupId, reason: &str) -> Self {
+        Self {
+            code: Code::MemberBehind,
+            group: Some(group),
+            text: format!("the state that the leader sent cannot be used: {reason}"),
+        }
+    }
+
+    /// Others do not count on a replica any more. `None` if they do.
+    pub(crate) fn of_standing(
+        group: GroupId,
+        replica: &Replica,
+        by: Option<NodeId>,
+    ) -> Option<Self> {
+        let code = match replica.standing() {
+            Standing::Whole => return None,
+            Standing::Fenced => Code::ReplicaForgot,
+            Standing::Split => Code::GroupSplit,
+        };
+        let by = by.map_or_else(|| "another node".to_owned(), |node| format!("node {node}"));
+        let last = replica.last_index();
+        let evidence = replica.evidence();
+        let text = match evidence.map(|it| it.remembered.committed.index) {
+            Some(Index::ZERO) if code == Code::GroupSplit => {
+                "an operator lets the group continue without this replica".to_owned()
+            }
+            // After a restart, it does not know more.
+            None if code == Code::GroupSplit => format!(
+                "others have other committed entries, or the group continues without this replica; it keeps its log up \
+                 to {last}"
+            ),
+            Some(entry) if code == Code::GroupSplit => format!(
+                "entry {entry} is committed here and on {by}, and is not the same; this replica keeps its log up to \
+                 {last}, and the group stops"
+            ),
+            Some(committed) if committed > last => format!(
+                "{by} remembers entry {committed} from it, and its log ends at {last}; it does not vote until it has \
+                 everything again"
+            ),
+            Some(_) | None => format!(
+                "{by} remembers votes or entries from it that its disk did not have; it does not vote until it has \
+                 everything again"
+            ),
+        };
+        let group = Some(group);
+        Some(Self { code, group, text })
+    }
+
     /// A replica is damaged and takes no part in its group.
     pub(crate) fn of_damaged(damaged: &DamagedGroup) -> Self {
         Self {
             code: Code::DamagedReplica,
             group: Some(damaged.group),
             text: damaged.reason.clone(),
+        }
+    }
+
+    /// An operator lets a group continue with the replica of this node.
+    pub(crate) fn of_taking_over(group: GroupId) -> Self {
+        Self {
+            code: Code::GroupRecovered,
+            group: Some(group),
+            text: "an operator lets the group continue with the log of this replica alone"
+                .to_owned(),
+        }
+    }
+
+    /// A segment of the log has damaged data.
+    pub(crate) fn of_damaged_segment(segment: SegmentName) -> Self {
+        Self {
+            code: Code::DamageFound,
+            group: None,
+            text: format!(
+                "segment {} of the log is damaged; what it held is written again, from memory",
+                segment.number
+            ),
+        }
+    }
+
+    /// A damaged replica was repaired.
+    pub(crate) fn of_mended(group: GroupId) -> Self {
+        Self {
+            code: Code::DamagedReplica,
+            group: Some(group),
+            text: "repaired: other members had the entries that were missing".to_owned(),
         }
     }
 }

@@ -1,9 +1,12 @@
 //! Detects a machine that takes long for an entry. Meanwhile its core serves no other group.
 //!
 //! The first slow entry causes a line in the log. If more follow, `health` reports it too: a single one may be caused
-//! by other work of the host.
+//! by other work of the host. Entries that are only above their budget cause a line when they come again and again.
 
 use crate::shard::watch::news::News;
+
+/// An entry that takes longer than this is above its budget.
+pub(crate) const BUDGET_NS: u64 = 1_000_000;
 
 /// An entry that takes longer than this is slow.
 pub(crate) const SLOW_APPLY_NS: u64 = 10_000_000;
@@ -56,5 +59,23 @@ impl SlowMachine {
 
     fn is_over(&self, now_ns: u64) -> bool {
         now_ns.saturating_sub(self.since_ns) > COUNTED_NS
+    }
+}
+
+/// Entries above their budget in the present period.
+#[derive(Debug, Default)]
+pub(crate) struct Overruns {
+    since_ns: u64,
+    times: u32,
+}
+
+impl Overruns {
+    /// Counts one. Returns whether it deserves the period's line in the log.
+    pub(crate) fn count(&mut self, now_ns: u64) -> bool {
+        if now_ns.saturating_sub(self.since_ns) > COUNTED_NS {
+            (self.since_ns, self.times) = (now_ns, 0);
+        }
+        self.times += 1;
+        self.times == TIMES_MIN
     }
 }

@@ -3,11 +3,12 @@
 use crate::shard::group::chains::Heard;
 use crate::shard::group::leading::committed::Committed;
 use crate::shard::group::leading::feed::Feed;
+use crate::shard::group::streams::outgoing::{Latecomers, Outgoing};
 use crate::shard::requests::door::Door;
 use crate::shard::requests::sequencing::Sequencing;
 use crate::shard::requests::waiters::Waiters;
 use crate::shard::schedule::log_clock::{LogClock, Observed};
-use margay_machine::KeepAlives;
+use margay_machine::{Callback, KeepAlives};
 use margay_types::{Index, LogTime, Term};
 
 /// The state of a leader in one term.
@@ -28,17 +29,31 @@ pub(crate) struct Reign {
     pub(crate) sequencing: Sequencing,
     /// Keep-alives of idle sessions since the last refresh entry.
     pub(crate) keep_alives: KeepAlives,
-    /// The last upkeep entry (expiry, refresh, checkpoint) that this leader appended. The next one waits until this one
-    /// is applied.
+    /// The last upkeep entry (expiry, checkpoint, settings) that this leader appended. The next one waits until this
+    /// one is applied.
     pub(crate) housekeeping: Index,
+    /// The last tick. It has its own place, so that busy timers hold up no checkpoint.
+    pub(crate) tick: Index,
+    /// The last refresh entry, for the same reason.
+    pub(crate) refresh: Index,
+    /// The last callback whose skip this leader appended.
+    pub(crate) skipped: Option<Callback>,
+    /// A skip to repeat when the machine is rebuilt. It refreshes all sessions, which could not be heard meanwhile.
+    pub(crate) skip_again: Option<Callback>,
     /// Did a member ask for a checkpoint because its log is short of room?
     pub(crate) asked_for_checkpoint: bool,
     /// Entries on their way to followers that are far behind.
     pub(crate) feeds: Vec<Feed>,
+    /// Checkpoints on their way to members that need entries which were released.
+    pub(crate) streams: Vec<Outgoing>,
+    /// Members that wait for the next one.
+    pub(crate) latecomers: Latecomers,
     /// The effect chains that other members reported.
     pub(crate) heard: Heard,
     /// An earlier commit index, to find members that are behind.
     pub(crate) committed: Committed,
+    /// When the node of a new replica was last asked to give birth to it.
+    pub(crate) invited_ns: Option<u64>,
 }
 
 impl Reign {
@@ -58,10 +73,17 @@ impl Reign {
             door: Door::default(),
             keep_alives: KeepAlives::new(),
             housekeeping: Index::ZERO,
+            tick: Index::ZERO,
+            refresh: Index::ZERO,
+            skipped: None,
+            skip_again: None,
             asked_for_checkpoint: false,
             feeds: Vec::new(),
+            streams: Vec::new(),
+            latecomers: Latecomers::default(),
             heard: Heard::default(),
             committed: Committed::new(commit),
+            invited_ns: None,
         }
     }
 }

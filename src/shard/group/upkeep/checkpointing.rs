@@ -14,9 +14,13 @@
 //! **A large state** is written slowly, to leave the disk to other groups, but never more slowly than its own group
 //! appends. So it is complete before the next checkpoint is due.
 //!
-//! Entries are kept until they are durable on every member.
+//! Entries are kept until they are durable on every member, unless they take more room than the state: then members
+//! that lack them get the state as a stream.
 
-use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_TRIGGER_BYTES};
+use crate::limits::{
+    CHECKPOINT_CHUNK_BYTES, CHECKPOINT_TRIGGER_BYTES, LAG_CHECKPOINT_FACTOR, LAG_SEGMENTS_MIN,
+    LAG_STREAMED_FACTOR,
+};
 use crate::shard::disk::encoding::{Encoding, Piece};
 use crate::shard::disk::stream;
 use crate::shard::group::checkpoints::{Flow, Writing};
@@ -32,7 +36,7 @@ use crate::storage::{Disk, Room, record};
 use crossbeam::channel::TryRecvError;
 use margay_machine::StopReason;
 use margay_raft::{EntryKind, Position};
-use margay_types::{GroupId, Index, Rules};
+use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
@@ -57,7 +61,8 @@ impl Hosted {
     /// Can the group take a checkpoint of at most `bytes_max`? Not while it is writing a large one.
     pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
         let bytes = self.checkpoints.bytes();
-        let is_busy = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
+        let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
+        let is_busy = is_writing_much || self.incoming.is_some();
         self.stopped.is_none() && bytes <= bytes_max && !is_busy
     }
 
@@ -97,21 +102,26 @@ impl Hosted {
 
     /// Asks the leader for a checkpoint if this group prevents the log of this follower from freeing room. The leader
     /// cannot know that: its own log may belong to a different shard, or to a node with fewer groups, and have plenty
-    /// of room. A follower that is behind or has stopped does not ask: it has not taken earlier checkpoints, so more
-    /// would not help.
+    /// of room. A follower that is behind or has stopped does not ask for that: it has not taken earlier checkpoints,
+    /// so more would not help. But a stopped one may need the state from behind the entry that stopped it.
     pub(crate) fn ask_for_checkpoint(&mut self, holds_room: bool) {
         let is_current = self.host.applied_index() == self.replica.commit_index();
         let would_take_it = is_current && self.stopped.is_none() && !self.is_writing_checkpoint();
-        self.replica
-            .set_wants_checkpoint(holds_room && would_take_it);
+        let is_wanted = (holds_room && would_take_it) || self.needs_newer_state;
+        self.replica.set_wants_checkpoint(is_wanted);
     }
 
     /// Takes a checkpoint without an entry that requests it. This is needed if the log accepts no more entries and this
     /// group prevents it from freeing room: the request could not be stored either. The log has a reserve for this
     /// case.
     pub(crate) fn checkpoint_by_itself<S: Seams>(&mut self, means: &mut Means<S>) {
-        let is_stuck = means.log.room() >= Room::Hard;
-        let has_applied = self.host.applied_index() > Index::ZERO;
+        let applied = self.host.applied_index();
+        let reign = self.reign.as_ref();
+        let waits = reign
+            .is_some_and(|reign| reign.housekeeping > applied || self.replica.is_transferring());
+        let is_stuck =
+            means.log.room() >= Room::Hard || (waits && means.log.is_in_doubt(self.group()));
+        let has_applied = applied > Index::ZERO;
         if is_stuck && has_applied && self.stopped.is_none() && !self.is_writing_checkpoint() {
             let at = Position {
                 term: self.host.term(),
@@ -125,7 +135,7 @@ impl Hosted {
     /// Starts a checkpoint of the current state, unless one is being written. Normally called when the entry that
     /// requests it was applied.
     pub(crate) fn begin_checkpoint<S: Seams>(&mut self, means: &mut Means<S>, at: Position) {
-        if self.checkpoints.writing.is_some() {
+        if self.checkpoints.writing.is_some() || self.incoming.is_some() {
             return;
         }
         self.bytes_since_checkpoint = 0;
@@ -135,8 +145,8 @@ impl Hosted {
         };
         let encoding = Encoding {
             preamble: stream::preamble(
-                &self.identity.created,
-                &self.identity.description,
+                self.host.rules(),
+                (&self.identity.created, &self.identity.description),
                 &self.applied_configuration,
             ),
             frozen,
@@ -163,7 +173,8 @@ impl Hosted {
         match encoded {
             Some(pieces) => writing.pieces = pieces.into(),
             None => {
-                let task = bring::<S>(means, self.group(), encoding, flow);
+                let id = (self.group(), self.replica.number());
+                let task = bring::<S>(means, id, encoding, flow);
                 means.log.disk().spawn(Box::pin(task));
             }
         }
@@ -220,12 +231,20 @@ impl Hosted {
         let is_hopeless = means.now_ns.saturating_sub(since_ns) > WITHOUT_ROOM_NS_MAX;
         if is_hopeless && means.log.room() > Room::Free {
             self.checkpoints.outgrew_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
-            writing.flow.is_given_up.set(true);
-            let is_over = matches!(writing.pieces.back(), Some(Piece::End(_) | Piece::GivenUp));
-            writing.pieces.clear();
-            if is_over {
-                self.drop_checkpoint(means);
-            }
+            self.give_up_checkpoint(means);
+        }
+    }
+
+    /// The checkpoint that is being written is not needed. It ends when its encoder has ended.
+    pub(crate) fn give_up_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+        let Some(writing) = &mut self.checkpoints.writing else {
+            return;
+        };
+        writing.flow.is_given_up.set(true);
+        let is_over = matches!(writing.pieces.back(), Some(Piece::End(_) | Piece::GivenUp));
+        writing.pieces.clear();
+        if is_over {
+            self.drop_checkpoint(means);
         }
     }
 
@@ -254,7 +273,7 @@ impl Hosted {
         match piece {
             Piece::Bytes(chunk) => {
                 let header = ChunkHeader {
-                    stream_epoch: 0,
+                    stream_epoch: means.log.stream_epoch(group),
                     number: writing.chunks_written,
                 };
                 let at = writing.at.index;
@@ -289,7 +308,7 @@ impl Hosted {
         let pointer = CheckpointPointer {
             at: writing.at,
             floor: means.log.floor(group),
-            stream_epoch: 0,
+            stream_epoch: means.log.stream_epoch(group),
             first_origin: 0,
             stream_bytes: writing.stream_bytes,
             chunks: writing.chunks_written,
@@ -309,14 +328,50 @@ impl Hosted {
         self.checkpoints.is_versioned = writing.is_versioned;
     }
 
-    /// Releases the entries that a checkpoint covers and that are durable on every member.
+    /// Does this replica no longer wait for members that lack old entries? The entries would take more room than the
+    /// state that such a member gets instead, or there is no room left.
+    fn lets_go<S: Seams>(&self, means: &Means<S>) -> bool {
+        if means.versions.rules < Rules::HEALING {
+            return false;
+        }
+        let held = means.log.segments_for_members(self.group());
+        let is_short = means.log.room() > Room::Free || means.log.segments_left() < 2 * held;
+        let is_needed = is_short || means.log.is_in_doubt(self.group());
+        self.lag_of(means, held) > Lag::Usual || (held > 0 && is_needed)
+    }
+
+    /// How much of the log is there only for members that lack it.
+    pub(crate) fn lag<S: Seams>(&self, means: &Means<S>) -> Lag {
+        self.lag_of(means, means.log.segments_for_members(self.group()))
+    }
+
+    fn lag_of<S: Seams>(&self, means: &Means<S>, held: usize) -> Lag {
+        let segment_bytes = means.log.segment_bytes();
+        let state = self.checkpoints.newest_bytes * LAG_CHECKPOINT_FACTOR / segment_bytes;
+        let usual = LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state).unwrap_or(usize::MAX));
+        match held {
+            _ if held <= usual => Lag::Usual,
+            _ if held <= usual.saturating_mul(LAG_STREAMED_FACTOR) => Lag::Long,
+            _ => Lag::TooLong,
+        }
+    }
+
+    /// Releases the entries that a checkpoint covers and that no member needs any more.
     pub(crate) fn release_entries<S: Seams>(&mut self, means: &mut Means<S>) {
         let group = self.group();
         let covered = means.log.checkpoint_covered(group);
-        let to = covered
-            .min(self.replica.stable_index())
-            .min(self.host.applied_index());
-        let floor = self.replica.log_floor();
+        let (stable, floor) = (self.replica.stable_index(), self.replica.log_floor());
+        if covered <= floor.index {
+            return;
+        }
+        let waited_for = match covered > stable && self.lets_go(means) {
+            true => covered,
+            false => stable,
+        };
+        // What is everywhere may still be missing on a member that is new, and receives the state.
+        let streamed = self.streamed_from().unwrap_or(covered);
+        let to = covered.min(waited_for).min(streamed);
+        let to = to.min(self.host.applied_index());
         if to <= floor.index {
             return;
         }
@@ -330,10 +385,21 @@ impl Hosted {
     }
 }
 
+/// How much of a log is there only for members that lack it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lag {
+    /// Not more than the state takes that they could get instead.
+    Usual,
+    /// More. It is only kept for a member that just got the state.
+    Long,
+    /// So much that not even such a member keeps it.
+    TooLong,
+}
+
 /// Encodes a state on a separate thread and delivers the pieces to the shard, one at a time.
 fn bring<S: Seams>(
     means: &Means<S>,
-    group: GroupId,
+    id: (GroupId, ReplicaNumber),
     encoding: Encoding,
     flow: Rc<Flow>,
 ) -> impl Future<Output = ()> + use<S> {
@@ -345,7 +411,7 @@ fn bring<S: Seams>(
     async move {
         // If the shard stops, nothing needs the checkpoint any more.
         if encoders.begin(&disk).await.is_ok() {
-            let _ = bring_pieces(&disk, &inbox, group, (encoding, flow)).await;
+            let _ = bring_pieces(&disk, &inbox, id, (encoding, flow)).await;
             encoders.end();
         }
     }
@@ -354,14 +420,18 @@ fn bring<S: Seams>(
 async fn bring_pieces<D: Disk>(
     disk: &D,
     inbox: &ColdInbox<D>,
-    group: GroupId,
+    (group, replica): (GroupId, ReplicaNumber),
     (encoding, flow): (Encoding, Rc<Flow>),
 ) -> io::Result<()> {
     let (sender, receiver) = Encoding::queue();
     let work = Box::new(move || encoding.run_aside(&sender));
     if disk.aside(work).await.is_err() {
         let piece = Piece::GivenUp;
-        inbox.push(ColdDone::Encoded { group, piece });
+        inbox.push(ColdDone::Encoded {
+            group,
+            replica,
+            piece,
+        });
         return Ok(());
     }
     loop {
@@ -386,7 +456,11 @@ async fn bring_pieces<D: Disk>(
         };
         let is_over = !matches!(piece, Piece::Bytes(_));
         flow.is_full.set(true);
-        inbox.push(ColdDone::Encoded { group, piece });
+        inbox.push(ColdDone::Encoded {
+            group,
+            replica,
+            piece,
+        });
         if is_over {
             return Ok(());
         }

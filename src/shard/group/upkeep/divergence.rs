@@ -24,9 +24,12 @@ use margay_wire::peer::{ChainSays, ChainWord};
 
 impl Hosted {
     /// The chain of this replica at an index, if it is still remembered.
-    fn chain_at(&self, index: Index) -> Option<Chain> {
+    fn chain_at<S: Seams>(&self, means: &Means<S>, index: Index) -> Option<Chain> {
         if index == self.host.applied_index() {
             return Some(self.host.chain());
+        }
+        if let Some(chain) = means.log.chain_of_checkpoint(self.group(), index) {
+            return Some(chain);
         }
         let mut history = self.host.chain_history();
         history.find(|(at, _)| *at == index).map(|(_, chain)| chain)
@@ -91,7 +94,7 @@ impl Hosted {
     /// Another member sent a message about its chain, or about this replica's.
     pub(crate) fn on_chain<S: Seams>(&mut self, means: &mut Means<S>, word: &ChainWord) {
         let from = word.envelope.from;
-        let own = self.chain_at(word.index);
+        let own = self.chain_at(means, word.index);
         match word.says {
             ChainSays::Mine => {
                 let is_early = word.index > self.host.applied_index();
@@ -137,7 +140,7 @@ impl Hosted {
         if !self.has_divergence() {
             return;
         }
-        self.compare_early(means.now_ns);
+        self.compare_early(means);
         let Some(reign) = &mut self.reign else {
             return;
         };
@@ -178,7 +181,7 @@ impl Hosted {
     }
 
     /// Compares the chains that arrived before their entry was applied here.
-    fn compare_early(&mut self, now_ns: u64) {
+    fn compare_early<S: Seams>(&mut self, means: &Means<S>) {
         let applied = self.host.applied_index();
         let Some(reign) = &mut self.reign else {
             return;
@@ -189,11 +192,32 @@ impl Hosted {
             .extract_if(.., |(_, index, _)| *index <= applied)
             .collect();
         for (from, index, chain) in due {
-            let own = self.chain_at(index);
+            let own = self.chain_at(means, index);
             if let (Some(own), Some(reign)) = (own, &mut self.reign) {
-                reign.heard.compare(from, (index, chain), own, now_ns);
+                reign.heard.compare(from, (index, chain), own, means.now_ns);
             }
         }
+    }
+
+    /// Do most voters have the results that led to this checkpoint? Asks them. A state must not be sent before: if this
+    /// machine is wrong, it would soon have a majority.
+    pub(crate) fn is_vouched_for<S: Seams>(&self, means: &mut Means<S>, at: Index) -> bool {
+        let Some(reign) = self.reign.as_ref() else {
+            return false;
+        };
+        let own = self.replica.number();
+        let voters = &self.replica.configuration().voters;
+        let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
+        let is_equal = |voter: &ReplicaNumber| *voter == own || reign.heard.is_equal(*voter, at);
+        let equal = voters.iter().filter(|voter| is_equal(voter)).count();
+        let chain = means.log.chain_of_checkpoint(self.group(), at);
+        if let Some(chain) = chain.filter(|_| equal <= voters.len() / 2) {
+            for voter in voters.into_iter().filter(|voter| !is_equal(voter)) {
+                self.say(means, voter, at, (chain, ChainSays::WhatIsYours));
+            }
+            return false;
+        }
+        true
     }
 
     fn stop_outvoted<S: Seams>(&mut self, means: &mut Means<S>, index: Index) {

@@ -59,7 +59,11 @@ impl Hosted {
         let is_full = self
             .node_of(home)
             .is_some_and(|node| means.peers.has_room(node, self.group()) == Some(false));
-        if member.silent.number() >= HOMING_SILENCE_TICKS || !member.applies || is_full {
+        if member.silent.number() >= HOMING_SILENCE_TICKS
+            || !member.applies
+            || member.is_fenced
+            || is_full
+        {
             self.stay.restart(tick);
             return false;
         }

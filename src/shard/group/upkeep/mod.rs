@@ -3,6 +3,10 @@
 pub(crate) mod checkpointing;
 pub(crate) mod divergence;
 pub(crate) mod homing;
+pub(crate) mod replacing;
 pub(crate) mod rest;
 pub(crate) mod room;
+pub(crate) mod skipping;
+pub(crate) mod taking_over;
+pub(crate) mod timers;
 pub(crate) mod versions;

@@ -3,7 +3,7 @@
 use crate::shard::group::hosted::Hosted;
 use crate::shard::group::means::Means;
 use crate::shard::links::seams::Seams;
-use crate::shard::node::versions::{Format, Versions};
+use crate::shard::node::versions::Versions;
 use margay_raft::EntryKind;
 use margay_types::GroupId;
 use std::rc::Rc;
@@ -27,8 +27,7 @@ impl Hosted {
         if self.reign.is_none() || !self.is_behind(&versions) || !self.may_keep_house() {
             return;
         }
-        if means.format != Format::Newest {
-            means.format = Format::Wanted;
+        if !means.format.demand(versions.rules) {
             return;
         }
         let wanted = versions.of(self.host.machine().0);

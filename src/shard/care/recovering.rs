@@ -1,0 +1,139 @@
+//! An operator lets a group continue with the replica of this node, or without it, because its quorum is lost.
+//!
+//! A damaged replica can be kept, too. Its log then ends before the first gap.
+
+use crate::limits::NOT_READY_RETRY_MS;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use crate::storage::record;
+use crate::storage::recovery::{GroupStatus, Wound};
+use margay_types::{GroupId, ReplicaNumber, Rules};
+use margay_wire::admin::{
+    LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered,
+};
+use margay_wire::refusal::Refusal;
+
+impl<S: Seams> Shard<S> {
+    /// What the node has of a group, or does about it.
+    ///
+    /// # Errors
+    /// If the replica is being read. Ask again.
+    pub(crate) fn recover_replica(
+        &mut self,
+        asked: ReplicaRecover,
+    ) -> Result<ReplicaRecovered, Refusal> {
+        let ReplicaRecover { group, step } = asked;
+        if self.manifest.cluster.is_zero() {
+            return Err(Refusal::NotFormed);
+        }
+        if !self.means.format.knows(Rules::HEALING) {
+            return Ok(ReplicaRecovered::RulesNeeded(Rules::HEALING));
+        }
+        if let Some(hosted) = self.groups.get_mut(&group) {
+            if hosted.kin.is_aside() {
+                return Ok(ReplicaRecovered::NoReplica);
+            }
+            let is_taking_over = matches!(step, RecoverStep::TakeOver { .. });
+            let record = record::record_bytes(0);
+            if is_taking_over && !self.means.log.make_room_for_upkeep(record) {
+                return Err(not_ready());
+            }
+            hosted.catch_up(&mut self.means);
+            return Ok(hosted.recover(&mut self.means, step));
+        }
+        let Some(remains) = self.remains_of_damaged(group) else {
+            return Ok(ReplicaRecovered::NoReplica);
+        };
+        match step {
+            RecoverStep::Look => Ok(ReplicaRecovered::Found(remains)),
+            RecoverStep::StandAside { .. } => {
+                self.set_damaged_aside(group);
+                Ok(ReplicaRecovered::Done)
+            }
+            RecoverStep::TakeOver { .. } if self.mendings.taken_over(group).is_some() => {
+                Err(not_ready())
+            }
+            RecoverStep::TakeOver { last, .. } if last != remains.last => {
+                Ok(ReplicaRecovered::Changed(remains))
+            }
+            RecoverStep::TakeOver { greatest, .. } => self.take_over_damaged(group, greatest),
+        }
+    }
+
+    /// Makes sure that a damaged replica does not vote, even if others repair it.
+    fn set_damaged_aside(&mut self, group: GroupId) {
+        if let Some(mut wound) = self.take_wound(group) {
+            let written = wound.stand_aside(&mut self.means.log);
+            self.means.note(written);
+            let mut damaged = self.damaged.iter_mut();
+            if let Some(damaged) = damaged.find(|damaged| damaged.group == group) {
+                damaged.wound = Some(wound);
+            }
+        }
+    }
+
+    fn take_over_damaged(
+        &mut self,
+        group: GroupId,
+        greatest: ReplicaNumber,
+    ) -> Result<ReplicaRecovered, Refusal> {
+        if !self.means.log.make_room_for_upkeep(0) {
+            return Err(not_ready());
+        }
+        let Some(wound) = self.take_wound(group) else {
+            return Ok(ReplicaRecovered::TooDamaged);
+        };
+        match wound.keep(&mut self.means.log) {
+            Ok(found) if found.status == GroupStatus::Serves => {
+                self.mendings.on_taking_over(group, greatest);
+                self.read_mended(&found);
+                Err(not_ready())
+            }
+            Ok(_) => Ok(ReplicaRecovered::TooDamaged),
+            Err(error) => {
+                self.means.note::<()>(Err(error));
+                Err(not_ready())
+            }
+        }
+    }
+
+    fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
+        let mut damaged = self.damaged.iter_mut();
+        let damaged = damaged.find(|damaged| damaged.group == group)?;
+        damaged
+            .wound
+            .take()
+            .or_else(|| self.mendings.take_wound(group))
+    }
+
+    fn remains_of_damaged(&self, group: GroupId) -> Option<Remains> {
+        let mut damaged = self.damaged.iter();
+        let damaged = damaged.find(|damaged| damaged.group == group)?;
+        let mended = self.mendings.find(group).map(|mending| &mending.wound);
+        let end = damaged.wound.as_ref().or(mended).map(|wound| wound.end());
+        let end = end.unwrap_or_default();
+        let members = damaged.members.as_ref();
+        let voters = members.iter().flat_map(|members| &members.voters);
+        let known = members.iter().flat_map(|members| members.members());
+        Some(Remains {
+            node: self.means.node,
+            replica: damaged.replica,
+            state: RemainsState::Damaged,
+            last: LogEnd {
+                term: end.term,
+                index: end.index,
+            },
+            committed: end.index,
+            leader: None,
+            voters: voters.map(|voter| (voter.number, voter.node)).collect(),
+            greatest: known.map(|it| it.number).max().unwrap_or_default(),
+            reason: Some(damaged.reason.clone()),
+        })
+    }
+}
+
+const fn not_ready() -> Refusal {
+    Refusal::NotReady {
+        retry_after_ms: NOT_READY_RETRY_MS,
+    }
+}

@@ -1,0 +1,161 @@
+//! What a leader does when sessions have received events: it answers the commands of level `Linearizable` that waited
+//! for that, and lets the log know.
+
+use crate::limits::WAITERS_MAX;
+use crate::shard::group::answers::refusal_of;
+use crate::shard::group::hosted::Hosted;
+use crate::shard::group::means::Means;
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::listeners::Wait;
+use crate::shard::requests::requester::Requester;
+use margay_machine::Outcome;
+use margay_types::{LogTime, SequenceNumber, SessionId};
+use margay_wire::client::{ResponseHead, write_unreceived};
+use margay_wire::refusal::Refusal;
+
+impl Hosted {
+    /// Answers a command that is applied: at once, or when the events that it waits for are received.
+    pub(crate) fn answer_when_received<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        to: Requester,
+        command: (SessionId, SequenceNumber),
+    ) {
+        self.go_on_waiting(
+            means,
+            Wait {
+                to,
+                command,
+                passed: 0,
+                is_unreceived: false,
+            },
+        );
+    }
+
+    /// A session has received its events up to this one.
+    pub(crate) fn on_received<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        session: SessionId,
+        received: u64,
+    ) {
+        self.end_waits_for(means, session, received);
+        let Some(reign) = self.reign.as_mut().filter(|_| received > 0) else {
+            return;
+        };
+        let now = reign.clock.now(means.observed);
+        let is_urgent = reign
+            .keep_alives
+            .on_received(&self.host, session, received, now);
+        // One such entry is under way at a time. What arrives meanwhile goes into the next one.
+        let is_free = reign.refresh <= self.host.applied_index();
+        if is_urgent && is_free && self.stopped.is_none() {
+            self.try_refresh(means, now);
+        }
+        self.has_house_changed = true;
+        self.arrange_upkeep(means);
+    }
+
+    /// No command waits any more for the events of a session up to this one.
+    pub(crate) fn end_waits_for<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        session: SessionId,
+        number: u64,
+    ) {
+        for wait in self.listeners.take_waits_for(session, number) {
+            self.go_on_waiting(means, wait);
+        }
+    }
+
+    /// Commands give up the receivers for which they have waited long enough.
+    pub(crate) fn end_late_waits<S: Seams>(&mut self, means: &mut Means<S>) {
+        let Some(reign) = &self.reign else { return };
+        for wait in self
+            .listeners
+            .take_late_waits(reign.clock.now(means.observed))
+        {
+            self.go_on_waiting(means, wait);
+        }
+    }
+
+    /// This replica serves no more. The clients repeat their commands, which then wait at the next leader.
+    pub(crate) fn refuse_waits<S: Seams>(&mut self, means: &mut Means<S>) {
+        let refusal = Refusal::LeadershipLost {
+            leader: self.leader_node(),
+            term: self.replica.term(),
+        };
+        for wait in self.listeners.take_late_waits(LogTime::new(u64::MAX)) {
+            means.refuse(wait.to, self.head(), &refusal);
+        }
+    }
+
+    /// Waits for the next receiver that lacks its events. Answers if there is none.
+    fn go_on_waiting<S: Seams>(&mut self, means: &mut Means<S>, mut wait: Wait) {
+        let (session, sequence) = wait.command;
+        let (Some(awaited), Some(reign)) = (self.host.awaited(session, sequence), &self.reign)
+        else {
+            return self.answer_from_table(means, wait);
+        };
+        let now = reign.clock.now(means.observed);
+        for &(receiver, number) in &awaited.receivers[wait.passed..] {
+            let view = self.host.session(receiver);
+            let received = self.listeners.received_by(receiver);
+            if let Some(view) = view.filter(|view| received.max(view.events_received) < number) {
+                let until = awaited
+                    .time
+                    .plus_ns(view.timeout_ns.min(self.host.event_wait_ns_max()));
+                if now < until {
+                    return self.wait_for(means, (receiver, number), wait, until);
+                }
+                wait.is_unreceived = true;
+            }
+            wait.passed += 1;
+        }
+        self.answer_from_table(means, wait);
+    }
+
+    fn wait_for<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        event: (SessionId, u64),
+        wait: Wait,
+        until: LogTime,
+    ) {
+        if self.listeners.waiting_count() >= WAITERS_MAX {
+            // This refusal does not deny that the command was applied.
+            return self.refuse_not_ready(means, wait.to);
+        }
+        self.listeners.wait(event, wait, until);
+        means.upkeep.add(self.group());
+    }
+
+    fn answer_from_table<S: Seams>(&self, means: &mut Means<S>, wait: Wait) {
+        let (to, (session, sequence)) = (wait.to, wait.command);
+        let Outcome::Decided {
+            index,
+            event_counter,
+            code,
+            output,
+        } = self.host.outcome(session, sequence)
+        else {
+            // The session has ended meanwhile. A refusal that says so would also say that nothing was applied.
+            return means.refuse(to, self.head(), &Refusal::OutputGone);
+        };
+        let head = ResponseHead {
+            term: self.replica.term(),
+            index,
+            events: event_counter,
+        };
+        match refusal_of(code, output) {
+            Some(refusal) => means.refuse(to, head, &refusal),
+            None if wait.is_unreceived => {
+                let write = |out: &mut Vec<u8>| write_unreceived(out, to.request, head, output);
+                means
+                    .responses
+                    .send(to.connection, &mut means.outbox, write);
+            }
+            None => means.answer(to, head, output),
+        }
+    }
+}

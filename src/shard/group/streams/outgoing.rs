@@ -1,0 +1,209 @@
+//! A checkpoint on its way to one member, as its sender sees it.
+
+use crate::limits::{
+    GROUND_LOOK_NS, LATECOMER_PAUSE_MAX_NS, LATECOMER_PAUSE_MIN_NS, STREAM_PATIENCE_NS,
+    STREAM_REPEAT_NS,
+};
+use crate::storage::PinnedCheckpoint;
+use margay_raft::Position;
+use margay_types::{Index, ReplicaNumber};
+
+/// A checkpoint that is kept for one member, with the log behind it.
+#[derive(Debug)]
+pub(crate) struct Outgoing {
+    pub(crate) to: ReplicaNumber,
+    /// The position of the checkpoint. The entries behind it stay in the log until the member has them.
+    pub(crate) at: Position,
+    /// `None` once the member has it.
+    pub(crate) checkpoint: Option<PinnedCheckpoint>,
+    /// The next chunk to send, and the one behind the last that the member wants.
+    next: u32,
+    end: u32,
+    /// Is a chunk being read, or does the stream wait for its turn or for a place to read?
+    pub(crate) is_waiting: bool,
+    /// Does the chunk that is being read count against the speed of feeds?
+    pub(crate) is_paced: bool,
+    /// Has the member asked for a chunk?
+    pub(crate) is_taken: bool,
+    /// Since when the checkpoint is kept.
+    pub(crate) begun_ns: u64,
+    /// When the checkpoint was last offered.
+    offered_ns: Option<u64>,
+    /// When the member last asked for chunks, or said that it is at work on them.
+    pub(crate) asked_ns: u64,
+    /// When the member last proved more of its log.
+    proven_ns: u64,
+    /// The last entry that the member had proven then.
+    proven: Index,
+    /// What was committed at the last look.
+    committed: Index,
+    ground: Ground,
+}
+
+/// Does a member that has the state come nearer to the end of the log?
+#[derive(Debug, Default)]
+struct Ground {
+    /// When it was compared last, and how many entries were missing then.
+    compared_ns: u64,
+    missing: u64,
+    is_lost: bool,
+}
+
+impl Ground {
+    /// The member has proven more. It was silent before, or went on all the time.
+    fn look(&mut self, missing: u64, was_silent: bool, now_ns: u64) {
+        let is_time = now_ns - self.compared_ns >= GROUND_LOOK_NS;
+        if was_silent || is_time {
+            *self = Self {
+                compared_ns: now_ns,
+                missing,
+                is_lost: !was_silent && missing >= self.missing,
+            };
+        }
+    }
+}
+
+impl Outgoing {
+    pub(crate) fn new(to: ReplicaNumber, checkpoint: PinnedCheckpoint, now_ns: u64) -> Self {
+        Self {
+            to,
+            at: checkpoint.pointer.at,
+            checkpoint: Some(checkpoint),
+            next: 0,
+            end: 0,
+            is_waiting: false,
+            is_paced: false,
+            is_taken: false,
+            begun_ns: now_ns,
+            offered_ns: None,
+            asked_ns: now_ns,
+            proven_ns: now_ns,
+            proven: Index::ZERO,
+            committed: Index::new(u64::MAX),
+            ground: Ground::default(),
+        }
+    }
+
+    /// Is it time to offer the checkpoint, for the first time or again?
+    pub(crate) fn take_offer(&mut self, now_ns: u64) -> bool {
+        let is_recent = |at_ns: u64| now_ns - at_ns < STREAM_REPEAT_NS;
+        let is_asking = self.is_taken && is_recent(self.asked_ns);
+        let is_due = !is_asking && !self.offered_ns.is_some_and(is_recent);
+        if is_due {
+            self.offered_ns = Some(now_ns);
+        }
+        is_due
+    }
+
+    /// The member wants these chunks. It asks in order, and begins again where something was lost.
+    pub(crate) fn ask(&mut self, (first, count): (u32, u32), now_ns: u64) {
+        if first != self.end {
+            self.next = first;
+        }
+        self.end = first.saturating_add(count);
+        self.is_taken = true;
+        self.asked_ns = now_ns;
+    }
+
+    /// The next chunk to read and send, if one may be.
+    pub(crate) fn next(&self) -> Option<u32> {
+        let chunks = self.checkpoint.as_ref()?.pointer.chunks;
+        let has_more = self.next < self.end.min(chunks);
+        (has_more && !self.is_waiting).then_some(self.next)
+    }
+
+    pub(crate) fn on_sent(&mut self, number: u32) {
+        if number == self.next {
+            self.next += 1;
+        }
+    }
+
+    /// The member has proven its log up to `proven`. Returns whether it had everything that was committed at the last
+    /// look.
+    pub(crate) fn look(&mut self, proven: Index, committed: Index, now_ns: u64) -> bool {
+        if proven > self.proven {
+            let missing = committed.number().saturating_sub(proven.number());
+            let was_silent = now_ns - self.proven_ns >= GROUND_LOOK_NS / 2;
+            self.ground.look(missing, was_silent, now_ns);
+            self.proven = proven;
+            self.proven_ns = now_ns;
+        }
+        let before = std::mem::replace(&mut self.committed, committed);
+        proven >= before
+    }
+
+    /// Has the member the state, and falls behind all the same? It does not if it only was away.
+    pub(crate) fn is_losing_ground(&self) -> bool {
+        self.checkpoint.is_none() && self.ground.is_lost
+    }
+
+    /// Has the member stopped asking for chunks or, once it has the state, stopped catching up?
+    pub(crate) fn is_given_up(&self, now_ns: u64) -> bool {
+        let since_ns = match self.checkpoint {
+            Some(_) => self.asked_ns,
+            None => self.asked_ns.max(self.proven_ns),
+        };
+        now_ns.saturating_sub(since_ns) > STREAM_PATIENCE_NS
+    }
+
+    /// The log behind this index must stay for the member.
+    pub(crate) fn needs_log_from(&self) -> Index {
+        match self.checkpoint {
+            Some(_) => self.at.index,
+            None => self.at.index.max(self.proven),
+        }
+    }
+}
+
+/// Members that had the state, and then did not keep up with the log. Each waits for the next state, and the next time
+/// twice as long: otherwise it would cost the others all of it again and again.
+#[derive(Debug, Default)]
+pub(crate) struct Latecomers(Vec<Latecomer>);
+
+#[derive(Debug)]
+struct Latecomer {
+    member: ReplicaNumber,
+    pause_ns: u64,
+    until_ns: u64,
+}
+
+impl Latecomers {
+    /// A member did not keep up.
+    pub(crate) fn add(&mut self, member: ReplicaNumber, now_ns: u64) {
+        let at = self.0.iter().position(|known| known.member == member);
+        let before_ns = at.map(|at| self.0.swap_remove(at).pause_ns);
+        let pause_ns = before_ns.map_or(LATECOMER_PAUSE_MIN_NS, |it| 2 * it);
+        let pause_ns = pause_ns.min(LATECOMER_PAUSE_MAX_NS);
+        self.0.push(Latecomer {
+            member,
+            pause_ns,
+            until_ns: now_ns + pause_ns,
+        });
+    }
+
+    /// Must this member wait for the next state?
+    pub(crate) fn waits(&self, member: ReplicaNumber, now_ns: u64) -> bool {
+        let mut known = self.0.iter();
+        known.any(|known| known.member == member && now_ns < known.until_ns)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whoever_does_not_keep_up_waits_longer_each_time() {
+        let (slow, other) = (ReplicaNumber::new(3), ReplicaNumber::new(2));
+        let mut latecomers = Latecomers::default();
+        latecomers.add(slow, 0);
+        assert!(latecomers.waits(slow, LATECOMER_PAUSE_MIN_NS - 1));
+        assert!(!latecomers.waits(slow, LATECOMER_PAUSE_MIN_NS));
+        latecomers.add(slow, 0);
+        assert!(latecomers.waits(slow, 2 * LATECOMER_PAUSE_MIN_NS - 1));
+        for _ in 0..99 {
+            latecomers.add(slow, 0);
+        }
+        assert!(!latecomers.waits(slow, LATECOMER_PAUSE_MAX_NS) && !latecomers.waits(other, 0));
+    }
+}

@@ -1,0 +1,148 @@
+//! Damaged replicas that other members can repair, and the reads of entries for damaged replicas elsewhere.
+
+use crate::limits::{LENDINGS_MAX, MENDING_TRIES, MENDINGS_MAX};
+use crate::shard::disk::recovery::DamagedGroup;
+use crate::storage::options::Sequence;
+use crate::storage::recovery::Wound;
+use margay_types::{GroupId, Index, ReplicaNumber, Stamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A replica that lacks entries.
+#[derive(Debug)]
+pub(crate) struct Mending {
+    pub(crate) wound: Box<Wound>,
+    /// The entry of group 0 that created the group, and the group's stamp.
+    pub(crate) origin: (Index, Stamp),
+    /// How often the others were asked since the last entry came.
+    asked: u32,
+    /// The batch with the last missing entry. `None` while some are missing.
+    pub(crate) whole_at: Option<Sequence>,
+}
+
+/// All of them.
+#[derive(Debug, Default)]
+pub(crate) struct Mendings {
+    waiting: BTreeMap<GroupId, Mending>,
+    /// Groups that are whole again. Their checkpoints are being read.
+    reading: BTreeSet<GroupId>,
+    /// Those of them with which an operator lets the group continue. New replicas get numbers above these.
+    taking_over: BTreeMap<GroupId, ReplicaNumber>,
+    /// Reads for others.
+    lending: usize,
+    /// Groups whose members have lately spoken to a later replica than the one here.
+    pub(crate) outdated: BTreeSet<GroupId>,
+}
+
+impl Mendings {
+    /// Takes over the replicas that lack only entries.
+    pub(crate) fn of(damaged: &mut [DamagedGroup]) -> Self {
+        let mut mendings = Self::default();
+        for damaged in damaged {
+            let wound = damaged.wound.take_if(|wound| wound.lacks_only_entries);
+            if let (Some(wound), Some(origin)) = (wound, damaged.origin) {
+                mendings.wait(wound, origin);
+            }
+        }
+        mendings
+    }
+
+    /// This replica waits for entries.
+    pub(crate) fn wait(&mut self, wound: Box<Wound>, origin: (Index, Stamp)) {
+        let mending = Mending {
+            origin,
+            asked: 0,
+            whole_at: None,
+            wound,
+        };
+        self.waiting.insert(mending.wound.group, mending);
+    }
+
+    pub(crate) fn find(&self, group: GroupId) -> Option<&Mending> {
+        self.waiting.get(&group)
+    }
+
+    pub(crate) fn find_mut(&mut self, group: GroupId) -> Option<&mut Mending> {
+        self.waiting.get_mut(&group)
+    }
+
+    /// The groups for which entries should be asked now. Those that were asked for least come first.
+    pub(crate) fn take_turn(&mut self) -> Vec<GroupId> {
+        let waiting = self.waiting.iter_mut();
+        let mut waiting: Vec<_> = waiting
+            .filter(|(_, mending)| mending.whole_at.is_none())
+            .collect();
+        waiting.sort_by_key(|(_, mending)| mending.asked);
+        let chosen = waiting.into_iter().take(MENDINGS_MAX);
+        let chosen = chosen.map(|(group, mending)| {
+            mending.asked = mending.asked.saturating_add(1);
+            *group
+        });
+        chosen.collect()
+    }
+
+    /// Can others probably still repair this replica? Otherwise it needs a new one in its place.
+    pub(crate) fn is_hopeful(&self, group: GroupId) -> bool {
+        let waiting = self.waiting.get(&group);
+        waiting.is_some_and(|mending| mending.asked <= MENDING_TRIES)
+            || self.reading.contains(&group)
+    }
+
+    /// Takes the replicas whose missing entries are all durable.
+    pub(crate) fn take_whole(&mut self, durable: Sequence) -> Vec<Mending> {
+        let is_whole =
+            |mending: &Mending| mending.whole_at.is_some_and(|whole_at| whole_at <= durable);
+        let whole = self.waiting.extract_if(.., |_, mending| is_whole(mending));
+        whole.map(|(_, mending)| mending).collect()
+    }
+
+    /// The checkpoint of this group is being read.
+    pub(crate) fn on_reading(&mut self, group: GroupId) {
+        self.reading.insert(group);
+    }
+
+    /// The checkpoint was read. Returns whether it still matters.
+    pub(crate) fn on_read(&mut self, group: GroupId) -> bool {
+        self.reading.remove(&group)
+    }
+
+    /// An operator lets the group continue with this replica, as soon as it was read.
+    pub(crate) fn on_taking_over(&mut self, group: GroupId, greatest: ReplicaNumber) {
+        self.taking_over.insert(group, greatest);
+    }
+
+    /// The greatest number of a replica that is known, if an operator waits for this one.
+    pub(crate) fn taken_over(&self, group: GroupId) -> Option<ReplicaNumber> {
+        self.taking_over.get(&group).copied()
+    }
+
+    /// Takes what is known of a replica that waits for entries.
+    pub(crate) fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
+        self.waiting.remove(&group).map(|mending| mending.wound)
+    }
+
+    /// Another replica took the place of this one, it was read, or its group was deleted.
+    pub(crate) fn forget(&mut self, group: GroupId) {
+        self.waiting.remove(&group);
+        self.reading.remove(&group);
+        self.taking_over.remove(&group);
+    }
+
+    /// Takes a place for a read for somebody else. Returns whether there was one.
+    pub(crate) fn begin_lending(&mut self) -> bool {
+        let has_place = self.lending < LENDINGS_MAX;
+        self.lending += usize::from(has_place);
+        has_place
+    }
+
+    /// A read for somebody else has ended.
+    pub(crate) fn end_lending(&mut self) {
+        self.lending -= 1;
+    }
+}
+
+impl Mending {
+    pub(crate) fn on_filled(&mut self, sequence: Sequence) {
+        self.asked = 0;
+        self.whole_at = self.wound.hole().is_none().then_some(sequence);
+    }
+}

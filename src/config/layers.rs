@@ -1,9 +1,9 @@
 //! The values of all settings by key. A later source overrides an earlier one, and each value keeps its source.
 
 use super::file::{self, Entry};
-use super::nearest::{distance, nearest};
+use super::nearest::distance;
 use super::problem::{Problem, Subject};
-use super::profile;
+use super::profile::{self, Profile};
 use super::setting::{self, SETTINGS, Setting};
 use super::source::Source;
 use crate::codes::Code;
@@ -24,6 +24,7 @@ const VARIABLE_SLIP_MAX: usize = 2;
 pub struct Layers {
     values: BTreeMap<&'static str, Vec<Given>>,
     problems: Vec<Problem>,
+    profile: Option<Profile>,
 }
 
 /// A value from one source.
@@ -48,9 +49,16 @@ impl Layers {
 
     /// Adds a profile, by name or path.
     pub fn add_profile(&mut self, name: &str) {
-        for Entry { key, text, line } in profile::entries(name, &mut self.problems) {
-            self.add(&key, text, profile::source(name, line));
+        let profile = Profile::read(name, &mut self.problems);
+        for (entry, source) in &profile.settings {
+            self.add(&entry.key, entry.text.clone(), source.clone());
         }
+        self.profile = Some(profile);
+    }
+
+    /// The profile that was added last.
+    pub(crate) fn profile(&self) -> Option<&Profile> {
+        self.profile.as_ref()
     }
 
     /// Adds the configuration file.
@@ -163,12 +171,7 @@ impl Layers {
 
 fn unknown(key: &str, source: Source) -> Problem {
     let keys = SETTINGS.map(|setting| setting.key);
-    Problem::new(Code::UnknownSetting, Subject::Setting(key.to_owned()))
-        .source(source)
-        .nearest_or(
-            nearest(key, keys),
-            format!("it is one of: {}", keys.join(", ")),
-        )
+    Problem::unknown_key(key, key, &keys).source(source)
 }
 
 fn missing(setting: &Setting) -> Problem {

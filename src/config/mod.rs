@@ -15,6 +15,8 @@ mod cores;
 #[path = "../client/input/endpoint.rs"]
 #[expect(unreachable_pub, reason = "it is public where it comes from")]
 mod endpoint;
+mod expectation;
+mod fact;
 mod file;
 mod layers;
 mod nearest;
@@ -28,9 +30,12 @@ mod source;
 mod value;
 
 pub use cores::Cores;
+pub(crate) use expectation::{Condition, Expectation, Severity};
+pub(crate) use fact::Fact;
 pub use layers::Layers;
 pub(crate) use nearest::distance;
 pub use problem::{Problem, Problems, Subject};
+pub(crate) use profile::Profile;
 pub use setting::{Range, Restart, SETTINGS, Setting};
 pub use source::Source;
 

@@ -2,6 +2,7 @@
 //!
 //! All problems are reported at once, in the order of their places, so that a file can be corrected in one go.
 
+use super::nearest::nearest;
 use super::source::Source;
 use crate::codes::{Code, Failure};
 use std::fmt::Display;
@@ -75,6 +76,13 @@ impl Problem {
             nearest: None,
             remedy: None,
         }
+    }
+
+    /// A key of which `part` is none of `names`.
+    pub(super) fn unknown_key(key: &str, part: &str, names: &[&str]) -> Self {
+        let remedy = format!("it is one of: {}", names.join(", "));
+        Self::new(Code::UnknownSetting, Subject::Setting(key.to_owned()))
+            .nearest_or(nearest(part, names.iter().copied()), remedy)
     }
 
     pub(super) fn value(mut self, value: &str) -> Self {

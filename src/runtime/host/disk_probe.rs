@@ -142,6 +142,11 @@ fn alignment(file: &OwnedFd) -> Result<u64, Errno> {
 }
 
 impl DiskFacts {
+    /// Are the medians measured? On a full disk they are not.
+    pub(crate) fn is_timed(&self) -> bool {
+        (self.write_ns, self.synchronous_write_ns) != NOT_TIMED
+    }
+
     fn judge(&self) -> Durability {
         let flush_is_seen = self.synchronous_write_ns >= self.write_ns + self.write_ns / 2;
         match self.write_cache {

@@ -8,3 +8,4 @@ pub mod huge_pages;
 pub(crate) mod placement;
 pub mod probe;
 pub(crate) mod signal;
+pub(crate) mod survey;

@@ -1,4 +1,4 @@
-//! `margay check`: looks for problems that would stop a server, and changes nothing.
+//! `margay check config`: looks for problems that would stop a server, and changes nothing.
 //!
 //! If it finds a problem, it ends with exit code 10. If it cannot check, for example because a file is unreadable, it
 //! ends with 3, like all errors of the configuration.
@@ -12,33 +12,20 @@ use crate::command::local::data_directory::{demand_formatted, has_manifest};
 use crate::command::local::identity::{self, made_for};
 use crate::command::local::placement::placements;
 use crate::command::local::settings::SettingOptions;
-use crate::command::terminal::{Console, Globals, Outcome, table};
+use crate::command::terminal::{Console, Globals, table};
 use crate::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
 use crate::runtime::allowed_cores;
 use crate::runtime::probe::{demand_locked_memory, descriptor_shares, process_limits};
-use clap::{Args, Subcommand};
+use clap::Args;
 use serde::Serialize;
 use std::collections::BTreeSet;
-
-/// Check whether a node could start, without starting it
-#[derive(Args, Debug)]
-pub(crate) struct Check {
-    #[command(subcommand)]
-    verb: CheckVerb,
-}
-
-/// What to look at.
-#[derive(Debug, Subcommand)]
-enum CheckVerb {
-    Config(CheckConfig),
-}
 
 /// Find all mistakes in the settings that `margay run` would use
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 if all is well, 10 if something is wrong, 3 if a file cannot be read."
 )]
-struct CheckConfig {
+pub(super) struct CheckConfig {
     #[command(flatten)]
     settings: SettingOptions,
 }
@@ -69,16 +56,8 @@ struct Row {
     remedy: Option<String>,
 }
 
-impl Check {
-    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        match &self.verb {
-            CheckVerb::Config(check) => Ok(check.execute(console, globals)),
-        }
-    }
-}
-
 impl CheckConfig {
-    fn execute(&self, console: &Console, globals: &Globals) -> Exit {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Exit {
         let layers = self.settings.layers(globals);
         let found = Config::new(&layers);
         let at_home = found.as_ref().ok().and_then(|config| home(config, &layers));
@@ -224,6 +203,8 @@ fn what(problem: &Problem) -> String {
     match (&problem.subject, &problem.value) {
         (Subject::Setting(name), Some(value)) => format!("{name} = {value}"),
         (Subject::Setting(name) | Subject::Flag(name), _) => name.clone(),
+        // The place is the line with `extends`, so the name is not shown yet.
+        (Subject::Profile(name), _) if problem.source.is_some() => name.clone(),
         (Subject::File(_) | Subject::Profile(_), _) => NOTHING.to_owned(),
     }
 }

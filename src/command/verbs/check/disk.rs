@@ -1,0 +1,102 @@
+//! `margay check disk`: runs the probe of a start on a directory, and compares its disk with what a profile expects.
+
+use super::report::{EXIT_CODES, Report};
+use super::subject::{profile, this_host};
+use crate::codes::{Code, Failure};
+use crate::command::local::data_directory::failed;
+use crate::command::local::runtime_failure;
+use crate::command::local::settings::{self, SettingOptions};
+use crate::command::terminal::{Console, Globals, Outcome};
+use crate::config::Fact;
+use crate::runtime::RuntimeError;
+use crate::runtime::disk_probe::{self, DiskFacts};
+use clap::Args;
+use serde::Serialize;
+use std::path::Path;
+
+/// Time durable writes to a temporary file in the data directory, and check its disk
+#[derive(Args, Debug)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct CheckDisk {
+    #[command(flatten)]
+    settings: SettingOptions,
+}
+
+/// The checks, and what was measured; null if nothing could be written.
+#[derive(Serialize)]
+struct DiskReport {
+    #[serde(flatten)]
+    report: Report,
+    probe: Option<Measured>,
+}
+
+/// The times of direct writes.
+#[derive(Serialize)]
+struct Measured {
+    device: Option<String>,
+    #[serde(rename = "virtual")]
+    is_virtual: bool,
+    write_unit_bytes: u64,
+    write_us_p50: u64,
+    sync_write_us_p50: u64,
+}
+
+impl CheckDisk {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let mut layers = self.settings.layers(globals);
+        let config = settings::resolve(console, &layers)?;
+        let mut host = this_host(&config, Some(&config.data))?;
+        host.probed = Some(probe(&config.data)?);
+        let report = Report::new(&host, profile(&mut layers), Fact::is_of_disk);
+        let exit = report.exit();
+        let probe = host.timed().ok().map(Measured::new);
+        console.result(&DiskReport { report, probe }, |it| match &it.probe {
+            Some(measured) => format!("{}\n\n{}", measured.text(), it.report.text()),
+            None => it.report.text(),
+        });
+        Ok(exit)
+    }
+}
+
+/// The facts of the disk, or why it has no direct I/O, which is a result of the check and not its failure.
+fn probe(directory: &Path) -> Result<Result<DiskFacts, String>, Failure> {
+    if !directory.exists() {
+        return Err(Failure::new(Code::DirectoryFailed)
+            .with("directory", directory.display())
+            .with("reason", "it does not exist")
+            .remedy("create it, or name another directory on the same disk"));
+    }
+    // The probe overwrites and removes a file with a fixed name, and this directory is not locked and may be anybody's.
+    let folder = tempfile::Builder::new()
+        .prefix("margay-check-")
+        .tempdir_in(directory);
+    let folder = folder.map_err(|error| failed(directory, &error))?;
+    match disk_probe::probe(folder.path()) {
+        Ok(facts) => Ok(Ok(facts)),
+        Err(RuntimeError::NoDirectIo { reason, .. }) => Ok(Err(reason)),
+        Err(error) => Err(runtime_failure(error)),
+    }
+}
+
+impl Measured {
+    fn new(facts: &DiskFacts) -> Self {
+        Self {
+            device: (!facts.device.is_empty()).then(|| facts.device.clone()),
+            is_virtual: facts.is_virtual,
+            write_unit_bytes: facts.write_unit_bytes,
+            write_us_p50: facts.write_ns.div_ceil(1_000),
+            sync_write_us_p50: facts.synchronous_write_ns.div_ceil(1_000),
+        }
+    }
+
+    fn text(&self) -> String {
+        format!(
+            "device {}{}: a write of {} bytes takes {} µs, a synchronous one {} µs (medians)",
+            self.device.as_deref().unwrap_or("unknown"),
+            if self.is_virtual { " (virtual)" } else { "" },
+            self.write_unit_bytes,
+            self.write_us_p50,
+            self.sync_write_us_p50,
+        )
+    }
+}

@@ -1,0 +1,92 @@
+//! `margay check host`: compares this host with what a profile expects. It only reads.
+
+use super::report::{EXIT_CODES, Report, Verdict};
+use super::subject::{profile, this_host};
+use crate::command::local::settings::{self, SettingOptions};
+use crate::command::terminal::shell_word::quoted;
+use crate::command::terminal::{Console, Globals, Outcome};
+use crate::runtime::probe::require_io_uring;
+use clap::Args;
+use serde::Serialize;
+
+/// Compare this host with what a profile expects; changes nothing
+#[derive(Args, Debug)]
+#[command(after_help = EXIT_CODES)]
+pub(super) struct CheckHost {
+    #[command(flatten)]
+    settings: SettingOptions,
+
+    /// Print a shell script for what failed, to read and then run as root
+    #[arg(long)]
+    fix_script: bool,
+}
+
+/// The checks, and the script if it was asked for.
+#[derive(Serialize)]
+struct HostReport {
+    #[serde(flatten)]
+    report: Report,
+    fix_script: Option<String>,
+}
+
+impl CheckHost {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let mut layers = self.settings.layers(globals);
+        let has_data = layers.get("data").is_some();
+        if !has_data {
+            // A configuration needs a directory, but most checks do not. This one is never looked at.
+            layers.add_flag("data", "(none)".to_owned(), "--data");
+        }
+        let config = settings::resolve(console, &layers)?;
+        let mut host = this_host(&config, has_data.then_some(config.data.as_path()))?;
+        if let Some(folder) = host.directory.as_ref().filter(|_| !config.data.exists()) {
+            let (data, folder) = (config.data.display(), folder.display());
+            console.note(&format!(
+                "{data} does not exist: checking the disk of {folder}"
+            ));
+        }
+        host.ring = Some(require_io_uring().map_err(|error| error.to_string()));
+        let report = Report::new(&host, profile(&mut layers), |fact| !fact.is_probed());
+        let exit = report.exit();
+        let fix_script = self.fix_script.then(|| script(&report));
+        console.result(&HostReport { report, fix_script }, |it| {
+            it.fix_script.clone().unwrap_or_else(|| it.report.text())
+        });
+        Ok(exit)
+    }
+}
+
+/// Commands for what a switch of the kernel fixes, and comments for the rest.
+fn script(report: &Report) -> String {
+    let mut lines = vec![
+        "#!/bin/sh".to_owned(),
+        comment(&report.summary()),
+        comment("Read this, then run it as root. What it changes lasts until the next boot."),
+        "set -eu".to_owned(),
+    ];
+    for row in report
+        .checks
+        .iter()
+        .filter(|row| row.result != Verdict::Passed)
+    {
+        let (check, required) = (row.check, &row.required);
+        let current = row.current.as_deref().unwrap_or("unknown");
+        lines.push(String::new());
+        lines.push(comment(&format!(
+            "{check}: found {current}, required {required}"
+        )));
+        lines.extend(
+            row.notes()
+                .map(|(key, text)| comment(&format!("{key}: {text}"))),
+        );
+        for (file, value) in &row.writes {
+            lines.push(format!("echo {} > {}", quoted(value), quoted(file)));
+        }
+    }
+    lines.join("\n")
+}
+
+/// A profile's text may have several lines, and none of them may become a command.
+fn comment(text: &str) -> String {
+    format!("# {}", text.replace(char::is_control, " "))
+}

@@ -1,0 +1,38 @@
+//! `margay check`: looks at the settings, the host or the disk of a node, without starting it.
+//!
+//! All three take the options of `run`. They end with exit code 10 if they find a problem, and with 3 if they cannot
+//! check.
+
+mod config;
+mod disk;
+mod host;
+mod report;
+mod subject;
+
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::{Args, Subcommand};
+
+/// Check the settings, the host or the disk of a node, without starting it
+#[derive(Args, Debug)]
+pub(crate) struct Check {
+    #[command(subcommand)]
+    verb: CheckVerb,
+}
+
+/// What to look at.
+#[derive(Debug, Subcommand)]
+enum CheckVerb {
+    Config(config::CheckConfig),
+    Host(host::CheckHost),
+    Disk(disk::CheckDisk),
+}
+
+impl Check {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        match &self.verb {
+            CheckVerb::Config(check) => Ok(check.execute(console, globals)),
+            CheckVerb::Host(check) => check.execute(console, globals),
+            CheckVerb::Disk(check) => check.execute(console, globals),
+        }
+    }
+}

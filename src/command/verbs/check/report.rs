@@ -1,0 +1,197 @@
+//! The comparison of a host with a profile: a row for each expectation, and the verdict.
+
+use crate::codes::Exit;
+use crate::command::terminal::{columns, table};
+use crate::config::{Expectation, Fact, Profile, Severity};
+use crate::runtime::host::survey::{Fix, Host, Reading};
+use serde::Serialize;
+
+/// The end of the help of both verbs.
+pub(super) const EXIT_CODES: &str = "\
+Give it the options of the node. Without --profile, it checks what every node needs.
+Exit code: 0 if all critical checks pass, 10 if one fails or is unknown, 3 if it cannot check.";
+
+/// All checks of one verb.
+#[derive(Serialize)]
+pub(super) struct Report {
+    schema: u32,
+    /// Whether all critical checks passed.
+    good: bool,
+    profile: String,
+    /// The directory whose disk was looked at.
+    directory: Option<String>,
+    cores: Vec<usize>,
+    pub(super) checks: Vec<Row>,
+    proof: Option<Proof>,
+}
+
+/// The load under which to compare the profile with the defaults.
+#[derive(Serialize)]
+struct Proof {
+    run: String,
+    compare: Option<String>,
+}
+
+/// One expectation, and what was found.
+#[derive(Serialize)]
+pub(super) struct Row {
+    pub(super) check: &'static str,
+    pub(super) required: String,
+    pub(super) current: Option<String>,
+    severity: &'static str,
+    pub(super) result: Verdict,
+    /// Why the profile expects it.
+    why: Option<String>,
+    /// Why it could not be read.
+    reason: Option<String>,
+    remedy: Option<String>,
+    #[serde(skip)]
+    pub(super) writes: Vec<(String, String)>,
+}
+
+/// The result of one check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Verdict {
+    Passed,
+    Failed,
+    Unknown,
+}
+
+impl Report {
+    pub(super) fn new(host: &Host, profile: &Profile, is_wanted: fn(Fact) -> bool) -> Self {
+        let wanted = profile.expects.values().filter(|it| is_wanted(it.fact));
+        let checks: Vec<Row> = wanted.map(|it| Row::new(host, it)).collect();
+        let compare = profile.proof_compare.clone();
+        Self {
+            schema: 1,
+            good: !checks.iter().any(Row::is_fatal),
+            profile: profile.name.clone(),
+            directory: host.directory.as_ref().map(|it| it.display().to_string()),
+            cores: host.cores.clone(),
+            checks,
+            proof: profile.proof_run.clone().map(|run| Proof { run, compare }),
+        }
+    }
+
+    pub(super) fn exit(&self) -> Exit {
+        if self.good {
+            Exit::Done
+        } else {
+            Exit::ConditionFalse
+        }
+    }
+
+    /// The table, notes on what did not pass, and the verdict.
+    pub(super) fn text(&self) -> String {
+        let header = ["CHECK", "REQUIRED", "CURRENT", "SEVERITY", "PASSED"];
+        let mut parts = vec![table(&header, self.checks.iter().map(Row::cells))];
+        let mut notes = Vec::new();
+        for row in self
+            .checks
+            .iter()
+            .filter(|row| row.result != Verdict::Passed)
+        {
+            for (at, (key, text)) in row.notes().enumerate() {
+                let check = if at == 0 { row.check } else { "" };
+                notes.push(vec![check.to_owned(), format!("{key}: {text}")]);
+            }
+        }
+        if !notes.is_empty() {
+            parts.push(columns(notes.into_iter()));
+        }
+        if let Some(Proof { run, compare }) = &self.proof {
+            let compare = compare.as_deref().unwrap_or("the figures");
+            parts.push(format!(
+                "with and without the profile, compare {compare}:\n  {run}"
+            ));
+        }
+        parts.push(self.summary());
+        parts.join("\n\n")
+    }
+
+    /// The verdict on one line.
+    pub(super) fn summary(&self) -> String {
+        let count = |result| {
+            self.checks
+                .iter()
+                .filter(|row| row.result == result)
+                .count()
+        };
+        let fatal = self.checks.iter().filter(|row| row.is_fatal());
+        let fatal: Vec<&str> = fatal.map(|row| row.check).collect();
+        let (verdict, critical) = match self.good {
+            true => ("good", "all critical checks passed".to_owned()),
+            false => ("not good", format!("critical: {}", fatal.join(", "))),
+        };
+        format!(
+            "{verdict} for profile {}: {} passed, {} failed, {} unknown; {critical}",
+            self.profile,
+            count(Verdict::Passed),
+            count(Verdict::Failed),
+            count(Verdict::Unknown),
+        )
+    }
+}
+
+impl Row {
+    fn new(host: &Host, expectation: &Expectation) -> Self {
+        let reading = host.read(expectation.fact);
+        let result = Verdict::new(expectation, &reading);
+        let fix = (result == Verdict::Failed).then(|| Fix::new(host, expectation));
+        let (remedy, writes) = fix.map(|fix| (fix.remedy, fix.writes)).unzip();
+        Self {
+            check: expectation.fact.name(),
+            required: expectation.condition.to_string(),
+            current: reading.as_ref().ok().map(|values| values.join(", ")),
+            severity: expectation.severity.name(),
+            result,
+            why: expectation.why.clone(),
+            reason: reading.err(),
+            remedy,
+            writes: writes.unwrap_or_default(),
+        }
+    }
+
+    /// What there is to say about it, each text with its heading.
+    pub(super) fn notes(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = [
+            ("why", &self.why),
+            ("unknown", &self.reason),
+            ("do", &self.remedy),
+        ];
+        all.into_iter()
+            .filter_map(|(key, text)| Some((key, text.as_deref()?)))
+    }
+
+    fn is_fatal(&self) -> bool {
+        self.severity == Severity::Critical.name() && self.result != Verdict::Passed
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let passed = match self.result {
+            Verdict::Passed => "yes",
+            Verdict::Failed => "NO",
+            Verdict::Unknown => "unknown",
+        };
+        let current = self.current.as_deref().unwrap_or("-");
+        [self.check, &self.required, current, self.severity, passed]
+            .map(str::to_owned)
+            .to_vec()
+    }
+}
+
+impl Verdict {
+    /// A fact about several cores or devices passes only if it does for all of them.
+    fn new(expectation: &Expectation, reading: &Reading) -> Self {
+        let Ok(values) = reading else {
+            return Self::Unknown;
+        };
+        let met = |all: bool, value: &String| Some(expectation.is_met_by(value)? && all);
+        match values.iter().try_fold(true, met) {
+            Some(true) => Self::Passed,
+            Some(false) => Self::Failed,
+            None => Self::Unknown,
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! What `check host` and `check disk` look at: this host, as a node with the given settings would use it.
+
+use crate::codes::Failure;
+use crate::command::local::data_directory::{failed, has_manifest};
+use crate::command::local::identity::{self, made_for};
+use crate::command::local::placement::placements;
+use crate::config::{Config, Layers, Profile};
+use crate::runtime::host::survey::{Host, Root};
+use crate::runtime::{ShardPlacement, allowed_cores};
+use std::io::{self, ErrorKind};
+use std::path::{self, Path, PathBuf};
+
+/// This host, with the shards placed as by a start. Nothing is probed yet.
+pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Host, Failure> {
+    let node = data
+        .filter(|data| has_manifest(data))
+        .map(identity::read)
+        .transpose()?;
+    let allowed = allowed_cores();
+    let shards = placements(&config.cores, &allowed, node.as_ref().and_then(made_for))
+        .map_err(|misplaced| misplaced.failure(&config.cores))?;
+    let pinned = shards.iter().map(|shard| match shard {
+        ShardPlacement::Core(core) => Some(*core),
+        ShardPlacement::Anywhere => None,
+    });
+    let directory = data.map(|data| nearest_folder(data).map_err(|error| failed(data, &error)));
+    Ok(Host {
+        root: Root(PathBuf::from("/")),
+        cores: pinned.collect::<Option<_>>().unwrap_or(allowed),
+        shard_count: shards.len(),
+        port: config.listen.port(),
+        directory: directory.transpose()?,
+        ring: None,
+        probed: None,
+    })
+}
+
+/// The profile that was given, or else the one with what every node needs.
+pub(super) fn profile(layers: &mut Layers) -> &Profile {
+    if layers.profile().is_none() {
+        layers.add_profile(Profile::BASE);
+    }
+    layers.profile().expect("one was added")
+}
+
+/// The directory, or the folder in which `format` would create it: a host is checked before it has a node.
+fn nearest_folder(data: &Path) -> io::Result<PathBuf> {
+    for folder in path::absolute(data)?.ancestors() {
+        match folder.canonicalize() {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Ok(found) if !found.is_dir() => return Err(ErrorKind::NotADirectory.into()),
+            found => return found,
+        }
+    }
+    Err(ErrorKind::NotFound.into())
+}

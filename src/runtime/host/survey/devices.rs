@@ -1,0 +1,83 @@
+//! Finds the devices that a node uses: the disks below its directory, and the network cards.
+
+use super::root::{Root, strange};
+use std::path::Path;
+
+/// A mounted file system.
+pub(super) struct Mount {
+    point: String,
+    /// The number of its device, such as `259:1`.
+    device: String,
+    pub(super) file_system: String,
+}
+
+impl Mount {
+    /// The file system of a directory, whose path is absolute and has no links.
+    pub(super) fn of(root: &Root, directory: &Path) -> Result<Self, String> {
+        let path = "/proc/self/mountinfo";
+        let text = root.text(path)?;
+        let mounts = text.lines().filter_map(Self::parse);
+        let above = mounts.filter(|mount| directory.starts_with(&mount.point));
+        // Of several at one point this takes the last, which hides the others.
+        above
+            .max_by_key(|mount| mount.point.len())
+            .ok_or_else(|| strange(path))
+    }
+
+    /// The folders of the disks that hold the data: for a logical volume or a RAID, those that it is made of.
+    pub(super) fn disks(&self, root: &Root) -> Result<Vec<String>, String> {
+        if self.device.starts_with("0:") {
+            return Err(format!("{} names no block device", self.file_system));
+        }
+        let mut disks = Vec::new();
+        let mut links = vec![format!("/sys/dev/block/{}", self.device)];
+        while let Some(link) = links.pop() {
+            let disk = root.owner(&link, "queue")?;
+            let parts = root.names(&format!("{disk}/slaves"))?;
+            links.extend(parts.iter().map(|part| format!("{disk}/slaves/{part}")));
+            if parts.is_empty() && !disks.contains(&disk) {
+                disks.push(disk);
+            }
+        }
+        Ok(disks)
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let (mount, kind) = line.split_once(" - ")?;
+        let mut point = mount.split(' ').nth(4)?.to_owned();
+        for (escape, letter) in [
+            (r"\040", " "),
+            (r"\011", "\t"),
+            (r"\012", "\n"),
+            (r"\134", r"\"),
+        ] {
+            point = point.replace(escape, letter);
+        }
+        Some(Self {
+            point,
+            device: mount.split(' ').nth(2)?.to_owned(),
+            file_system: kind.split(' ').next()?.to_owned(),
+        })
+    }
+}
+
+/// The I/O scheduler of a disk. The kernel lists all, with the one in use in brackets.
+pub(super) fn scheduler(root: &Root, disk: &str) -> Result<String, String> {
+    let all = root.text(&format!("{disk}/queue/scheduler"))?;
+    Ok(all.split(['[', ']']).nth(1).unwrap_or(&all).to_owned())
+}
+
+/// The links to the network cards that are not down. Bridges, bonds and the loopback have no device.
+pub(super) fn network_cards(root: &Root) -> Result<Vec<String>, String> {
+    let mut cards = Vec::new();
+    for name in root.names("/sys/class/net")? {
+        let card = format!("/sys/class/net/{name}/device");
+        if root.has(&card) && root.text(&format!("/sys/class/net/{name}/operstate"))? != "down" {
+            cards.push(card);
+        }
+    }
+    if cards.is_empty() {
+        return Err("/sys/class/net has no network card that is up".to_owned());
+    }
+    Ok(cards)
+}

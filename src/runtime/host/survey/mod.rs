@@ -1,0 +1,16 @@
+//! Finds out the facts about a host that profiles expect, and how to change them. It only reads.
+//!
+//! All files are read below a root, so that tests can make up a machine. What cannot be read is unknown, with the
+//! reason. No default takes its place: a container that hides `/sys` must not look like a host that is well tuned.
+
+mod cores;
+mod devices;
+mod fix;
+mod host;
+mod root;
+#[cfg(test)]
+mod survey_tests;
+
+pub(crate) use fix::Fix;
+pub(crate) use host::Host;
+pub(crate) use root::{Reading, Root};

@@ -1,0 +1,122 @@
+//! The facts of a made-up machine with two NUMA nodes and a logical volume on NVMe.
+
+use super::{Fix, Host, Root};
+use crate::config::{Fact, Layers};
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+/// `FILE = LINE` adds a line to a file, `LINK -> TARGET` makes a link, and anything else is a folder.
+const MACHINE: &str = r"proc/self/mountinfo = 1 0 8:1 / / rw - ext4 /dev/sda1 rw
+proc/self/mountinfo = 2 1 253:0 / /my\040data rw shared:1 - xfs /dev/dm-0 rw
+proc/self/mountinfo = 3 1 0:9 / /my\040data/n rw - tmpfs tmpfs rw
+proc/self/limits = Max open files  512  1024  files
+proc/self/limits = Max locked memory  65536  unlimited  bytes
+proc/net/tcp = 0: 00000000:1CE8 00000000:0000 0A 0
+proc/irq/40/effective_affinity_list = 0
+proc/irq/41/effective_affinity_list = 1
+sys/dev/block/253:0 -> sys/devices/dm-0
+sys/devices/dm-0/queue
+sys/devices/dm-0/slaves/nvme0n1p1 -> sys/devices/a/nvme0n1/nvme0n1p1
+sys/devices/a/numa_node = 1
+sys/devices/a/nvme0n1/nvme0n1p1
+sys/devices/a/nvme0n1/slaves
+sys/devices/a/nvme0n1/queue/scheduler = none [kyber]
+sys/devices/a/nvme0n1/queue/write_cache = write back
+sys/class/net/eth0/operstate = up
+sys/class/net/eth0/device -> sys/devices/b
+sys/devices/b/numa_node = 0
+sys/devices/b/msi_irqs/40 = msix
+sys/devices/b/msi_irqs/41 = msix
+sys/devices/system/node/online = 0-1
+sys/devices/system/node/node0/cpulist = 0
+sys/devices/system/node/node1/cpulist = 1
+sys/devices/system/cpu/online = 0-1
+sys/devices/system/cpu/isolated = 1
+sys/devices/system/cpu/cpu1/cpufreq/scaling_governor = powersave
+sys/devices/system/cpu/cpu1/cpuidle/state0/disable = 0
+sys/devices/system/cpu/cpu1/cpuidle/state0/latency = 2
+sys/devices/system/cpu/cpu1/cpuidle/state1/disable = 0
+sys/devices/system/cpu/cpu1/cpuidle/state1/latency = 170
+sys/devices/system/cpu/cpu1/cpuidle/state2/disable = 1
+sys/devices/system/cpu/cpu1/cpuidle/state2/latency = 900";
+
+fn host(top: &Path, machine: &str) -> Host {
+    for line in machine.lines() {
+        let path = top.join(line.split(' ').next().unwrap());
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        if let Some((_, text)) = line.split_once(" = ") {
+            let before = fs::read_to_string(&path).unwrap_or_default();
+            fs::write(path, format!("{before}{text}\n")).unwrap();
+        } else if let Some((_, target)) = line.split_once(" -> ") {
+            symlink(top.join(target), path).unwrap();
+        } else {
+            fs::create_dir(path).unwrap();
+        }
+    }
+    Host {
+        root: Root(top.to_owned()),
+        cores: vec![1],
+        shard_count: 1,
+        port: 7400,
+        directory: Some("/my data/n1".into()),
+        ring: None,
+        probed: None,
+    }
+}
+
+#[test]
+fn nothing_is_known_of_a_host_without_files() {
+    let top = tempfile::tempdir().unwrap();
+    let host = host(top.path(), "");
+    for fact in Fact::ALL {
+        assert!(host.read(*fact).is_err(), "{fact:?}");
+    }
+}
+
+#[test]
+fn facts_are_those_of_the_cores_and_the_disk_that_the_node_would_use() {
+    let top = tempfile::tempdir().unwrap();
+    let mut host = host(top.path(), MACHINE);
+    for (fact, value) in [
+        (Fact::OpenFiles, "1024"),
+        (Fact::LockedMemory, "64KiB"),
+        (Fact::PortFree, "no"),
+        (Fact::Governor, "powersave"),
+        (Fact::Wake, "170"),
+        (Fact::Isolated, "yes"),
+        (Fact::NetworkInterrupts, "1"),
+        (Fact::NetworkLocal, "no"),
+        (Fact::FileSystem, "xfs"),
+        (Fact::Nvme, "yes"),
+        (Fact::Scheduler, "kyber"),
+        (Fact::DiskLocal, "yes"),
+    ] {
+        assert_eq!(host.read(fact).unwrap(), [value], "{fact:?}");
+    }
+    host.cores = vec![0, 1];
+    assert_eq!(host.read(Fact::Isolated).unwrap(), ["no", "yes"]);
+    assert!(host.read(Fact::Governor).unwrap_err().contains("cpu0"));
+}
+
+#[test]
+fn a_fix_writes_to_switches_and_never_to_the_write_cache() {
+    let top = tempfile::tempdir().unwrap();
+    let host = host(top.path(), MACHINE);
+    let mut layers = Layers::new();
+    layers.add_profile("low-latency");
+    let expects = &layers.profile().unwrap().expects;
+    let writes = expects.values().flat_map(|it| Fix::new(&host, it).writes);
+    let writes: Vec<String> = writes
+        .map(|(file, value)| format!("{file} {value}"))
+        .collect();
+    assert_eq!(
+        writes,
+        [
+            "/sys/devices/system/cpu/cpu1/cpufreq/scaling_governor performance",
+            "/sys/devices/system/cpu/cpu1/cpuidle/state1/disable 1",
+            "/proc/irq/41/smp_affinity_list 0",
+            "/sys/devices/a/nvme0n1/queue/scheduler none",
+        ]
+    );
+}

@@ -43,7 +43,7 @@ fn a_code_is_one_object_for_programs() {
 
 #[test]
 fn an_unknown_code_is_usage_and_the_nearest_is_named() {
-    margay(&["explain", "M2121"]).fails_with(2, &["M212", "little space"]);
+    margay(&["explain", "M3212"]).fails_with(2, &["M212", "little space"]);
     margay(&["explain", "slow"]).fails_with(2, &["such as M212"]);
     margay(&["explain", "22"]).fails_with(2, &["exit code", "M201"]);
 }

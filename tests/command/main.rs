@@ -7,10 +7,12 @@ mod data_directory;
 mod dev;
 mod explain;
 mod inspect;
+mod keyspaces;
 mod kv;
 #[path = "../released/packed.rs"]
 mod packed;
 mod parsing;
+mod profiles;
 mod settings;
 
 use std::ffi::OsStr;

@@ -183,7 +183,16 @@ impl GroupState {
 /// The members according to a replica's configuration.
 fn members_by<'a>(best: &GroupStatus, told: &Told<'a>) -> Vec<MemberOverview<'a>> {
     let member = |member: &MemberStatus| {
+        // While a replica is replaced, its node is there twice.
+        let is_another = |own: &GroupStatus| {
+            let mut others = best
+                .members
+                .iter()
+                .filter(|it| it.replica != member.replica);
+            others.any(|other| (other.node, other.replica) == (member.node, own.replica))
+        };
         let own = told.iter().find(|(node, _)| *node == member.node);
+        let own = own.filter(|(_, own)| !is_another(own));
         MemberOverview {
             node: member.node,
             replica: Some(member.replica),

@@ -10,6 +10,7 @@ pub(crate) mod keyspaces;
 mod operator_failure;
 mod overview;
 mod reason;
+mod replacing;
 #[cfg(test)]
 pub(crate) mod samples;
 mod survey;
@@ -19,4 +20,5 @@ pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
 pub(crate) use operator_failure::{Named, operator_failure};
 pub(crate) use overview::{NodeOverview, Overview, UNTOLD, member_word};
 pub(crate) use reason::{Reason, reasons, rows};
+pub(crate) use replacing::ReplicaPlace;
 pub(crate) use survey::{Survey, at_once};

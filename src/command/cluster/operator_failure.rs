@@ -8,16 +8,19 @@ use margay_wire::Refusal;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Named {
     /// `--endpoints`, which all verbs have.
-    ByEndpoints,
+    WithEndpoints,
     /// `--nodes` of a bootstrap.
-    ByNodes,
+    WithNodes,
+    /// An argument without a name.
+    Plainly,
 }
 
 impl Named {
     const fn remedy(self) -> &'static str {
         match self {
-            Self::ByEndpoints => "or name running nodes with --endpoints or MARGAY_ENDPOINTS",
-            Self::ByNodes => "or correct its address in --nodes",
+            Self::WithEndpoints => "or name running nodes with --endpoints or MARGAY_ENDPOINTS",
+            Self::WithNodes => "or correct its address in --nodes",
+            Self::Plainly => "or correct its address in this command",
         }
     }
 }
@@ -140,7 +143,7 @@ mod tests {
             (REFUSED(Refusal::NotFormed), 5),
             (REFUSED(Refusal::BadRequest), 5),
         ] {
-            let failure = operator_failure(error.clone(), Named::ByEndpoints);
+            let failure = operator_failure(error.clone(), Named::WithEndpoints);
             assert_eq!(failure.exit().number(), exit, "{error:?}");
         }
     }

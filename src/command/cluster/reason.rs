@@ -11,6 +11,7 @@ use super::survey::Survey;
 use crate::codes::Code;
 use crate::command::terminal::{counted, time};
 use margay_types::{GroupId, NodeId, ShardId};
+use margay_wire::admin::{GroupStatus, ReplicaRole};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -72,6 +73,7 @@ pub(crate) fn reasons(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reas
         reasons.extend(of_node(survey, node.node));
     }
     reasons.extend(of_links(survey, groups));
+    reasons.extend(of_newcomers(survey, groups));
     reasons.extend(groups.iter().filter_map(|group| of_group(survey, group)));
     reasons
 }
@@ -103,6 +105,7 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
         names.join(" ")
     };
     let (present, voters) = (group.voters_present().count(), group.voters().count());
+    let fit = present - unfit(survey, group);
     let (code, text) = match group.state {
         GroupState::NoQuorum => {
             let here = match names(&mut group.voters_present()) {
@@ -112,6 +115,14 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
             let missing = names(&mut group.voters().filter(|member| member.told.is_none()));
             let needed = group.quorum();
             let text = format!("needs {needed} of {voters} voters, has {here}; missing: {missing}");
+            (Code::NoQuorum, text)
+        }
+        GroupState::NotLed if fit < group.quorum() => {
+            let needed = group.quorum();
+            let text = format!(
+                "needs {needed} of {voters} voters that are whole, has {fit}: see `margay recover plan {}`",
+                group.group
+            );
             (Code::NoQuorum, text)
         }
         GroupState::NotLed => {
@@ -128,6 +139,57 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
         group: Some(group.group.number()),
         ..Reason::new(code, text)
     })
+}
+
+/// The number of voters that answer, but may not vote, because they forgot something or are damaged.
+fn unfit(survey: &Survey, group: &GroupOverview<'_>) -> usize {
+    let codes = [Code::ReplicaForgot, Code::GroupSplit, Code::DamagedReplica].map(Code::number);
+    let is_unfit = |member: &&MemberOverview<'_>| {
+        let health = survey.status(member.node).map(|status| &status.health);
+        let mut reasons = health.into_iter().flatten();
+        reasons.any(|it| it.group == Some(group.group) && codes.contains(&it.code))
+    };
+    group.voters_present().filter(is_unfit).count()
+}
+
+/// Finds nodes that answer, but lost everything, or have not heard from the leaders yet. Nobody knows what they lack.
+fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
+    let mut waiting: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let mut reasons = Vec::new();
+    for group in groups.iter().filter(|group| group.leader.is_some()) {
+        let is_up = |member: &&MemberOverview<'_>| survey.status(member.node).is_some();
+        for member in group.members.iter().filter(is_up) {
+            let is_cut_off = member.silent_ms.unwrap_or_default() >= CUT_OFF_MS;
+            match member.told {
+                Some(told) if !is_cut_off && has_no_leader(told) => {
+                    *waiting.entry(member.node).or_default() += 1;
+                }
+                // Without group 0 a node does not know of its other replicas, either.
+                None if group.group == GroupId::SYSTEM && member.replica.is_some() => {
+                    let text = "its log is lost, with all its replicas".to_owned();
+                    reasons.push(Reason {
+                        node: Some(survey.address(member.node)),
+                        group: Some(GroupId::SYSTEM.number()),
+                        ..Reason::new(Code::LostReplica, text)
+                    });
+                }
+                Some(_) | None => {}
+            }
+        }
+    }
+    reasons.extend(waiting.into_iter().map(|(node, count)| {
+        let groups = counted(count, "group");
+        let text = format!("it has not heard from the leaders of {groups} yet");
+        Reason {
+            node: Some(survey.address(node)),
+            ..Reason::new(Code::MemberBehind, text)
+        }
+    }));
+    reasons
+}
+
+fn has_no_leader(told: &GroupStatus) -> bool {
+    told.leader.is_none() && told.role != ReplicaRole::Leader && told.stopped.is_none()
 }
 
 /// Finds members that answer here, but not to the leader of their group. Returns one problem for each pair of nodes.

@@ -1,8 +1,8 @@
 //! Tests the problems of small clusters, and their texts.
 
-use super::super::samples::{ONE, TWO, down, group, survey, up};
+use super::super::samples::{ONE, Seen, TWO, down, group, survey, up};
 use super::*;
-use margay_wire::admin::{GroupStatus, ReplicaRole};
+use margay_wire::admin::{GroupStatus, HealthReason, ReplicaRole};
 
 fn found(survey: &Survey) -> Vec<Reason> {
     reasons(survey, &GroupOverview::all(survey))
@@ -40,6 +40,30 @@ fn a_group_whose_voters_answer_and_do_not_elect_is_told_apart() {
     );
 }
 
+/// Both answer, but one of them forgot what it acknowledged. So an operator has to decide.
+#[test]
+fn a_group_with_too_few_whole_voters_points_to_the_recovery() {
+    let follower = |node| up(node, vec![group(1, ReplicaRole::Follower, 5, 5)]);
+    let Seen::Up(mut status) = follower(TWO) else {
+        unreachable!()
+    };
+    status.health.push(HealthReason {
+        code: Code::ReplicaForgot.number(),
+        since_ms: 5,
+        shard: None,
+        group: Some(GroupId::new(1)),
+        text: String::new(),
+    });
+    let reasons = found(&survey(&[1], follower(ONE), Seen::Up(status)));
+    let codes: Vec<u16> = reasons.iter().map(|it| it.code).collect();
+    assert_eq!(codes, [204, 305]);
+    let text = &reasons[1].text;
+    assert!(
+        text.contains("has 1: see `margay recover plan 1`"),
+        "{text}"
+    );
+}
+
 /// Look at the number of lines: one for the pair of nodes, however many groups they share.
 #[test]
 fn a_member_that_its_leader_does_not_hear_is_named_once_for_all_groups() {
@@ -65,6 +89,26 @@ fn a_member_that_its_leader_does_not_hear_is_named_once_for_all_groups() {
         "{}",
         reason.text
     );
+}
+
+#[test]
+fn a_node_that_has_lost_everything_or_has_just_returned_is_not_healthy() {
+    let one = || {
+        let groups = [0, 1, 2].map(|number| group(number, ReplicaRole::Leader, 5, 5));
+        up(ONE, groups.to_vec())
+    };
+    let codes_with = |two: Vec<GroupStatus>| -> Vec<(u16, Option<u32>)> {
+        let reasons = found(&survey(&[0, 1, 2], one(), up(TWO, two)));
+        reasons.iter().map(|it| (it.code, it.group)).collect()
+    };
+    let follower = |number| group(number, ReplicaRole::Follower, 5, 5);
+    let waiting = |number| GroupStatus {
+        leader: None,
+        ..follower(number)
+    };
+    assert_eq!(codes_with([0, 1, 2].map(follower).to_vec()), []);
+    assert_eq!(codes_with([0, 1, 2].map(waiting).to_vec()), [(217, None)]);
+    assert_eq!(codes_with(Vec::new()), [(213, Some(0))]);
 }
 
 #[test]

@@ -74,7 +74,7 @@ pub(crate) fn group(group: u32, role: ReplicaRole, commit: u64, applied: u64) ->
         shard: ShardId::new(0),
         role,
         term: Term::new(1),
-        leader: None,
+        leader: matches!(role, ReplicaRole::Follower).then_some(ONE),
         commit: Index::new(commit),
         applied: Index::new(applied),
         last: Index::new(commit),

@@ -71,7 +71,7 @@ impl Survey {
         status: impl Fn(&str, Deadline) -> Result<Status, OperatorError> + Sync,
     ) -> Result<Self, Failure> {
         let mut map = ask_cluster(endpoints, &MapRequest, deadline)
-            .map_err(|error| operator_failure(error, Named::ByEndpoints))?;
+            .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
         let mut seen = BTreeMap::new();
         loop {
             let unseen = |node: &&MapNode| !seen.contains_key(&node.node);
@@ -79,6 +79,7 @@ impl Survey {
             if nodes.is_empty() {
                 break;
             }
+            let asked = map.clone();
             let reach = deadline.share(2);
             let ask_node = |node: &MapNode| -> Result<_, OperatorError> {
                 let status = status(&node.address, reach)?;
@@ -97,6 +98,9 @@ impl Survey {
                 }
                 seen.insert(node.node, found);
             }
+            // A node that was replaced is asked again where it is now.
+            let address = |map: &Map, node| map.node(node).map(|node| node.address.clone());
+            seen.retain(|node, _| address(&asked, *node) == address(&map, *node));
         }
         let mut survey = Self { map, seen };
         check_endpoints(&mut survey, endpoints, deadline)?;
@@ -178,7 +182,9 @@ fn check_endpoints(
         let Formation::Member { node, .. } = info.formation else {
             continue;
         };
-        let known = survey.map.node(node);
+        // One that was replaced does not get its place back by another address.
+        let is_this = |known: &&MapNode| known.incarnation == info.incarnation;
+        let known = survey.map.node(node).filter(is_this);
         if let Some(known) = known.filter(|known| survey.failure(known.node).is_some()) {
             let failure = other_address(known, &info);
             survey.seen.insert(node, Seen::Down(failure));
@@ -232,7 +238,7 @@ fn see(map: &Map, node: &MapNode, answer: Result<Status, OperatorError>) -> Seen
             Some(failure) => Seen::Down(failure),
             None => Seen::Up(Box::new(status)),
         },
-        Err(error) => Seen::Down(operator_failure(error, Named::ByEndpoints)),
+        Err(error) => Seen::Down(operator_failure(error, Named::WithEndpoints)),
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) struct SettingOptions {
     #[arg(long, value_name = "DIR")]
     data: Option<String>,
 
-    /// Settings for a kind of host: a name (`laptop`), or a file
+    /// laptop, vm, nvme, nvme-consumer, low-latency, dense, or a file
     #[arg(long, value_name = "NAME|FILE")]
     profile: Option<String>,
 

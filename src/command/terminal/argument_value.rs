@@ -81,8 +81,7 @@ mod tests {
     #[test]
     fn a_code_that_does_not_exist_gets_the_nearest_and_an_exit_code_those_that_end_with_it() {
         for (text, words) in [
-            ("m222", "M212"),
-            ("M2122", "M212"),
+            ("M3212", "M212"),
             ("m157", "M155"),
             ("m999", "did you mean M"),
             ("22", "M201"),

@@ -4,6 +4,7 @@ pub(crate) mod argument_value;
 mod console;
 mod globals;
 mod quantity;
+pub(crate) mod shell_word;
 mod table;
 mod version;
 

@@ -18,7 +18,9 @@ mod health;
 mod inspect;
 mod keyspace;
 mod kv;
+mod lock;
 mod node;
+mod recover;
 mod run;
 mod status;
 mod upgrade;
@@ -44,11 +46,13 @@ pub(crate) enum Verb {
     // In the order in which a new user needs them.
     Dev(dev::Dev),
     Kv(kv::Kv),
+    Lock(lock::Lock),
     Keyspace(keyspace::Keyspace),
     Status(status::Status),
     Health(health::Health),
     Node(node::Node),
     Group(group::Group),
+    Recover(recover::Recover),
     Format(format::Format),
     Run(run::Run),
     Bootstrap(bootstrap::Bootstrap),
@@ -73,11 +77,13 @@ impl Verb {
             Self::Bootstrap(bootstrap) => bootstrap.execute(console, globals),
             Self::Keyspace(keyspace) => keyspace.execute(console, globals),
             Self::Kv(kv) => kv.execute(console, globals),
+            Self::Lock(lock) => lock.execute(console, globals),
             Self::Status(status) => status.execute(console, globals),
             Self::Health(health) => health.execute(console, globals),
             Self::Upgrade(upgrade) => upgrade.execute(console, globals),
             Self::Node(node) => node.execute(console, globals),
             Self::Group(group) => group.execute(console, globals),
+            Self::Recover(recover) => recover.execute(console, globals),
             Self::Config(config) => config.execute(console, globals),
             Self::Check(check) => check.execute(console, globals),
             Self::Explain(explain) => explain.execute(console),
@@ -95,10 +101,12 @@ impl Verb {
             Self::Bootstrap(_)
             | Self::Keyspace(_)
             | Self::Kv(_)
+            | Self::Lock(_)
             | Self::Status(_)
             | Self::Health(_)
             | Self::Node(_)
             | Self::Group(_)
+            | Self::Recover(_)
             | Self::Upgrade(_)
             | Self::Explain(_) => false,
         }
@@ -109,11 +117,13 @@ impl Verb {
         match self {
             Self::Keyspace(_)
             | Self::Kv(_)
+            | Self::Lock(_)
             | Self::Status(_)
             | Self::Health(_)
             | Self::Upgrade(_)
             | Self::Node(_)
-            | Self::Group(_) => true,
+            | Self::Group(_)
+            | Self::Recover(_) => true,
             Self::Format(_)
             | Self::Run(_)
             | Self::Dev(_)

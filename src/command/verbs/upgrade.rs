@@ -121,7 +121,7 @@ impl Upgrade {
 impl Survey {
     /// Asks all nodes in parallel, except for those in `without`.
     fn of(endpoints: &[String], without: &[Endpoint], deadline: Deadline) -> Result<Self, Failure> {
-        let failed = |error| operator_failure(error, Named::ByEndpoints);
+        let failed = |error| operator_failure(error, Named::WithEndpoints);
         let map = ask_cluster(endpoints, &MapRequest, deadline).map_err(failed)?;
         let without: Vec<String> = without.iter().map(Endpoint::to_string).collect();
         let stranger = |name: &&String| !map.nodes.iter().any(|node| node.address == **name);
@@ -262,7 +262,7 @@ impl ReportMachine {
 }
 
 fn versions_of(address: &str, deadline: Deadline) -> Result<Versions, Unseen> {
-    let silent = |error| Unseen::Silent(operator_failure(error, Named::ByNodes));
+    let silent = |error| Unseen::Silent(operator_failure(error, Named::WithNodes));
     let newest = newest_rules(address, deadline).map_err(silent)?;
     if newest == Rules::FIRST {
         return Err(Unseen::Older(newest));
@@ -343,7 +343,7 @@ impl Finalize {
         let mut has_begun = false;
         loop {
             let answer = ask_cluster(&endpoints, &request, deadline)
-                .map_err(|error| begun(operator_failure(error, Named::ByEndpoints)))?;
+                .map_err(|error| begun(operator_failure(error, Named::WithEndpoints)))?;
             // After the raise has begun, a node that is briefly away does not stop it.
             if !answer.lacking.is_empty() && !has_begun {
                 return Err(survey.lacking(&answer.lacking));

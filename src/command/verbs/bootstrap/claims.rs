@@ -113,7 +113,7 @@ fn claim_each(
                 refusal: Refusal::BadRequest,
                 ..
             }) => {}
-            Err(error) => return Err(operator_failure(error, Named::ByNodes)),
+            Err(error) => return Err(operator_failure(error, Named::WithNodes)),
         }
     }
     Ok(None)

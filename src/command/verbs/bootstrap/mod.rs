@@ -180,9 +180,9 @@ impl Bootstrap {
         let mut candidates: Vec<Candidate<'_>> = Vec::new();
         for endpoint in &self.nodes {
             let info = insist(endpoint, &NodeInfoRequest, deadline)
-                .map_err(|error| operator_failure(error, Named::ByNodes))?;
+                .map_err(|error| operator_failure(error, Named::WithNodes))?;
             let newest = newest_rules(&endpoint.to_string(), deadline)
-                .map_err(|error| operator_failure(error, Named::ByNodes))?;
+                .map_err(|error| operator_failure(error, Named::WithNodes))?;
             console.detail(&format!(
                 "{endpoint} is node incarnation {}",
                 info.incarnation
@@ -312,7 +312,7 @@ fn form(
     };
     let endpoint = candidates[at].endpoint;
     let answer = insist(endpoint, &request, deadline)
-        .map_err(|error| operator_failure(error, Named::ByNodes))?;
+        .map_err(|error| operator_failure(error, Named::WithNodes))?;
     match answer {
         BootstrapAnswer::Formed | BootstrapAnswer::SameAttempt => Ok(()),
         BootstrapAnswer::OtherCluster { cluster, name } => {

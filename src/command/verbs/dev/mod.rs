@@ -17,7 +17,7 @@ use super::bootstrap::Bootstrap;
 use crate::codes::{Code, Exit, Failure, program};
 use crate::command::cluster::{Named, Overview, Survey, operator_failure};
 use crate::command::local::runtime_failure;
-use crate::command::terminal::{Console, Globals, Outcome, columns, counted, version};
+use crate::command::terminal::{Console, Globals, Outcome, columns, counted, shell_word, version};
 use crate::runtime::Signals;
 use clap::Args;
 use folder::{DevFolder, DevPlace, Temporary, Wish};
@@ -31,12 +31,10 @@ use std::time::Duration;
 
 /// Name of the cluster.
 const CLUSTER_NAME: &str = "dev";
-/// Name of the keyspace that `dev` creates, for keys and values.
-const KEYSPACE: &str = "kv";
-/// The machine of that keyspace.
-const MACHINE: &str = "map";
-/// Number of its groups. There are several, so that the spreading is visible.
-const GROUPS: u32 = 4;
+/// The keyspace for keys and values: name, machine and groups. Its keys are not spread, so they stay in order.
+const KEYS: (&str, &str, u32) = ("kv", "map", 4);
+/// The keyspace for `margay lock`.
+const LOCKS: (&str, &str, u32) = ("locks", "lock", 1);
 /// The longest attempt of a stage. Signals and ended nodes are noticed between attempts.
 const ATTEMPT_TIME: Duration = Duration::from_secs(2);
 /// The longest time for all stages together, unless `--timeout` is longer.
@@ -76,6 +74,7 @@ struct Report {
     name: &'static str,
     folder: String,
     keyspace: Option<&'static str>,
+    locks: Option<&'static str>,
     endpoints: Vec<String>,
     nodes: Vec<ReportNode>,
     elapsed_ms: u128,
@@ -160,7 +159,7 @@ impl Start<'_> {
         for endpoint in self.endpoints.clone() {
             self.insist(|_, attempt| {
                 ask(&endpoint, &NodeInfoRequest, attempt)
-                    .map_err(|error| operator_failure(error, Named::ByEndpoints))
+                    .map_err(|error| operator_failure(error, Named::WithEndpoints))
             })?;
         }
         self.stage(&format!(
@@ -171,11 +170,7 @@ impl Start<'_> {
         let formed = self.insist(|start, attempt| bootstrap.form(start.console, attempt))?;
         let cluster = formed.cluster().to_string();
         self.stage(&format!("cluster {CLUSTER_NAME} {cluster}"));
-        let keyspace = self.insist(|start, attempt| create_keyspace(&start.endpoints, attempt))?;
-        self.stage(&match keyspace {
-            Some(name) => format!("keyspace {name}: {GROUPS} groups, machine {MACHINE}"),
-            None => format!("no keyspace: this binary has no machine {MACHINE}"),
-        });
+        let (keyspace, locks) = (self.create(KEYS)?, self.create(LOCKS)?);
         self.insist(|start, attempt| demand_health(&start.endpoints, attempt))?;
         self.stage("all is well");
         Ok(Report {
@@ -184,10 +179,25 @@ impl Start<'_> {
             name: CLUSTER_NAME,
             folder: folder.path().display().to_string(),
             keyspace,
+            locks,
             nodes: self.nodes.iter().map(ReportNode::new).collect(),
             endpoints: self.endpoints,
             elapsed_ms: self.deadline.elapsed().as_millis(),
         })
+    }
+
+    fn create(
+        &mut self,
+        wanted @ (name, machine, groups): (&'static str, &str, u32),
+    ) -> Result<Option<&'static str>, Halt> {
+        let keyspace =
+            self.insist(|start, attempt| create_keyspace(&start.endpoints, wanted, attempt))?;
+        self.stage(&match (keyspace, groups) {
+            (Some(_), 1) => format!("keyspace {name}: machine {machine}"),
+            (Some(_), _) => format!("keyspace {name}: {groups} groups, machine {machine}"),
+            (None, _) => format!("no keyspace {name} with the machine {machine}"),
+        });
+        Ok(keyspace)
     }
 
     /// Repeats a stage until it succeeds, unless a node ends or the user wants to stop.
@@ -233,28 +243,31 @@ impl ReportNode {
     }
 }
 
-/// Creates the initial keyspace; `None` when the binary lacks its machine.
+/// Creates a keyspace; `None` when the binary lacks its machine.
 fn create_keyspace(
     endpoints: &[String],
+    (name, machine, groups): (&'static str, &str, u32),
     attempt: Deadline,
 ) -> Result<Option<&'static str>, Failure> {
     let time = attempt.left().unwrap_or_default();
     let request = KeyspaceCreate {
-        name: KEYSPACE.to_owned(),
-        machine: MACHINE.to_owned(),
-        machine_version: version_of_all(endpoints, MACHINE, time),
+        name: name.to_owned(),
+        machine: machine.to_owned(),
+        machine_version: version_of_all(endpoints, machine, time),
         options: Vec::new(),
-        groups: GROUPS,
+        groups,
         replicas: 0,
     };
     let time = attempt.left().unwrap_or_default();
     let answer = keyspace_create(endpoints, &request, time)
-        .map_err(|error| operator_failure(error, Named::ByEndpoints))?;
+        .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
     match answer {
-        KeyspaceCreated::Created(_) | KeyspaceCreated::Existed(_) => Ok(Some(KEYSPACE)),
+        KeyspaceCreated::Created(_) | KeyspaceCreated::Existed(_) => Ok(Some(name)),
         KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine) => Ok(None),
+        // An older folder, or a binary with its own machine `lock`, may use the name otherwise.
+        KeyspaceCreated::Refused(_) if name == LOCKS.0 => Ok(None),
         KeyspaceCreated::Refused(refusal) => Err(Failure::new(Code::Refused)
-            .with("keyspace", KEYSPACE)
+            .with("keyspace", name)
             .with("reason", format!("{refusal:?}"))),
     }
 }
@@ -301,7 +314,7 @@ fn greeting(folder: &DevFolder, places: &[DevPlace]) -> String {
 }
 
 fn farewell(folder: &DevFolder) -> String {
-    let path = folder.path().display();
+    let path = shell_word::quoted(&folder.path().to_string_lossy());
     if folder.is_removed() {
         format!("all nodes stopped; {path} removed")
     } else {
@@ -328,6 +341,12 @@ fn text(report: &Report, folder: &DevFolder) -> String {
     if let Some(keyspace) = report.keyspace {
         lines.push(format!("  margay kv put {keyspace} greeting hello"));
         lines.push(format!("  margay kv get {keyspace} greeting"));
+        lines.push(format!(
+            "  margay kv watch {keyspace} greeting --after 0 --count 1"
+        ));
+    }
+    if report.locks.is_some() {
+        lines.push("  margay lock nightly -- printenv MARGAY_FENCE".to_owned());
     }
     for verb in ["status", "health", "keyspace list", "group list"] {
         lines.push(format!("  margay {verb}"));

@@ -8,6 +8,7 @@ use crate::codes::{Code, Failure};
 use crate::command::local::data_directory::failed;
 use crate::command::local::parent;
 use crate::command::terminal::Globals;
+use crate::command::terminal::shell_word::quoted;
 use crate::runtime::Signals;
 use margay_client::operator::{Deadline, PAUSE};
 use rustix::process::{Pid, Signal, kill_process};
@@ -54,7 +55,9 @@ impl Ended {
 
     /// The error when the other nodes keep running.
     pub(super) fn failure_among_others(self) -> Failure {
-        let run_line = run_arguments(&self.place).join(" ");
+        let words = run_arguments(&self.place);
+        let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
+        let run_line = words.join(" ");
         self.failure
             .with("log", self.place.log.display())
             .remedy(format!("margay {run_line}   starts it again"))

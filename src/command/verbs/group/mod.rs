@@ -1,19 +1,22 @@
 //! `margay group`: lists the groups of a cluster, or shows one with its members.
 //!
-//! Not done: moving, promoting and rebalancing, because members cannot change yet.
+//! Not done: moving replicas to other nodes, and rebalancing.
 
 mod effect_chains;
+mod replace;
 mod show;
+mod skip;
 
 use crate::codes::{Exit, Failure};
 use crate::command::cluster::{GroupOverview, GroupSummary, Survey, UNTOLD, keyspaces};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value, table};
 use clap::{Args, Subcommand};
 use margay_client::operator::Deadline;
+use replace::Replace;
 use serde::Serialize;
 use show::Show;
 
-/// List groups, or show one: each has a log, a leader and replicas
+/// List groups, show one, or repair one
 #[derive(Args, Debug)]
 pub(crate) struct Group {
     #[command(subcommand)]
@@ -24,6 +27,8 @@ pub(crate) struct Group {
 enum Verb {
     List(List),
     Show(Show),
+    Replace(Replace),
+    Skip(skip::Skip),
 }
 
 /// List groups with their state and leader
@@ -59,6 +64,8 @@ impl Group {
         match &self.verb {
             Verb::List(list) => list.execute(console, globals),
             Verb::Show(show) => show.execute(console, globals),
+            Verb::Skip(skip) => skip.execute(console, globals),
+            Verb::Replace(replace) => replace.execute(console, globals),
         }
     }
 }

@@ -191,10 +191,19 @@ fn detail(content: &Content) -> String {
             "replica {} of machine {}, incarnation {}",
             created.replica, created.machine, created.incarnation
         ),
-        Content::HardState(hard_state) => match hard_state.voted_for {
-            Some(replica) => format!("voted for replica {replica}"),
-            None => "no vote".to_owned(),
-        },
+        Content::HardState(hard_state) => {
+            let vote = match hard_state.voted_for {
+                Some(replica) => format!("voted for replica {replica}"),
+                None => "no vote".to_owned(),
+            };
+            match hard_state.standing.is_whole() {
+                true => vote,
+                false => format!("{vote}, {}", hard_state.standing.name()),
+            }
+        }
+        Content::Recollections(_) => "what the other members promised".to_owned(),
+        Content::Accepted => "an operator keeps what is left".to_owned(),
+        Content::Recovered(number) => format!("recovery {number} of the group"),
         Content::Head(head) => format!(
             "replica {}, last entry of term {}, checkpoint {}",
             head.replica, head.last.term, head.checkpoint

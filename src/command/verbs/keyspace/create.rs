@@ -94,7 +94,7 @@ impl Create {
 
     fn ask(&self, request: &KeyspaceCreate, globals: &Globals) -> Result<KeyspaceCreated, Failure> {
         let (endpoints, timeout) = (globals.addresses(), globals.timeout());
-        let failed = |error| operator_failure(error, Named::ByEndpoints);
+        let failed = |error| operator_failure(error, Named::WithEndpoints);
         if !self.spread {
             return operator::keyspace_create(&endpoints, request, timeout).map_err(failed);
         }

@@ -27,7 +27,7 @@ impl List {
     )]
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let list = operator::keyspace_list(&globals.addresses(), globals.timeout())
-            .map_err(|error| operator_failure(error, Named::ByEndpoints))?;
+            .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
         let report = ListReport {
             schema: 1,
             index: list.index.number(),

@@ -1,6 +1,7 @@
 //! `margay keyspace`: keyspaces, which are named sets of groups.
 
 mod create;
+mod delete;
 mod list;
 mod options;
 mod report;
@@ -9,7 +10,7 @@ mod show;
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
-/// Create, list and show keyspaces, where programs keep their data
+/// Create, list, show and delete keyspaces, where programs keep their data
 #[derive(Args, Debug)]
 pub(crate) struct Keyspace {
     #[command(subcommand)]
@@ -21,6 +22,7 @@ enum Verb {
     Create(create::Create),
     List(list::List),
     Show(show::Show),
+    Delete(delete::Delete),
 }
 
 impl Keyspace {
@@ -29,6 +31,7 @@ impl Keyspace {
             Verb::Create(create) => create.execute(console, globals),
             Verb::List(list) => list.execute(console, globals),
             Verb::Show(show) => show.execute(console, globals),
+            Verb::Delete(delete) => delete.execute(console, globals),
         }
     }
 }

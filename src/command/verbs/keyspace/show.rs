@@ -62,7 +62,7 @@ struct SlotRange {
 impl Show {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let (endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
-        let failed = |error| operator_failure(error, Named::ByEndpoints);
+        let failed = |error| operator_failure(error, Named::WithEndpoints);
         let left = || deadline.left().unwrap_or_default();
         let list = keyspace_list(&endpoints, left()).map_err(failed)?;
         let keyspace = keyspaces::named(&list.keyspaces, &self.name)?;

@@ -1,6 +1,7 @@
 //! `margay kv`: reads and writes keys and values from a shell, in keyspaces with the machine `map`.
 //!
 //! ```text
+//!   watch ──> follower, for each group ──┐
 //!   get, put, delete, list ──> store: which group has the key? ──> client
 //!             │
 //!             └──> bytes: reads and prints keys and values
@@ -8,16 +9,18 @@
 
 mod bytes;
 mod delete;
+mod follower;
 mod get;
 mod key;
 mod list;
 mod put;
 mod store;
+mod watch;
 
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
-/// Read and write keys and values
+/// Read, write and watch keys and values
 #[derive(Args, Debug)]
 #[command(after_help = "\
 These commands work with keyspaces whose machine is `map`.
@@ -36,6 +39,7 @@ enum Verb {
     Put(put::Put),
     Delete(delete::Delete),
     List(list::List),
+    Watch(watch::Watch),
 }
 
 impl Kv {
@@ -44,6 +48,7 @@ impl Kv {
             Verb::Get(get) => get.execute(console, globals),
             Verb::Put(put) => put.execute(console, globals),
             Verb::Delete(delete) => delete.execute(console, globals),
+            Verb::Watch(watch) => watch.execute(console, globals),
             Verb::List(list) => list.execute(console, globals),
         }
     }

@@ -1,15 +1,15 @@
 //! Finds the keys of a keyspace, in whichever groups they are.
 
 use crate::codes::{Code, Failure};
-use crate::command::cluster::{Named, client_failure, keyspaces, operator_failure};
+use crate::command::cluster::{client_failure, keyspaces};
 use crate::command::terminal::Globals;
 use margay_client::blocking::Client;
-use margay_client::operator::{Deadline, PAUSE, keyspace_list, slot_map};
+use margay_client::operator::Deadline;
 use margay_client::typed::Session;
 use margay_client::{ClientError, GroupId, Options, QueryLevel, Refusal};
 use margay_machine::{Command, Decode, Query};
 use margay_resources::map::{Full, Map};
-use margay_wire::admin::{Keyspace, Slots};
+use margay_wire::admin::Slots;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ const MACHINE: &str = "map";
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 /// A keyspace with the machine `map`, and a client for it.
+#[derive(Clone)]
 pub(super) struct Store {
     client: Client,
     endpoints: Vec<String>,
@@ -37,21 +38,13 @@ impl Store {
     pub(super) fn open(globals: &Globals, keyspace: &str) -> Result<Self, Failure> {
         let deadline = Deadline::after(globals.timeout());
         let endpoints = globals.addresses();
-        let (keyspace, slots) = find(&endpoints, keyspace, deadline)?;
-        if keyspace.machine != MACHINE {
-            return Err(Failure::new(Code::Refused)
-                .with("keyspace", &keyspace.name)
-                .with("reason", format!("its machine is `{}`", keyspace.machine))
-                .remedy(format!(
-                    "name a keyspace with the machine `{MACHINE}`: margay keyspace list"
-                )));
-        }
+        let slots = keyspaces::slots_of(&endpoints, (keyspace, MACHINE), deadline)?;
         let left = deadline.left().unwrap_or_default();
         let client = Client::connect(&endpoints, Options::default(), left);
         Ok(Self {
             client: client.map_err(|error| client_failure(&endpoints, error))?,
             endpoints,
-            keyspace: keyspace.name,
+            keyspace: keyspace.to_owned(),
             slots,
             timeout: globals.timeout(),
             deadline,
@@ -62,6 +55,11 @@ impl Store {
     pub(super) fn groups(&self) -> Vec<GroupId> {
         let groups = self.slots.ranges().map(|(_, group)| group);
         groups.collect::<BTreeSet<GroupId>>().into_iter().collect()
+    }
+
+    /// The group that has this key.
+    pub(super) fn group_of(&self, key: &[u8]) -> GroupId {
+        self.slots.group_of(key)
     }
 
     /// Restarts the timeout for the next requests.
@@ -123,11 +121,11 @@ impl Store {
     }
 
     /// The client, with the time that is left for the whole verb.
-    fn client(&mut self) -> Client {
+    pub(super) fn client(&mut self) -> Client {
         self.client.within(self.deadline.left().unwrap_or_default())
     }
 
-    fn failure(&self, group: GroupId, error: ClientError) -> Failure {
+    pub(super) fn failure(&self, group: GroupId, error: ClientError) -> Failure {
         if error == ClientError::Refused(Refusal::BadOperation) {
             return Failure::new(Code::Refused)
                 .with("keyspace", &self.keyspace)
@@ -152,30 +150,4 @@ pub(super) fn is_full(keyspace: &str, full: Full) -> Failure {
         .with("changed", "nothing")
         .remedy("delete keys, or create a keyspace with a larger state_bytes_max:")
         .remedy("margay keyspace create NAME --machine map --options state_bytes_max=SIZE")
-}
-
-/// Finds a keyspace and its slots. A node may learn of a new keyspace a little after the cluster confirmed its
-/// creation, so this tries again.
-fn find(
-    endpoints: &[String],
-    name: &str,
-    deadline: Deadline,
-) -> Result<(Keyspace, Slots), Failure> {
-    let failed = |error| operator_failure(error, Named::ByEndpoints);
-    let mut is_there = false;
-    loop {
-        let left = deadline.left().unwrap_or_default();
-        let known = slot_map(endpoints, left).map_err(failed)?;
-        if let (Some(keyspace), Some(slots)) = (known.map.keyspace(name), known.slots_of(name)) {
-            return Ok((keyspace.clone(), slots));
-        }
-        if !is_there {
-            let list = keyspace_list(endpoints, left).map_err(failed)?;
-            keyspaces::named(&list.keyspaces, name)?;
-            is_there = true;
-        }
-        if !deadline.pause(PAUSE) {
-            return Err(client_failure(endpoints, ClientError::TimedOut));
-        }
-    }
 }

@@ -1,15 +1,18 @@
 //! `margay node`: the nodes of a cluster.
 //!
-//! Not done: joining, leaving, draining and replacing, because members cannot change yet.
+//! Not done: adding and removing nodes, and draining.
+
+mod replace;
 
 use crate::codes::Exit;
 use crate::command::cluster::{NodeOverview, Overview, Reason, Survey, UNTOLD};
 use crate::command::terminal::{Console, Globals, Outcome, table, time};
 use clap::{Args, Subcommand};
 use margay_client::operator::Deadline;
+use replace::Replace;
 use serde::Serialize;
 
-/// List the nodes of a cluster
+/// List the nodes of a cluster, or replace one whose data is lost
 #[derive(Args, Debug)]
 pub(crate) struct Node {
     #[command(subcommand)]
@@ -19,6 +22,7 @@ pub(crate) struct Node {
 #[derive(Debug, Subcommand)]
 enum Verb {
     List(List),
+    Replace(Replace),
 }
 
 /// List all nodes: whether they answer, and what they do
@@ -45,6 +49,7 @@ impl Node {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         match &self.verb {
             Verb::List(list) => list.execute(console, globals),
+            Verb::Replace(replace) => replace.execute(console, globals),
         }
     }
 }

@@ -1,0 +1,189 @@
+//! `margay group skip`: skips the callback that stops a group's machine on all nodes.
+
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::{Named, operator_failure};
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::Args;
+use margay_client::operator::{Deadline, PAUSE, ask_cluster};
+use margay_types::{GroupId, Index};
+use margay_wire::admin::{GroupSkip, Intent, SkipState};
+use serde::Serialize;
+
+/// Pass over the command, timer or session change at which a machine panics
+#[derive(Args, Debug)]
+pub(super) struct Skip {
+    /// Number of the group, from `margay health`
+    #[arg(value_name = "GROUP")]
+    group: u32,
+
+    /// Skip only at this entry; do nothing if the machine is past it
+    #[arg(long, value_name = "N")]
+    index: Option<u64>,
+
+    /// Which callback of that entry, if it has several
+    #[arg(long, value_name = "N", requires = "index", default_value = "1")]
+    callback: u64,
+
+    /// Skip although a node is away; its later answers may be undone
+    #[arg(long)]
+    force: bool,
+
+    /// Do it; without this, only show what would be skipped
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// The result, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    group: u32,
+    /// The entry whose callback was skipped; null if there was none.
+    skipped: Option<u64>,
+    /// The entry at which the machine has panicked since; null if it runs.
+    stopped_at: Option<u64>,
+}
+
+impl Skip {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let deadline = Deadline::after(globals.timeout());
+        let ask = |callback, intent| {
+            let asked = GroupSkip {
+                group: GroupId::new(self.group),
+                callback,
+                intent,
+            };
+            let answer = ask_cluster(
+                &globals.addresses(),
+                &asked,
+                Deadline::after(globals.timeout()),
+            );
+            answer.map_err(|error| operator_failure(error, Named::WithEndpoints))
+        };
+        let mut state = ask((Index::ZERO, 0), Intent::Plan)?;
+        while self.is_unsettled(&state) && deadline.pause(PAUSE) {
+            state = ask((Index::ZERO, 0), Intent::Plan)?;
+        }
+        let skipped = self.chosen(&state)?;
+        while let Some(callback) = skipped.filter(|callback| !is_past(&state, *callback)) {
+            if !deadline.pause(PAUSE) {
+                let failure = Failure::new(Code::OutcomeUnknown)
+                    .with("reason", "the machine is not rebuilt yet");
+                return Err(failure.remedy("margay health --wait   waits for it"));
+            }
+            state = ask(callback, Intent::Begin)?;
+        }
+        let stopped_at = if let SkipState::Panicked { callback, .. } = state {
+            Some(callback.0.number())
+        } else {
+            None
+        };
+        let skipped = skipped.map(|(index, _)| index.number());
+        console.result(
+            &Report {
+                schema: 1,
+                group: self.group,
+                skipped,
+                stopped_at,
+            },
+            text,
+        );
+        Ok(stopped_at.map_or(Exit::Done, |_| Exit::ConditionFalse))
+    }
+
+    /// Whether the leader has yet to reach the entry, or to hear that the others have stopped.
+    fn is_unsettled(&self, state: &SkipState) -> bool {
+        match state {
+            SkipState::Runs(applied) => Some(applied.number()) < self.index,
+            SkipState::Panicked { unsure, .. } => self.yes && !self.force && !unsure.is_empty(),
+            SkipState::Stopped(_) | SkipState::RulesNeeded(_) => false,
+        }
+    }
+
+    /// The callback to skip, if there is one and the operator has confirmed it.
+    fn chosen(&self, state: &SkipState) -> Result<Option<(Index, u64)>, Failure> {
+        let refused = |reason: String| {
+            Failure::new(Code::Refused)
+                .with("group", self.group)
+                .with("reason", reason)
+        };
+        let (callback, operation, message, unsure) = match state {
+            SkipState::Panicked {
+                callback,
+                operation,
+                message,
+                unsure,
+            } => (*callback, operation, message, unsure),
+            SkipState::Runs(applied) if self.is_unsettled(state) => {
+                return Err(refused(format!(
+                    "its machine runs, and is only at entry {applied}"
+                )));
+            }
+            SkipState::Runs(_) => return Ok(None),
+            SkipState::Stopped(why) => {
+                return Err(refused(format!("no callback has panicked: {why}")));
+            }
+            SkipState::RulesNeeded(rules) => {
+                let failure = refused(format!(
+                    "the group stopped before it had the rules of version {rules}"
+                ));
+                return Err(failure.remedy("start a corrected binary on every node"));
+            }
+        };
+        let (at, number) = (callback.0.number(), callback.1);
+        let named = match number {
+            1 => format!("--index {at}"),
+            _ => format!("--index {at} --callback {number}"),
+        };
+        match self
+            .index
+            .map_or((at, number), |index| (index, self.callback))
+        {
+            wanted if wanted < (at, number) => Ok(None),
+            wanted if wanted > (at, number) => Err(refused(format!(
+                "its machine has stopped earlier, at {named}"
+            ))),
+            _ if self.is_unsettled(state) => {
+                let why = format!("node {} has not said that it panics, too", unsure[0]);
+                Err(refused(why)
+                    .remedy("start that node; --force may undo commands that it has answered"))
+            }
+            _ if self.yes => Ok(Some(callback)),
+            _ => Err(Failure::new(Code::Unconfirmed)
+                .with("entry", at)
+                .with("panic", message)
+                .with(
+                    "then",
+                    match operation {
+                        Some(id) => format!("this command (operation {id}) is never applied"),
+                        None => "the timer is cancelled, or the machine is not told of the session"
+                            .to_owned(),
+                    },
+                )
+                .remedy(format!("margay group skip {} {named} --yes", self.group))),
+        }
+    }
+}
+
+/// Whether the machine has come beyond a callback.
+fn is_past(state: &SkipState, skipped: (Index, u64)) -> bool {
+    match state {
+        SkipState::Runs(applied) => *applied >= skipped.0,
+        SkipState::Panicked { callback, .. } => *callback > skipped,
+        SkipState::Stopped(_) | SkipState::RulesNeeded(_) => false,
+    }
+}
+
+fn text(report: &Report) -> String {
+    let done = match report.skipped {
+        Some(index) => format!("the callback at entry {index} is skipped"),
+        None => "nothing was skipped".to_owned(),
+    };
+    match report.stopped_at {
+        Some(index) => format!(
+            "{done}; the machine of group {} is still stopped, by a callback at entry {index}",
+            report.group
+        ),
+        None => format!("{done}; the machine of group {} runs", report.group),
+    }
+}

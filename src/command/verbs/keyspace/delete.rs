@@ -1,0 +1,148 @@
+//! `margay keyspace delete`: deletes a keyspace with everything in it. Repeating it is safe.
+
+use super::report::ReportKeyspace;
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::{Named, Survey, operator_failure};
+use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted};
+use clap::Args;
+use margay_client::operator::{self, Deadline};
+use margay_types::GroupId;
+use margay_wire::admin::{GroupStatus, Keyspace, KeyspaceDelete, KeyspaceDeleted};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Delete a keyspace with everything in it; this cannot be undone
+#[derive(Args, Debug)]
+pub(super) struct Delete {
+    /// Name of the keyspace
+    #[arg(value_parser = argument_value::name)]
+    name: String,
+
+    /// Do it; without this, only show what would be lost
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// What was deleted, or would be, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    /// Whether the keyspace existed. If not, nothing was deleted.
+    existed: bool,
+    deleted: bool,
+    /// Null if the keyspace did not exist.
+    keyspace: Option<ReportKeyspace>,
+    /// About how many entries its groups had written, and how many sessions were open; null for groups whose nodes did
+    /// not answer.
+    entries: Option<u64>,
+    sessions: Option<u64>,
+}
+
+impl Delete {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let deadline = Deadline::after(globals.timeout());
+        let endpoints = globals.addresses();
+        let left = || deadline.left().unwrap_or_default();
+        let failed = |error| operator_failure(error, Named::WithEndpoints);
+        let list = operator::keyspace_list(&endpoints, left()).map_err(failed)?;
+        let mut keyspaces = list.keyspaces.into_iter();
+        let Some(keyspace) = keyspaces.find(|known| known.name == self.name) else {
+            console.result(&Report::of_none(), |_| self.absent());
+            return Ok(Exit::Done);
+        };
+        let request = KeyspaceDelete {
+            name: keyspace.name.clone(),
+            created: keyspace.created,
+        };
+        let survey = Survey::of(&endpoints, deadline.share(2))?;
+        let mut report = Report::of(keyspace, &survey);
+        if !self.yes {
+            console.result(&report, text);
+            return Err(Failure::new(Code::Unconfirmed)
+                .with("would delete", &self.name)
+                .with("then", "nothing can bring its data back")
+                .remedy("repeat with --yes"));
+        }
+        match operator::keyspace_delete(&endpoints, &request, left()).map_err(failed)? {
+            KeyspaceDeleted::Deleted(_) => {
+                report.deleted = true;
+                console.result(&report, text);
+            }
+            // Somebody else deleted it in between, or an answer was lost.
+            KeyspaceDeleted::Gone => console.result(&Report::of_none(), |_| self.absent()),
+            KeyspaceDeleted::RulesNeeded(rules) => {
+                return Err(Failure::new(Code::Refused)
+                    .with("keyspace", &self.name)
+                    .with(
+                        "reason",
+                        format!("to delete it needs rules {rules}, but older ones are in force"),
+                    )
+                    .remedy("margay upgrade finalize   puts them in force once all nodes run the new version"));
+            }
+        }
+        Ok(Exit::Done)
+    }
+
+    fn absent(&self) -> String {
+        format!("there is no keyspace {}: nothing was deleted", self.name)
+    }
+}
+
+impl Report {
+    const fn of_none() -> Self {
+        Self {
+            schema: 1,
+            existed: false,
+            deleted: false,
+            keyspace: None,
+            entries: None,
+            sessions: None,
+        }
+    }
+
+    fn of(keyspace: Keyspace, survey: &Survey) -> Self {
+        let statuses = survey.up().flat_map(|(_, status)| &status.groups);
+        let mut furthest: BTreeMap<GroupId, &GroupStatus> = BTreeMap::new();
+        for status in statuses.filter(|status| keyspace.groups.contains(&status.group)) {
+            let known = furthest.entry(status.group).or_insert(status);
+            if status.commit > known.commit {
+                *known = status;
+            }
+        }
+        let is_seen = furthest.len() == keyspace.groups.len();
+        let entries = furthest.values().map(|status| status.commit.number());
+        let sessions = furthest.values().map(|status| u64::from(status.sessions));
+        Self {
+            schema: 1,
+            existed: true,
+            deleted: false,
+            entries: is_seen.then(|| entries.sum()),
+            sessions: is_seen.then(|| sessions.sum()),
+            keyspace: Some(keyspace.into()),
+        }
+    }
+}
+
+fn text(report: &Report) -> String {
+    let Some(keyspace) = &report.keyspace else {
+        return String::new();
+    };
+    let verb = match report.deleted {
+        true => "deleted",
+        false => "would be deleted with everything in it",
+    };
+    let mut text = format!(
+        "keyspace {} {verb}: machine {}, {}",
+        keyspace.name,
+        keyspace.machine,
+        counted(keyspace.groups.len(), "group"),
+    );
+    if let (Some(entries), Some(sessions)) = (report.entries, report.sessions) {
+        let sessions = counted(
+            usize::try_from(sessions).unwrap_or(usize::MAX),
+            "open session",
+        );
+        text += &format!(", about {entries} log entries, {sessions}");
+    }
+    text
+}

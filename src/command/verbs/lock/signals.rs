@@ -1,0 +1,47 @@
+//! The signals that `margay lock` passes on to its command.
+
+use rustix::process::Signal;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The signals that ask for an end.
+pub(super) const ENDING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
+
+/// The signals that are caught, and whether each has come.
+pub(super) struct Signals(Vec<(Signal, Arc<AtomicBool>)>);
+
+impl Signals {
+    /// An ignored signal stays ignored, here and in the command. `nohup` relies on that.
+    pub(super) fn catch() -> Self {
+        // If this one were ignored, the kernel would drop the exit code of the command.
+        signal_hook::flag::register(Signal::CHILD.as_raw(), Arc::default())
+            .expect("it can be caught");
+        let ignored = ignored().unwrap_or(0);
+        let all = ENDING.into_iter().chain([Signal::USR1, Signal::USR2]);
+        let wanted = all.filter(|signal| ignored & (1 << (signal.as_raw() - 1)) == 0);
+        let caught = wanted.map(|signal| {
+            let has_come = Arc::default();
+            signal_hook::flag::register(signal.as_raw(), Arc::clone(&has_come))
+                .expect("these signals can be caught");
+            (signal, has_come)
+        });
+        Self(caught.collect())
+    }
+
+    pub(super) fn take(&self) -> Option<Signal> {
+        let come = self
+            .0
+            .iter()
+            .find(|(_, has_come)| has_come.swap(false, Ordering::Relaxed));
+        come.map(|(signal, _)| *signal)
+    }
+}
+
+/// One bit for each signal that this process ignores.
+fn ignored() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("SigIgn:"))?;
+    u64::from_str_radix(mask.trim(), 16).ok()
+}

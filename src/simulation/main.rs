@@ -31,7 +31,7 @@ struct Arguments {
     /// Nothing fails.
     #[arg(long)]
     calm: bool,
-    /// Adds a fault or a checker that the product does not withstand yet; `all` for each of them. May be repeated.
+    /// Adds a fault or a checker that not every run has; `all` for each of them. May be repeated.
     #[arg(long = "try", value_name = "NAME")]
     tried: Vec<String>,
     /// Breaks this rule on purpose.

@@ -1,8 +1,10 @@
 //! A hundred seeds of the whole product, each of them short; `margay-simulation` runs more, and longer ones.
 
 mod births;
+mod deletions;
 mod room;
 mod successions;
+mod trials;
 
 use margay_simulation::run::{Report, RunOptions, run_caught};
 use margay_simulation::trace::{Echo, Trace};

@@ -13,13 +13,25 @@ use std::collections::BTreeSet;
 const NOTICED: &str = include_str!("noticed.txt");
 
 /// Who else notices, in a process of its own: these may do without a seed.
-const ELSEWHERE: [(&str, &[Mutant]); 6] = [
+const ELSEWHERE: [(&str, &[Mutant]); 7] = [
+    (
+        "src/machine/tests/speaking.rs",
+        &[
+            Mutant::EventsNotRestored,
+            Mutant::SkippedPublishes,
+            Mutant::TimerFiresEarly,
+            Mutant::RepeatDrifts,
+            Mutant::TimerTwiceAfterRestart,
+            Mutant::TimersNotRestored,
+        ],
+    ),
     (
         "tests/raft/mutants.rs",
         &[
             Mutant::VoteNotDurable,
             Mutant::VoteForShorterLog,
             Mutant::TwoVotesInOneTerm,
+            Mutant::UnnamedVotes,
             Mutant::AppendWithoutCheck,
             Mutant::StaleAppendTruncates,
             Mutant::CommitPastProof,
@@ -27,6 +39,11 @@ const ELSEWHERE: [(&str, &[Mutant]); 6] = [
             Mutant::OldTermByCounting,
             Mutant::MatchFromLastIndex,
             Mutant::AcknowledgedBeforeWrite,
+            Mutant::ProofIgnored,
+            Mutant::FencedVotes,
+            Mutant::FenceForgotten,
+            Mutant::WholeTooEarly,
+            Mutant::FloorIgnored,
             Mutant::EarlierLifeUnnoticed,
             Mutant::ReadByEarlierRound,
             Mutant::ReadBeforeOwnTerm,
@@ -48,6 +65,21 @@ const ELSEWHERE: [(&str, &[Mutant]); 6] = [
             Mutant::QuerySeesLess,
             Mutant::NextFromTableAlone,
             Mutant::KeepAlivesUnwritten,
+            Mutant::BornTwice,
+            Mutant::CountedByNode,
+            Mutant::StampsIgnored,
+            Mutant::DeletionUnrecorded,
+            Mutant::CreatedAgain,
+            Mutant::RefillUncounted,
+            Mutant::StreamedLogReleased,
+            Mutant::StreamEndsEarly,
+            Mutant::ChunksNotAwaited,
+            Mutant::FaultyEntryCounts,
+            Mutant::ReplacedWithoutQuorum,
+            Mutant::EventsLostAtReconnect,
+            Mutant::SentCountsAsReceived,
+            Mutant::LossMiscounted,
+            Mutant::NoTicks,
         ],
     ),
     (

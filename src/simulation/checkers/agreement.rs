@@ -15,7 +15,7 @@ use margay::shard::{ReplicaView, Shard};
 use margay::storage::record;
 use margay_machine::{StopReason, Stopped};
 use margay_raft::EntryKind;
-use margay_types::{GroupId, Index, LogTime, SessionId, Term};
+use margay_types::{GroupId, Index, LogTime, ReplicaNumber, SessionId, Term};
 use std::collections::BTreeMap;
 
 /// Most requests that may wait for one group.
@@ -78,6 +78,8 @@ pub struct End {
 /// The progress of a replica when it was last checked. None of it goes back within a life.
 #[derive(Clone, Copy, Debug, Default)]
 struct Seen {
+    /// Another replica may have taken the place of the last one.
+    replica: ReplicaNumber,
     commit: Index,
     last: (Term, Index),
     applied: Index,
@@ -95,6 +97,15 @@ pub struct Agreement {
     /// Ends of sessions that were seen for the first time since this list was last taken.
     pub ends: Vec<End>,
     seen: BTreeMap<(Place, GroupId), Seen>,
+}
+
+impl Seen {
+    fn of(replica: ReplicaNumber) -> Self {
+        Self {
+            replica,
+            ..Self::default()
+        }
+    }
 }
 
 impl Agreement {
@@ -131,7 +142,12 @@ impl Agreement {
             let may_stop_with = |it: &&Stopped| differs && it.reason == StopReason::Diverged;
             // The client that created the keyspace may not have heard of it yet.
             let is_unheard = |it: &&Stopped| chart.is_none() && it.message.contains(AS_CHARTED);
-            let stopped = view.stopped.filter(|it| !may_stop && !is_unheard(it));
+            // A new replica may wait for the state of the others.
+            let is_unborn = |it: &&Stopped| {
+                it.reason == StopReason::Refused && view.host.applied_index() == Index::ZERO
+            };
+            let is_excused = |it: &&Stopped| may_stop || is_unheard(it) || is_unborn(it);
+            let stopped = view.stopped.filter(|it| !is_excused(it));
             if let Some(stopped) = stopped.filter(|it| !may_stop_with(it)) {
                 return Err(format!(
                     "the machine of group {group} on node {place} has stopped: {stopped:?}"
@@ -165,7 +181,11 @@ impl Agreement {
     /// A promise that is broken, in words.
     pub fn note_logs(&mut self, place: Place, shard: &Shard<VirtualSeams>) -> Result<(), String> {
         for view in shard.replicas() {
+            let number = view.replica.number();
             let seen = self.seen.entry((place, view.group)).or_default();
+            if seen.replica != number {
+                *seen = Seen::of(number);
+            }
             let agreed = self.groups.entry(view.group).or_default();
             let first = seen.commit.max(view.replica.log_floor().index).next();
             let last = view.replica.last_index();
@@ -183,7 +203,14 @@ impl Agreement {
         shard: &Shard<VirtualSeams>,
         view: &ReplicaView<'_>,
     ) -> Result<(), String> {
+        let number = view.replica.number();
         let seen = self.seen.entry((place, view.group)).or_default();
+        if number < seen.replica {
+            return Err(format!("replica {number} is back, behind {}", seen.replica));
+        }
+        if seen.replica != number {
+            *seen = Seen::of(number);
+        }
         let agreed = self.groups.entry(view.group).or_default();
         let (commit, applied) = (view.replica.commit_index(), view.host.applied_index());
         let position = view.replica.last_position();
@@ -235,6 +262,7 @@ impl Agreement {
             ));
         }
         *seen = Seen {
+            replica: number,
             commit,
             last,
             applied,

@@ -2,6 +2,7 @@
 
 pub mod agreement;
 pub mod durability;
+pub(crate) mod events;
 pub mod hearing;
 pub mod replay;
 pub mod votes;

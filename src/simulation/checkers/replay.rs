@@ -10,6 +10,7 @@
 //! time.
 
 use crate::checkers::agreement::{Agreed, KnownEntry};
+use crate::checkers::events::EventModel;
 use crate::users::history::{AnsweredQuery, DoneCommand, GroupHistory, Question};
 use crate::users::workload::{MachineKind, bench_output};
 use margay_machine::CommandView;
@@ -28,7 +29,6 @@ const SKIP: u16 = u16::MAX;
 #[derive(Debug)]
 struct ModelSession {
     client: [u8; 16],
-    attempt: u64,
     timeout_ns: u64,
     heard: LogTime,
     applied: SequenceNumber,
@@ -45,6 +45,8 @@ struct Model {
     floor: LogTime,
     total: u64,
     keys: BTreeMap<Vec<u8>, (u64, Vec<u8>)>,
+    /// It is judged only for the machine `herald`.
+    events: EventModel,
 }
 
 /// The effect of the command at an index.
@@ -66,6 +68,7 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
         floor: LogTime::ZERO,
         total: 0,
         keys: BTreeMap::new(),
+        events: EventModel::default(),
     };
     let mut queries: Vec<&AnsweredQuery> = history.queries.iter().collect();
     queries.sort_by_key(|query| query.index);
@@ -112,7 +115,7 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
             "a query saw index {}, which was never committed",
             query.index
         )),
-        None => Ok(()),
+        None => model.events.judge(&history.ears),
     }
 }
 
@@ -159,6 +162,7 @@ fn judge(index: Index, done: &DoneCommand, effect: Option<&Effect>) -> Result<()
 impl Model {
     fn apply(&mut self, index: Index, entry: &KnownEntry) -> Result<Option<Effect>, String> {
         let (now, payload) = (entry.log_time, entry.payload.as_slice());
+        self.events.enter(index, now);
         match entry.kind {
             EntryKind::NoOp => {
                 self.floor = now;
@@ -170,7 +174,7 @@ impl Model {
                 Ok(None)
             }
             EntryKind::Close => {
-                self.sessions.remove(&SessionId::new(number(payload, 0)));
+                self.end(SessionId::new(number(payload, 0)));
                 Ok(None)
             }
             EntryKind::Expire => {
@@ -182,6 +186,7 @@ impl Model {
             EntryKind::Refresh => {
                 for at in 0..payload.len() / 24 {
                     let id = SessionId::new(number(payload, 24 * at));
+                    self.events.on_received(id, number(payload, 24 * at + 16));
                     if let Some(session) = self.sessions.get_mut(&id) {
                         session.heard = session.heard.max(now);
                     }
@@ -213,11 +218,13 @@ impl Model {
             return;
         }
         self.attempts.insert(client, attempt);
-        self.sessions
-            .retain(|_, session| session.client != client || session.attempt > attempt);
+        if let Some((&replaced, _)) = self.sessions.iter().find(|(_, it)| it.client == client) {
+            self.end(replaced);
+        }
+        self.events
+            .on_opened(SessionId::new(index.number()), timeout_ms * 1_000_000);
         let session = ModelSession {
             client,
-            attempt,
             timeout_ns: timeout_ms * 1_000_000,
             heard: now,
             applied: SequenceNumber::new(0),
@@ -228,12 +235,18 @@ impl Model {
             .insert(SessionId::new(index.number()), session);
     }
 
+    fn end(&mut self, id: SessionId) {
+        if self.sessions.remove(&id).is_some() {
+            self.events.on_ended(id);
+        }
+    }
+
     fn expire(&mut self, now: LogTime, id: SessionId) {
         let floor = self.floor;
         let is_over =
             |session: &ModelSession| now.since_ns(session.heard.max(floor)) >= session.timeout_ns;
         if self.sessions.get(&id).is_some_and(is_over) {
-            self.sessions.remove(&id);
+            self.end(id);
         }
     }
 
@@ -252,6 +265,8 @@ impl Model {
             return Ok(None);
         };
         session.heard = session.heard.max(now);
+        self.events
+            .on_received(id, command.events_received.unwrap_or(0));
         if command.sequence != session.applied.next() {
             return Ok(None);
         }
@@ -259,8 +274,11 @@ impl Model {
         if command.operation.number() == SKIP {
             return Ok(None);
         }
+        if self.kind == MachineKind::Herald {
+            self.events.on_command(id, command.bytes);
+        }
         let output = match self.kind {
-            MachineKind::Bench => {
+            MachineKind::Bench | MachineKind::Herald => {
                 self.total += 1;
                 session.count += 1;
                 session.hash = bench::next_hash(session.hash, command.bytes);

@@ -58,7 +58,12 @@ impl Votes {
             | Message::HeartbeatResponse(_)
             | Message::TimeoutNow(_)
             | Message::ReadIndex(_)
-            | Message::ReadIndexResponse(_) => Ok(()),
+            | Message::ReadIndexResponse(_)
+            | Message::Recall(_)
+            | Message::Recollection(_)
+            | Message::Share(_)
+            | Message::Readmission(_)
+            | Message::Contradiction(_) => Ok(()),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The faults of a run, except those of disks. They are drawn and described here; `world::injection` and
 //! `world::adversary` carry them out.
 
+pub mod flip;
 pub mod mistaken;
 pub mod schedule;
 pub mod succession;

@@ -44,6 +44,8 @@ pub enum FaultKind {
     CrashAtOperation,
     /// All disks hang, then all machines lose power.
     Brownout,
+    /// A bit flips on the disk, and the process is restarted. Only if all nodes are well.
+    Flip,
     /// Leaders change in such an order that the term at an index falls. Needs five nodes.
     Succession,
 }
@@ -99,6 +101,11 @@ impl Schedule {
             random: Random::new(random.next_number()),
             kinds,
         }
+    }
+
+    /// Adds a kind of fault.
+    pub(crate) fn add(&mut self, kind: FaultKind, mean_ns: u64) {
+        self.kinds.push((kind, mean_ns, mean_ns));
     }
 
     /// A schedule without faults.

@@ -1,7 +1,7 @@
-//! Faults and checkers that the product may not withstand yet. Each is off until it is named on the command line.
+//! Faults and checkers that can be turned on one by one.
 //!
-//! Once the product withstands a trial, its line moves up in [`Trial::ALL`] to those of [`Trials::STANDING`]. From
-//! then on, every run has it.
+//! Every run has those of [`Trials::STANDING`]. The others make runs longer, and are off until they are named on the
+//! command line.
 
 use crate::faults::mistaken::Mistake;
 use std::fmt;
@@ -13,6 +13,14 @@ pub enum Trial {
     Mistake(Mistake),
     /// A fault: a group whose state is larger than several segments.
     LargeState,
+    /// An operator replaces replicas, whatever else goes wrong.
+    Replacing,
+    /// An operator creates keyspaces and deletes them, whatever else goes wrong.
+    Deleting,
+    /// A fault: bits flip on the disk of one node at a time.
+    Flips,
+    /// A fault: one node gets an older copy of its disk back.
+    OlderDisk,
     /// A checker: a cluster at rest writes almost nothing, and its logs do not grow.
     Rest,
     /// A checker: a session that a leader heard within its timeout does not expire.
@@ -21,7 +29,7 @@ pub enum Trial {
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 15] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -32,6 +40,10 @@ impl Trial {
         Self::Mistake(Mistake::Differs),
         Self::LargeState,
         Self::Heard,
+        Self::Replacing,
+        Self::Flips,
+        Self::Deleting,
+        Self::OlderDisk,
         Self::Rest,
     ];
 
@@ -48,6 +60,10 @@ impl Trial {
             Self::Mistake(Mistake::Unreadable) => "unreadable-state",
             Self::Mistake(Mistake::Differs) => "replica-differs",
             Self::LargeState => "large-state",
+            Self::Replacing => "replacing",
+            Self::Deleting => "deleting",
+            Self::Flips => "flips",
+            Self::OlderDisk => "older-disk",
             Self::Rest => "rest",
             Self::Heard => "heard",
         }

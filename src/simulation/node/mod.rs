@@ -16,3 +16,4 @@ pub(crate) mod mailboxes;
 pub mod node;
 pub mod seams;
 pub mod sockets;
+mod wellness;

@@ -19,7 +19,7 @@ use crate::node::mailboxes::Mailboxes;
 use crate::node::seams::{Outgoing, VirtualClock, VirtualOutbox, VirtualSeams};
 use crate::node::sockets::Sockets;
 use margay::shard::{BootError, NodeFacts, PeerId, Process, RecoveredShard, ReplicaView, Shard};
-use margay::storage::{Disk, LogOptions};
+use margay::storage::{Disk, LogOptions, Room};
 use margay_machine::Registry;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
 use margay_wire::admin::{Durability, IoSettings};
@@ -88,6 +88,10 @@ pub struct Node {
     pub clock_fast_ppm: u64,
     /// Whether its disk had an injected fault in this life.
     pub is_disk_faulty: bool,
+    /// Bits of its disk have flipped, so its replicas may be damaged.
+    pub is_flipped: bool,
+    /// Whether it has got an older copy of its disk back.
+    pub is_put_back: bool,
     /// Whether its disk is full now.
     pub is_disk_full: bool,
     /// Whether its process has not had its first turn yet.
@@ -163,6 +167,8 @@ impl Node {
             clock_ahead_ns: 0,
             clock_fast_ppm: 0,
             is_disk_faulty: false,
+            is_flipped: false,
+            is_put_back: false,
             is_disk_full: false,
             is_fresh: false,
             outboxes: Vec::new(),
@@ -237,6 +243,12 @@ impl Node {
     /// All replicas on the node. Empty while the process does not serve.
     pub fn replicas(&self) -> impl Iterator<Item = ReplicaView<'_>> {
         self.shards().flat_map(Shard::replicas)
+    }
+
+    /// Whether one of its logs is short of room.
+    #[must_use]
+    pub fn has_little_room(&self) -> bool {
+        self.shards().any(|shard| shard.room() > Room::Free)
     }
 
     /// Whether its process accepts connections.
@@ -366,6 +378,7 @@ impl Node {
             for (to, message) in put.siblings.drain(..) {
                 self.mailboxes.post(now_ns, (number, to), message);
             }
+            put.news = shard.take_news();
             gathered.push((number, put));
         }
         if self.disk.is_crashed() {
@@ -392,7 +405,9 @@ impl Node {
         let restored = result.map_err(|error| self.ended(format!("cannot boot: {error}")))?;
         let mut cores = Vec::new();
         for (number, restored) in self.shards_by_number().zip(restored) {
-            if let Some(damaged) = restored.found.damaged.first() {
+            if let Some(damaged) = restored.found.damaged.first()
+                && !self.is_flipped
+            {
                 let reason = format!("group {} is damaged: {}", damaged.group, damaged.reason);
                 return Err(self.ended(reason));
             }

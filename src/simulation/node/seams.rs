@@ -45,6 +45,8 @@ pub struct Outgoing {
     pub closing: Vec<ConnectionId>,
     /// Messages for other shards of the same node.
     pub siblings: Vec<(ShardId, SiblingMessage)>,
+    /// Lines for the log of the process.
+    pub news: Vec<margay::shard::News>,
 }
 
 /// What the shard sent and the world has not taken yet, and the state of its links.

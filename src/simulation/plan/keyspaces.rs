@@ -4,12 +4,14 @@
 //! * `idle`: no client uses it until the world is healed. It shares its logs with busy groups, and its state may be
 //!   larger than several segments.
 //! * `mistaken`: clients use it like any other, but its machine has a mistake.
+//! * `herald`: its machine has events and timers. Worlds have it that begin with the newest rules.
 
 use crate::faults::mistaken::{Chart, MISTAKEN, Mistake};
 use crate::faults::trials::Trial;
 use crate::network::between;
 use crate::plan::options::RunOptions;
 use crate::users::errand::Errand;
+use crate::users::herald::HERALD;
 use crate::users::operator::Operator;
 use margay_machine::Encode;
 use margay_types::Random;
@@ -111,4 +113,17 @@ fn draw_mistaken(random: &mut Random, mistakes: &[Mistake], node_count: usize) -
         ballast_kib: 0,
     };
     (node_count > 1 || !is_of_one).then_some(chart)
+}
+
+/// Plans the keyspace with events and timers.
+pub(crate) fn plan_herald(operator: &mut Operator) {
+    let create = KeyspaceCreate {
+        name: HERALD.to_owned(),
+        machine: HERALD.to_owned(),
+        machine_version: 1,
+        options: Vec::new(),
+        groups: 1,
+        replicas: 0,
+    };
+    operator.add(0, Errand::Keyspace(create));
 }

@@ -2,4 +2,6 @@
 
 pub(crate) mod keyspaces;
 pub mod options;
+pub(crate) mod passing;
+pub(crate) mod replacements;
 pub mod rulebook;

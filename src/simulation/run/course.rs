@@ -1,6 +1,7 @@
 //! One run: a world from a seed, a phase with faults, and a phase in which all work must end correctly.
 
 use crate::faults::trials::Trial;
+use crate::node::node::Node;
 use crate::plan::options::RunOptions;
 use crate::run::making::make_world;
 use crate::trace::Trace;
@@ -17,12 +18,18 @@ pub struct Report {
     pub commands: u64,
     /// How many queries were answered.
     pub queries: u64,
+    /// How many events reached applications.
+    pub events: u64,
     /// How many sessions were lost, not closed.
     pub lost_sessions: u64,
     /// How many entries were committed.
     pub entries: u64,
     /// How many of these entries are checkpoints.
     pub checkpoints: u64,
+    /// How many replicas got the state of another one. Those that were refilled more than once count as often.
+    pub refills: u64,
+    /// How many replicas were found fenced after an older disk was put back.
+    pub fences: u64,
     /// How often the term at an index fell.
     pub falls: u64,
     /// The hash of the trace. Equal runs have equal fingerprints.
@@ -37,9 +44,11 @@ pub struct Report {
 /// The first promise that is broken, in words.
 pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     let mut world = make_world(options, trace.clone());
-    while world.now_ns < options.faulty_ns {
-        world.step(options.faulty_ns)?;
-    }
+    world.run_for(options.faulty_ns)?;
+    let fences = match options.trials.has(Trial::OlderDisk) {
+        true => world.put_older_disk_back(options.faulty_ns)?,
+        false => 0,
+    };
     world.limp(options.seed)?;
     world.settle()?;
     if options.trials.has(Trial::Rest) {
@@ -50,6 +59,7 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     Ok(Report {
         commands: world.history.done_count,
         queries: world.history.answered_count,
+        events: world.history.event_count,
         lost_sessions: world.history.lost_count,
         entries: world
             .agreement
@@ -58,6 +68,13 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
             .map(|group| group.commit_index().number())
             .sum(),
         checkpoints: checkpoints.sum(),
+        refills: world
+            .nodes
+            .iter()
+            .flat_map(Node::replicas)
+            .map(|view| view.refills)
+            .sum(),
+        fences,
         falls: world.fall_count,
         fingerprint: trace.fingerprint(),
         virtual_ms: world.now_ns / MS,

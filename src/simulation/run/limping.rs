@@ -47,7 +47,12 @@ impl World {
     pub fn limp(&mut self, seed: u64) -> Result<(), String> {
         let mut random = Random::new(seed ^ 0x6C69_6D70);
         let has_spare = self.nodes.len() > 2 && self.operator.is_idle() && !self.offered.is_empty();
-        if !has_spare || random.chance(1, 2) {
+        // With a broken and a damaged node, an operator may have to decide.
+        let is_damaged = self
+            .nodes
+            .iter()
+            .any(|it| (it.is_flipped || it.is_put_back) && !it.is_well());
+        if !has_spare || is_damaged || random.chance(1, 2) {
             return Ok(());
         }
         self.heal();

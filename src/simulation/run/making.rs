@@ -3,11 +3,14 @@
 //! Everything is drawn in a fixed order, so that the seed alone decides it.
 
 use crate::disk::options::DiskOptions;
-use crate::faults::schedule::{Schedule, draw_network};
+use crate::faults::schedule::{FaultKind, Schedule, draw_network};
+use crate::faults::trials::Trial;
 use crate::network::{Network, Order, between};
 use crate::node::node::{Node, small_log_options};
-use crate::plan::keyspaces::{Others, plan_usual};
+use crate::plan::keyspaces::{Others, plan_herald, plan_usual};
 use crate::plan::options::RunOptions;
+use crate::plan::passing::plan_passing;
+use crate::plan::replacements::plan_replacements;
 use crate::plan::rulebook::Rulebook;
 use crate::trace::Trace;
 use crate::users::client::Client;
@@ -15,12 +18,15 @@ use crate::users::history::History;
 use crate::users::operator::Operator;
 use crate::users::workload::WorkloadOptions;
 use crate::world::world::{Repair, World};
-use margay_types::Random;
+use margay_types::{Random, Rules};
 use margay_wire::genesis::{Genesis, GenesisNode};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const MS: u64 = 1_000_000;
+
+/// Mean pause between two bits that flip.
+const FLIP_NS: u64 = 1_500 * MS;
 /// Largest filler of a command, if segments must fill up during a run.
 const LARGE_FILLER_BYTES: u64 = 16_000;
 
@@ -34,7 +40,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
         _ => 3,
     });
     let others = Others::draw(options, node_count);
-    let mut workload = draw_workload(&mut random);
+    let mut workload = draw_workload(&mut random, options.seed % 8 == 5);
     let network = draw_network(&mut random);
     let peer_order = match random.chance(1, 4) {
         true => Order::Datagram,
@@ -56,11 +62,8 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     let mut operator = Operator::new(place, node_count, genesis.encode());
     plan_usual(&mut operator, &mut random, (options, node_count));
     others.plan(&mut operator);
-    rulebook.plan(&mut operator);
-    let schedule = match options.has_faults {
-        true => Schedule::draw(&mut random, node_count),
-        false => Schedule::none(),
-    };
+    plan_changes(&mut operator, options, rulebook, node_count);
+    let schedule = draw_schedule(&mut random, options, node_count);
     let (seed, kinds) = (options.seed, schedule.kinds());
     let nodes_and_faults = format!("seed {seed}: {node_count} nodes, {peer_order:?}, {kinds:?}");
     trace.note(0, &nodes_and_faults);
@@ -95,6 +98,32 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     };
     start_nodes(&mut world);
     world
+}
+
+/// Plans what depends on the rules and the trials.
+fn plan_changes(
+    operator: &mut Operator,
+    options: &RunOptions,
+    rulebook: Rulebook,
+    node_count: usize,
+) {
+    if rulebook.at_first() >= Rules::EVENTS {
+        plan_herald(operator);
+    }
+    rulebook.plan(operator);
+    plan_replacements(operator, options, node_count);
+    plan_passing(operator, options, rulebook);
+}
+
+fn draw_schedule(random: &mut Random, options: &RunOptions, node_count: usize) -> Schedule {
+    if !options.has_faults {
+        return Schedule::none();
+    }
+    let mut schedule = Schedule::draw(random, node_count);
+    if node_count > 2 && options.trials.has(Trial::Flips) {
+        schedule.add(FaultKind::Flip, FLIP_NS);
+    }
+    schedule
 }
 
 /// Starts each node after its own random delay.
@@ -155,15 +184,17 @@ fn make_clients(
     (0..workload.client_count).map(make).collect()
 }
 
-fn draw_workload(random: &mut Random) -> WorkloadOptions {
+/// In a storm, clients have many sessions, and close them soon.
+fn draw_workload(random: &mut Random, is_storm: bool) -> WorkloadOptions {
+    let (sessions_max, closes_max) = if is_storm { (12, 400) } else { (4, 20) };
     let think_ns_min = between(random, MS, 20 * MS);
     WorkloadOptions {
         client_count: usize::try_from(between(random, 1, 4)).unwrap_or(1),
-        sessions_per_client: usize::try_from(between(random, 1, 4)).unwrap_or(1),
+        sessions_per_client: usize::try_from(between(random, 1, sessions_max)).unwrap_or(1),
         in_flight_max: usize::try_from(between(random, 1, 16)).unwrap_or(1),
         think_ns_min,
         think_ns_max: think_ns_min + between(random, MS, 100 * MS),
-        close_permille: random.below(20),
+        close_permille: random.below(closes_max),
         repeat_permille: random.below(50),
         query_permille: random.below(600),
         key_count: between(random, 1, 10),

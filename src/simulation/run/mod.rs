@@ -11,6 +11,7 @@ pub mod course;
 pub mod finder;
 pub(crate) mod limping;
 pub mod making;
+pub(crate) mod older_disk;
 pub(crate) mod resting;
 pub(crate) mod settling;
 

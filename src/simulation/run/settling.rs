@@ -3,7 +3,7 @@
 use crate::checkers::replay::replay;
 use crate::faults::mistaken::Mistake;
 use crate::network::{Order, Place};
-use crate::users::client::Offered;
+use crate::users::client::{Client, Offered};
 use crate::users::history::GroupHistory;
 use crate::world::world::World;
 use margay_types::{GroupId, Rules};
@@ -41,12 +41,24 @@ impl World {
             if left.is_empty() {
                 return Ok(());
             }
+            if self.now_ns + HEALED_NS / 2 >= end_ns {
+                self.give_up_replacing();
+            }
             if self.now_ns >= end_ns {
                 return Err(format!("not finished in the healed world: {left:?}"));
             }
-            let next_ns = self.now_ns + 20 * MS;
-            while self.now_ns < next_ns {
-                self.step(next_ns)?;
+            self.run_for(20 * MS)?;
+        }
+    }
+
+    /// A new replica cannot take a state if its machine cannot be made, or cannot read it. And it gets none if the
+    /// only two others disagree.
+    fn give_up_replacing(&mut self) {
+        use Mistake::{New, Restore, Unreadable};
+        for (group, chart) in &self.agreement.charts {
+            let is_disputed = self.who_differs(*group).is_some() && self.is_given_up(*group);
+            if is_disputed || matches!(chart.mistake, Some(New | Restore | Unreadable)) {
+                self.operator.give_up_replacing(*group);
             }
         }
     }
@@ -84,7 +96,7 @@ impl World {
         let clients = self.clients.iter();
         let mut left: Vec<String> = clients.flat_map(|it| it.unfinished(is_given_up)).collect();
         if !self.operator.is_idle() {
-            left.push("the operator is not done".to_owned());
+            left.push(format!("the operator has to {:?}", self.operator.left()));
         }
         // A node that misses messages from another may lead groups, and not learn that their rules were raised.
         let hears_all = self.limping.len() < 2;
@@ -92,7 +104,8 @@ impl World {
         for (group, agreed) in groups.filter(|(group, _)| !self.is_given_up(**group)) {
             let chart = self.agreement.charts.get(group);
             let is_waited_for = |place: &Place| {
-                !self.limping.contains(place) && !chart.is_some_and(|it| it.may_stop(*place))
+                let may_stop = chart.is_some_and(|chart| chart.may_stop(*place));
+                !self.limping.contains(place) && !may_stop && !self.is_full_for_good(*place)
             };
             let places = self.member_places(*group).into_iter();
             for place in places.filter(is_waited_for) {
@@ -110,9 +123,35 @@ impl World {
                 }
             }
         }
+        left.extend(self.events_under_way());
         let differing = self.agreement.groups.keys();
         left.extend(differing.filter_map(|group| self.serves_though_it_differs(*group)));
+        // The likely cause, if there is work left.
+        if !left.is_empty() {
+            let full = (0..self.nodes.len()).filter(|place| self.nodes[*place].has_little_room());
+            left.extend(full.map(|place| format!("a log of node {place} is short of room")));
+        }
         left
+    }
+
+    /// Timers that have not fired, and events that the application of an open session has not got.
+    fn events_under_way(&self) -> impl Iterator<Item = String> {
+        let sessions = self.clients.iter().flat_map(Client::listeners);
+        sessions
+            .filter(|it| !self.is_given_up(it.group))
+            .filter_map(|session| {
+                let (group, id) = (session.group, session.id?);
+                let replicas = (0..self.nodes.len()).filter_map(|place| self.replica(place, group));
+                let host = replicas.max_by_key(|it| it.host.applied_index())?.host;
+                let (heard, published) = (
+                    self.history.groups.get(&group)?.ears.last_of(id),
+                    host.session(id)?.event_counter,
+                );
+                let due = host.tick_due();
+                (heard < published || due.is_some()).then(|| {
+                    format!("session {group}.{id}: {heard} of {published} events, tick {due:?}")
+                })
+            })
     }
 
     /// Reports a replica that differs from the others and was not stopped. Under the first rules, nobody compares
@@ -160,7 +199,20 @@ impl World {
         let chart = self.agreement.charts.get(&group);
         let may_all_stop =
             chart.is_some_and(|chart| (0..self.nodes.len()).all(|place| chart.may_stop(place)));
+        // Of the others, some may be broken for good, or have a full log.
+        let members = self.member_places(group);
+        let may_serve = |place: &&Place| {
+            let may_stop = chart.is_some_and(|chart| chart.may_stop(**place));
+            !self.limping.contains(place) && !may_stop && !self.is_full_for_good(**place)
+        };
+        let is_short = self.agreement.may_keep_entries()
+            && members.iter().filter(may_serve).count() <= members.len() / 2;
+        // Under the first rules, a leader does not give up its role to a member that has room.
+        let is_led_by_full = self.rulebook.at_last() == Rules::FIRST
+            && members.iter().any(|place| self.is_full_for_good(*place));
         may_all_stop
+            || is_short
+            || is_led_by_full
             || self.who_differs(group).is_some_and(|differs| {
                 let mut others = (0..self.nodes.len()).filter(|place| *place != differs);
                 others.any(|place| {
@@ -168,6 +220,11 @@ impl World {
                         .is_some_and(|it| it.stopped.is_some())
                 })
             })
+    }
+
+    /// Whether entries that a stopped machine has not applied may have filled a log here.
+    fn is_full_for_good(&self, place: Place) -> bool {
+        self.agreement.may_keep_entries() && self.nodes[place].has_little_room()
     }
 
     /// The node on which the machine of this group computes other results, if there is one.
@@ -180,7 +237,9 @@ impl World {
     /// The places of a group's members, by the configuration of the first replica found.
     fn member_places(&self, group: GroupId) -> Vec<Place> {
         let places = 0..self.nodes.len();
-        let Some(view) = places.clone().find_map(|place| self.replica(place, group)) else {
+        // A node that is cut off does not learn that a group was deleted.
+        let mut informed = places.clone().filter(|it| !self.limping.contains(it));
+        let Some(view) = informed.find_map(|place| self.replica(place, group)) else {
             return Vec::new();
         };
         let members: Vec<_> = view.replica.configuration().members().collect();

@@ -3,6 +3,8 @@
 
 use crate::network::{ConnectionNumber, Keep, Network, Order, Parcel, Place, between};
 use crate::trace::Trace;
+use crate::users::dialing::{forget_shard, node_at};
+use crate::users::ears::Heard;
 use crate::users::history::{AnsweredQuery, Asked, DoneCommand, History, Question};
 use crate::users::news::News;
 use crate::users::workload::{
@@ -11,10 +13,8 @@ use crate::users::workload::{
 use margay_client::connection::ConnectionId;
 use margay_client::protocol::Question as Asking;
 use margay_client::{Options, Protocol, QueryKey, ReadFrom, SessionKey};
-use margay_types::{ClientId, GroupId, Index, Random, SequenceNumber, SessionId, ShardId};
-use margay_wire::Hello;
+use margay_types::{ClientId, GroupId, Index, Random, SequenceNumber, SessionId};
 use margay_wire::client::QueryLevel;
-use margay_wire::hello::HELLO_BYTES;
 use std::collections::BTreeMap;
 
 /// A group that clients may use, and its machine.
@@ -153,6 +153,15 @@ impl Client {
             );
             self.next_action_ns = now_ns + pause_ns;
         }
+        for attach in self
+            .listeners()
+            .filter_map(|it| self.protocol.attach_elsewhere(it.key))
+        {
+            history
+                .ears(attach.group)
+                .arrived
+                .insert(attach.session, attach.events_received);
+        }
         while let Some(completion) = self.protocol.next_completion() {
             let news = News::of(completion);
             self.on_news(now_ns, news, history)?;
@@ -196,7 +205,12 @@ impl Client {
         }
         if self.sessions.len() < self.options.sessions_per_client {
             let choice = self.random.below(offered.len() as u64);
-            let (group, machine) = offered[usize::try_from(choice).unwrap_or(0)];
+            // Events matter where sessions meet.
+            let herald = offered
+                .iter()
+                .find(|it| it.1 == MachineKind::Herald && self.random.chance(1, 2));
+            let (group, machine) =
+                *herald.unwrap_or(&offered[usize::try_from(choice).unwrap_or(0)]);
             let key = self.protocol.open_session(group);
             self.sessions.push(OwnSession::new(key, group, machine));
             return;
@@ -242,15 +256,24 @@ impl Client {
             _ => u64::MAX,
         };
         let encode = |out: &mut Vec<u8>| out.extend_from_slice(bytes);
-        if let Ok(sequence) = self
-            .protocol
-            .submit(session.key, operation, deadline_ns, encode)
-        {
+        let is_linearizable = session.machine == MachineKind::Herald && self.random.chance(1, 4);
+        let submit = match is_linearizable {
+            true => Protocol::submit_linearizable,
+            false => Protocol::submit,
+        };
+        if let Ok(sequence) = submit(
+            &mut self.protocol,
+            session.key,
+            operation,
+            deadline_ns,
+            encode,
+        ) {
             session.submitted.push_back(Submitted {
                 sequence,
                 asked: asked.clone(),
                 floor: history.floor(session.group),
                 at_ns: now_ns,
+                is_linearizable,
             });
         }
     }
@@ -337,6 +360,17 @@ impl Client {
                 self.on_command(now_ns, (key, sequence, index), outcome, history)
             }
             News::Query(key, index, outcome) => self.on_query(key, index, outcome, history),
+            News::NoOutput(key, sequence, why) => self
+                .session_mut(key)
+                .ok_or(&why)?
+                .on_no_output(sequence, why),
+            News::Event(key, event) => {
+                history.event_count += 1;
+                self.session_mut(key)
+                    .ok_or("an event of no session")?
+                    .hear(history, event);
+                Ok(())
+            }
             News::TimedOut(key) => {
                 self.queries.remove(&key);
                 Ok(())
@@ -354,6 +388,7 @@ impl Client {
         history: &mut History,
     ) -> Result<(), String> {
         let (place, trace) = (self.place, self.trace.clone());
+        let is_unreceived = self.protocol.take_unreceived(key, sequence);
         let Some(session) = self.session_mut(key) else {
             return Err(format!("command {sequence} of no session completes"));
         };
@@ -370,6 +405,10 @@ impl Client {
             }
         };
         session.on_done(&submitted, index, &output)?;
+        session.hear(history, Heard::Answer(index));
+        if submitted.is_linearizable && !is_unreceived {
+            history.ears(session.group).note_receipt(index);
+        }
         let done = DoneCommand {
             session: session.id.unwrap_or(SessionId::new(0)),
             sequence,
@@ -394,6 +433,7 @@ impl Client {
             && let Some(session) = self.session_mut(key)
         {
             session.seen = session.seen.max(index);
+            session.hear(history, Heard::QueryAnswer(index));
             if asked.level == QueryLevel::Sequential {
                 session.promised.push((asked.issued, index));
             }
@@ -405,6 +445,13 @@ impl Client {
             output,
         };
         history.on_query(asked.group, (asked.level, asked.at_least), answered)
+    }
+
+    /// Its sessions that get events.
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = &OwnSession> {
+        self.sessions
+            .iter()
+            .filter(|it| it.machine == MachineKind::Herald)
     }
 
     fn session_mut(&mut self, key: SessionKey) -> Option<&mut OwnSession> {
@@ -446,26 +493,5 @@ impl Client {
             ));
         }
         left
-    }
-}
-
-/// The place of the node with this address; `None` if it is not the address of a node.
-fn node_at(address: &str) -> Option<Place> {
-    address
-        .strip_prefix("node-")?
-        .strip_suffix(":7400")?
-        .parse()
-        .ok()
-}
-
-/// Changes the hello at the start of a client's bytes so that it names no shard.
-fn forget_shard(bytes: &mut [u8]) {
-    let hello = bytes.first_chunk::<HELLO_BYTES>();
-    if let Some(Ok(hello)) = hello.map(Hello::decode) {
-        let any = Hello {
-            to_shard: ShardId::ANY,
-            ..hello
-        };
-        bytes[..HELLO_BYTES].copy_from_slice(&any.encode());
     }
 }

@@ -6,11 +6,12 @@
 
 use crate::faults::mistaken::MISTAKEN;
 use crate::network::Place;
-use margay_types::GroupId;
+use margay_types::{GroupId, Index};
 use margay_wire::WireError;
 use margay_wire::admin::{
-    Bootstrap, BootstrapAnswer, KeyspaceCreate, KeyspaceCreated, Raise, Request, Upgrade,
-    UpgradeRequest, read_answer, write_request,
+    Bootstrap, BootstrapAnswer, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
+    Raise, ReplaceRefusal, Replacement, ReplicaReplace, Request, Upgrade, UpgradeRequest,
+    read_answer, write_request,
 };
 
 /// Something that the operator must get done. Each errand is safe to repeat.
@@ -22,6 +23,21 @@ pub enum Errand {
     Keyspace(KeyspaceCreate),
     /// Bring these versions into force.
     Raise(Raise),
+    /// Give a node a new replica of a group.
+    Replace(ReplicaReplace),
+    /// Create this keyspace and delete it again.
+    Passing(Passing),
+}
+
+/// A keyspace that exists only for a while.
+#[derive(Clone, Debug)]
+pub struct Passing {
+    /// The request that creates it.
+    pub create: KeyspaceCreate,
+    /// The entry that created it, while it exists.
+    pub created: Option<Index>,
+    /// How often it is still created.
+    pub left: u32,
 }
 
 /// A keyspace that exists in the cluster.
@@ -40,6 +56,8 @@ pub enum Verdict {
     Done,
     /// Ask again: this node may answer otherwise later, or another node now.
     Again,
+    /// It has begun: go on with this one.
+    Then(Errand),
     /// The errand is done, and this keyspace exists.
     Made(Made),
     /// The answer is a mistake of the product. The text says why.
@@ -51,7 +69,20 @@ impl Errand {
     pub(crate) fn place(&self) -> Option<Place> {
         match self {
             Self::Bootstrap(node) => Some(*node),
-            Self::Keyspace(_) | Self::Raise(_) => None,
+            Self::Keyspace(_) | Self::Raise(_) | Self::Replace(_) | Self::Passing(_) => None,
+        }
+    }
+
+    /// How long the operator waits before it repeats the request. It asks the nodes in turn, so with equal pauses each
+    /// of three errands would always meet the same node.
+    pub(crate) fn pause_ns(&self) -> u64 {
+        match self {
+            Self::Bootstrap(_) | Self::Keyspace(_) | Self::Raise(_) => 50_000_000,
+            Self::Replace(replace) => {
+                let (group, node) = (replace.group.number(), replace.node.number());
+                (60 + 11 * u64::from(group) + 3 * u64::from(node)) * 1_000_000
+            }
+            Self::Passing(passing) => (20 + 70 * u64::from(passing.left)) * 1_000_000,
         }
     }
 
@@ -63,6 +94,11 @@ impl Errand {
                 write_request(out, 1, &Bootstrap { genesis })
             }
             Self::Keyspace(create) => write_request(out, 1, create),
+            Self::Replace(replace) => write_request(out, 1, replace),
+            Self::Passing(passing) => match passing.deletion() {
+                Some(delete) => write_request(out, 1, &delete),
+                None => write_request(out, 1, &passing.create),
+            },
             Self::Raise(raise) => {
                 let raise = Some(raise.clone());
                 write_request(out, 1, &UpgradeRequest { raise })
@@ -94,7 +130,66 @@ impl Errand {
                 Some(_) => Verdict::Again,
                 None => Verdict::Wrong("an answer about versions cannot be read".to_owned()),
             },
+            Self::Replace(replace) => match answer_of::<ReplicaReplace>(output) {
+                Some(Replacement::Done { .. }) => Verdict::Done,
+                // From now on it is about this replica, and not about the one that takes its place.
+                Some(Replacement::UnderWay { old, .. }) if replace.replica.is_none() => {
+                    let replica = Some(old);
+                    Verdict::Then(Self::Replace(ReplicaReplace {
+                        replica,
+                        ..*replace
+                    }))
+                }
+                Some(Replacement::UnderWay { .. }) => Verdict::Again,
+                Some(Replacement::Refused(refusal)) => judge_refusal(refusal),
+                other => Verdict::Wrong(format!("a replacement is answered {other:?}")),
+            },
+            Self::Passing(passing) => passing.judge(output),
         }
+    }
+}
+
+impl Passing {
+    fn deletion(&self) -> Option<KeyspaceDelete> {
+        let name = self.create.name.clone();
+        self.created.map(|created| KeyspaceDelete { name, created })
+    }
+
+    fn judge(&self, output: &[u8]) -> Verdict {
+        let then = |created, left| {
+            let create = self.create.clone();
+            Verdict::Then(Errand::Passing(Self {
+                create,
+                created,
+                left,
+            }))
+        };
+        if self.created.is_none() {
+            return match answer_of::<KeyspaceCreate>(output) {
+                Some(KeyspaceCreated::Created(it) | KeyspaceCreated::Existed(it)) => {
+                    then(Some(it.created), self.left)
+                }
+                other => Verdict::Wrong(format!("a passing keyspace is answered {other:?}")),
+            };
+        }
+        match answer_of::<KeyspaceDelete>(output) {
+            Some(KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone) if self.left > 1 => {
+                then(None, self.left - 1)
+            }
+            Some(KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone) => Verdict::Done,
+            // The rules are raised later in the run.
+            Some(KeyspaceDeleted::RulesNeeded(_)) => Verdict::Again,
+            None => Verdict::Wrong("an answer about a deletion cannot be read".to_owned()),
+        }
+    }
+}
+
+fn judge_refusal(refusal: ReplaceRefusal) -> Verdict {
+    match refusal {
+        ReplaceRefusal::QuorumLost { .. } | ReplaceRefusal::ChangeUnderWay => Verdict::Again,
+        ReplaceRefusal::NoReplica
+        | ReplaceRefusal::RulesNeeded(_)
+        | ReplaceRefusal::TooManyMembers => Verdict::Done,
     }
 }
 

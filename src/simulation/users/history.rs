@@ -4,6 +4,7 @@
 //! order of the indexes must be possible in real time, which is checked here at once. The outputs must be those of
 //! that order, which `checkers::replay` checks at the end.
 
+use crate::users::ears::Ears;
 use margay_types::{GroupId, Index, SequenceNumber, SessionId};
 use margay_wire::client::QueryLevel;
 use std::collections::BTreeMap;
@@ -63,6 +64,8 @@ pub struct GroupHistory {
     pub commands: BTreeMap<Index, DoneCommand>,
     /// The queries that were answered, in the order of their answers.
     pub queries: Vec<AnsweredQuery>,
+    /// The events that clients got.
+    pub ears: Ears,
 }
 
 /// The answers of all groups.
@@ -76,9 +79,16 @@ pub struct History {
     pub answered_count: u64,
     /// How many sessions were lost, not closed.
     pub lost_count: u64,
+    /// How many events reached applications.
+    pub event_count: u64,
 }
 
 impl History {
+    /// The events that the clients of a group got.
+    pub(crate) fn ears(&mut self, group: GroupId) -> &mut Ears {
+        &mut self.groups.entry(group).or_default().ears
+    }
+
     /// The lowest index that an operation which starts now may see.
     #[must_use]
     pub fn floor(&self, group: GroupId) -> Index {

@@ -6,7 +6,10 @@
 //! ```
 
 pub mod client;
+pub(crate) mod dialing;
+pub mod ears;
 pub mod errand;
+pub mod herald;
 pub mod history;
 pub(crate) mod news;
 pub mod operator;

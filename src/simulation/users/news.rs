@@ -4,6 +4,7 @@
 //! In this world, a session ends only because it was closed or not heard from, and every applied command has an
 //! output. Any other result is a mistake of the product, whatever the faults were.
 
+use crate::users::ears::Heard;
 use margay_client::{Completion, Outcome, QueryKey, SessionKey};
 use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::Code;
@@ -18,6 +19,10 @@ pub(crate) enum News {
     Command(SessionKey, SequenceNumber, Index, Result<Vec<u8>, String>),
     /// A query was answered from the state at this index, or failed for a reason.
     Query(QueryKey, Index, Result<Vec<u8>, String>),
+    /// A command was applied, and has no output.
+    NoOutput(SessionKey, SequenceNumber, String),
+    /// An event came.
+    Event(SessionKey, Heard),
     /// A query got no answer in time.
     TimedOut(QueryKey),
     /// A result that breaks a promise, in words.
@@ -45,9 +50,13 @@ impl News {
                 sequence,
                 outcome: Outcome::NoOutput(refusal),
                 ..
-            } => Self::Broken(format!(
-                "command {sequence} of {session:?} was applied, and has no output: {refusal}"
-            )),
+            } => Self::NoOutput(
+                session,
+                sequence,
+                format!(
+                    "command {sequence} of {session:?} was applied, and has no output: {refusal}"
+                ),
+            ),
             Completion::Command {
                 session,
                 sequence,
@@ -60,7 +69,16 @@ impl News {
                 outcome,
             } => Self::Query(query, index, owned(outcome)),
             Completion::QueryTimedOut { query } => Self::TimedOut(query),
-            Completion::Pending { .. } | Completion::Event { .. } => Self::Other,
+            Completion::Event {
+                session,
+                number,
+                index,
+                payload,
+            } => match postcard::from_bytes(payload) {
+                Ok(said) => Self::Event(session, Heard::Event(number, index, said)),
+                Err(error) => Self::Broken(format!("event {number} does not decode: {error}")),
+            },
+            Completion::Pending { .. } => Self::Other,
         }
     }
 }

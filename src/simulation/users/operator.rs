@@ -10,7 +10,8 @@
 
 use crate::network::{ConnectionNumber, Keep, Network, Order, Parcel, Place};
 use crate::users::errand::{Errand, Made, Verdict};
-use margay_types::ClusterId;
+use margay_types::{ClusterId, GroupId};
+use margay_wire::Refusal;
 use margay_wire::client::{Answer, response};
 use margay_wire::hello::HELLO_BYTES;
 use margay_wire::{Hello, HelloKind, Splitter};
@@ -18,8 +19,6 @@ use std::collections::BTreeMap;
 
 /// How long the operator waits for an answer.
 const PATIENCE_NS: u64 = 1_500_000_000;
-/// How long it waits before it repeats a request.
-const PAUSE_NS: u64 = 50_000_000;
 
 /// A connection with a request that has no answer yet.
 struct Call {
@@ -73,10 +72,22 @@ impl Operator {
         self.errands.insert((at_ns, self.errand_count), errand);
     }
 
+    /// Waits no longer for new replicas of this group.
+    pub fn give_up_replacing(&mut self, group: GroupId) {
+        let is_meant = |errand: &Errand| matches!(errand, Errand::Replace(it) if it.group == group);
+        self.errands.retain(|_, errand| !is_meant(errand));
+    }
+
     /// Whether all errands are done.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.errands.is_empty() && self.call.is_none()
+    }
+
+    /// The errands that are not done.
+    pub fn left(&self) -> Vec<&Errand> {
+        let asked = self.call.iter().map(|call| &call.errand);
+        asked.chain(self.errands.values()).collect()
     }
 
     /// When it must act next; `None` if all errands are done.
@@ -122,7 +133,7 @@ impl Operator {
 
     fn try_later(&mut self, now_ns: u64, network: &mut Network) {
         if let Some(errand) = self.hang_up(now_ns, network) {
-            self.add(now_ns + PAUSE_NS, errand);
+            self.add(now_ns + errand.pause_ns(), errand);
         }
     }
 
@@ -150,15 +161,23 @@ impl Operator {
                 let missing = (HELLO_BYTES - call.hello.len()).min(bytes.len());
                 let (head, rest) = bytes.split_at(missing);
                 call.hello.extend_from_slice(head);
-                let mut output = None;
+                let (mut output, mut is_void) = (None, false);
                 for frame in call.splitter.split(rest).flatten() {
                     let answer = response(frame.body).map(|response| response.answer);
                     output = match answer {
                         Ok(Answer::Done(output)) => Some(Some(output.to_vec())),
+                        // Another errand has deleted the group, so there is nothing left to replace.
+                        Ok(Answer::Refused(Refusal::NotFound))
+                            if matches!(call.errand, Errand::Replace(_)) =>
+                        {
+                            is_void = true;
+                            None
+                        }
                         Ok(Answer::Refused(_)) | Err(_) => Some(None),
                     };
                 }
                 match output {
+                    None if is_void => drop(self.hang_up(now_ns, network)),
                     None => {}
                     Some(None) => self.try_later(now_ns, network),
                     Some(Some(output)) => self.on_output(now_ns, &output, network),
@@ -174,7 +193,8 @@ impl Operator {
         };
         match errand.judge(output) {
             Verdict::Done => {}
-            Verdict::Again => self.add(now_ns + PAUSE_NS, errand),
+            Verdict::Again => self.add(now_ns + errand.pause_ns(), errand),
+            Verdict::Then(next) => self.add(now_ns + next.pause_ns(), next),
             Verdict::Made(made) => self.made.push(made),
             Verdict::Wrong(what) => self.complaint = Some(what),
         }

@@ -1,5 +1,7 @@
 //! What one client does: it opens sessions, submits commands, asks queries, and sometimes closes a session.
 
+use crate::users::ears::Heard;
+use crate::users::history::History;
 use crate::users::history::{Asked, Question};
 use margay_client::SessionKey;
 use margay_machine::{Encode, OperationId};
@@ -20,6 +22,8 @@ pub enum MachineKind {
     Bench,
     /// The machine `map`, which stores keys and values.
     Map,
+    /// Like `bench`, with events and timers.
+    Herald,
 }
 
 /// The sizes and rates of a workload, drawn per seed.
@@ -62,6 +66,8 @@ pub struct Submitted {
     pub floor: Index,
     /// When it was submitted, in virtual time.
     pub at_ns: u64,
+    /// Whether its level is `Linearizable`.
+    pub is_linearizable: bool,
 }
 
 /// A session, as its client knows it.
@@ -92,6 +98,32 @@ pub struct OwnSession {
 }
 
 impl OwnSession {
+    /// Notes what the application has got, if its machine has events.
+    pub(crate) fn hear(&self, history: &mut History, heard: Heard) {
+        if let (MachineKind::Herald, Some(id)) = (self.machine, self.id) {
+            history.ears(self.group).note(id, heard);
+        }
+    }
+
+    /// A command was applied, and has no output. That is right only if its session ended while it waited for receipts.
+    pub(crate) fn on_no_output(
+        &mut self,
+        sequence: SequenceNumber,
+        why: String,
+    ) -> Result<(), String> {
+        let Submitted {
+            asked: Asked::Append(payload),
+            is_linearizable: true,
+            ..
+        } = self.take_submitted(sequence)?
+        else {
+            return Err(why);
+        };
+        self.count += 1;
+        self.hash = bench::next_hash(self.hash, &payload);
+        Ok(())
+    }
+
     /// A session that is not open yet.
     #[must_use]
     pub fn new(key: SessionKey, group: GroupId, machine: MachineKind) -> Self {
@@ -194,7 +226,7 @@ pub fn draw_command(
     let filler = random.below(options.filler_bytes_max + 1);
     let mut value = number.to_le_bytes().to_vec();
     value.resize(8 + usize::try_from(filler).unwrap_or(0), 7);
-    if machine == MachineKind::Bench {
+    if machine != MachineKind::Map {
         return (OperationId::new(1), Asked::Append(value));
     }
     let key = draw_key(random, options);

@@ -40,6 +40,7 @@ impl World {
                 let pause_ns = (10 + self.random.below(500)) * MS;
                 self.lose(place, &loss, pause_ns);
             }
+            Repair::Flip(flip) => self.flip(&flip),
             Repair::Mend(paths) => {
                 for (from, to) in paths {
                     self.network.mend(from, to);
@@ -50,7 +51,7 @@ impl World {
 
     /// Gives a disk room again. Errors in the rest of this life are excused, because they may still come from the full
     /// disk.
-    fn give_room(&mut self, place: Place) {
+    pub(crate) fn give_room(&mut self, place: Place) {
         let node = &mut self.nodes[place];
         node.disk.set_capacity_bytes(1 << 30);
         node.is_disk_faulty |= std::mem::take(&mut node.is_disk_full);
@@ -133,6 +134,7 @@ impl World {
             FaultKind::CrashAtOperation => self.plan_soon(place, Fault::Crash),
             FaultKind::Brownout => self.slow_all_until_dark(long_ns),
             FaultKind::Succession => self.begin_succession(),
+            FaultKind::Flip => self.plan_flip(place),
             FaultKind::FullDisk => {
                 self.nodes[place].is_disk_full = true;
                 self.nodes[place].disk.set_capacity_bytes(0);
@@ -165,7 +167,7 @@ impl World {
         }
     }
 
-    fn draw_place(&mut self) -> Place {
+    pub(crate) fn draw_place(&mut self) -> Place {
         usize::try_from(self.random.below(self.nodes.len() as u64)).unwrap_or(0)
     }
 

@@ -3,12 +3,13 @@
 //! ```text
 //!   steps ──┬── traffic      what nodes send and receive
 //!           ├── users        the operator and the clients act
-//!           ├── injection    faults and repairs ──> adversary
+//!           ├── injection    faults and repairs ──> adversary, flips
 //!           ├── turns        nodes run, and checkers look
 //!           └── world        the state, below all of them
 //! ```
 
 pub(crate) mod adversary;
+pub(crate) mod flips;
 pub(crate) mod injection;
 pub(crate) mod steps;
 pub(crate) mod traffic;

@@ -32,6 +32,15 @@ impl World {
         Ok(())
     }
 
+    /// Lets this much time pass.
+    pub(crate) fn run_for(&mut self, time_ns: u64) -> Result<(), String> {
+        let end_ns = self.now_ns + time_ns;
+        while self.now_ns < end_ns {
+            self.step(end_ns)?;
+        }
+        Ok(())
+    }
+
     fn next_event_ns(&self) -> u64 {
         let network_ns = self.network.next_event_ns();
         let nodes_ns = self.nodes.iter().filter_map(Node::next_event_ns).min();

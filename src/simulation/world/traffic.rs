@@ -111,6 +111,12 @@ impl World {
         outgoing: Outgoing,
     ) -> Result<(), String> {
         let now_ns = self.now_ns;
+        for news in outgoing.news {
+            let group = news.group.map(|group| format!(" group {group}"));
+            let (group, code) = (group.unwrap_or_default(), news.code);
+            let line = format!("node {place}{group}: {code} {}", news.text);
+            self.trace.note(now_ns, &line);
+        }
         for (peer, bytes) in outgoing.peers {
             self.votes.on_sent(&bytes)?;
             if let Some(connection) = self.nodes[place].sockets.peer(shard, peer) {

@@ -4,6 +4,7 @@ use crate::disk::fault::{Fate, Loss};
 use crate::faults::mistaken::{MISTAKEN, Mistaken};
 use crate::network::Place;
 use crate::node::node::Phase;
+use crate::users::herald::{HERALD, Herald};
 use crate::world::world::{Repair, World};
 use margay::admin::system::System;
 use margay_machine::Registry;
@@ -15,6 +16,7 @@ pub fn registry() -> Registry {
     margay_resources::ready_machines(Registry::new())
         .machine::<System>(MACHINE)
         .machine::<Mistaken>(MISTAKEN)
+        .machine::<Herald>(HERALD)
 }
 
 impl World {
@@ -57,8 +59,9 @@ impl World {
                 now_ns,
                 &format!("node {place} serves, life {}", self.nodes[place].life),
             );
+            let node = &self.nodes[place];
             self.durability
-                .on_start(place, self.nodes[place].replicas())?;
+                .on_start(place, node.replicas(), &node.damaged_groups())?;
         }
         for (shard, outgoing) in outgoing {
             self.send(place, shard, outgoing)?;
@@ -92,20 +95,17 @@ impl World {
         }
         for view in self.nodes[place].replicas() {
             let replica = view.replica;
-            let role = format!("{:?} in term {}", replica.role(), replica.term());
-            let known = self.roles.entry((place, view.group.number())).or_default();
-            let floor = replica.log_floor().index;
-            let role = format!("{role}, floor {floor}");
-            if *known != role {
+            let (role, term, floor) = (replica.role(), replica.term(), replica.log_floor().index);
+            let now = (role, term, floor);
+            if self.roles.insert((place, view.group.number()), now) != Some(now) {
                 let text = format!(
-                    "node {place} group {}: {role}, commit {}, applied {}, last {}",
+                    "node {place} group {}: {role:?} in term {term}, floor {floor}, commit {}, applied {}, last {}",
                     view.group,
                     replica.commit_index(),
                     view.host.applied_index(),
                     replica.last_index()
                 );
                 self.trace.note(self.now_ns, &text);
-                *known = role;
             }
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use crate::faults::mistaken::Chart;
 use crate::plan::keyspaces::IDLE;
+use crate::users::herald::HERALD;
 use crate::users::workload::MachineKind;
 use crate::world::world::World;
 use margay_machine::Decode;
@@ -15,12 +16,14 @@ impl World {
         for made in std::mem::take(&mut self.operator.made) {
             let asked = &made.asked;
             let kind = match asked.machine.as_str() {
+                HERALD => MachineKind::Herald,
                 "map" => MachineKind::Map,
                 _ => MachineKind::Bench,
             };
             let text = format!("keyspace {} is {:?}", asked.name, made.groups);
             self.trace.note(self.now_ns, &text);
             if let Ok(chart) = Chart::decode(&asked.options) {
+                self.trace.note(self.now_ns, &format!("{chart:?}"));
                 let charts = made.groups.iter().map(|group| (*group, chart));
                 self.agreement.charts.extend(charts);
             }
@@ -34,6 +37,11 @@ impl World {
 
     /// Lets each client act, and connects those that dialed.
     pub(crate) fn drive_clients(&mut self) -> Result<(), String> {
+        for (group, _) in self.offered.iter().filter(|it| it.1 == MachineKind::Herald) {
+            if let Some(agreed) = self.agreement.groups.get(group) {
+                self.history.ears(*group).committed = agreed.commit_index();
+            }
+        }
         let mut dialed = Vec::new();
         for client in &mut self.clients {
             let more = client.drive(

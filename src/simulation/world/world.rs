@@ -5,6 +5,7 @@ use crate::checkers::durability::Durability;
 use crate::checkers::hearing::Hearing;
 use crate::checkers::votes::Votes;
 use crate::disk::fault::Loss;
+use crate::faults::flip::Flip;
 use crate::faults::schedule::Schedule;
 use crate::faults::succession::Succession;
 use crate::faults::trials::Trials;
@@ -16,7 +17,8 @@ use crate::users::client::{Client, Offered};
 use crate::users::history::History;
 use crate::users::operator::Operator;
 use margay::shard::{PeerId, ReplicaView};
-use margay_types::{GroupId, Random, ShardId};
+use margay_raft::Role;
+use margay_types::{GroupId, Index, Random, ShardId, Term};
 use std::collections::BTreeMap;
 
 /// The whole state of a run.
@@ -69,7 +71,7 @@ pub struct World {
     pub repair_count: u64,
     pub(crate) held: Vec<Vec<(ConnectionNumber, Parcel)>>,
     pub(crate) dials: BTreeMap<(Place, ShardId, PeerId), (u64, ConnectionNumber)>,
-    pub(crate) roles: BTreeMap<(Place, u32), String>,
+    pub(crate) roles: BTreeMap<(Place, u32), (Role, Term, Index)>,
 }
 
 impl Drop for World {
@@ -92,6 +94,8 @@ pub enum Repair {
     PowerCut(Place),
     /// Open these paths again.
     Mend(Vec<(Place, Place)>),
+    /// Flip this bit. It ends a fault only in so far as the fault then shows.
+    Flip(Flip),
 }
 
 impl World {
@@ -104,7 +108,9 @@ impl World {
     /// Ends the process of a node.
     pub fn crash(&mut self, place: Place, loss: &Loss) {
         let now_ns = self.now_ns;
-        self.durability.on_end(place, self.nodes[place].replicas());
+        let node = &self.nodes[place];
+        self.durability
+            .on_end(place, node.replicas(), &node.damaged_groups());
         self.nodes[place].crash(now_ns, loss, &mut self.network);
         self.held[place].clear();
         self.agreement.on_crash(place);

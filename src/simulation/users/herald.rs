@@ -1,0 +1,156 @@
+//! A machine that answers like `bench`, and also publishes events and sets timers. The bytes of a command decide which.
+
+use margay_machine::{
+    Answer, Apply, Commit, Context, Machine, Residual, SessionChange, SessionId, TimerKey, View,
+    operations, shared,
+};
+use margay_resources::bench::{self, Append, Appended, GrandTotal, Mine, Tally, Total};
+use margay_types::Random;
+use std::time::Duration;
+
+/// Its name in the registry.
+pub const HERALD: &str = "herald";
+
+/// Whether a repeating timer cancels itself at this index, so that a run comes to an end. With one divisor alone, a
+/// steady rhythm of entries could miss it for ever.
+pub(crate) fn is_last_repeat(index: u64) -> bool {
+    index.is_multiple_of(3) || index.is_multiple_of(101)
+}
+
+/// What a command does besides counting.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Deed {
+    /// So many events for its own session.
+    Own(u64),
+    /// One event for all.
+    All,
+    /// Sets the timer with this number: delay and period in milliseconds.
+    Set(u64, u64, Option<u64>),
+    Cancel(u64),
+}
+
+impl Deed {
+    pub(crate) fn of(payload: &[u8]) -> Self {
+        let mut random = Random::new(bench::next_hash(0, payload));
+        let (timer, after_ms, period_ms) = (random.below(24), random.below(900), random.below(200));
+        match random.below(300) {
+            // Two of these are more than a session may have pending.
+            0 | 1 => Self::Own(700),
+            2..150 => Self::Own(random.below(3)),
+            150..240 => Self::All,
+            240..290 => Self::Set(timer, after_ms, random.chance(1, 2).then_some(period_ms)),
+            _ => Self::Cancel(timer),
+        }
+    }
+}
+
+/// An event: its cause, and two numbers.
+pub(crate) type Said = (char, u64, u64);
+
+/// The number of all commands, and count and hash of those of each session.
+#[derive(Debug, Default)]
+pub struct Herald(u64, shared::Map<u64, (u64, u64)>);
+operations! { Herald { command 1 Append<'_>; query 1 Mine; query 2 Total; residual } }
+
+const FITS: &str = "events are small, and timers are few";
+
+impl Machine for Herald {
+    type Options = ();
+    type Event = Said;
+    const EVENT_WAIT_MS_MAX: u32 = 1_500;
+
+    fn new((): ()) -> Self {
+        Self::default()
+    }
+
+    fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
+        self.1.remove(&session.number());
+        context
+            .publish_all(&('s', session.number(), 0))
+            .expect(FITS);
+    }
+
+    fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
+        context
+            .publish_all(&('t', key.1, context.periods()))
+            .expect(FITS);
+        if is_last_repeat(context.index().number()) {
+            context.cancel(key);
+        }
+        if key.1 == 0 {
+            context.schedule((0, 1), Duration::ZERO, None).expect(FITS);
+        }
+    }
+}
+
+impl Apply<Append<'_>> for Herald {
+    type Output = Appended;
+    const OUTPUT_BYTES_MAX: usize = size_of::<Appended>();
+
+    fn apply(&mut self, commit: Commit<Append<'_>>, context: &mut Context<Self>) -> Appended {
+        let (session, payload) = (
+            commit.session.expect("it takes no others"),
+            commit.command.payload,
+        );
+        match Deed::of(payload) {
+            Deed::Own(count) => {
+                (0..count).for_each(|it| context.publish(session, &('o', it, 0)).expect(FITS))
+            }
+            Deed::All => context
+                .publish_all(&('a', session.number(), 0))
+                .expect(FITS),
+            Deed::Set(timer, after_ms, period_ms) => {
+                let ms = Duration::from_millis;
+                context
+                    .schedule((0, timer), ms(after_ms), period_ms.map(ms))
+                    .expect(FITS);
+            }
+            Deed::Cancel(timer) => drop(context.cancel((0, timer))),
+        }
+        self.0 += 1;
+        let own = self.1.get_or_insert_with(&session.number(), || (0, 0));
+        *own = (own.0 + 1, bench::next_hash(own.1, payload));
+        Appended {
+            count: own.0.into(),
+            hash: own.1.into(),
+            total: self.0.into(),
+        }
+    }
+}
+
+impl Answer<Mine> for Herald {
+    type Output<'a> = Tally;
+
+    fn answer(&self, _: Mine, view: &View) -> Tally {
+        let own = view
+            .session
+            .and_then(|it| self.1.get(&it.number()).copied());
+        let (count, hash) = own.unwrap_or_default();
+        Tally {
+            count: count.into(),
+            hash: hash.into(),
+        }
+    }
+}
+
+impl Answer<Total> for Herald {
+    type Output<'a> = GrandTotal;
+
+    fn answer(&self, _: Total, _: &View) -> GrandTotal {
+        GrandTotal {
+            total: self.0.into(),
+        }
+    }
+}
+
+impl Residual for Herald {
+    type Frozen = (u64, shared::Map<u64, (u64, u64)>);
+
+    fn freeze(&self) -> Self::Frozen {
+        (self.0, self.1.clone())
+    }
+
+    fn restore((): (), (total, sessions): Self::Frozen) -> Self {
+        Self(total, sessions)
+    }
+}

@@ -15,6 +15,7 @@ const CLEAR: &str = "\r\x1b[K";
 pub(crate) struct Console {
     output: Output,
     is_terminal: bool,
+    has_stages: bool,
 }
 
 impl Console {
@@ -26,6 +27,15 @@ impl Console {
         Self {
             output,
             is_terminal,
+            has_stages: true,
+        }
+    }
+
+    /// Shows only the progress: for one run of many, whose stages would all be alike.
+    pub(crate) const fn without_stages(self) -> Self {
+        Self {
+            has_stages: false,
+            ..self
         }
     }
 
@@ -35,7 +45,9 @@ impl Console {
 
     /// Prints a finished stage. Errors are ignored, because a reader that closed the pipe needs no more lines.
     pub(crate) fn stage(self, line: &str) {
-        self.print(&format!("{line}\n"));
+        if self.has_stages {
+            self.print(&format!("{line}\n"));
+        }
     }
 
     /// Replaces the line of progress, on a terminal only.

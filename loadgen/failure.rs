@@ -17,6 +17,8 @@ use std::path::Path;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {
+    /// The command line, or a file that it names, is not valid.
+    Usage = 2,
     /// This machine or installation lacks something that the run needs.
     Configuration = 3,
     /// The cluster was not reached in time, or the run was stopped.
@@ -25,7 +27,7 @@ pub(crate) enum Exit {
     Refused = 5,
     /// A request may have been carried out or not.
     OutcomeUnknown = 6,
-    /// The check failed.
+    /// The check failed, or a result is beyond a limit that the user set.
     ConditionFalse = 10,
     /// The generator was too slow. The report exists, but the generator distorts its latencies.
     Invalid = 11,

@@ -3,12 +3,14 @@
 //! ```text
 //!   run ──> servers     the cluster: spawned as processes, or joined; ready when every group has a leader
 //!            │
-//!           load        one thread with one epoll: sessions in a closed or an open loop
+//!           load        threads with one epoll each: sessions in a closed or an open loop
 //!            │  ├─ plan        which operations are sent, and when, from a seed
 //!            │  ├─ checks      compares each answer with the expected one; at the end, the replicas with each other
 //!            │  └─ latency     how long operations took, and how late the generator itself was
 //!            │
 //!           reports     text for each stage, and `run.json`
+//!
+//!   studies ──> several runs: sweeps over rates, pairs of servers, comparisons, and pages with pictures
 //!
 //!   host::floor ──> the latency of the disk and the network without Margay
 //! ```
@@ -16,8 +18,10 @@
 //! The generator computes the expected answer of each command from the commands that it has sent. So the next answer
 //! reveals a command that was lost, applied twice or swapped.
 
+mod command_line;
 mod options;
 mod run;
+mod studies;
 
 mod checks;
 mod console;
@@ -30,10 +34,9 @@ mod reports;
 mod servers;
 mod stop;
 
-use clap::Parser;
 use failure::Failure;
 use host::floor;
-use options::{Arguments, Verb};
+use options::Verb;
 use std::process::ExitCode;
 
 /// Fast for many short-lived buffers that one thread allocates and frees.
@@ -41,14 +44,17 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    let done = match &arguments.verb {
-        Verb::Run(options) => {
-            options.demand_sense();
-            run::run(options)
-        }
+    let verb = command_line::parse(std::env::args_os().collect());
+    let done = verb.and_then(|verb| match &verb {
+        Verb::Run(options) => match &options.pair {
+            Some(servers) => studies::pair::execute(options, servers),
+            None => run::run(options),
+        },
+        Verb::Sweep(options) => studies::sweep::execute(options),
+        Verb::Compare(options) => studies::compare::execute(options),
+        Verb::Report(options) => studies::page::execute(options),
         Verb::Floor(options) => floor::execute(options),
-    };
+    });
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => give_up(&failure),

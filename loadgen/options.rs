@@ -1,8 +1,9 @@
 //! The command line: verbs, options, and checks for options that contradict each other.
 
+use crate::plan::condition::{Condition, Metric};
+use crate::plan::fault::Fault;
 use crate::plan::rate::{Arrival, Rate};
-use clap::error::ErrorKind;
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum, value_parser};
+use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 use margay_client::ReadFrom;
 use margay_client::input::{Endpoint, size, time};
 use margay_resources::bench::SEQUENCE_BYTES;
@@ -26,12 +27,13 @@ const SIZE_BYTES_MAX: u32 = (1 << 20) - 24;
 const EXIT_CODES: &str = "\
 Exit codes:
    0  done, and the run is valid
-   2  the command line is not valid
+   2  the command line, or a file that it names, is not valid
    3  this machine or installation lacks something that the run needs
    4  the cluster was not reached or did not answer in time, or the run was stopped
    5  the cluster refused a request
    6  a request may have been carried out or not
-  10  the check failed: a command was lost or applied twice, or replicas differ
+  10  the check failed: a command was lost or applied twice, or replicas differ;
+      or a limit was missed: --fail-if, --fail-below, --slo
   11  the run is invalid: the generator was too slow, so it shows in the latencies";
 
 /// Puts a Margay cluster under load, checks every answer and measures latencies.
@@ -46,6 +48,9 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     Run(Run),
+    Sweep(Sweep),
+    Compare(Compare),
+    Report(Page),
     Floor(Floor),
 }
 
@@ -133,6 +138,29 @@ pub(crate) struct Run {
     #[arg(value_parser = value_parser!(u16).range(1..=7))]
     spawn: Option<u16>,
 
+    /// Program that the started nodes run [default: `margay` beside loadgen, or in PATH]
+    #[arg(long, value_name = "BINARY", conflicts_with = "endpoints")]
+    pub(crate) server: Option<PathBuf>,
+
+    /// Measure two server programs in interleaved rounds, and compare them
+    #[arg(long, value_name = "BINARY_A,BINARY_B", value_parser = pair)]
+    #[arg(conflicts_with_all = ["endpoints", "server"])]
+    pub(crate) pair: Option<[PathBuf; 2]>,
+
+    /// Runs of each program of --pair
+    #[arg(long, default_value_t = 6, requires = "pair")]
+    #[arg(value_parser = value_parser!(u16).range(2..=999))]
+    pub(crate) rounds: u16,
+
+    /// TOML file with options of the load, or one of one-client, read-mostly, failover. Options on the command
+    /// line win
+    #[arg(long, value_name = "NAME|FILE")]
+    workload: Option<PathBuf>,
+
+    /// Threads of the generator; they divide clients, connections and rate between them
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u16).range(1..=256))]
+    pub(crate) threads: u16,
+
     /// Keyspace to use; created if it does not exist
     #[arg(long, default_value = "bench")]
     pub(crate) keyspace: String,
@@ -154,7 +182,7 @@ pub(crate) struct Run {
     #[arg(long, default_value_t = 16, value_parser = value_parser!(u16).range(1..=1_024))]
     pub(crate) in_flight: u16,
 
-    /// Connections to each shard, shared by the clients [default: one per client, at most 8]
+    /// Connections to each shard, shared by the clients [default: one per client, at most 8 or one per thread]
     #[arg(long, value_parser = value_parser!(u16).range(1..=4_096))]
     connections: Option<u16>,
 
@@ -170,7 +198,7 @@ pub(crate) struct Run {
 
     /// With --rate: how long an operation may wait for a free client. After that it is counted but not sent
     /// [default: no limit]
-    #[arg(long, value_name = "TIME", requires = "rate", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) patience: Option<Duration>,
 
     /// Share of reads among the operations, 0 to 1
@@ -178,11 +206,11 @@ pub(crate) struct Run {
     pub(crate) reads: f64,
 
     /// Consistency of reads [default: linearizable]
-    #[arg(long, value_enum, requires = "reads")]
+    #[arg(long, value_enum)]
     level: Option<Level>,
 
     /// Members that reads are sent to [default: leader]
-    #[arg(long, value_enum, requires = "reads")]
+    #[arg(long, value_enum)]
     read_from: Option<Readers>,
 
     /// Time before the measurement starts
@@ -198,6 +226,15 @@ pub(crate) struct Run {
     #[arg(long)]
     check: bool,
 
+    /// Harm a started node in the measured time, such as 'at=5s kill-leader' or 'at=2s pause-follower for=1s'.
+    /// May be repeated
+    #[arg(long)]
+    pub(crate) fault: Vec<Fault>,
+
+    /// End with 10 if this is true, such as 'p99>5ms', 'done/s<100k' or 'errors>0'. May be repeated
+    #[arg(long, value_name = "CONDITION")]
+    pub(crate) fail_if: Vec<Condition>,
+
     /// Directory to write the report to
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
@@ -205,6 +242,65 @@ pub(crate) struct Run {
     /// Format of the result
     #[arg(short, long, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
+}
+
+/// Measure at rising rates, until the cluster falls behind or misses --slo
+#[derive(Args, Clone, Debug, PartialEq)]
+#[command(mut_arg("rate", |it| it.default_value("1k").help("First rate; each step doubles it")))]
+#[command(mut_arg("patience", |it| it.help("Longest wait for a free client [default: 1s more than --slo]")))]
+#[command(mut_arg("pair", |it| it.hide(true)), mut_arg("rounds", |it| it.hide(true)))]
+#[command(mut_arg("fault", |it| it.hide(true)), mut_arg("fail_if", |it| it.hide(true)))]
+pub(crate) struct Sweep {
+    /// Narrow down the highest rate that holds to 5 %, then measure at 70 % of it
+    #[arg(long)]
+    pub(crate) find_knee: bool,
+
+    /// Latencies that a rate must keep, such as p99=2ms or p50=1ms,max=50ms
+    #[arg(long, value_name = "PERCENTILE=TIME,..", value_delimiter = ',')]
+    #[arg(value_parser = Condition::of_objective)]
+    pub(crate) slo: Vec<Condition>,
+
+    /// Highest rate to try
+    #[arg(long, value_name = "PER_SECOND", default_value = "100M")]
+    pub(crate) to: Rate,
+
+    #[command(flatten)]
+    pub(crate) run: Run,
+}
+
+/// Compare two sets of runs, with 95 % intervals
+#[derive(Args, Clone, Debug, PartialEq)]
+#[command(after_help = EXIT_CODES)]
+pub(crate) struct Compare {
+    /// Directory with the runs to compare against, such as DIR/a of `run --pair`
+    pub(crate) base: PathBuf,
+
+    /// Directory with the runs to judge
+    pub(crate) new: PathBuf,
+
+    /// End with 10 if the whole interval of done/s is below this ratio, or that of a latency above its inverse
+    #[arg(long, value_name = "RATIO", value_parser = ratio)]
+    pub(crate) fail_below: Option<f64>,
+
+    /// What to compare [default: done/s,p50,p99,p99.9]
+    #[arg(long, value_name = "METRIC,..", value_delimiter = ',')]
+    pub(crate) metrics: Vec<Metric>,
+
+    /// Format of the result
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
+}
+
+/// Write a Markdown page with tables and SVG pictures of earlier runs
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Page {
+    /// Directories of runs, sweeps or pairs
+    #[arg(value_name = "DIR", required = true)]
+    pub(crate) directories: Vec<PathBuf>,
+
+    /// The page; its pictures are written beside it [default: report.md in the first directory]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
 }
 
 /// Measure the latency of the disk and the network without Margay
@@ -247,7 +343,7 @@ impl Run {
     pub(crate) fn connections(&self) -> u16 {
         let clients = u16::try_from(self.clients).unwrap_or(u16::MAX);
         self.connections
-            .unwrap_or(clients.min(CONNECTIONS_DEFAULT_MAX))
+            .unwrap_or(clients.min(CONNECTIONS_DEFAULT_MAX.max(self.threads)))
     }
 
     /// The consistency of reads.
@@ -270,16 +366,21 @@ impl Run {
         usize::from(self.in_flight) * usize::try_from(self.clients).unwrap_or(usize::MAX >> 16)
     }
 
-    /// Ends the process with a usage error when options contradict each other.
-    pub(crate) fn demand_sense(&self) {
-        if let Err(text) = self.contradiction() {
-            Arguments::command()
-                .error(ErrorKind::ArgumentConflict, text)
-                .exit();
+    /// The part of the load that one thread drives. The parts add up to the whole.
+    pub(crate) fn part(&self, thread: u16) -> Self {
+        let (thread, threads) = (u64::from(thread), u64::from(self.threads));
+        let part = |whole: u64| whole / threads + u64::from(thread < whole % threads);
+        let fits = "a part is no greater than the whole";
+        Self {
+            clients: part(self.clients.into()).try_into().expect(fits),
+            connections: Some(part(self.connections().into()).try_into().expect(fits)),
+            rate: self.rate.map(|rate| Rate::new(part(rate.per_s()))),
+            ..self.clone()
         }
     }
 
-    fn contradiction(&self) -> Result<(), &'static str> {
+    /// Fails if options contradict each other.
+    pub(crate) fn contradiction(&self) -> Result<(), &'static str> {
         if self.duration.is_zero() {
             return Err("--duration must be longer than 0");
         }
@@ -302,8 +403,53 @@ impl Run {
         if self.arrival.is_some() && self.rate.is_none() {
             return Err("--arrival needs --rate, such as --rate 5000");
         }
+        if self.patience.is_some() && self.rate.is_none() {
+            return Err("--patience needs --rate, such as --rate 5000");
+        }
+        if self.threads > self.connections() {
+            return Err("--threads must not be greater than --clients or --connections");
+        }
+        if self.rate.is_some_and(|it| it.per_s() < self.threads.into()) {
+            return Err("--threads must not be greater than --rate");
+        }
+        if !self.fault.is_empty() && !self.endpoints.is_empty() {
+            return Err(
+                "--fault harms only nodes that were started for the run: leave --endpoints out",
+            );
+        }
+        if self.fault.iter().any(|fault| fault.at >= self.duration) {
+            return Err("--fault would never happen: its at= must be less than --duration");
+        }
         Ok(())
     }
+}
+
+impl Sweep {
+    /// Fails if options contradict each other.
+    pub(crate) fn contradiction(&self) -> Result<(), &'static str> {
+        let run = &self.run;
+        if run.pair.is_some() || !run.fault.is_empty() || !run.fail_if.is_empty() {
+            return Err(
+                "--pair, --fault and --fail-if belong to `run`; a sweep is judged by --slo",
+            );
+        }
+        if run.rate.is_some_and(|it| it.per_s() > self.to.per_s()) {
+            return Err("--to must not be less than --rate, the first rate of the sweep");
+        }
+        run.contradiction()
+    }
+}
+
+fn pair(text: &str) -> Result<[PathBuf; 2], &'static str> {
+    match text.split(',').collect::<Vec<_>>()[..] {
+        [a, b] if !a.is_empty() && !b.is_empty() => Ok([a.into(), b.into()]),
+        _ => Err("name two programs, such as old/margay,new/margay"),
+    }
+}
+
+fn ratio(text: &str) -> Result<f64, &'static str> {
+    let ratio = text.parse().ok().filter(|it| *it > 0.0 && *it <= 1.0);
+    ratio.ok_or("a ratio is above 0 and at most 1: 0.97 allows a loss of 3 %")
 }
 
 /// Parses the address of a node.
@@ -332,6 +478,8 @@ fn share(text: &str) -> Result<f64, String> {
 mod tests {
     use super::*;
     use crate::failure::Exit;
+    use clap::CommandFactory;
+    use clap::error::ErrorKind;
 
     fn parse(text: &str) -> Result<Run, ErrorKind> {
         let words = ["loadgen", "run"]
@@ -342,7 +490,9 @@ mod tests {
             .verb
         {
             Verb::Run(run) => Ok(run),
-            Verb::Floor(_) => unreachable!("`run` was typed"),
+            Verb::Sweep(_) | Verb::Compare(_) | Verb::Report(_) | Verb::Floor(_) => {
+                unreachable!("`run` was typed")
+            }
         }
     }
 
@@ -404,6 +554,14 @@ mod tests {
     }
 
     #[test]
+    fn threads_divide_the_load_without_a_rest() {
+        let run = parse("--threads 3 --clients 10 --rate 1001").expect("it makes sense");
+        let parts = [0, 1, 2].map(|thread| run.part(thread));
+        let parts = parts.map(|it| (it.clients, it.connections(), it.rate.unwrap().per_s()));
+        assert_eq!(parts, [(4, 3, 334), (3, 3, 334), (3, 2, 333)]);
+    }
+
+    #[test]
     fn the_help_tells_every_exit_code() {
         let help = Arguments::command().render_help().to_string();
         let all = [
@@ -429,6 +587,14 @@ mod tests {
             "--duration 0s",
             "--clients 2 --connections 3",
             "--arrival poisson",
+            "--patience 1s",
+            "--threads 3 --clients 2",
+            "--threads 3 --connections 2",
+            "--threads 3 --rate 2",
+            "--pair a",
+            "--pair a,b,c",
+            "--pair a,b --rounds 1",
+            "--rounds 3",
         ] {
             let contradiction = parse(text).map(|run| run.contradiction());
             assert!(!matches!(contradiction, Ok(Ok(()))), "{text}");

@@ -1,27 +1,28 @@
 //! The verb `loadgen run`: from a cluster to a report.
 //!
 //! ```text
-//!   floor ──> cluster ready ──> totals before ──> worker ──> totals after ──> replicas agree ──> report
+//!   floor ──> cluster ready ──> totals before ──> load ──> totals after ──> replicas agree ──> report
 //! ```
 //!
 //! After any failure, everything that was started for the run is removed: the cluster ends when it is dropped.
 
-use crate::checks::agreement::{Agreed, agree, hex};
+use crate::checks::agreement::{Agreed, agree, await_catching_up, hex};
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::host::facts::Host;
 use crate::host::floor::{FloorLine, measure_line};
-use crate::load::measure::Load;
-use crate::load::worker::{Tallied, Worker};
+use crate::load::crew::{self, Load};
+use crate::load::measure::Measured;
+use crate::load::worker::Tallied;
 use crate::options::{Output, Run};
 use crate::plan::rate::Rate;
 use crate::plan::workload::Kind;
-use crate::reports::directory::{Directory, wall_time};
+use crate::reports::directory::Directory;
 use crate::reports::report::{
     Checked, FloorUs, Generator, Margay, Operation, Operations, PerSecond, Report, SCHEMA, Shape,
     Topology,
 };
-use crate::reports::report_text;
+use crate::reports::{report_text, verdict};
 use crate::servers::cluster::{self, Cluster, NodeFacts};
 use crate::servers::processes::Processes;
 use crate::stop::Stop;
@@ -38,45 +39,73 @@ use std::time::Duration;
 /// How long one request may take, apart from those of the load.
 const ASK_TIME: Duration = Duration::from_secs(5);
 
+/// A cluster that is ready for load, and what is known about it.
+#[derive(Debug)]
+pub(crate) struct Testbed {
+    cluster: Cluster,
+    facts: NodeFacts,
+    floor: Option<FloorLine>,
+    /// The round of `--pair` that it was started for.
+    pub(crate) round: Option<String>,
+}
+
 /// Runs and prints each stage. As soon as there are measurements, a report is written, even if a later stage fails.
 pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let console = Console::new(options.output);
     let stop = Stop::on_signals()?;
     let out = Directory::of(options)?;
-    let (cluster, facts, floor) = prepare(options, console, &stop)?;
-    let host = Host::of(cluster.directory());
-    let before = totals(&cluster, options.is_checked())?;
-    let mut worker = Worker::open(&cluster, options, console, &stop)?;
-    worker.warm_up()?;
-    let started = wall_time();
-    let load = worker.measure(&cluster);
-    let proven = load.ended.clone();
-    let proven = proven.and_then(|()| prove(&cluster, options, worker, &before, &stop));
-    let (check, failure) = match proven {
-        Ok(check) => (check, None),
-        Err(failure) => (None, Some(failure)),
-    };
-    let mut report = report(options, &cluster, (facts, host, floor), &load, check);
-    report.incomplete = failure.as_ref().map(|it| it.title().to_owned());
-    let kept = match &out {
-        Some(out) => out.keep(&report, &load.recorder, started),
-        None => Ok(()),
-    };
+    let mut testbed = prepare(options, console, &stop)?;
+    let (report, ended) = testbed.measure(options, out.as_ref(), console, &stop)?;
     show(console, &report, out.as_ref().map(Directory::path))?;
-    failure.map_or_else(|| kept.and_then(|()| demand_valid(&report)), Err)
+    ended?;
+    demand_valid(&report)?;
+    demand_limits(options, &report)
 }
 
-/// Ends the sessions and, if the run is checked, applies the rules that need the end of the run.
+impl Testbed {
+    /// Measures once and keeps the report. What fails after the warm-up is returned beside the report.
+    pub(crate) fn measure(
+        &mut self,
+        options: &Run,
+        out: Option<&Directory>,
+        console: Console,
+        stop: &Stop,
+    ) -> Result<(Report, Result<(), Failure>), Failure> {
+        let before = totals(&self.cluster, options.is_checked())?;
+        let (load, tallied) = crew::drive(&mut self.cluster, options, console, stop)?;
+        let proven = tallied.and_then(|it| prove(&self.cluster, options, it, &before, stop));
+        let mut report = report(options, self, &load, proven.clone().unwrap_or_default());
+        report.incomplete = proven.as_ref().err().map(|it| it.title().to_owned());
+        report.verdict = Some(verdict::of(&report, &demand_valid(&report)));
+        let recorder = &load.measured.recorder;
+        let kept = out.map_or(Ok(()), |out| out.keep(&report, recorder, load.started));
+        Ok((report, proven.and(kept)))
+    }
+}
+
+/// Fails if a condition of `--fail-if` is true.
+pub(crate) fn demand_limits(options: &Run, report: &Report) -> Result<(), Failure> {
+    let missed = verdict::missed(&options.fail_if, &report.operations);
+    if missed.is_empty() {
+        return Ok(());
+    }
+    let failure = Failure::new(Exit::ConditionFalse, "a condition of --fail-if is true");
+    Err(failure.with("found", missed.join("\n")))
+}
+
+/// If the run is checked, applies the rules that need the end of the run.
 fn prove(
     cluster: &Cluster,
     options: &Run,
-    worker: Worker<'_>,
+    mut tallied: Tallied,
     before: &BTreeMap<GroupId, u64>,
     stop: &Stop,
 ) -> Result<Option<Checked>, Failure> {
-    let mut tallied = worker.finish()?;
     if !options.is_checked() {
         return Ok(None);
+    }
+    if !options.fault.is_empty() {
+        await_catching_up(cluster, &tallied.seen, stop)?;
     }
     let after = totals(cluster, true)?;
     judge(cluster, &mut tallied, (before, &after), stop).map(Some)
@@ -95,7 +124,7 @@ fn demand_valid(report: &Report) -> Result<(), Failure> {
             .with("late", late)
             .with("busy", busy_text(report))
             .with("not sent", generator.unsent_count)
-            .remedy("lower --rate, or give the generator a core of its own"));
+            .remedy("lower --rate, raise --threads, or give the generator a core of its own"));
     }
     if let Some(stalled_s) = report.client_stalled_s
         && !report.cluster.spawned
@@ -111,7 +140,7 @@ fn demand_valid(report: &Report) -> Result<(), Failure> {
             "the run is invalid: the generator was busy all the time, so it measured its own limit";
         return Err(Failure::new(Exit::Invalid, title)
             .with("busy", busy_text(report))
-            .remedy("run several generators at once, or give this one a core of its own"));
+            .remedy("raise --threads, and give each thread a core of its own"));
     }
     Ok(())
 }
@@ -122,11 +151,7 @@ fn busy_text(report: &Report) -> String {
 }
 
 /// Prepares the cluster, and prints the stages until it is ready.
-fn prepare(
-    options: &Run,
-    console: Console,
-    stop: &Stop,
-) -> Result<(Cluster, NodeFacts, Option<FloorLine>), Failure> {
+pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Testbed, Failure> {
     let Some(nodes) = options.nodes_to_spawn() else {
         let started_ns = now_ns();
         let cluster = Cluster::join(options, stop)?;
@@ -138,9 +163,14 @@ fn prepare(
             let line = "note    the keyspace exists already, so --groups has no effect";
             console.stage(line);
         }
-        return Ok((cluster, facts, None));
+        return Ok(Testbed {
+            cluster,
+            facts,
+            floor: None,
+            round: None,
+        });
     };
-    let processes = Processes::prepare(nodes)?;
+    let processes = Processes::prepare(nodes, options.server.as_deref())?;
     let host = Host::of(Some(processes.directory()));
     let version = processes.version().unwrap_or_default();
     console.stage(&report_text::head(&Margay::parse(&version), &host));
@@ -152,7 +182,12 @@ fn prepare(
     cluster::announce(console, &cluster, &facts, since(started_ns));
     console.stage(&report_text::floor(floor));
     console.stage(&report_text::note(&host));
-    Ok((cluster, facts, Some(floor)))
+    Ok(Testbed {
+        cluster,
+        facts,
+        floor: Some(floor),
+        round: None,
+    })
 }
 
 fn since(started_ns: u64) -> Duration {
@@ -223,14 +258,10 @@ fn judge(
     })
 }
 
-fn report(
-    options: &Run,
-    cluster: &Cluster,
-    (facts, host, floor): (NodeFacts, Host, Option<FloorLine>),
-    load: &Load,
-    check: Option<Checked>,
-) -> Report {
-    let operations = operations(options, load);
+fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>) -> Report {
+    let (cluster, facts, measured) = (&testbed.cluster, &testbed.facts, &load.measured);
+    let busy = measured.busy.iter().copied().reduce(f64::max);
+    let operations = operations(options, measured);
     let count = operations.count();
     let per_operation = |cpu: Option<Duration>| {
         let cpu = cpu.filter(|_| count > 0)?;
@@ -239,30 +270,44 @@ fn report(
     Report {
         schema: SCHEMA,
         margay: Margay::parse(&facts.version),
-        host,
-        cluster: topology(cluster, &facts),
+        host: Host::of(cluster.directory()),
+        cluster: topology(cluster, facts),
         workload: shape(options),
         server_cpu_us_per_operation: per_operation(load.server_cpu),
         client_cpu_us_per_operation: per_operation(load.client_cpu),
-        client_busy: load.busy,
-        client_stalled_s: Some(load.stalled_s).filter(|stalled_s| *stalled_s > 0.0),
+        client_busy: busy,
+        client_stalled_s: Some(measured.stalled_s).filter(|stalled_s| *stalled_s > 0.0),
         incomplete: None,
         server_rss_bytes_max: load.server_resident_bytes_max,
         log_bytes_per_operation: load
             .server_written_bytes
             .filter(|_| count > 0)
             .map(|bytes| bytes as f64 / count as f64),
-        floor: floor.map(|floor| FloorUs {
+        floor: testbed.floor.map(|floor| FloorUs {
             sync_write_us_p50: floor.sync_write_us_p50,
             round_trip_us_p50: floor.round_trip_us_p50,
         }),
         durable: facts.durable,
         check,
-        generator: load.punctuality.map(|punctuality| {
-            Generator::new(punctuality, (load.refused_count, load.busy), &operations)
+        generator: measured.lateness.as_ref().map(|lateness| {
+            Generator::new(
+                lateness.punctuality(),
+                (measured.refused_count, busy),
+                &operations,
+            )
         }),
         operations,
-        per_second: load
+        client_threads_busy: measured.busy.clone(),
+        client_waiting: measured.waiting.iter().copied().reduce(f64::max),
+        host_busy: load.cores.map(|(busy, _)| busy),
+        host_stolen: load.cores.map(|(_, stolen)| stolen),
+        faults: load.faults.clone(),
+        verdict: None,
+        round: testbed.round.clone(),
+        command: std::env::args_os()
+            .map(|word| word.to_string_lossy().into_owned())
+            .collect(),
+        per_second: measured
             .recorder
             .seconds()
             .iter()
@@ -282,7 +327,7 @@ fn topology(cluster: &Cluster, facts: &NodeFacts) -> Topology {
     }
 }
 
-fn operations(options: &Run, load: &Load) -> Operations {
+fn operations(options: &Run, load: &Measured) -> Operations {
     let operation =
         |kind, errors| Operation::new(load.recorder.latencies(kind), errors, load.elapsed_s);
     Operations {
@@ -308,11 +353,20 @@ fn shape(options: &Run) -> Shape {
 
 fn show(console: Console, report: &Report, directory: Option<&Path>) -> Result<(), Failure> {
     console.stage(&report_text::table(report));
+    for fault in &report.faults {
+        console.stage(&format!("fault    {fault}"));
+    }
     for remark in report_text::remarks(report) {
         console.stage(&remark);
     }
     if let Some(generator) = &report.generator {
         console.stage(&report_text::generator(generator, &report.workload));
+    }
+    if let Some(line) = report_text::cores(report) {
+        console.stage(&line);
+    }
+    if let Some(verdict) = &report.verdict {
+        console.stage(&format!("verdict  {}", verdict.text));
     }
     if let Some(check) = &report.check {
         console.stage(&report_text::checked(check));

@@ -22,6 +22,9 @@ const QUESTIONS_MAX: usize = 50;
 /// How many rounds wait for every member. After that, a quorum is enough, if all that answer agree.
 const QUESTIONS_TO_ALL: usize = 10;
 
+/// How many rounds a node has to catch up after a fault: about a minute.
+const CATCH_UP_QUESTIONS_MAX: usize = 600;
+
 /// How long one answer may take.
 const ASK_TIME: Duration = Duration::from_secs(1);
 
@@ -46,6 +49,27 @@ enum Opinion {
     None,
     /// Two nodes report different hashes at this index.
     Many(Index, [NodeId; 2]),
+}
+
+/// Gives nodes that were away the time to apply what they missed. One that does not is left for [`agree`] to name.
+pub(crate) fn await_catching_up(
+    cluster: &Cluster,
+    reached: &BTreeMap<GroupId, Index>,
+    stop: &Stop,
+) -> Result<(), Failure> {
+    let mut questions = 0..CATCH_UP_QUESTIONS_MAX;
+    for (group, index) in reached {
+        for (_, address) in cluster.members(*group) {
+            let is_there = |chain: Chain| chain.applied.index >= *index;
+            while !operator::chain(&address, *group, ASK_TIME).is_ok_and(is_there)
+                && questions.next().is_some()
+            {
+                cluster.check_alive()?;
+                stop.pause(PAUSE)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Compares the replicas of all groups. Returns the result of the group with the highest index. `reached` is the

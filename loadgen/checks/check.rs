@@ -94,6 +94,12 @@ impl Check {
         self.repeats_compared
     }
 
+    /// Takes over the results of another thread, after the load.
+    pub(crate) fn add(&mut self, other: Self) {
+        self.repeats_compared += other.repeats_compared;
+        self.broken = self.broken.take().or(other.broken);
+    }
+
     /// Fails with the first rule that was broken.
     pub(crate) fn verdict(&self) -> Result<(), Failure> {
         self.broken.clone().map_or(Ok(()), Err)

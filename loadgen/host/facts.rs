@@ -1,11 +1,11 @@
 //! Facts about this machine: its kernel, cores and processor, and the disk that holds a directory.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The machine that a report is about.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Host {
     /// The release of the kernel.
     pub(crate) kernel: String,
@@ -22,7 +22,7 @@ pub(crate) struct Host {
 }
 
 /// What is known about a disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Disk {
     /// The directory that was asked for.
     pub(crate) path: String,

@@ -69,6 +69,8 @@ struct Recorded {
     in_time_count: Option<u64>,
     /// How many operations were answered before the current second.
     done_before: u64,
+    /// How many operations were answered in each interval of the log.
+    done_counts: Vec<u64>,
 }
 
 /// The latencies of all operations of the measured time.
@@ -95,18 +97,27 @@ impl Recorded {
             done_count: 0,
             in_time_count: None,
             done_before: 0,
+            done_counts: Vec::new(),
         }
     }
 
-    /// How many operations were answered since the last call.
-    const fn take_done(&mut self) -> u64 {
-        let done = self.done_count - self.done_before;
-        self.done_before = self.done_count;
-        done
+    /// How many operations were answered in the current second.
+    const fn done(&self) -> u64 {
+        self.done_count - self.done_before
+    }
+
+    /// Adds an interval of another thread to the current second, and returns its length.
+    fn add_interval(&mut self, other: &Self, number: usize) -> Option<u64> {
+        let (counts, length_ns) = other.log.interval(number)?;
+        self.second.add(counts).expect("both have the same bounds");
+        self.done_count += other.done_counts[number];
+        Some(length_ns)
     }
 
     /// Ends an interval of this length, which began `offset_ns` after the start.
     fn end_interval(&mut self, offset_ns: u64, length_ns: u64) {
+        self.done_counts.push(self.done());
+        self.done_before = self.done_count;
         self.log.add(&self.second, offset_ns, length_ns);
         self.whole
             .add(&self.second)
@@ -125,6 +136,28 @@ impl Recorder {
             second_ends_ns: started_ns + SECOND_NS,
             seconds: Vec::new(),
         }
+    }
+
+    /// What one recorder would hold had it seen the operations of both. Both started together and are finished.
+    pub(crate) fn merged(&self, other: &Self) -> Self {
+        assert_eq!(self.started_ns, other.started_ns, "threads start together");
+        let mut both = Self::new(self.started_ns);
+        for number in 0.. {
+            let [own, others] = [self, other].map(|part| {
+                both.reads.add_interval(&part.reads, number);
+                both.writes.add_interval(&part.writes, number)
+            });
+            let Some(length_ns) = own.max(others) else {
+                break;
+            };
+            let end_ns = both.second_ends_ns - SECOND_NS + length_ns;
+            both.finish(end_ns);
+        }
+        for kind in [Kind::Write, Kind::Read] {
+            let counts = [self, other].map(|part| part.recorded(kind).in_time_count);
+            both.recorded_mut(kind).in_time_count = counts.into_iter().sum();
+        }
+        both
     }
 
     /// Records an operation that was answered.
@@ -187,7 +220,7 @@ impl Recorder {
         let mut both = self.writes.second.clone();
         both.add(&self.reads.second)
             .expect("both have the same bounds");
-        let done = self.writes.take_done() + self.reads.take_done();
+        let done = self.writes.done() + self.reads.done();
         self.seconds.push(Second {
             second: self.seconds.len() as u64 + 1,
             per_s: done as f64 * SECOND_NS as f64 / length_ns as f64,
@@ -338,5 +371,41 @@ mod tests {
         assert_eq!(starts, ["0.000,1.000,", "1.000,0.000,"]);
         assert_eq!(recorder.seconds().len(), 1);
         assert_eq!(recorder.latencies(Kind::Write).count, 2);
+    }
+
+    #[test]
+    fn the_records_of_two_threads_merge_to_what_one_would_have_recorded() {
+        let [mut short, mut long, mut one] = [7; 3].map(Recorder::new);
+        for step in 0..250 {
+            let now_ns = 7 + step * 10_000_000;
+            let part = if step % 3 == 0 && step < 105 {
+                &mut short
+            } else {
+                &mut long
+            };
+            let kind = if step % 2 == 0 {
+                Kind::Write
+            } else {
+                Kind::Read
+            };
+            for recorder in [part, &mut one] {
+                recorder.on_time(now_ns);
+                recorder.record(kind, step * 1_000);
+                recorder.record_undone(kind, step * 3_000);
+            }
+            if step == 99 {
+                [&mut short, &mut long, &mut one]
+                    .into_iter()
+                    .for_each(Recorder::close);
+            }
+        }
+        short.finish(1_050_000_000);
+        long.finish(2_500_000_000);
+        one.finish(2_500_000_000);
+        let merged = short.merged(&long);
+        assert_eq!(merged.seconds(), one.seconds());
+        for kind in [Kind::Write, Kind::Read] {
+            assert_eq!(merged.latencies(kind), one.latencies(kind));
+        }
     }
 }

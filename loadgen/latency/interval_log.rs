@@ -3,8 +3,12 @@
 //! Little work is done while the load runs. The counts of a second are kept in the compact form of the library, and
 //! compressed after the run.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, IntervalLogWriterError};
+use hdrhistogram::serialization::interval_log::{
+    IntervalLogIterator, IntervalLogWriterBuilder, IntervalLogWriterError, LogEntry,
+};
 use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer, V2Serializer};
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
@@ -44,6 +48,13 @@ impl IntervalLog {
         });
     }
 
+    /// The latencies of an interval and its length in nanoseconds; `None` after the last one.
+    pub(crate) fn interval(&self, number: usize) -> Option<(Histogram<u64>, u64)> {
+        let interval = self.intervals.get(number)?;
+        let length_ns = u64::try_from(interval.length.as_nanos()).expect("it was made of them");
+        Some((interval.counts().expect("`add` wrote them"), length_ns))
+    }
+
     /// Writes the log of a run that started at this time since the epoch.
     pub(crate) fn write(&self, started: Duration, out: &mut impl io::Write) -> io::Result<()> {
         let started = UNIX_EPOCH + started;
@@ -67,6 +78,23 @@ impl IntervalLog {
     }
 }
 
+/// Adds all intervals of a written log to a histogram.
+pub(crate) fn read_into(log: &[u8], whole: &mut Histogram<u64>) -> io::Result<()> {
+    for entry in IntervalLogIterator::new(log) {
+        let entry = entry.map_err(|_| io::Error::other("it is not a log of HdrHistogram"))?;
+        if let LogEntry::Interval(interval) = entry {
+            let bytes = STANDARD
+                .decode(interval.encoded_histogram())
+                .map_err(io::Error::other)?;
+            let counts: Histogram<u64> = Deserializer::new()
+                .deserialize(&mut bytes.as_slice())
+                .map_err(io::Error::other)?;
+            whole.add(counts).map_err(io::Error::other)?;
+        }
+    }
+    Ok(())
+}
+
 impl Interval {
     fn counts(&self) -> io::Result<Histogram<u64>> {
         Deserializer::new()
@@ -79,9 +107,6 @@ impl Interval {
 mod tests {
     use super::*;
     use crate::latency::histogram::histogram;
-    use base64::Engine as _;
-    use base64::engine::general_purpose::STANDARD;
-    use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -119,6 +144,10 @@ mod tests {
         let wanted = (0..).zip(written);
         let wanted = wanted.map(|(second, counts)| (SECOND * second, SECOND, counts));
         assert_eq!(read, wanted.collect::<Vec<_>>());
+        let mut whole = histogram();
+        read_into(&bytes, &mut whole).expect("it is well formed");
+        assert_eq!(whole.len(), 1_003);
+        assert!(read_into(b"something else\n", &mut whole).is_err());
     }
 
     #[test]

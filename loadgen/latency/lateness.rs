@@ -18,7 +18,7 @@ use hdrhistogram::Histogram;
 const LATE_NS: u64 = 1_000_000;
 
 /// Highest valid lateness, as a share of the latency. Both are 99th percentiles.
-const PART_MAX: f64 = 0.1;
+pub(crate) const PART_MAX: f64 = 0.1;
 
 /// Highest valid share of sends that never left. With more, the 99th percentile would only describe the sends that
 /// did.
@@ -94,6 +94,17 @@ impl Lateness {
     /// Counts a send that waited too long for room, and will not leave.
     pub(crate) fn on_given_up(&mut self, intended_ns: u64) {
         self.unsent_count += u64::from(intended_ns >= self.from_ns);
+    }
+
+    /// Adds the sends of another thread.
+    pub(crate) fn merged(mut self, other: &Self) -> Self {
+        self.histogram
+            .add(&other.histogram)
+            .expect("both have the same bounds");
+        self.late_count += other.late_count;
+        self.waited_count += other.waited_count;
+        self.unsent_count += other.unsent_count;
+        self
     }
 
     /// The result over all counted sends.

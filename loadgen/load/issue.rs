@@ -93,7 +93,7 @@ impl Worker<'_> {
         let title = "the run is invalid: the cluster is too far behind the offered rate";
         let failure = Failure::new(Exit::NotReached, title);
         let failure = match self.options.rate {
-            Some(rate) => failure.with("offered", format!("{rate} per second")),
+            Some(rate) => failure.with("offered", format!("{rate} per second and thread")),
             None => failure,
         };
         failure

@@ -13,104 +13,67 @@
 
 use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
-use crate::latency::lateness::Punctuality;
+use crate::latency::lateness::Lateness;
 use crate::load::accounts::Errors;
 use crate::load::pacer::Pacer;
 use crate::load::worker::{DRAIN_TIME, Worker, nanoseconds};
-use crate::servers::cluster::Cluster;
 use crate::servers::usage;
 use std::time::Duration;
 
-/// The results of the measured time.
+/// The results of the measured time, of one thread or of several.
 #[derive(Debug)]
-pub(crate) struct Load {
+pub(crate) struct Measured {
     pub(crate) recorder: Recorder,
     /// The length of the measured time in seconds, without the tail.
     pub(crate) elapsed_s: f64,
     pub(crate) errors: Errors,
     /// How well the generator kept its schedule; `None` in a closed loop.
-    pub(crate) punctuality: Option<Punctuality>,
+    pub(crate) lateness: Option<Lateness>,
     /// How many answers refused a command for the moment.
     pub(crate) refused_count: u64,
-    pub(crate) server_cpu: Option<Duration>,
-    pub(crate) client_cpu: Option<Duration>,
-    /// The share of the measured time in which the generator's thread was busy.
-    pub(crate) busy: Option<f64>,
-    /// How long the generator did not run at all, in seconds.
+    /// For each thread, the share of the measured time in which it was busy.
+    pub(crate) busy: Vec<f64>,
+    /// For each thread, the share in which it waited for a core.
+    pub(crate) waiting: Vec<f64>,
+    /// How long a thread did not run at all, in seconds.
     pub(crate) stalled_s: f64,
-    pub(crate) server_resident_bytes_max: Option<u64>,
-    /// How many bytes all nodes wrote to their disks in the measured time.
-    pub(crate) server_written_bytes: Option<u64>,
-    /// The reason why the measurement ended early or some operations were not answered, as an error.
-    pub(crate) ended: Result<(), Failure>,
 }
 
-/// The results that the measuring thread knows itself.
-struct Measured {
-    recorder: Recorder,
-    elapsed_s: f64,
-    busy: Option<f64>,
-    stalled_s: f64,
-    ended: Result<(), Failure>,
+impl Measured {
+    /// Adds the results of another thread.
+    pub(crate) fn merged(self, other: Self) -> Self {
+        Self {
+            recorder: self.recorder.merged(&other.recorder),
+            elapsed_s: self.elapsed_s.max(other.elapsed_s),
+            errors: Errors {
+                writes: self.errors.writes + other.errors.writes,
+                reads: self.errors.reads + other.errors.reads,
+            },
+            lateness: self
+                .lateness
+                .zip(other.lateness)
+                .map(|(own, other)| own.merged(&other)),
+            refused_count: self.refused_count + other.refused_count,
+            busy: [self.busy, other.busy].concat(),
+            waiting: [self.waiting, other.waiting].concat(),
+            stalled_s: self.stalled_s.max(other.stalled_s),
+        }
+    }
 }
 
 impl Worker<'_> {
-    /// Issues operations and measures them.
-    pub(crate) fn measure(&mut self, cluster: &Cluster) -> Load {
-        let servers = || {
-            cluster
-                .processes()
-                .and_then(|processes| processes.cpu_time())
-        };
-        let written = || {
-            cluster
-                .processes()
-                .and_then(|processes| processes.written_bytes())
-        };
-        let (server_before, client_before) = (servers(), usage::cpu_time("self"));
-        let written_before = written();
-        let refused_before = self.driver.protocol.refused_count();
-        let measured = self.record();
-        self.console.end_progress();
-        let (server_after, client_after) = (servers(), usage::cpu_time("self"));
-        let written_after = written();
-        Load {
-            elapsed_s: measured.elapsed_s,
-            recorder: measured.recorder,
-            busy: measured.busy,
-            stalled_s: measured.stalled_s,
-            ended: measured.ended,
-            errors: self.accounts.errors,
-            refused_count: self.driver.protocol.refused_count() - refused_before,
-            punctuality: self
-                .pacer
-                .as_ref()
-                .map(|pacer| pacer.lateness.punctuality()),
-            server_cpu: used(server_after, server_before),
-            client_cpu: used(client_after, client_before),
-            server_resident_bytes_max: cluster
-                .processes()
-                .and_then(|processes| processes.resident_bytes_max()),
-            server_written_bytes: written_after
-                .zip(written_before)
-                .map(|(after, before)| after.saturating_sub(before)),
-        }
-    }
-
-    /// Records the measured time, and then waits until its operations are answered.
-    fn record(&mut self) -> Measured {
-        let start_ns = self.driver.now_ns();
-        let until_ns = start_ns.saturating_add(nanoseconds(self.options.duration));
+    /// Records the measured time, and then waits until its operations are answered. If it ends early or answers are
+    /// missing, the reason comes with the results.
+    pub(crate) fn measure(&mut self, start_ns: u64) -> (Measured, Result<(), Failure>) {
+        let until_ns = start_ns + nanoseconds(self.options.duration);
         self.accounts.recorder = Some(Recorder::new(start_ns));
-        if let Some(pacer) = &mut self.pacer {
-            pacer.measure(start_ns, until_ns);
-            self.accounts.measured_from_ns = start_ns;
-        }
+        let refused_before = self.driver.protocol.refused_count();
         let busy_before = usage::cpu_time(THIS_THREAD);
-        self.stalled_ns = 0;
+        let waiting_before = usage::waiting_time(THIS_THREAD);
         let ended = self.run_until(until_ns);
         let stalled_s = Duration::from_nanos(self.stalled_ns).as_secs_f64();
         let busy = used(usage::cpu_time(THIS_THREAD), busy_before);
+        let waiting = used(usage::waiting_time(THIS_THREAD), waiting_before);
         let end_ns = self.driver.now_ns();
         if let Some(recorder) = &mut self.accounts.recorder {
             recorder.close();
@@ -127,15 +90,21 @@ impl Worker<'_> {
         let mut recorder = recorder.expect("it was put there above");
         recorder.finish(now_ns);
         let elapsed_s = recorder.elapsed_s(end_ns);
-        Measured {
-            busy: busy
-                .filter(|_| elapsed_s > 0.0)
-                .map(|busy| busy.as_secs_f64() / elapsed_s),
-            stalled_s,
+        let share = |time: Option<Duration>| {
+            let time = time.filter(|_| elapsed_s > 0.0);
+            Vec::from_iter(time.map(|time| time.as_secs_f64() / elapsed_s))
+        };
+        let measured = Measured {
             recorder,
             elapsed_s,
-            ended,
-        }
+            errors: self.accounts.errors,
+            lateness: self.pacer.take().map(|pacer| pacer.lateness),
+            refused_count: self.driver.protocol.refused_count() - refused_before,
+            busy: share(busy),
+            waiting: share(waiting),
+            stalled_s,
+        };
+        (measured, ended)
     }
 
     /// Waits until all operations that are due or under way are answered, as long as answers arrive. A cluster that is
@@ -174,9 +143,10 @@ impl Worker<'_> {
     }
 }
 
-/// The thread that drives all clients, by the name under which `/proc` shows a thread to itself.
+/// The name under which `/proc` shows a thread to itself.
 const THIS_THREAD: &str = "thread-self";
 
-fn used(after: Option<Duration>, before: Option<Duration>) -> Option<Duration> {
+/// The time between two readings, if both exist.
+pub(crate) fn used(after: Option<Duration>, before: Option<Duration>) -> Option<Duration> {
     Some(after?.saturating_sub(before?))
 }

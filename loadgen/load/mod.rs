@@ -1,6 +1,8 @@
-//! Puts the cluster under load: one thread drives all clients, in a closed or an open loop.
+//! Puts the cluster under load: each thread drives its part of the clients, in a closed or an open loop.
 //!
 //! ```text
+//!   crew                   starts the threads, which meet at the gate; adds up their results
+//!     │
 //!   worker ──> issue ──────> the cluster ──────> accounts     what each client has in flight
 //!     │          ▲
 //!     │        pacer         when to send, in an open loop
@@ -8,6 +10,8 @@
 //! ```
 
 pub(crate) mod accounts;
+pub(crate) mod crew;
+pub(crate) mod gate;
 pub(crate) mod issue;
 pub(crate) mod measure;
 pub(crate) mod pacer;

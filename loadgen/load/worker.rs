@@ -1,4 +1,4 @@
-//! One thread drives all clients, in a closed loop or an open loop.
+//! One thread drives its part of the clients, in a closed loop or an open loop.
 //!
 //! ```text
 //!   open sessions ──> warm up ──> measure ──> drain ──> close
@@ -16,13 +16,12 @@ use crate::checks::repeat::{Members, Repeater};
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::load::accounts::{Account, Accounts};
+use crate::load::gate::Gate;
 use crate::load::pacer::Pacer;
 use crate::options::{Readers, Run};
 use crate::plan::schedule::Schedule;
 use crate::plan::workload::{Workload, mix};
 use crate::reports::report_text;
-use crate::servers::cluster::Cluster;
-use crate::stop::Stop;
 use margay_client::epoll::Driver;
 use margay_client::{Options, Protocol};
 use margay_types::{ClientId, GroupId, Index};
@@ -45,6 +44,9 @@ const STALL_NS_MIN: u64 = 2 * TURN_NS_MAX;
 /// The pause between two checks for the results of repeats.
 const REPEATS_LOOK_NS: u64 = 1_000_000;
 
+/// The pause between two checks whether the other threads are ready.
+const GATE_LOOK_NS: u64 = 1_000_000;
+
 /// How long the phases around the load may take: opening, draining, the last repeats, and closing.
 const OPEN_TIME: Duration = Duration::from_secs(30);
 pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(20);
@@ -54,12 +56,13 @@ const CLOSE_TIME: Duration = Duration::from_secs(5);
 /// How late the kernel may wake a thread that waits for a time. The kernel's default is 50 microseconds.
 const TIMER_SLACK_NS: u64 = 1;
 
-/// All clients of one cluster, and the thread that drives them.
+/// Some clients of one cluster, and the thread that drives them.
 #[derive(Debug)]
 pub(crate) struct Worker<'a> {
     pub(crate) options: &'a Run,
     pub(crate) console: Console,
-    stop: &'a Stop,
+    gate: &'a Gate,
+    thread: u16,
     seed: u64,
     pub(crate) driver: Driver,
     pub(crate) accounts: Accounts,
@@ -73,6 +76,20 @@ pub(crate) struct Worker<'a> {
     pub(crate) stalled_ns: u64,
 }
 
+/// What one thread has to do.
+#[derive(Debug)]
+pub(crate) struct Assignment {
+    /// The number of the thread, from 0.
+    pub(crate) thread: u16,
+    /// Its part of the load.
+    pub(crate) options: Run,
+    pub(crate) endpoints: Vec<String>,
+    /// The group of each of its clients.
+    pub(crate) groups: Vec<GroupId>,
+    /// The members of all groups of the keyspace.
+    pub(crate) members: BTreeMap<GroupId, Members>,
+}
+
 /// The results of all commands of the run, including the warm-up.
 #[derive(Debug)]
 pub(crate) struct Tallied {
@@ -83,14 +100,29 @@ pub(crate) struct Tallied {
     pub(crate) check: Check,
 }
 
+impl Tallied {
+    /// Adds the results of another thread.
+    pub(crate) fn merged(mut self, other: Self) -> Self {
+        for (group, count) in other.counted {
+            *self.counted.entry(group).or_default() += count;
+        }
+        for (group, index) in other.seen {
+            let known = self.seen.entry(group).or_default();
+            *known = index.max(*known);
+        }
+        self.check.add(other.check);
+        self
+    }
+}
+
 impl<'a> Worker<'a> {
     /// Opens a session for every client.
     pub(crate) fn open(
-        cluster: &Cluster,
-        options: &'a Run,
+        assignment: &'a Assignment,
         console: Console,
-        stop: &'a Stop,
+        gate: &'a Gate,
     ) -> Result<Self, Failure> {
+        let options = &assignment.options;
         let (client, seed) = drawn()?;
         let settings = Options {
             session_timeout_ms: SESSION_TIMEOUT_MS,
@@ -98,25 +130,27 @@ impl<'a> Worker<'a> {
             read_from: options.readers().read_from(),
             ..Options::default()
         };
-        let mut protocol = Protocol::new(settings, cluster.endpoints().to_vec(), client, seed);
+        let mut protocol = Protocol::new(settings, assignment.endpoints.clone(), client, seed);
         let in_flight = usize::from(options.in_flight);
-        let groups = cluster.groups().iter().cycle();
-        let clients = (0..options.clients)
-            .zip(groups)
-            .map(|(_, group)| Account::new(protocol.open_session(*group), *group, in_flight));
+        let clients = assignment
+            .groups
+            .iter()
+            .map(|group| Account::new(protocol.open_session(*group), *group, in_flight));
         let clients = clients.collect();
         let driver = Driver::new(protocol)
             .map_err(|error| Failure::of_io("wait for connections by epoll", &error))?;
         let workload = Workload::new(options.size, options.reads, seed);
-        let check = Check::new(cluster.groups(), options.outstanding());
+        let groups: Vec<GroupId> = assignment.members.keys().copied().collect();
+        let check = Check::new(&groups, options.outstanding());
         let mut worker = Self {
             options,
             console,
-            stop,
+            gate,
+            thread: assignment.thread,
             seed,
             driver,
             accounts: Accounts::new(clients, workload, check),
-            repeater: repeater(cluster, options)?,
+            repeater: repeater(assignment)?,
             pacer: None,
             issued_count: 0,
             is_issuing: false,
@@ -143,8 +177,21 @@ impl<'a> Worker<'a> {
             .with("reason", self.last_failure()))
     }
 
-    /// Issues operations without measuring them.
-    pub(crate) fn warm_up(&mut self) -> Result<(), Failure> {
+    /// Waits for the other threads, and returns when the load began. Turns keep the sessions alive meanwhile.
+    fn await_others(&mut self) -> Result<u64, Failure> {
+        self.gate.on_ready();
+        loop {
+            if let Some(begin_ns) = self.gate.begin_ns() {
+                return self.run_until(begin_ns).map(|_| begin_ns);
+            }
+            self.turn(self.driver.now_ns() + GATE_LOOK_NS)?;
+        }
+    }
+
+    /// Issues operations without measuring them. Returns the start of the measured time, which all threads share.
+    pub(crate) fn warm_up(&mut self) -> Result<u64, Failure> {
+        let begin_ns = self.await_others()?;
+        let start_ns = begin_ns + nanoseconds(self.options.warmup);
         self.is_issuing = true;
         let clients = self.accounts.clients.len();
         self.accounts.free = (0..clients).collect();
@@ -153,13 +200,24 @@ impl<'a> Worker<'a> {
             // If this fails, sends leave up to 50 microseconds later, and the report shows it.
             let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
             let arrival = self.options.arrival();
-            let schedule = Schedule::new(rate, arrival, now_ns, mix(self.seed));
+            // Threads take turns. Otherwise constant arrivals would come in bursts of one for each thread.
+            let gap_ns = 1_000_000_000 / rate.per_s() / u64::from(self.options.threads);
+            let first_ns = begin_ns + gap_ns * u64::from(self.thread);
+            let schedule = Schedule::new(rate, arrival, first_ns, mix(self.seed));
             let patience_ns = self.options.patience.map_or(u64::MAX, nanoseconds);
-            self.pacer = Some(Pacer::new(schedule, clients).give_up_after(patience_ns));
+            let mut pacer = Pacer::new(schedule, clients).give_up_after(patience_ns);
+            pacer.measure(start_ns, start_ns + nanoseconds(self.options.duration));
+            self.pacer = Some(pacer);
+            self.accounts.measured_from_ns = start_ns;
         }
         self.issue_due(now_ns)?;
-        self.run_until(now_ns.saturating_add(nanoseconds(self.options.warmup)))?;
-        Ok(())
+        if now_ns < start_ns {
+            self.run_until(start_ns)?;
+        }
+        // Of the stalls so far, only one that reaches into the measured time counts.
+        let late_ns = self.driver.now_ns() - start_ns;
+        self.stalled_ns = if late_ns > STALL_NS_MIN { late_ns } else { 0 };
+        Ok(start_ns)
     }
 
     /// Closes all sessions. No operation is under way any more (see `measure`).
@@ -240,7 +298,7 @@ impl<'a> Worker<'a> {
         self.take_repeats();
         self.on_sessions();
         self.end_seconds(now_ns);
-        self.stop.check()?;
+        self.gate.check()?;
         self.accounts.verdict(self.options.is_checked())?;
         Ok(now_ns)
     }
@@ -249,8 +307,14 @@ impl<'a> Worker<'a> {
         let recorder = self.accounts.recorder.as_mut();
         if let Some(second) = recorder.and_then(|recorder| recorder.on_time(now_ns)) {
             let errors = self.accounts.errors.count();
-            self.console
-                .progress(&report_text::progress(second, errors));
+            let line = report_text::progress(second, errors);
+            match (self.thread, self.options.threads) {
+                (_, 1) => self.console.progress(&line),
+                (0, all) => self
+                    .console
+                    .progress(&format!("{line}   (thread 1 of {all})")),
+                _ => {}
+            }
         }
     }
 
@@ -277,19 +341,11 @@ impl<'a> Worker<'a> {
 }
 
 /// Starts the repeater, if the run is checked.
-fn repeater(cluster: &Cluster, options: &Run) -> Result<Option<Repeater>, Failure> {
-    if !options.is_checked() {
+fn repeater(assignment: &Assignment) -> Result<Option<Repeater>, Failure> {
+    if !assignment.options.is_checked() {
         return Ok(None);
     }
-    let leaders = cluster.leaders();
-    let groups = cluster.groups().iter().map(|group| {
-        let members = Members {
-            leader: leaders.get(group).copied(),
-            addresses: cluster.members(*group),
-        };
-        (*group, members)
-    });
-    Repeater::start(groups.collect())
+    Repeater::start(assignment.members.clone())
         .map(Some)
         .map_err(|error| Failure::of_io("start a thread", &error))
 }

@@ -1,5 +1,7 @@
 //! The operations that are sent, and when. They follow from the options and a seed, never from what happens in the run.
 
+pub(crate) mod condition;
+pub(crate) mod fault;
 pub(crate) mod rate;
 pub(crate) mod schedule;
 pub(crate) mod workload;

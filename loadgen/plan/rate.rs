@@ -22,7 +22,6 @@ pub(crate) enum Arrival {
 }
 
 impl Rate {
-    #[cfg(test)]
     pub(crate) const fn new(per_s: u64) -> Self {
         assert!(per_s > 0 && per_s <= RATE_MAX, "a rate is within its range");
         Self(per_s)

@@ -1,6 +1,6 @@
 //! The directory with the report of a run: `run.json`, and a log of latencies for each kind of operation.
 
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
 use crate::options::{Output, Run};
 use crate::plan::workload::Kind;
@@ -30,9 +30,32 @@ impl Directory {
                 return Self::new_in(Path::new(OUT_DEFAULT), &name).map(Some);
             }
         };
-        fs::create_dir_all(&directory)
-            .map_err(|error| Failure::of_path("make a directory", &directory, &error))?;
-        Ok(Some(Self(directory)))
+        Self::at(directory).map(Some)
+    }
+
+    /// Makes the directory for several runs. It must be empty, because older runs would be taken for a part of them.
+    pub(crate) fn for_several(options: &Run) -> Result<Self, Failure> {
+        let Some(path) = &options.out else {
+            return Self::new_in(
+                Path::new(OUT_DEFAULT),
+                &date_and_time(wall_time().as_secs()),
+            );
+        };
+        if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()) {
+            return Err(
+                Failure::new(Exit::Usage, "the directory of --out is not empty")
+                    .with("path", path.display())
+                    .remedy("name a new one, so that older runs are not mixed with these"),
+            );
+        }
+        Self::at(path.clone())
+    }
+
+    /// Makes this directory, unless it exists.
+    pub(crate) fn at(path: PathBuf) -> Result<Self, Failure> {
+        fs::create_dir_all(&path)
+            .map_err(|error| Failure::of_path("make a directory", &path, &error))?;
+        Ok(Self(path))
     }
 
     /// Makes a new directory with this name, or with a number after it. Earlier reports are never overwritten.
@@ -64,7 +87,7 @@ impl Directory {
         recorder: &Recorder,
         started: Duration,
     ) -> Result<(), Failure> {
-        self.file("run.json", |out| writeln!(out, "{}", report.json()))?;
+        self.write("run.json", &report.json())?;
         let kinds = [
             ("write.hlog", report.operations.write, Kind::Write),
             ("read.hlog", report.operations.read, Kind::Read),
@@ -77,6 +100,11 @@ impl Directory {
             }
         }
         Ok(())
+    }
+
+    /// Writes a file of text.
+    pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
+        self.file(name, |out| writeln!(out, "{text}"))
     }
 
     /// Removes a file of an earlier run, which would look like a part of this one.

@@ -3,3 +3,5 @@
 pub(crate) mod directory;
 pub(crate) mod report;
 pub(crate) mod report_text;
+pub(crate) mod saved;
+pub(crate) mod verdict;

@@ -4,7 +4,9 @@
 use crate::host::facts::Host;
 use crate::latency::histogram::{Latencies, Second};
 use crate::latency::lateness::Punctuality;
-use serde::Serialize;
+use crate::plan::condition::Metric;
+use crate::servers::faults::Inflicted;
+use serde::{Deserialize, Serialize};
 
 /// The version of the layout.
 pub(crate) const SCHEMA: u32 = 1;
@@ -27,7 +29,7 @@ pub(crate) struct Report {
     /// The processor time of the generator per operation of the measured time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_cpu_us_per_operation: Option<f64>,
-    /// The share of the measured time in which the thread that drives all clients was busy.
+    /// The share of the measured time in which the busiest thread of the generator was busy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_busy: Option<f64>,
     /// How many seconds of it the generator did not run at all, because it was stopped or had no processor. Absent if
@@ -51,10 +53,43 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) generator: Option<Generator>,
     pub(crate) per_second: Vec<PerSecond>,
+    /// The share of a core that each thread of the generator used.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) client_threads_busy: Vec<f64>,
+    /// The highest share of the measured time in which one of these threads waited for a core.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) client_waiting: Option<f64>,
+    /// The share of the time in which the cores that the generator may use were busy, with any program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) host_busy: Option<f64>,
+    /// The share of their time that the hypervisor gave to others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) host_stolen: Option<f64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) faults: Vec<Inflicted>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) verdict: Option<Verdict>,
+    /// Names the round of `--pair`. Only the two runs of one round have the same name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) round: Option<String>,
+    /// The words of the command line.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) command: Vec<String>,
+}
+
+/// Whether the numbers of a run show the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Verdict {
+    /// False if the run is incomplete, or ends with the exit code of an invalid run.
+    pub(crate) valid: bool,
+    pub(crate) limited_by_generator: bool,
+    pub(crate) limited_by_host: bool,
+    /// The same in words, with the reasons.
+    pub(crate) text: String,
 }
 
 /// The version of the server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Margay {
     pub(crate) version: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -90,7 +125,7 @@ pub(crate) struct Shape {
 }
 
 /// The results for each kind of operation.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Operations {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) write: Option<Operation>,
@@ -99,7 +134,7 @@ pub(crate) struct Operations {
 }
 
 /// The results for one kind of operation.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Operation {
     /// How many operations were answered, including answers after the measured time.
     pub(crate) count: u64,
@@ -116,7 +151,7 @@ pub(crate) struct Operation {
 
 /// Latencies in microseconds. They count from the issue of an operation in a closed loop, and from its scheduled time
 /// in an open loop.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct LatencyUs {
     pub(crate) min: f64,
     pub(crate) p50: f64,
@@ -171,7 +206,7 @@ pub(crate) struct Generator {
 }
 
 /// The results of one second of the measured time.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct PerSecond {
     pub(crate) second: u64,
     pub(crate) per_s: f64,
@@ -249,6 +284,35 @@ impl Generator {
 }
 
 impl Operations {
+    /// The kinds of operation that the run had.
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = Operation> {
+        [self.write, self.read].into_iter().flatten()
+    }
+
+    /// Rates and errors are those of all kinds together; a latency is that of the slower kind, in microseconds.
+    pub(crate) fn value(&self, metric: Metric) -> Option<f64> {
+        let slower = |part: fn(LatencyUs) -> f64| {
+            self.kinds()
+                .filter_map(|it| it.latency_us)
+                .map(part)
+                .reduce(f64::max)
+        };
+        match metric {
+            Metric::Done => Some(self.kinds().map(|it| it.per_s).sum()),
+            Metric::Errors => Some(
+                self.kinds()
+                    .map(|it| (it.errors + it.unanswered) as f64)
+                    .sum(),
+            ),
+            Metric::P50 => slower(|it| it.p50),
+            Metric::P90 => slower(|it| it.p90),
+            Metric::P99 => slower(|it| it.p99),
+            Metric::P999 => slower(|it| it.p999),
+            Metric::P9999 => slower(|it| it.p9999),
+            Metric::Max => slower(|it| it.max),
+        }
+    }
+
     /// How many operations were answered, of all kinds.
     pub(crate) fn count(&self) -> u64 {
         let count = |operation: Option<Operation>| operation.map_or(0, |operation| operation.count);

@@ -5,6 +5,7 @@
 use crate::host::facts::{Disk, Host};
 use crate::host::floor::FloorLine;
 use crate::latency::histogram::Second;
+use crate::plan::condition::Metric;
 use crate::reports::report::{Checked, Generator, LatencyUs, Margay, Operation, Report, Shape};
 use std::path::Path;
 
@@ -171,6 +172,36 @@ pub(crate) fn generator(generator: &Generator, shape: &Shape) -> String {
     )
 }
 
+/// How much of the machine the generator and all programs together used; `None` if the kernel does not tell.
+pub(crate) fn cores(report: &Report) -> Option<String> {
+    let threads: Vec<String> = report
+        .client_threads_busy
+        .iter()
+        .copied()
+        .map(percent)
+        .collect();
+    Some(format!(
+        "cores    the generator used {} of a core; this machine was {} busy, with {} stolen",
+        threads.join(" + "),
+        percent(report.host_busy?),
+        percent(report.host_stolen?)
+    ))
+}
+
+/// Formats a share.
+pub(crate) fn percent(share: f64) -> String {
+    format!("{:.0} %", share * 100.0)
+}
+
+/// Formats the value of a metric.
+pub(crate) fn value(metric: Metric, value: Option<f64>) -> String {
+    match value {
+        Some(us) if metric.is_latency() => time(us),
+        Some(number) => count(rounded(number)),
+        None => NOTHING.to_owned(),
+    }
+}
+
 /// The line of progress for a second that has just ended.
 pub(crate) fn progress(second: Second, errors: u64) -> String {
     let longest = second.longest;
@@ -240,7 +271,7 @@ fn files(report: &Report) -> String {
 }
 
 /// Formats a time, in the unit that needs the fewest digits.
-fn time(us: f64) -> String {
+pub(crate) fn time(us: f64) -> String {
     if us < 1_000.0 {
         format!("{us:.0} us")
     } else if us < 10_000.0 {
@@ -253,7 +284,7 @@ fn time(us: f64) -> String {
 }
 
 /// Formats a count with separators between the thousands.
-fn count(number: u64) -> String {
+pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (place, digit) in digits.chars().enumerate() {
@@ -266,7 +297,7 @@ fn count(number: u64) -> String {
 }
 
 /// Rounds a rate to a whole number.
-fn rounded(rate: f64) -> u64 {
+pub(crate) fn rounded(rate: f64) -> u64 {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,

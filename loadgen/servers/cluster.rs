@@ -127,6 +127,19 @@ impl Cluster {
         self.processes.as_ref()
     }
 
+    /// The same, to harm them.
+    pub(crate) const fn processes_mut(&mut self) -> Option<&mut Processes> {
+        self.processes.as_mut()
+    }
+
+    /// How many groups of the keyspace the node at this address leads; `None` if it does not answer.
+    pub(crate) fn led_count(&self, address: &str) -> Option<usize> {
+        let node = self.map.nodes.iter().find(|node| node.address == address)?;
+        let groups = status_of(node)?.groups.into_iter();
+        let led = groups.filter(|it| it.role == ReplicaRole::Leader);
+        Some(led.filter(|it| self.groups.contains(&it.group)).count())
+    }
+
     /// The nodes that are members of a group, with their addresses.
     pub(crate) fn members(&self, group: GroupId) -> Vec<(NodeId, String)> {
         let members = self.map.group(group).map(|group| group.members.as_slice());
@@ -216,7 +229,8 @@ impl Cluster {
         .with("written", format!("{written} bytes")))
     }
 
-    fn check_alive(&self) -> Result<(), Failure> {
+    /// Fails if a node that was started for the run has ended by itself.
+    pub(crate) fn check_alive(&self) -> Result<(), Failure> {
         self.processes
             .as_ref()
             .map_or(Ok(()), Processes::check_alive)

@@ -1,6 +1,7 @@
 //! The cluster under load, which is started for the run or reached at given endpoints, and the resources that it uses.
 
 pub(crate) mod cluster;
+pub(crate) mod faults;
 #[path = "../../src/testing/left_over.rs"]
 pub(crate) mod left_over;
 #[path = "../../src/testing/port.rs"]

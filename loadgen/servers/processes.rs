@@ -7,7 +7,7 @@ use super::left_over::{own, remove_left_over};
 use super::port::Port;
 use crate::failure::{Exit, Failure};
 use crate::servers::usage;
-use rustix::process::getpid;
+use rustix::process::{Pid, Signal, getpid, kill_process};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -47,8 +47,8 @@ pub(crate) struct Processes {
 
 impl Processes {
     /// Makes a directory and chooses free ports. Starts no process yet.
-    pub(crate) fn prepare(count: u16) -> Result<Self, Failure> {
-        let program = server_program()?;
+    pub(crate) fn prepare(count: u16, server: Option<&Path>) -> Result<Self, Failure> {
+        let program = server.map_or_else(server_program, named_program)?;
         let parent = std::env::temp_dir();
         remove_left_over(&parent, PREFIX);
         let owned = || {
@@ -96,7 +96,8 @@ impl Processes {
         Ok(())
     }
 
-    fn start_node(&mut self, at: usize) -> Result<(), Failure> {
+    /// Starts a node that does not run, with the data that it has.
+    pub(crate) fn start_node(&mut self, at: usize) -> Result<(), Failure> {
         let program = self.program.clone();
         let node = &mut self.nodes[at];
         let start = || -> io::Result<Child> {
@@ -116,6 +117,27 @@ impl Processes {
         Ok(())
     }
 
+    /// Kills a node and waits until it is gone.
+    pub(crate) fn kill_node(&mut self, at: usize) -> Result<(), Failure> {
+        self.signal_node(at, Signal::KILL)?;
+        if let Some(mut child) = self.nodes[at].child.take() {
+            child
+                .wait()
+                .map_err(|error| Failure::of_io("wait for a killed node", &error))?;
+        }
+        Ok(())
+    }
+
+    /// Sends a signal to a node. Its process is not reaped yet, so no other process can have its id.
+    pub(crate) fn signal_node(&self, at: usize, signal: Signal) -> Result<(), Failure> {
+        let child = self.nodes[at]
+            .child
+            .as_ref()
+            .expect("only nodes that were started get signals");
+        kill_process(Pid::from_child(child), signal)
+            .map_err(|error| Failure::of_io("send a signal to a node", &error.into()))
+    }
+
     /// Forms one cluster of all nodes.
     pub(crate) fn bootstrap(&self, name: &str, timeout: Duration) -> Result<(), Failure> {
         let nodes = self.addresses().join(",");
@@ -130,7 +152,13 @@ impl Processes {
     pub(crate) fn version(&self) -> Option<String> {
         let output = Command::new(&self.program).arg("--version").output().ok()?;
         let text = String::from_utf8(output.stdout).ok()?;
-        Some(text.trim().trim_start_matches("margay ").to_owned())
+        Some(
+            text.lines()
+                .next()?
+                .trim()
+                .trim_start_matches("margay ")
+                .to_owned(),
+        )
     }
 
     fn command(&self, what: &str, arguments: impl FnOnce(&mut Command)) -> Result<(), Failure> {
@@ -152,7 +180,10 @@ impl Processes {
             Some(6) => Exit::OutcomeUnknown,
             _ => Exit::Configuration,
         };
-        Err(Failure::new(exit, format!("cannot {what}")).with("server", said))
+        let program = format!("{} ({})", self.program.display(), output.status);
+        Err(Failure::new(exit, format!("cannot {what}"))
+            .with("program", program)
+            .with("server", said))
     }
 
     /// Fails if a node has ended by itself.
@@ -218,6 +249,19 @@ fn sealed(program: &Path) -> Command {
         // Ctrl-C is meant for the generator, which then ends its children in the right order.
         .process_group(0);
     command
+}
+
+/// The whole path of a server that the user named. A bare name would be looked up in PATH, and might find another.
+pub(crate) fn named_program(path: &Path) -> Result<PathBuf, Failure> {
+    let find = || {
+        let program = path.canonicalize()?;
+        if program.is_dir() {
+            return Err(io::ErrorKind::IsADirectory.into());
+        }
+        rustix::fs::access(&program, rustix::fs::Access::EXEC_OK)?;
+        Ok(program)
+    };
+    find().map_err(|error| Failure::of_path("run this server", path, &error))
 }
 
 /// Finds the server's program: in the directory of the generator, or in PATH.

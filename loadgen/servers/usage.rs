@@ -1,5 +1,6 @@
 //! What processes have used, as `/proc` reports it: processor time, memory and written bytes.
 
+use rustix::thread::{CpuSet, sched_getaffinity};
 use std::fs;
 use std::time::Duration;
 
@@ -29,6 +30,62 @@ pub(crate) fn written_bytes(process: &str) -> Option<u64> {
     )
 }
 
+/// How long a thread was ready to run, but had to wait for a core.
+pub(crate) fn waiting_time(thread: &str) -> Option<Duration> {
+    let text = fs::read_to_string(format!("/proc/{thread}/schedstat")).ok()?;
+    text.split(' ')
+        .nth(1)?
+        .parse()
+        .ok()
+        .map(Duration::from_nanos)
+}
+
+/// How the cores that this process may use have spent their time, in ticks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Cores {
+    busy: u64,
+    /// Time in which the hypervisor ran something else.
+    stolen: u64,
+    all: u64,
+}
+
+impl Cores {
+    pub(crate) fn now() -> Option<Self> {
+        let allowed = sched_getaffinity(None).ok()?;
+        let stat = fs::read_to_string("/proc/stat").ok()?;
+        Some(Self::parse(&stat, |core| {
+            core < CpuSet::MAX_CPU && allowed.is_set(core)
+        }))
+    }
+
+    /// The shares of the time since then that were busy, and stolen.
+    pub(crate) fn shares_since(self, before: Self) -> Option<(f64, f64)> {
+        let all = self.all.checked_sub(before.all).filter(|all| *all > 0)?;
+        let share = |now: u64, then| now.saturating_sub(then) as f64 / all as f64;
+        Some((
+            share(self.busy, before.busy),
+            share(self.stolen, before.stolen),
+        ))
+    }
+
+    fn parse(stat: &str, is_allowed: impl Fn(usize) -> bool) -> Self {
+        let mut cores = Self::default();
+        let lines = stat
+            .lines()
+            .filter_map(|line| line.strip_prefix("cpu")?.split_once(' '));
+        for (_, ticks) in lines.filter(|(core, _)| core.parse().is_ok_and(&is_allowed)) {
+            let ticks: Vec<u64> = ticks.split(' ').flat_map(str::parse).collect();
+            if let [user, nice, system, idle, io, hard, soft, stolen, ..] = ticks[..] {
+                let busy = user + nice + system + hard + soft;
+                cores.busy += busy;
+                cores.stolen += stolen;
+                cores.all += busy + idle + io + stolen;
+            }
+        }
+        cores
+    }
+}
+
 fn parse_cpu_time(stat: &str) -> Option<Duration> {
     // The name of the command may contain spaces and brackets. After the last bracket, all fields are numbers.
     let (_, behind) = stat.rsplit_once(") ")?;
@@ -46,6 +103,14 @@ fn field(text: &str, name: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_cores_that_may_be_used_count() {
+        let stat = "cpu  9 9 9 9 9 9 9 9\ncpu0 0 0 0 99 0 0 0 0\ncpu1 30 0 15 20 5 0 5 25 0 0\n";
+        let cores = Cores::parse(stat, |core| core == 1);
+        assert_eq!(cores.shares_since(Cores::default()), Some((0.5, 0.25)));
+        assert_eq!(cores.shares_since(cores), None);
+    }
 
     #[test]
     fn user_and_system_time_are_found_behind_any_name() {

@@ -1,0 +1,173 @@
+//! Reads the command line, and fills in what it leaves open from the file of `--workload`.
+//!
+//! Each key of the file becomes the option of the same name, so both have the same values, limits and errors.
+
+use crate::failure::{Exit, Failure};
+use crate::options::{Arguments, Verb};
+use clap::parser::ValueSource;
+use clap::{CommandFactory, Parser};
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use toml::{Table, Value};
+
+/// The options that describe a load. A file cannot say where the load goes, or which program runs.
+const KEYS: [&str; 16] = [
+    "groups",
+    "size",
+    "clients",
+    "in-flight",
+    "connections",
+    "threads",
+    "rate",
+    "arrival",
+    "patience",
+    "reads",
+    "level",
+    "read-from",
+    "warmup",
+    "duration",
+    "fault",
+    "fail-if",
+];
+
+/// The workloads that need no file.
+const BUILT_IN: [(&str, &str); 3] = [
+    ("one-client", include_str!("workloads/one-client.toml")),
+    ("read-mostly", include_str!("workloads/read-mostly.toml")),
+    ("failover", include_str!("workloads/failover.toml")),
+];
+
+/// What the user asks for. Help, and words that do not parse, end the process.
+pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Verb, Failure> {
+    let matches = Arguments::command().get_matches_from(&words);
+    let mut workload = None;
+    if let Some(("run" | "sweep", typed)) = matches.subcommand()
+        && let Some(path) = typed.get_one::<PathBuf>("workload")
+    {
+        let options = read(path)
+            .and_then(|text| options(&text))
+            .map_err(|reason| {
+                Failure::new(Exit::Usage, "cannot use the workload")
+                    .with("workload", path.display())
+                    .with("reason", reason)
+            })?;
+        for (key, word) in options {
+            if typed.value_source(&key.replace('-', "_")) != Some(ValueSource::CommandLine) {
+                words.push(word.into());
+            }
+        }
+        workload = Some(path);
+    }
+    let verb = Arguments::parse_from(words).verb;
+    let sense = match &verb {
+        Verb::Run(run) => run.contradiction(),
+        Verb::Sweep(sweep) => sweep.contradiction(),
+        Verb::Compare(_) | Verb::Report(_) | Verb::Floor(_) => Ok(()),
+    };
+    match (
+        sense.map_err(|text| Failure::new(Exit::Usage, text)),
+        workload,
+    ) {
+        (Ok(()), _) => Ok(verb),
+        (Err(failure), Some(path)) => Err(failure.with("with options from", path.display())),
+        (Err(failure), None) => Err(failure),
+    }
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    if let Some((_, text)) = BUILT_IN.iter().find(|(name, _)| path == Path::new(name)) {
+        return Ok((*text).to_owned());
+    }
+    let names = BUILT_IN.map(|(name, _)| name).join(", ");
+    std::fs::read_to_string(path).map_err(|error| format!("{error}\nbuilt in are {names}"))
+}
+
+/// The keys of a file, each with its word for the command line.
+fn options(text: &str) -> Result<Vec<(String, String)>, String> {
+    let table = text.parse::<Table>().map_err(|error| error.to_string())?;
+    let mut options = Vec::new();
+    for (key, value) in &table {
+        if !KEYS.contains(&key.as_str()) {
+            return Err(format!(
+                "unknown key `{key}`\nthe keys are {}",
+                KEYS.join(", ")
+            ));
+        }
+        let list = value
+            .as_array()
+            .filter(|_| key == "fault" || key == "fail-if");
+        for value in list.map_or(std::slice::from_ref(value), Vec::as_slice) {
+            options.push((key.clone(), word(key, value)?));
+        }
+    }
+    Ok(options)
+}
+
+fn word(key: &str, value: &Value) -> Result<String, String> {
+    let word = match value {
+        Value::String(text) => format!("--{key}={text}"),
+        Value::Integer(_) | Value::Float(_) => format!("--{key}={value}"),
+        Value::Boolean(_) | Value::Datetime(_) | Value::Array(_) | Value::Table(_) => {
+            return Err(format!("`{key}` takes a string or a number, not {value}"));
+        }
+    };
+    // Tried alone, so that the error names the file and not a command line that nobody typed.
+    if let Err(error) = Arguments::try_parse_from(["loadgen", "run", &word]) {
+        let text = error.to_string();
+        let cause = text.split("\n\n").next().unwrap_or_default();
+        return Err(cause.trim_start_matches("error: ").to_owned());
+    }
+    Ok(word)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn typed(line: &str) -> Result<Verb, Failure> {
+        parse(line.split(' ').map(OsString::from).collect())
+    }
+
+    #[test]
+    fn the_command_line_wins_over_the_file_and_the_file_over_defaults() {
+        let line = "loadgen run --rate 7 --level causal --workload read-mostly";
+        let Ok(Verb::Run(run)) = typed(line) else {
+            panic!("it makes sense")
+        };
+        assert_eq!(
+            (run.rate.unwrap().per_s(), run.reads, run.clients),
+            (7, 0.9, 64)
+        );
+        for (name, _) in BUILT_IN {
+            typed(&format!("loadgen run --workload {name}")).expect("it makes sense");
+        }
+    }
+
+    #[test]
+    fn a_bad_file_is_refused_with_the_cause() {
+        for (text, cause) in [
+            ("client = 3", "unknown key `client`"),
+            ("server = 'other'", "unknown key `server`"),
+            ("clients = 0", "--clients"),
+            ("clients = [1, 2]", "a string or a number"),
+            ("fault = ['kill-leader']", "at="),
+            ("\nrate = 5k", "line 2"),
+        ] {
+            let told = options(text).expect_err(text);
+            assert!(told.contains(cause), "{told}");
+        }
+    }
+
+    #[test]
+    fn options_of_a_file_may_contradict_those_that_were_typed() {
+        for (line, cause) in [
+            ("run --workload failover --duration 3s", "never happen"),
+            ("run --workload failover -e n1", "leave --endpoints out"),
+            ("sweep --workload failover", "belong to `run`"),
+            ("sweep --workload read-mostly --to 5k", "--to must not"),
+        ] {
+            let told = typed(&format!("loadgen {line}")).expect_err(line);
+            assert!(told.title().contains(cause), "{told}");
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! The values of `--fail-if` and `--slo`: limits for the results of a run.
+
+use margay_client::input::{rate, time};
+use std::str::FromStr;
+
+/// A comparison that is true of a result that is too bad.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Condition {
+    pub(crate) metric: Metric,
+    sign: Sign,
+    /// In microseconds, if it is a latency.
+    pub(crate) limit: f64,
+    /// As the user wrote it.
+    pub(crate) text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sign {
+    Above,
+    AtLeast,
+    Below,
+    AtMost,
+}
+
+/// One number of the results of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Metric {
+    Done,
+    P50,
+    P90,
+    P99,
+    P999,
+    P9999,
+    Max,
+    Errors,
+}
+
+impl Condition {
+    /// Parses an objective such as `p99=2ms`. The condition is true if it is missed.
+    pub(crate) fn of_objective(text: &str) -> Result<Self, String> {
+        let form = "write a percentile and a time, such as p99=2ms";
+        let sides = text.split_once("<=").or(text.split_once('=')).ok_or(form)?;
+        let condition = Self::new(text, sides, Sign::Above)?;
+        if condition.metric.is_latency() {
+            Ok(condition)
+        } else {
+            Err(form.to_owned())
+        }
+    }
+
+    pub(crate) fn is_true_of(&self, value: f64) -> bool {
+        match self.sign {
+            Sign::Above => value > self.limit,
+            Sign::AtLeast => value >= self.limit,
+            Sign::Below => value < self.limit,
+            Sign::AtMost => value <= self.limit,
+        }
+    }
+
+    fn new(text: &str, (metric, limit): (&str, &str), sign: Sign) -> Result<Self, String> {
+        let metric: Metric = metric.trim().parse()?;
+        let limit = if metric.is_latency() {
+            time(limit.trim())?.as_nanos() as f64 / 1e3
+        } else if metric == Metric::Errors {
+            limit
+                .trim()
+                .parse::<u64>()
+                .map_err(|_| "errors are a whole number, such as 'errors>0'")? as f64
+        } else {
+            rate(limit.trim())? as f64
+        };
+        Ok(Self {
+            metric,
+            sign,
+            limit,
+            text: text.to_owned(),
+        })
+    }
+}
+
+impl FromStr for Condition {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let signs = [
+            (">=", Sign::AtLeast),
+            ("<=", Sign::AtMost),
+            (">", Sign::Above),
+            ("<", Sign::Below),
+        ];
+        let found = signs
+            .into_iter()
+            .find_map(|(written, sign)| Some((text.split_once(written)?, sign)));
+        let (sides, sign) =
+            found.ok_or("it has no > or <; write it in quotes, such as 'p99>5ms'")?;
+        Self::new(text, sides, sign)
+    }
+}
+
+impl Metric {
+    pub(crate) const ALL: [Self; 8] = [
+        Self::Done,
+        Self::P50,
+        Self::P90,
+        Self::P99,
+        Self::P999,
+        Self::P9999,
+        Self::Max,
+        Self::Errors,
+    ];
+
+    /// What a run comes down to, where it has only one line.
+    pub(crate) const MAIN: [Self; 4] = [Self::Done, Self::P50, Self::P99, Self::P999];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Done => "done/s",
+            Self::P50 => "p50",
+            Self::P90 => "p90",
+            Self::P99 => "p99",
+            Self::P999 => "p99.9",
+            Self::P9999 => "p99.99",
+            Self::Max => "max",
+            Self::Errors => "errors",
+        }
+    }
+
+    pub(crate) const fn is_latency(self) -> bool {
+        !matches!(self, Self::Done | Self::Errors)
+    }
+}
+
+impl FromStr for Metric {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let names = Self::ALL.map(Self::name).join(", ");
+        let found = Self::ALL.into_iter().find(|metric| metric.name() == text);
+        found.ok_or_else(|| format!("`{text}` is none of {names}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_condition_turns_at_its_limit() {
+        for (text, fine, bad) in [
+            ("p99>5ms", 5_000.0, 5_000.1),
+            ("p99.9 >= 250us", 249.0, 250.0),
+            ("done/s<100k", 100_000.0, 99_999.0),
+            ("done/s<=0", 1.0, 0.0),
+            ("errors>0", 0.0, 1.0),
+        ] {
+            let condition: Condition = text.parse().expect(text);
+            assert!(
+                !condition.is_true_of(fine) && condition.is_true_of(bad),
+                "{text}"
+            );
+        }
+        let missed = Condition::of_objective("p99=2ms").expect("it makes sense");
+        assert!(!missed.is_true_of(2_000.0) && missed.is_true_of(2_001.0));
+    }
+
+    #[test]
+    fn what_is_no_limit_is_refused() {
+        for text in ["p99", "p98>1ms", "p99>5", "p99>", "errors>1ms", "p99=1ms"] {
+            assert!(text.parse::<Condition>().is_err(), "{text}");
+        }
+        for text in ["2ms", "errors=0", "p99>2ms"] {
+            assert!(Condition::of_objective(text).is_err(), "{text}");
+        }
+    }
+}

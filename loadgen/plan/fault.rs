@@ -1,0 +1,102 @@
+//! The value of `--fault`: what happens to which node, when, and for how long.
+
+use margay_client::input::time;
+use std::str::FromStr;
+use std::time::Duration;
+
+/// One planned fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Fault {
+    /// Counts from the start of the measured time.
+    pub(crate) at: Duration,
+    pub(crate) name: &'static str,
+    pub(crate) harm: Harm,
+    pub(crate) victim: Victim,
+    /// How long the node is away; `None` for the rest of the measured time.
+    pub(crate) length: Option<Duration>,
+}
+
+/// What happens to the process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Harm {
+    /// It ends, and its peers see their connections close.
+    Kill,
+    /// It stands still, and its peers notice only the silence.
+    Pause,
+}
+
+/// Which node is harmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Victim {
+    /// The one that leads the most groups of the keyspace.
+    Leader,
+    /// The one that leads the fewest.
+    Follower,
+}
+
+const ACTIONS: [(&str, Harm, Victim); 4] = [
+    ("kill-leader", Harm::Kill, Victim::Leader),
+    ("kill-follower", Harm::Kill, Victim::Follower),
+    ("pause-leader", Harm::Pause, Victim::Leader),
+    ("pause-follower", Harm::Pause, Victim::Follower),
+];
+
+impl FromStr for Fault {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let names = ACTIONS.map(|(name, ..)| name).join(", ");
+        let (mut at, mut length, mut action) = (None, None, None);
+        for word in text.split_whitespace() {
+            let known = ACTIONS.into_iter().find(|(name, ..)| *name == word);
+            let is_second = match (word.split_once('='), known) {
+                (Some(("at", value)), _) => at.replace(time(value)?).is_some(),
+                (Some(("for", value)), _) => length.replace(time(value)?).is_some(),
+                (_, Some(known)) => action.replace(known).is_some(),
+                _ => return Err(format!("`{word}` is none of at=TIME, for=TIME, {names}")),
+            };
+            if is_second {
+                return Err(format!(
+                    "`{word}` is one too many: repeat --fault for another fault"
+                ));
+            }
+        }
+        let at = at.ok_or("it does not say when, as in 'at=5s kill-leader'")?;
+        let (name, harm, victim) = action.ok_or(format!("it needs one of {names}"))?;
+        Ok(Self {
+            at,
+            name,
+            harm,
+            victim,
+            length,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_words_of_a_fault_come_in_any_order() {
+        let fault: Fault = "pause-follower for=1s  at=500ms".parse().unwrap();
+        assert_eq!((fault.harm, fault.victim), (Harm::Pause, Victim::Follower));
+        assert_eq!(
+            (fault.at.as_millis(), fault.length),
+            (500, Some(Duration::from_secs(1)))
+        );
+    }
+
+    #[test]
+    fn a_bad_fault_is_refused_with_the_cause() {
+        for (text, cause) in [
+            ("kill-leader", "when"),
+            ("at=1s", "needs one of"),
+            ("at=1s kill", "`kill` is none"),
+            ("at=1s kill-leader at=2s", "one too many"),
+        ] {
+            let told = text.parse::<Fault>().expect_err(text);
+            assert!(told.contains(cause), "{told}");
+        }
+    }
+}

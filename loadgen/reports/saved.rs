@@ -1,0 +1,131 @@
+//! Reads the reports of earlier runs back. Keys that older versions did not write may be missing.
+
+use crate::failure::{Exit, Failure};
+use crate::host::facts::Host;
+use crate::latency::histogram::histogram;
+use crate::latency::interval_log;
+use crate::reports::report::{Margay, Operations, PerSecond, SCHEMA, Verdict};
+use crate::servers::faults::Inflicted;
+use hdrhistogram::Histogram;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+use std::fmt::Display;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// How far below a directory runs are looked for: a pair has its sides, and they have their rounds.
+const DEPTH_MAX: usize = 2;
+
+/// What comparisons and pages need of a `run.json`.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Saved {
+    #[serde(skip)]
+    pub(crate) directory: PathBuf,
+    schema: u32,
+    pub(crate) margay: Margay,
+    pub(crate) host: Host,
+    cluster: Map<String, Value>,
+    workload: Map<String, Value>,
+    pub(crate) operations: Operations,
+    pub(crate) per_second: Vec<PerSecond>,
+    pub(crate) client_busy: Option<f64>,
+    pub(crate) durable: Option<String>,
+    incomplete: Option<String>,
+    generator: Option<Value>,
+    pub(crate) verdict: Option<Verdict>,
+    pub(crate) round: Option<String>,
+    #[serde(default)]
+    pub(crate) faults: Vec<Inflicted>,
+    #[serde(default)]
+    pub(crate) command: Vec<String>,
+}
+
+impl Saved {
+    /// The run in this directory, or else those below it, in the order of their names. There is at least one.
+    pub(crate) fn all_in(directory: &Path) -> Result<Vec<Self>, Failure> {
+        let runs = Self::find(directory, DEPTH_MAX)?;
+        if runs.is_empty() {
+            let failure = unreadable(directory, "there is no run.json in it or below it");
+            return Err(failure.remedy("name a directory that --out has written"));
+        }
+        Ok(runs)
+    }
+
+    /// What was measured, key by key: the cluster and the load.
+    pub(crate) fn settings(&self) -> Map<String, Value> {
+        let mut settings = self.cluster.clone();
+        settings.extend(self.workload.clone());
+        settings
+    }
+
+    /// The offered rate; `None` in a closed loop.
+    pub(crate) fn rate_per_s(&self) -> Option<u64> {
+        self.workload.get("rate_per_s")?.as_u64()
+    }
+
+    pub(crate) fn is_valid(&self) -> bool {
+        self.incomplete.is_none()
+            && self.generator.as_ref().is_none_or(|it| it["valid"] == true)
+            && self.verdict.as_ref().is_none_or(|it| it.valid)
+    }
+
+    /// The verdict in words.
+    pub(crate) fn verdict_text(&self) -> &str {
+        let older = if self.is_valid() { "-" } else { "INVALID" };
+        self.verdict.as_ref().map_or(older, |it| &it.text)
+    }
+
+    /// All latencies in nanoseconds, for each kind of operation that the run had.
+    pub(crate) fn latencies(&self) -> Result<Vec<(&'static str, Histogram<u64>)>, Failure> {
+        let kinds = [
+            self.operations.write.map(|_| "write"),
+            self.operations.read.map(|_| "read"),
+        ];
+        let read = |kind| {
+            let path = self.directory.join(format!("{kind}.hlog"));
+            let mut whole = histogram();
+            fs::read(&path)
+                .and_then(|log| interval_log::read_into(&log, &mut whole))
+                .map_err(|error| unreadable(&path, error))?;
+            Ok((kind, whole))
+        };
+        kinds.into_iter().flatten().map(read).collect()
+    }
+
+    fn find(directory: &Path, depth: usize) -> Result<Vec<Self>, Failure> {
+        let path = directory.join("run.json");
+        if path.exists() {
+            let mut run: Self = read_json(&path)?;
+            if run.schema != SCHEMA {
+                return Err(unreadable(
+                    &path,
+                    format!("its schema is {}, not {SCHEMA}", run.schema),
+                ));
+            }
+            directory.clone_into(&mut run.directory);
+            return Ok(vec![run]);
+        }
+        let mut below: Vec<PathBuf> = fs::read_dir(directory)
+            .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())
+            .map_err(|error| unreadable(directory, error))?;
+        below.sort();
+        let mut runs = Vec::new();
+        for path in below.iter().filter(|path| depth > 0 && path.is_dir()) {
+            runs.extend(Self::find(path, depth - 1)?);
+        }
+        Ok(runs)
+    }
+}
+
+/// Reads a file with one object.
+pub(crate) fn read_json<Object: DeserializeOwned>(path: &Path) -> Result<Object, Failure> {
+    let bytes = fs::read(path).map_err(|error| unreadable(path, error))?;
+    serde_json::from_slice(&bytes).map_err(|error| unreadable(path, error))
+}
+
+fn unreadable(path: &Path, reason: impl Display) -> Failure {
+    Failure::new(Exit::Usage, "cannot read the results")
+        .with("path", path.display())
+        .with("reason", reason)
+}

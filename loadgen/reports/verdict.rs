@@ -1,0 +1,141 @@
+//! Says in words whether the generator or its machine limited a run, and which limits of the user it missed.
+
+use crate::failure::Failure;
+use crate::latency::lateness::PART_MAX;
+use crate::plan::condition::Condition;
+use crate::reports::report::{BUSY_MAX, Operations, Report, Verdict};
+use crate::reports::report_text::{count, percent, time, value};
+
+/// A hypervisor that takes more of the time than this can decide the 99th percentile.
+const STOLEN_MAX: f64 = 0.01;
+
+/// A thread that waits for a core more of the time than this has none of its own.
+const WAITING_MAX: f64 = 0.1;
+
+/// The verdict on a run. `validity` is what decides its exit code.
+pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
+    let (generator, host) = (generator_limits(report), host_limits(report));
+    let (limited_by_generator, limited_by_host) = (!generator.is_empty(), !host.is_empty());
+    let mut reasons = Vec::from_iter(report.incomplete.clone());
+    if report.operations.count() == 0 {
+        reasons.push("nothing was answered".to_owned());
+    }
+    if let Some(sends) = report.generator.filter(|it| it.unsent_count > 0) {
+        reasons.push(format!(
+            "{} operations were not sent",
+            count(sends.unsent_count)
+        ));
+    }
+    let reasons = [reasons, generator, host].concat().join("; ");
+    let valid = validity.is_ok() && report.incomplete.is_none();
+    let text = if !valid {
+        format!("INVALID: {reasons}")
+    } else if !reasons.is_empty() {
+        format!("limited, the cluster may be faster: {reasons}")
+    } else if report.client_busy.and(report.host_busy).is_none() {
+        "unknown: the kernel did not tell how busy the generator and its machine were".to_owned()
+    } else {
+        "valid: neither the generator nor the cores of its machine limited the run".to_owned()
+    };
+    Verdict {
+        valid,
+        limited_by_generator,
+        limited_by_host,
+        text,
+    }
+}
+
+/// The conditions that are true, each with what was measured. A latency that was never measured passes no limit.
+pub(crate) fn missed(conditions: &[Condition], operations: &Operations) -> Vec<String> {
+    let told = |condition: &Condition| {
+        let found = operations.value(condition.metric);
+        let (name, shown) = (condition.metric.name(), value(condition.metric, found));
+        found
+            .is_none_or(|it| condition.is_true_of(it))
+            .then(|| format!("{name} is {shown} ({})", condition.text))
+    };
+    conditions.iter().filter_map(told).collect()
+}
+
+fn generator_limits(report: &Report) -> Vec<String> {
+    let mut limits = Vec::new();
+    if let Some(busy) = above(report.client_busy, BUSY_MAX) {
+        limits.push(format!("a thread of the generator used {busy} of a core"));
+    }
+    if let Some(stalled_s) = report.client_stalled_s {
+        limits.push(format!("the generator was suspended for {stalled_s:.1} s"));
+    }
+    let mut latencies = report.operations.kinds().filter_map(|it| it.latency_us);
+    if let Some(sends) = report.generator
+        && latencies.any(|it| sends.late_us_p99 > it.p99 * PART_MAX)
+    {
+        limits.push(format!(
+            "the generator was late by {} (p99)",
+            time(sends.late_us_p99)
+        ));
+    }
+    limits
+}
+
+fn host_limits(report: &Report) -> Vec<String> {
+    let limits = [
+        ("the cores were busy", report.host_busy, BUSY_MAX),
+        ("the hypervisor took", report.host_stolen, STOLEN_MAX),
+        (
+            "the generator waited for a core",
+            report.client_waiting,
+            WAITING_MAX,
+        ),
+    ];
+    let told = |(what, share, max)| Some(format!("{what} {} of the time", above(share, max)?));
+    limits.into_iter().filter_map(told).collect()
+}
+
+fn above(share: Option<f64>, max: f64) -> Option<String> {
+    share.filter(|share| *share > max).map(percent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::report::tests::open_report;
+
+    #[test]
+    fn each_limit_is_named() {
+        let told = |change: fn(&mut Report), words: &str| {
+            let mut report = open_report();
+            report.host_busy = Some(0.5);
+            change(&mut report);
+            let verdict = of(&report, &Ok(()));
+            assert!(verdict.text.contains(words), "{verdict:?}");
+        };
+        told(|_| {}, "valid: neither");
+        told(|it| it.host_busy = None, "unknown");
+        told(|it| it.host_busy = Some(0.95), "busy 95 %");
+        told(|it| it.host_stolen = Some(0.04), "took 4 %");
+        told(|it| it.client_waiting = Some(0.3), "for a core 30 %");
+        told(|it| it.client_busy = Some(0.97), "97 % of a core");
+        told(
+            |it| it.generator.as_mut().unwrap().late_us_p99 = 500.0,
+            "late by 500 us",
+        );
+        told(
+            |it| it.incomplete = Some("stopped".into()),
+            "INVALID: stopped",
+        );
+    }
+
+    #[test]
+    fn limits_apply_to_the_slower_kind_and_to_the_sum_of_rates() {
+        let conditions = ["p99>5ms", "done/s<300k"].map(|it| it.parse().unwrap());
+        let mut operations = open_report().operations;
+        assert_eq!(missed(&conditions, &operations), [""; 0]);
+        let read = operations.read.as_mut().unwrap();
+        read.latency_us.as_mut().unwrap().p99 = 6_000.0;
+        assert_eq!(
+            missed(&conditions, &operations),
+            ["p99 is 6.0 ms (p99>5ms)"]
+        );
+        assert_eq!(missed(&conditions, &Operations::default()).len(), 2);
+    }
+}

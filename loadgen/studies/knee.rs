@@ -1,0 +1,87 @@
+//! The search for the highest rate that holds: it doubles the rate until one fails, then halves the gap.
+
+/// The search ends when the gap is at most one part in this many: 5 %. Runs differ by more than that.
+const GAP_PARTS: u64 = 20;
+
+/// What is known of the knee. All rates are per second.
+#[derive(Debug)]
+pub(crate) struct Knee {
+    first: u64,
+    last: u64,
+    /// The highest rate that held.
+    pub(crate) held: Option<u64>,
+    /// The lowest rate that failed twice.
+    pub(crate) failed: Option<u64>,
+    /// A rate that failed once. It is tried again, or one hiccup of the disk would rule out all rates above it.
+    doubted: Option<u64>,
+}
+
+impl Knee {
+    pub(crate) const fn between(first: u64, last: u64) -> Self {
+        Self {
+            first,
+            last,
+            held: None,
+            failed: None,
+            doubted: None,
+        }
+    }
+
+    /// The rate to try; `None` at the end.
+    pub(crate) fn next_rate(&self) -> Option<u64> {
+        match (self.held, self.failed) {
+            (None, None) => Some(self.first),
+            (None, Some(_)) => None,
+            (Some(held), None) => (held < self.last).then(|| self.last.min(held * 2)),
+            (Some(held), Some(failed)) => {
+                (failed - held > (held / GAP_PARTS).max(1)).then(|| held.midpoint(failed))
+            }
+        }
+    }
+
+    pub(crate) const fn on_held(&mut self, rate: u64) {
+        self.held = Some(rate);
+    }
+
+    pub(crate) fn on_failed(&mut self, rate: u64) {
+        if self.doubted.replace(rate) == Some(rate) {
+            self.failed = Some(rate);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn search(first: u64, last: u64, holds: impl Fn(usize, u64) -> bool) -> Knee {
+        let mut knee = Knee::between(first, last);
+        for step in 0..40 {
+            match knee.next_rate() {
+                Some(rate) if holds(step, rate) => knee.on_held(rate),
+                Some(rate) => knee.on_failed(rate),
+                None => return knee,
+            }
+        }
+        panic!("the search does not end: {knee:?}");
+    }
+
+    #[test]
+    fn the_knee_is_found_to_a_twentieth_despite_a_hiccup_at_any_step() {
+        for truth in [1, 2, 7, 1_000, 1_024, 312_345] {
+            for hiccup in 0..40 {
+                let knee = search(1, 1_000_000, |step, rate| rate <= truth && step != hiccup);
+                let held = knee.held.expect("the first rate holds");
+                assert!((held..=held + held / 20).contains(&truth), "{knee:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_search_stays_between_its_ends() {
+        let all = search(100, 750, |_, _| true);
+        assert_eq!((all.held, all.failed), (Some(750), None));
+        let none = search(100, 750, |_, _| false);
+        assert_eq!((none.held, none.failed), (None, Some(100)));
+    }
+}

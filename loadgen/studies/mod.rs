@@ -1,0 +1,15 @@
+//! The verbs that make or read several runs.
+//!
+//! ```text
+//!   sweep ──> knee                 which rate to try next
+//!   pair ───> compare ──> ratio    how two sets of runs differ, and how sure that is
+//!   page ───> picture              Markdown and SVG
+//! ```
+
+pub(crate) mod compare;
+mod knee;
+pub(crate) mod page;
+pub(crate) mod pair;
+mod picture;
+mod ratio;
+pub(crate) mod sweep;

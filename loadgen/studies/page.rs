@@ -1,0 +1,325 @@
+//! The verb `loadgen report`: a Markdown page with a section for each directory, and its pictures beside it.
+
+use crate::console::Console;
+use crate::failure::{Exit, Failure};
+use crate::options::{Output, Page};
+use crate::plan::condition::Metric;
+use crate::reports::directory::Directory;
+use crate::reports::report::{Operations, PerSecond};
+use crate::reports::report_text::{count, head, percent, value};
+use crate::reports::saved::{Saved, read_json};
+use crate::studies::picture::{Axis, Line, NAMES_MAX, Picture};
+use crate::studies::sweep::{self, Summary};
+use hdrhistogram::Histogram;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// Points of a percentile curve from one nine to the next.
+const POINTS_PER_NINE: f64 = 25.0;
+
+/// The runs of one directory, by rate.
+struct Section<'a> {
+    directory: &'a Path,
+    runs: Vec<Saved>,
+    sweep: Option<Summary>,
+}
+
+/// Writes the page and its pictures, and prints their paths. Writes nothing unless all runs can be read.
+pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
+    let path = options
+        .out
+        .clone()
+        .unwrap_or_else(|| options.directories[0].join("report.md"));
+    let stem = path
+        .file_name()
+        .and_then(|name| name.to_str()?.strip_suffix(".md"));
+    let (Some(stem), Some(parent)) = (stem, path.parent()) else {
+        return Err(
+            Failure::new(Exit::Usage, "--out must name a file that ends in .md")
+                .with("path", path.display()),
+        );
+    };
+    let mut parts = vec!["# Margay under load".to_owned()];
+    let mut files = Vec::new();
+    for (directory, number) in options.directories.iter().zip(1..) {
+        let section = Section::read(directory)?;
+        parts.extend(section.paragraphs());
+        for picture in [section.rates(), section.percentiles()?, section.seconds()] {
+            if let Some(svg) = picture.svg() {
+                let name = format!("{stem}-{number}-{}.svg", picture.axis.name());
+                parts.push(format!(
+                    "![{}]({})",
+                    picture.axis.title(),
+                    name.replace(' ', "%20")
+                ));
+                files.push((name, svg));
+            }
+        }
+    }
+    files.push((format!("{stem}.md"), parts.join("\n\n")));
+    let out = Directory::at(parent.to_owned())?;
+    for (name, text) in files {
+        out.write(&name, &text)?;
+        Console::new(Output::Table).result(&parent.join(name).to_string_lossy())?;
+    }
+    Ok(())
+}
+
+impl<'a> Section<'a> {
+    fn read(directory: &'a Path) -> Result<Self, Failure> {
+        let mut runs = Saved::all_in(directory)?;
+        runs.sort_by_key(Saved::rate_per_s);
+        let path = directory.join(sweep::FILE);
+        let sweep = path.exists().then(|| read_json(&path)).transpose()?;
+        Ok(Self {
+            directory,
+            runs,
+            sweep,
+        })
+    }
+
+    fn paragraphs(&self) -> Vec<String> {
+        let mut parts = vec![format!("## {}", self.directory.display())];
+        parts.extend(self.runs.iter().map(setting).collect::<BTreeSet<_>>());
+        parts.extend(
+            self.sweep
+                .iter()
+                .map(|it| format!("**Knee:** {}.", it.text)),
+        );
+        parts.push(self.table());
+        if self.runs.iter().any(|run| run.rate_per_s().is_none()) {
+            parts.push(
+                "A closed loop shows service time: while a client waits, it sends nothing."
+                    .to_owned(),
+            );
+        }
+        for run in &self.runs {
+            parts.extend(
+                run.faults
+                    .iter()
+                    .map(|it| format!("Fault in {}: {it}.", self.name(run))),
+            );
+        }
+        parts
+    }
+
+    fn table(&self) -> String {
+        let names = Metric::ALL.map(Metric::name).join(" | ");
+        let mut table =
+            format!("| run | op | offered in all | {names} | generator busy | verdict |\n");
+        table += &format!(
+            "| --- | --- |{} --- |",
+            " ---: |".repeat(Metric::ALL.len() + 2)
+        );
+        for run in &self.runs {
+            let (name, verdict) = (self.name(run).replace('|', "\\|"), run.verdict_text());
+            let offered = run.rate_per_s().map_or("closed".to_owned(), count);
+            let busy = run.client_busy.map_or("-".to_owned(), percent);
+            let Operations { write, read } = run.operations;
+            let kinds = [
+                ("write", Operations { write, read: None }),
+                ("read", Operations { write: None, read }),
+            ];
+            for (kind, alone) in kinds.iter().filter(|(_, it)| it.kinds().count() > 0) {
+                let cells = Metric::ALL.map(|it| value(it, alone.value(it))).join(" | ");
+                table +=
+                    &format!("\n| {name} | {kind} | {offered} | {cells} | {busy} | {verdict} |");
+            }
+        }
+        table
+    }
+
+    fn name(&self, run: &Saved) -> String {
+        let below = run
+            .directory
+            .strip_prefix(self.directory)
+            .ok()
+            .map(Path::as_os_str);
+        let name = below
+            .filter(|it| !it.is_empty())
+            .or(run.directory.file_name());
+        name.map_or("run".to_owned(), |it| it.display().to_string())
+    }
+
+    /// The runs that get lines of their own, with their names. The rounds of a side share a name, and so do the tries
+    /// of a rate. Of a long sweep, the first and last rate and some between them are taken.
+    fn drawn(&self) -> Vec<(String, &Saved)> {
+        let label = |run: &Saved| {
+            let name = self.name(run);
+            match (run.rate_per_s(), name.split_once('/')) {
+                (Some(rate), _) if self.sweep.is_some() => format!("{}/s", count(rate)),
+                (_, Some((side, _))) if run.round.is_some() => side.to_owned(),
+                _ => name,
+            }
+        };
+        let mut runs: Vec<_> = self.runs.iter().map(|run| (label(run), run)).collect();
+        if self.sweep.is_some() {
+            let mut names: Vec<String> = self.runs.iter().map(label).collect();
+            names.dedup();
+            let gaps = NAMES_MAX / self.runs[0].operations.kinds().count().max(1) - 1;
+            runs.retain(|(name, _)| {
+                (0..=gaps).any(|at| names[at * (names.len() - 1) / gaps] == *name)
+            });
+        }
+        runs
+    }
+
+    fn rates(&self) -> Picture {
+        let line = |metric: Metric| {
+            let point =
+                |run: &Saved| Some((run.rate_per_s()? as f64, run.operations.value(metric)?));
+            Line {
+                name: metric.name().to_owned(),
+                points: self.runs.iter().filter_map(point).collect(),
+            }
+        };
+        let rates: BTreeSet<u64> = self.runs.iter().filter_map(Saved::rate_per_s).collect();
+        let metrics = [Metric::P50, Metric::P99, Metric::P999].into_iter();
+        let knee = self.sweep.as_ref().and_then(|it| it.knee_per_s);
+        // If no higher rate was tried, the knee was not reached.
+        let knee = knee.filter(|knee| rates.last() > Some(knee));
+        Picture {
+            axis: Axis::Rate,
+            lines: metrics.filter(|_| rates.len() > 1).map(line).collect(),
+            marks: Vec::from_iter(knee.map(|rate| (rate as f64, "knee".to_owned()))),
+        }
+    }
+
+    fn percentiles(&self) -> Result<Picture, Failure> {
+        let mut lines = Vec::new();
+        for (name, run) in self.drawn() {
+            for (kind, latencies) in run.latencies()? {
+                lines.push(Line {
+                    name: format!("{name} {kind}"),
+                    points: curve(&latencies),
+                });
+            }
+        }
+        Ok(Picture {
+            axis: Axis::Nines,
+            lines,
+            marks: Vec::new(),
+        })
+    }
+
+    fn seconds(&self) -> Picture {
+        let mut lines = Vec::new();
+        let point = |it: &PerSecond| Some((it.second as f64, it.max_us?));
+        for (name, run) in self.drawn() {
+            // A second without answers is a gap. A line across it would hide the outage.
+            for stretch in run.per_second.split(|it| it.max_us.is_none()) {
+                lines.push(Line {
+                    name: name.clone(),
+                    points: stretch.iter().filter_map(point).collect(),
+                });
+            }
+        }
+        let faults = self.runs.iter().flat_map(|run| &run.faults);
+        let mut marks: Vec<_> = faults.map(|it| (it.at_s, it.action.clone())).collect();
+        // Every round of a pair has the same faults, at almost the same times.
+        marks.sort_by(|a, b| a.0.total_cmp(&b.0));
+        marks.dedup_by(|later, first| later.1 == first.1 && later.0 - first.0 < 0.1);
+        Picture {
+            axis: Axis::Seconds,
+            lines,
+            marks,
+        }
+    }
+}
+
+/// The percentile curve, as far as there are operations to tell it: a thousand reach to the 99.9th.
+fn curve(latencies: &Histogram<u64>) -> Vec<(f64, f64)> {
+    let end = (latencies.len() as f64).log10();
+    let nines = (0..).map(|step| f64::from(step) / POINTS_PER_NINE);
+    let points = nines.take_while(|nines| *nines < end).map(|nines| {
+        (
+            nines,
+            latencies.value_at_quantile(1.0 - 0.1_f64.powf(nines)),
+        )
+    });
+    let last = (!latencies.is_empty()).then(|| (end, latencies.max()));
+    points
+        .chain(last)
+        .map(|(nines, ns)| (nines, ns as f64 / 1e3))
+        .collect()
+}
+
+/// What it takes to repeat a run: command, versions, machine, cluster and load.
+fn setting(run: &Saved) -> String {
+    let mut host = run.host.clone();
+    // The path is a temporary one, and differs between runs that are alike.
+    let disk = host
+        .disk
+        .take()
+        .map(|it| format!(" ({}, {})", it.file_system, it.cache_text()));
+    let settings = run
+        .settings()
+        .into_iter()
+        .filter(|(key, value)| key != "rate_per_s" && !value.is_null());
+    let settings: Vec<String> = settings
+        .map(|(key, value)| format!("`{key}={value}`"))
+        .collect();
+    let command: Vec<String> = run.command.iter().map(|word| quoted(word)).collect();
+    let command = (!command.is_empty()).then(|| format!("```sh\n{}\n```\n\n", command.join(" ")));
+    format!(
+        "{}* {}; {}\n* durable: {}{}\n* {}",
+        command.unwrap_or_default(),
+        head(&run.margay, &host),
+        host.cpu,
+        run.durable.as_deref().unwrap_or("unknown"),
+        disk.unwrap_or_default(),
+        settings.join(" ")
+    )
+}
+
+/// A word as a shell needs it.
+fn quoted(word: &str) -> String {
+    if word
+        .chars()
+        .all(|it| it.is_alphanumeric() || "-_=/.,:".contains(it))
+    {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', "'\\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::latency::histogram::histogram;
+    use crate::reports::report::tests::report;
+
+    #[test]
+    fn a_curve_passes_through_the_percentiles_and_ends_at_the_maximum() {
+        let mut latencies = histogram();
+        assert_eq!(curve(&latencies), []);
+        (1..=1_000).for_each(|us| latencies.saturating_record(us * 1_000));
+        let points = curve(&latencies);
+        assert!(
+            points[25].0 == 1.0 && (points[25].1 - 900.0).abs() < 2.0,
+            "{points:?}"
+        );
+        assert_eq!(points.last(), Some(&(3.0, latencies.max() as f64 / 1e3)));
+    }
+
+    #[test]
+    fn an_outage_is_a_gap_and_the_command_can_be_pasted() {
+        let mut run: Saved = serde_json::from_str(&report().json()).unwrap();
+        run.per_second = vec![run.per_second[0]; 3];
+        run.per_second[1].max_us = None;
+        run.command = vec!["--fail-if".to_owned(), "p99>5ms".to_owned()];
+        let section = Section {
+            directory: Path::new(""),
+            runs: vec![run],
+            sweep: None,
+        };
+        assert_eq!(section.seconds().lines.len(), 2);
+        let text = section.paragraphs().concat();
+        for words in [
+            "--fail-if 'p99>5ms'",
+            "| write | closed | 200,000 | 900 us |",
+        ] {
+            assert!(text.contains(words), "{text}");
+        }
+    }
+}

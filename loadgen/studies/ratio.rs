@@ -1,0 +1,118 @@
+//! The ratio of two sets of measurements, with its 95 % interval.
+//!
+//! Noise multiplies, so all is computed on logarithms, by Student's t. One run is one sample: the seconds of a run
+//! depend on each other, and would give an interval that is far too narrow.
+
+use serde::Serialize;
+
+/// The 97.5th percentile of Student's t, from one degree of freedom on.
+const STUDENT: [f64; 10] = [
+    12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228,
+];
+
+/// Two geometric means, and the second divided by the first.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Ratio {
+    pub(crate) base: f64,
+    pub(crate) new: f64,
+    pub(crate) ratio: f64,
+    pub(crate) low: f64,
+    pub(crate) high: f64,
+}
+
+/// The mean of the logarithms of some values.
+struct Mean {
+    value: f64,
+    /// The square of its standard error.
+    variance: f64,
+    freedom: f64,
+}
+
+impl Ratio {
+    /// For values that were measured in rounds. What slows both runs of a round cancels out.
+    pub(crate) fn paired(base: &[f64], new: &[f64]) -> Self {
+        assert_eq!(base.len(), new.len(), "a round has two runs");
+        let ratios: Vec<f64> = base.iter().zip(new).map(|(base, new)| new / base).collect();
+        let mean = Mean::of(&ratios);
+        Self::new(&Mean::of(base), &Mean::of(new), mean.variance, mean.freedom)
+    }
+
+    /// For values that were measured apart (Welch).
+    pub(crate) fn unpaired(base: &[f64], new: &[f64]) -> Self {
+        let (base, new) = (Mean::of(base), Mean::of(new));
+        let variance = base.variance + new.variance;
+        let weight = |mean: &Mean| mean.variance.powi(2) / mean.freedom;
+        let freedom = variance.powi(2) / (weight(&base) + weight(&new));
+        // Without any variance it is not a number, which `max` drops.
+        Self::new(&base, &new, variance, freedom.max(1.0))
+    }
+
+    fn new(base: &Mean, new: &Mean, variance: f64, freedom: f64) -> Self {
+        let ratio = (new.value - base.value).exp();
+        let margin = (student(freedom) * variance.sqrt()).exp();
+        Self {
+            base: base.value.exp(),
+            new: new.value.exp(),
+            ratio,
+            low: ratio / margin,
+            high: ratio * margin,
+        }
+    }
+}
+
+impl Mean {
+    fn of(values: &[f64]) -> Self {
+        assert!(values.len() >= 2, "one value has no spread");
+        let count = values.len() as f64;
+        let value = values.iter().map(|it| it.ln()).sum::<f64>() / count;
+        let squares: f64 = values.iter().map(|it| (it.ln() - value).powi(2)).sum();
+        Self {
+            value,
+            variance: squares / (count - 1.0) / count,
+            freedom: count - 1.0,
+        }
+    }
+}
+
+/// In the table, degrees are rounded down, which widens the interval. Beyond it, the series is right to 0.002.
+fn student(freedom: f64) -> f64 {
+    let listed = (2..)
+        .zip(STUDENT)
+        .find(|(next, _)| freedom < f64::from(*next));
+    listed.map_or(1.96 + 2.372 / freedom + 2.823 / freedom.powi(2), |(_, t)| t)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::workload::mix;
+
+    #[test]
+    fn quantiles_are_those_of_the_tables() {
+        for (freedom, t) in [(1.0, 12.706), (5.9, 2.571), (12.0, 2.179), (120.0, 1.98)] {
+            assert!((student(freedom) - t).abs() < 0.002, "{freedom}");
+        }
+    }
+
+    #[test]
+    fn rounds_cancel_the_drift_of_the_machine() {
+        let (base, new) = ([100.0, 200.0, 400.0], [110.0, 221.0, 438.0]);
+        let paired = Ratio::paired(&base, &new);
+        assert!(paired.low > 1.08 && paired.high < 1.12, "{paired:?}");
+        assert!(Ratio::unpaired(&base, &new).low < 0.5);
+        let equal = Ratio::unpaired(&[5.0; 2], &[5.0; 2]);
+        assert_eq!((equal.low, equal.high), (1.0, 1.0));
+    }
+
+    #[test]
+    fn nineteen_of_twenty_intervals_hold_the_true_ratio() {
+        let mut uniform = (0..).map(|number| mix(number) as f64 / u64::MAX as f64);
+        let mut noisy = |value: f64| value * (uniform.by_ref().take(12).sum::<f64>() / 10.0).exp();
+        for method in [Ratio::paired, Ratio::unpaired] {
+            let ratios =
+                (0..4_000).map(|_| method(&[1.0; 6].map(&mut noisy), &[0.9; 6].map(&mut noisy)));
+            let held = ratios.filter(|it| (it.low..it.high).contains(&0.9)).count();
+            assert!((3_750..3_870).contains(&held), "{held} of 4,000");
+        }
+    }
+}

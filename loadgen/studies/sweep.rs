@@ -1,0 +1,261 @@
+//! The verb `loadgen sweep`: open loops at rising rates on one cluster.
+//!
+//! A generator that is late only adds to the latencies. So a rate that holds counts in any case, but one that fails
+//! says something about the cluster only if the generator kept up.
+
+use crate::console::Console;
+use crate::failure::{Exit, Failure};
+use crate::options::{Output, Sweep};
+use crate::plan::condition::{Condition, Metric};
+use crate::plan::rate::Rate;
+use crate::reports::directory::Directory;
+use crate::reports::report::{Operations, Report, SCHEMA};
+use crate::reports::report_text::{count, value};
+use crate::reports::verdict;
+use crate::run::prepare;
+use crate::stop::Stop;
+use crate::studies::knee::Knee;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The file with the [`Summary`], beside the directories of the steps.
+pub(crate) const FILE: &str = "sweep.json";
+
+/// A rate holds if this share of its operations is answered within the measured time.
+const DONE_MIN: f64 = 0.99;
+
+/// The last step runs at this percentage of the knee, where one would run a cluster.
+const WORKING_PERCENT: u64 = 70;
+
+/// The result of a sweep. Like those of a run, its keys are an interface.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    schema: u32,
+    slo: Vec<String>,
+    steps: Vec<Step>,
+    /// The highest rate that held; null if none did, or the sweep was cut short.
+    pub(crate) knee_per_s: Option<u64>,
+    /// The result in words.
+    pub(crate) text: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Step {
+    directory: String,
+    rate_per_s: u64,
+    operations: Operations,
+    /// Why the rate failed; empty if it held.
+    missed: Vec<String>,
+    limited_by_generator: bool,
+    limited_by_host: bool,
+}
+
+/// Runs the steps, prints a line for each, and keeps their reports.
+pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
+    let console = Console::new(options.run.output);
+    let stop = Stop::on_signals()?;
+    let out = Directory::for_several(&options.run)?;
+    let mut testbed = prepare(&options.run, console, &stop)?;
+    let mut run = options.run.clone();
+    // A sweep overloads on purpose. Without a patience, the queue of such a step would overflow and end it.
+    let slo_us = options.slo.iter().map(|it| it.limit).fold(0.0, f64::max);
+    run.patience
+        .get_or_insert(Duration::from_secs_f64(1.0 + slo_us / 1e6));
+    let mut summary = Summary {
+        schema: SCHEMA,
+        slo: options.slo.iter().map(|it| it.text.clone()).collect(),
+        ..Summary::default()
+    };
+    console.stage(&format!(
+        "\n{}",
+        row("offered", |it| it.name().to_owned(), "result")
+    ));
+    let searched = search(options, |rate| {
+        run.rate = Some(Rate::new(rate));
+        let name = format!("{:02}-{rate}", summary.steps.len() + 1);
+        let directory = Directory::at(out.path().join(&name))?;
+        let (report, ended) = testbed.measure(&run, Some(&directory), console, &stop)?;
+        ended?;
+        let step = Step::new(name, &report, &options.slo);
+        console.stage(&step.line());
+        let holds = step.missed.is_empty();
+        summary.steps.push(step);
+        Ok(holds)
+    });
+    let ended = searched
+        .inspect_err(|failure| summary.text = format!("INCOMPLETE: {}", failure.title()))
+        .and_then(|knee| summary.conclude(&knee));
+    let json = serde_json::to_string(&summary).expect("its keys are text");
+    console.stage(&format!("knee     {}", summary.text));
+    out.write(FILE, &json)?;
+    console.stage(&format!(
+        "report   {}/  ({FILE}, and each step)",
+        out.path().display()
+    ));
+    if console.output() == Output::Json {
+        console.result(&json)?;
+    }
+    ended
+}
+
+fn search(
+    options: &Sweep,
+    mut try_rate: impl FnMut(u64) -> Result<bool, Failure>,
+) -> Result<Knee, Failure> {
+    let first = options.run.rate.expect("it has a default in a sweep");
+    let mut knee = Knee::between(first.per_s(), options.to.per_s());
+    while let Some(rate) = knee.next_rate()
+        && (options.find_knee || knee.failed.is_none())
+    {
+        if try_rate(rate)? {
+            knee.on_held(rate);
+        } else {
+            knee.on_failed(rate);
+        }
+    }
+    if let (true, Some(held), Some(_)) = (options.find_knee, knee.held, knee.failed) {
+        try_rate(working_rate(held).max(options.run.threads.into()))?;
+    }
+    Ok(knee)
+}
+
+const fn working_rate(knee: u64) -> u64 {
+    knee * WORKING_PERCENT / 100
+}
+
+impl Summary {
+    /// Puts the result into words. Fails if no rate held, or the generator may have set the limit.
+    fn conclude(&mut self, knee: &Knee) -> Result<(), Failure> {
+        self.knee_per_s = knee.held;
+        let at = |rate: Option<u64>| {
+            self.steps
+                .iter()
+                .filter(move |it| Some(it.rate_per_s) == rate)
+        };
+        let slo: String = self.slo.iter().map(|it| format!("{it} and ")).collect();
+        let rule = format!("{slo}99 % done in time");
+        let mut text = match (knee.held.map(count), knee.failed.map(count)) {
+            (Some(held), Some(failed)) => format!("{held}/s holds ({rule}), {failed}/s does not"),
+            (Some(held), None) => {
+                format!("not reached: {held}/s, the rate of --to, holds ({rule})")
+            }
+            (None, _) => format!("none: the first rate does not hold ({rule})"),
+        };
+        if let Some(step) = at(knee.held.map(working_rate)).next_back() {
+            let [p50, p99] = [Metric::P50, Metric::P99].map(|it| step.shown(it));
+            text += &format!("; at {WORKING_PERCENT} % of the knee p50 is {p50} and p99 {p99}");
+            if !step.missed.is_empty() {
+                text += ", which fails: the knee is not steady";
+            }
+        }
+        let is_invalid = knee.failed.is_some() && at(knee.failed).all(|it| it.limited_by_generator);
+        if is_invalid {
+            text += "; INVALID: the generator limited the rate that failed";
+        } else if at(knee.failed).any(|it| it.limited_by_host) {
+            text += "; this machine limited the rate that failed";
+        }
+        self.text = text;
+        if is_invalid {
+            let title =
+                "the sweep is invalid: the generator was too slow, so the knee may be higher";
+            return Err(Failure::new(Exit::Invalid, title)
+                .remedy("raise --threads, and give each thread a core of its own"));
+        }
+        if knee.held.is_none() {
+            return Err(Failure::new(Exit::ConditionFalse, "no rate holds")
+                .remedy("start at a lower --rate, or allow more in --slo"));
+        }
+        Ok(())
+    }
+}
+
+impl Step {
+    fn new(directory: String, report: &Report, slo: &[Condition]) -> Self {
+        let operations = report.operations.clone();
+        let mut missed = verdict::missed(slo, &operations);
+        // Against what was due, and not against the rate: random arrivals fall short of it by chance.
+        let due: u64 = operations
+            .kinds()
+            .map(|it| it.count + it.errors + it.unanswered)
+            .sum();
+        let done = operations.value(Metric::Done).unwrap_or_default() * report.workload.duration_s;
+        let share = done / due.max(1) as f64;
+        if share < DONE_MIN {
+            missed.push(format!("{:.1} % done in time", share * 100.0));
+        }
+        let verdict = report.verdict.as_ref();
+        Self {
+            directory,
+            rate_per_s: report
+                .workload
+                .rate_per_s
+                .expect("the loop of a step is open"),
+            operations,
+            missed,
+            limited_by_generator: verdict.is_some_and(|it| it.limited_by_generator),
+            limited_by_host: verdict.is_some_and(|it| it.limited_by_host),
+        }
+    }
+
+    fn shown(&self, metric: Metric) -> String {
+        value(metric, self.operations.value(metric))
+    }
+
+    fn line(&self) -> String {
+        let mut result = if self.missed.is_empty() {
+            "holds".to_owned()
+        } else {
+            format!("fails: {}", self.missed.join(", "))
+        };
+        if self.limited_by_generator {
+            result += "; limited by the generator";
+        } else if self.limited_by_host {
+            result += "; limited by this machine";
+        }
+        row(&count(self.rate_per_s), |it| self.shown(it), &result)
+    }
+}
+
+fn row(offered: &str, cell: impl Fn(Metric) -> String, result: &str) -> String {
+    let cells = Metric::MAIN.map(|it| format!("{:<10}", cell(it))).concat();
+    format!(" {offered:<10} {cells}{result}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::report::tests::open_report;
+
+    fn step(report: &Report, slo: &str) -> Step {
+        Step::new(
+            String::new(),
+            report,
+            &[Condition::of_objective(slo).unwrap()],
+        )
+    }
+
+    #[test]
+    fn a_rate_fails_by_its_latency_or_by_falling_behind() {
+        let mut report = open_report();
+        assert_eq!(step(&report, "p99=5ms").missed, [""; 0]);
+        assert_eq!(step(&report, "p99=2ms").missed, ["p99 is 4.8 ms (p99=2ms)"]);
+        report.operations.write.as_mut().unwrap().per_s = 190_000.0;
+        assert_eq!(step(&report, "p99=5ms").missed, ["97.5 % done in time"]);
+    }
+
+    #[test]
+    fn a_knee_that_the_generator_set_is_invalid() {
+        let mut summary = Summary::default();
+        summary.steps.push(step(&open_report(), "p99=2ms"));
+        let mut knee = Knee::between(1, 200_000);
+        knee.failed = Some(200_000);
+        assert_eq!(
+            summary.conclude(&knee).unwrap_err().exit(),
+            Exit::ConditionFalse
+        );
+        knee.on_held(195_000);
+        assert_eq!(summary.conclude(&knee), Ok(()));
+        summary.steps[0].limited_by_generator = true;
+        assert_eq!(summary.conclude(&knee).unwrap_err().exit(), Exit::Invalid);
+    }
+}

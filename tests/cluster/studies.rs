@@ -1,0 +1,79 @@
+//! The load generator with clusters of its own: faults, threads, sweeps and pages.
+//!
+//! Every limit here is one that no machine can keep, so no result depends on how fast this one is.
+//! A pair is left out: its four clusters would take longer to start than all of this takes.
+
+use crate::open_loop::generator;
+use serde_json::Value;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use tempfile::TempDir;
+
+const LIMIT_MISSED: i32 = 10;
+/// What an open loop ends with instead, if the machine made the generator late.
+const INVALID: i32 = 11;
+
+/// A directory in which the generator is run.
+struct Desk {
+    generator: PathBuf,
+    directory: TempDir,
+}
+
+impl Desk {
+    fn new() -> Self {
+        Self {
+            generator: generator(),
+            directory: tempfile::tempdir().expect("a directory can be made"),
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Demands one of these exit codes. Returns the object that was printed, or null.
+    fn run(&self, line: &str, exits: &[i32]) -> Value {
+        let mut command = Command::new(&self.generator);
+        command.args(line.split(' ')).current_dir(&self.directory);
+        let output = command.output().expect("it was built");
+        assert!(
+            output.status.code().is_some_and(|it| exits.contains(&it)),
+            "{output:?}"
+        );
+        serde_json::from_slice(&output.stdout).unwrap_or_default()
+    }
+}
+
+/// Look at the count: the schedules of both threads add up to the rate, and nothing is lost with the leader.
+#[test]
+fn two_threads_lose_nothing_when_the_leader_is_killed() {
+    let desk = Desk::new();
+    let workload = "groups = 1\nclients = 5\nrate = 101\nfault = ['at=0s kill-leader for=1s']";
+    fs::write(desk.path("load.toml"), workload).expect("it can be written");
+    let line =
+        "run --workload load.toml --threads 2 --warmup 0s --duration 3s --fail-if p50>1us -o json";
+    let report = desk.run(line, &[LIMIT_MISSED, INVALID]);
+    assert_eq!(report["operations"]["write"]["count"], 303, "{report}");
+    assert_eq!(report["check"]["commands"], 303, "{report}");
+    assert_eq!(report["check"]["replicas"], 3, "{report}");
+    assert_eq!(report["faults"][0]["led_count"], 1, "{report}");
+    assert!(report["client_threads_busy"][1].is_f64(), "{report}");
+    assert!(report["verdict"]["text"].is_string(), "{report}");
+}
+
+#[test]
+fn a_sweep_tries_a_failed_rate_twice_and_its_page_has_pictures() {
+    let desk = Desk::new();
+    let line = "sweep --spawn 1 --find-knee --slo p99=1us --rate 100 --warmup 0s --duration 300ms --out k -o json";
+    let sweep = desk.run(line, &[LIMIT_MISSED, INVALID]);
+    assert_eq!(sweep["steps"].as_array().map(Vec::len), Some(2), "{sweep}");
+    assert!(sweep["knee_per_s"].is_null(), "{sweep}");
+    desk.run("report k --out page.md", &[0]);
+    let page = fs::read_to_string(desk.path("page.md")).expect("it was written");
+    let picture = "page-1-percentiles.svg";
+    assert!(
+        page.contains(picture) && desk.path(picture).exists(),
+        "{page}"
+    );
+}

@@ -102,8 +102,9 @@ fn a_node_whose_machine_vanished_is_given_up_by_peers_and_clients_and_found_agai
     let last = cluster.nodes[2].address();
     for node in &cluster.nodes[..2] {
         demand_printed(node, &["M409", &last]);
-        demand_printed(&cluster.nodes[2], &["M409", &node.address()]);
     }
+    // It loses both connections at about the same time, and prints one such line a second.
+    demand_printed(&cluster.nodes[2], &["M409", "peer"]);
     wire.mend();
     load.advance(300);
     load.finish();

@@ -8,10 +8,14 @@
 //! * `failures` — nodes are killed and stopped under load.
 //! * `clocks` — clocks that tell another time after a restart.
 //! * `half_open` — machines that vanish without a word.
+//! * `events` — thousands of sessions that listen, while nodes and connections fail.
+//! * `locks`, `lock_histories` — commands under `margay lock`, and histories that Porcupine judges.
+//! * `manual` — the client programs of the manual.
 //! * `keyed` — a program that writes by key into several groups.
 //! * `many_groups` — a thousand groups, and restarts.
 //! * `bootstraps` — bootstraps in the middle of which somebody dies.
 //! * `crowds` — large answers, and thousands of sessions that come back at once.
+//! * `deletions` — a keyspace that is deleted while a node is away.
 //! * `descriptors` — processes that may open few files.
 //! * `directories` — data directories that are taken away, or refuse.
 //! * `names` — peers whose names do not resolve.
@@ -21,8 +25,14 @@
 //! * `hostile_peers` — connections that pass for one of us.
 //! * `measurements` — what the load generator tells of runs that do not go well.
 //! * `open_loop` — the load generator at a given rate.
+//! * `studies` — its faults, threads, sweeps and pages.
 //! * `shards` — nodes with several cores each.
 //! * `space` — much data, small segments, checkpoints.
+//! * `replacing` — replicas that are replaced.
+//! * `streams` — nodes that get the state of the others.
+//! * `flips` — three nodes with a damaged byte each.
+//! * `older_disks` — a data directory that goes back in time.
+//! * `recovering` — groups that have lost their quorum for good.
 //! * `refusals` — hosts that are not fit, and operators who err.
 //! * `inspect` — the files of nodes that do not run, whole and damaged.
 //! * `sandbox` — a process without io_uring.
@@ -35,10 +45,13 @@ mod addresses;
 mod bootstraps;
 mod clocks;
 mod crowds;
+mod deletions;
 mod descriptors;
 mod dev;
 mod directories;
+mod events;
 mod failures;
+mod flips;
 mod formation;
 mod full_disk;
 mod half_open;
@@ -46,18 +59,26 @@ mod health;
 mod hostile_peers;
 mod inspect;
 mod keyed;
+mod lock_histories;
+mod locks;
+mod manual;
 mod many_groups;
 mod measurements;
 mod names;
+mod older_disks;
 mod open_loop;
 mod operators;
 mod other_sessions;
 mod pauses;
+mod recovering;
 mod refusals;
+mod replacing;
 mod rivals;
 mod sandbox;
 mod shards;
 mod space;
 mod starts;
 mod strangers;
+mod streams;
+mod studies;
 mod unread_output;

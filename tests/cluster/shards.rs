@@ -36,7 +36,6 @@ fn nodes_with_different_numbers_of_shards_serve_through_kills_and_clients_do_not
     for (node, shards) in cluster.nodes.iter().zip(SHARDS) {
         let status = node.status().expect("it answers");
         assert_eq!(status.shards.len(), shards);
-        assert_eq!(status.health, []);
         for group in &status.groups {
             let count = u16::try_from(shards).expect("few");
             assert_eq!(group.shard, group.group.shard(count), "{}", node.address());
@@ -47,6 +46,7 @@ fn nodes_with_different_numbers_of_shards_serve_through_kills_and_clients_do_not
     }
     // Operators connect without a shard's name, and what they ask counts, too; the load knows the map, whoever leads.
     assert!(hopped * 10 < requests, "{hopped} of {requests} hopped");
+    cluster.succeeds(&["health", "--wait"]);
     cluster.finish();
 }
 

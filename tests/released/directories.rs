@@ -170,8 +170,9 @@ impl Written {
 }
 
 /// The folders of what released versions wrote.
-fn formats() -> [PathBuf; 2] {
-    ["format-1", "format-2"].map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join(name))
+fn formats() -> [PathBuf; 3] {
+    ["format-1", "format-2", "format-3"]
+        .map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join(name))
 }
 
 /// Writes to the first group until its shard has no room for old entries, so that all of its groups make checkpoints.
@@ -233,7 +234,10 @@ fn a_cluster_of_each_format_that_was_killed_opens_whole() {
 /// checkpoint or from its birth.
 #[test]
 fn a_command_that_came_later_waits_until_the_cluster_is_raised() {
-    for (format, kept) in formats().iter().flat_map(|it| [(it, ONE), (it, THREE)]) {
+    for (format, kept) in formats()[..2]
+        .iter()
+        .flat_map(|it| [(it, ONE), (it, THREE)])
+    {
         let mut cluster = kept.cluster();
         let written = Written::read(format, kept.name);
         packed::unpack(&written.files, cluster.directory());
@@ -264,4 +268,11 @@ fn a_command_that_came_later_waits_until_the_cluster_is_raised() {
 fn files_that_are_made_today_open_whole() {
     let written = ONE.make(Version::Today, Version::Today);
     ONE.demand(Version::Today, &written);
+    // The folder of a new format is made in this way.
+    if let Some(folder) = std::env::var_os("MARGAY_TODAY_KEPT_IN") {
+        written.keep(Path::new(&folder), ONE.name);
+        THREE
+            .make(Version::Today, Version::Today)
+            .keep(Path::new(&folder), THREE.name);
+    }
 }

@@ -60,6 +60,8 @@ const CONFINED: [Confined; 13] = [
         word: "Instant::now",
         places: &[
             "src/runtime/clock.rs",
+            "src/machine/testing/law.rs",
+            "src/machine/tests/mistakes.rs",
             "src/client/examples/",
             "tests/cluster/",
             "tuning/bare_append/",
@@ -110,6 +112,7 @@ const CONFINED: [Confined; 13] = [
             "src/client/drivers/mod.rs",
             "src/client/examples/",
             "src/doors/",
+            "tests/authors.rs",
             "tests/template/",
         ],
         reason: "a shard never waits for another executor; the client has a driver for its users",

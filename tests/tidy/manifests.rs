@@ -79,7 +79,11 @@ fn no_std(source: &Source) -> Vec<Finding> {
 }
 
 /// Where a pure crate may name the standard library in production, and why.
-const STD_FILES: [(&str, &str); 2] = [
+const STD_FILES: [(&str, &str); 3] = [
+    (
+        "src/machine/testing/law.rs",
+        "the check for authors times `freeze`; behind the feature `std`",
+    ),
     (
         "src/machine/guard.rs",
         "catching the panic of a machine needs it; behind the feature `std`",

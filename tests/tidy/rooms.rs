@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 61] = [
+const ROOMS: [Room; 62] = [
     room("command", "arguments", &["verbs", "terminal"]),
     room("command", "verbs", &["cluster", "local", "terminal"]),
     room("command", "cluster", &["terminal"]),
@@ -62,10 +62,10 @@ const ROOMS: [Room; 61] = [
     room(
         "shard",
         "under_way",
-        &["watch", "requests", "links", "node"],
+        &["watch", "requests", "links", "disk", "node"],
     ),
     room("shard", "watch", &["disk"]),
-    room("shard", "schedule", &["disk"]),
+    room("shard", "schedule", &["links", "disk"]),
     room("shard", "requests", &["links"]),
     room("shard", "links", &["node"]),
     room("shard", "disk", &["node"]),
@@ -116,7 +116,11 @@ const ROOMS: [Room; 61] = [
         "host",
         &["interface", "sessions", "shared", "results", "entries", "*"],
     ),
-    room("machine", "interface", &["sessions", "*"]),
+    room(
+        "machine",
+        "interface",
+        &["sessions", "shared", "results", "entries", "*"],
+    ),
     room(
         "machine",
         "sessions",
@@ -129,6 +133,11 @@ const ROOMS: [Room; 61] = [
     room("storage/recovery", "reading", &[]),
     room("storage/recovery", "judging", &["reading"]),
     room("storage/recovery", "*", &["judging", "reading"]),
+    room(
+        "loadgen",
+        "studies",
+        &["run", "reports", "servers", "plan", "options", "*"],
+    ),
     room(
         "loadgen",
         "run",
@@ -146,10 +155,10 @@ const ROOMS: [Room; 61] = [
     room(
         "loadgen",
         "reports",
-        &["host", "latency", "plan", "options", "*"],
+        &["servers", "host", "latency", "plan", "options", "*"],
     ),
     room("loadgen", "checks", &["servers", "options", "*"]),
-    room("loadgen", "servers", &["options", "*"]),
+    room("loadgen", "servers", &["plan", "options", "*"]),
     room("loadgen", "host", &["latency", "options", "*"]),
     room("loadgen", "latency", &["plan"]),
     room("loadgen", "plan", &[]),
@@ -187,7 +196,7 @@ const WITHOUT_CIRCLES: [&str; 12] = [
 ];
 
 /// Files that are one idea, and may import each other: their names under `src`, and the idea.
-const ONE_IDEA: [(&str, &str, &str); 4] = [
+const ONE_IDEA: [(&str, &str, &str); 5] = [
     (
         "client/drivers/tokio/client",
         "client/drivers/tokio/session",
@@ -208,6 +217,11 @@ const ONE_IDEA: [(&str, &str, &str); 4] = [
         "resources/map",
         "resources/map/list",
         "a machine names its queries, and each reads its state",
+    ),
+    (
+        "resources/map",
+        "resources/map/watch",
+        "the machine lists its operations, and these read and change its state",
     ),
 ];
 

@@ -65,7 +65,15 @@ impl Cluster {
         Self::with_groups_on(groups, &[1, 1, 1])
     }
 
-    /// The same on nodes with so many shards each.
+    /// Three nodes, formed, with the keyspaces `kv` and `locks`. Their groups are 2 and 3.
+    pub(crate) fn with_ready_machines() -> Self {
+        let cluster = Self::with_groups(1);
+        cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+        cluster.succeeds(&["keyspace", "create", "locks", "--machine", "lock"]);
+        cluster
+    }
+
+    /// The same as [`Self::with_groups`], on nodes with so many shards each.
     pub(crate) fn with_groups_on(groups: u32, shards: &[usize]) -> Self {
         let cluster = Self::blank_with_shards(shards);
         cluster.form(groups, &cluster.endpoints());
@@ -104,9 +112,14 @@ impl Cluster {
 
     /// Runs an operator's command against the nodes.
     pub(crate) fn operator(&self, arguments: &[&str]) -> Output {
+        self.operator_within(arguments, "30s")
+    }
+
+    /// The same, with this timeout.
+    pub(crate) fn operator_within(&self, arguments: &[&str], timeout: &str) -> Output {
         let endpoints = self.endpoints().join(",");
         let mut command = margay(arguments);
-        command.args(["-e", &endpoints, "--timeout", "30s"]);
+        command.args(["-e", &endpoints, "--timeout", timeout]);
         command.output().expect("the binary was built")
     }
 

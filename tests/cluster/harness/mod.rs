@@ -31,6 +31,7 @@ mod port;
 mod raw_client;
 mod session_check;
 mod signs;
+mod verb;
 mod waiting;
 mod wire;
 
@@ -43,5 +44,6 @@ pub(crate) use node::{Node, margay, text};
 pub(crate) use port::Port;
 pub(crate) use raw_client::RawClient;
 pub(crate) use signs::{demand_hangup, demand_printed};
+pub(crate) use verb::Verb;
 pub(crate) use waiting::{PATIENCE, eventually, now, pass};
 pub(crate) use wire::Wire;

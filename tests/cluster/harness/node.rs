@@ -6,8 +6,8 @@
 use super::port::Port;
 use super::waiting::{eventually, now};
 use margay_client::operator;
-use margay_types::GroupId;
-use margay_wire::admin::{GroupStatus, Status, StatusRequest};
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{Formation, GroupStatus, Status, StatusRequest};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File, OpenOptions};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -140,6 +140,32 @@ impl Node {
     /// Its directory.
     pub(crate) fn data(&self) -> &Path {
         &self.data
+    }
+
+    /// The segments of its first log.
+    pub(crate) fn segments(&self) -> impl Iterator<Item = PathBuf> {
+        let files = fs::read_dir(self.data.join("log-0")).expect("its log");
+        let files = files.map(|file| file.expect("a file").path());
+        files.filter(|path| path.extension().is_some_and(|it| it == "segment"))
+    }
+
+    /// Copies its directory, while it does not run.
+    pub(crate) fn copy_data(&self) {
+        copy(&self.data, &self.data.with_extension("copy"));
+    }
+
+    /// Replaces its directory by that copy.
+    pub(crate) fn put_copy_back(&self) {
+        fs::remove_dir_all(&self.data).expect("it is ours");
+        copy(&self.data.with_extension("copy"), &self.data);
+    }
+
+    /// Its number in its cluster.
+    pub(crate) fn number(&self) -> NodeId {
+        match eventually("its status", || self.status()).formation {
+            Formation::Member { node, .. } => node,
+            Formation::Blank => panic!("{} belongs to no cluster", self.address()),
+        }
     }
 
     /// The number of its process.
@@ -290,6 +316,15 @@ impl Drop for Node {
             let _ = process.wait();
         }
     }
+}
+
+fn copy(from: &Path, to: &Path) {
+    let mut command = Command::new("cp");
+    let copied = command
+        .args(["-a", "--sparse=always"])
+        .args([from, to])
+        .status();
+    assert!(copied.expect("cp is there").success());
 }
 
 /// Any run of the binary, without variables that would change what it does.

@@ -1,0 +1,34 @@
+//! A keyspace is deleted while a node is away.
+
+use crate::harness::Cluster;
+
+/// Look at the numbers of replicas: each group lives on another shard of each node, and all shards must follow.
+#[test]
+fn a_deleted_keyspace_is_gone_on_every_shard_whoever_was_away() {
+    let mut cluster = Cluster::with_groups_on(5, &[2, 3, 2]);
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[1].kill();
+    cluster.succeeds(&["keyspace", "delete", "bench", "--yes"]);
+    cluster.nodes[1].start();
+    let alone = "HEALTHY  3 nodes, 1 group";
+    let healthy = cluster.succeeds(&["health", "--wait"]);
+    assert_eq!(healthy.trim_end(), alone);
+    for node in &mut cluster.nodes {
+        node.kill();
+    }
+    for node in &mut cluster.nodes {
+        node.start();
+    }
+    let healthy = cluster.succeeds(&["health", "--wait"]);
+    assert_eq!(healthy.trim_end(), alone);
+    let nodes = cluster.succeeds(&["node", "list", "-o", "json"]);
+    let nodes: serde_json::Value = serde_json::from_str(&nodes).expect("JSON");
+    for node in nodes["nodes"].as_array().expect("a list") {
+        assert_eq!(node["replicas"], 1, "{node}");
+    }
+    let create = ["keyspace", "create", "bench", "--machine", "bench"];
+    cluster.succeeds(&create);
+    cluster.succeeds(&["health", "--wait"]);
+    assert_eq!(cluster.groups()[0].number(), 6);
+    cluster.finish();
+}

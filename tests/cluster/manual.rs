@@ -1,0 +1,121 @@
+//! The programs that the manual quotes. They run against a real cluster.
+
+use crate::harness::{Cluster, PATIENCE};
+use margay_client::QueryLevel;
+use margay_client::resources::lock::{Acquire, Acquired, Holder, Locks, Release};
+use margay_client::resources::map::{Change, Delete, Get, Map, Put, Reach, Watch};
+use margay_client::sync::Client;
+use std::error::Error;
+use std::time::Duration;
+
+/// The chapters that quote this file.
+const CHAPTERS: [&str; 3] = [
+    include_str!("../../src/manual/changing.md"),
+    include_str!("../../src/manual/clients.md"),
+    include_str!("../../src/manual/ready.md"),
+];
+
+fn greet(addresses: &str) -> Result<(), Box<dyn Error>> {
+    let client = Client::connect(addresses)?.within(Duration::from_secs(30));
+    let (key, value) = (b"greeting", b"hello");
+    let session = client.keyspace::<Map>("kv")?.of(key);
+    // The first `?` is for the call, the second for a map that is full.
+    session.call(&Put { key, value })??;
+    let answer = session.ask(&Get { key }, QueryLevel::Linearizable)?;
+    assert_eq!(answer.value()?.ok_or("no such key")?.value, value);
+    client.close()?;
+    Ok(())
+}
+
+fn announce(writer: &Client, reader: &Client) -> Result<(), Box<dyn Error>> {
+    let (key, value, reach) = (b"mode", b"read-only", Reach::Key);
+    let listening = reader.keyspace::<Map>("kv")?.of(key);
+    let mut events = listening.events()?;
+    listening.call(&Watch { key, reach })??;
+
+    let writing = writer.keyspace::<Map>("kv")?.of(key);
+    let delivered = writing.call_linearizable(&Put { key, value })?;
+    if !delivered.is_received_by_all {
+        eprintln!("the mode is set, but a reader may not know it yet");
+    }
+
+    let change = events.next_within(Duration::from_secs(30))?;
+    assert_eq!(change.version(), delivered.output?.version);
+    Ok(())
+}
+
+fn follow(client: &Client) -> Result<(), Box<dyn Error>> {
+    let (key, reach) = (b"jobs/", Reach::Prefix);
+    let session = client.session::<Map>("kv")?; // all keys are in one group
+    let mut events = session.events()?;
+    let begin = session.call(&Watch { key, reach })??;
+
+    let (key, value) = (b"jobs/1", b"build");
+    session.call(&Put { key, value })??;
+    session.call(&Delete { key })?;
+
+    let first = events.next_within(Duration::from_secs(30))?;
+    let second = events.next_within(Duration::from_secs(30))?;
+    assert!(matches!(first, Change::Put { version, .. } if version > begin));
+    assert!(matches!(second, Change::Deleted { .. }));
+    Ok(())
+}
+
+fn with_lock(client: &Client, work: impl FnOnce(u64)) -> Result<(), Box<dyn Error>> {
+    let (name, wait) = ("nightly", None);
+    let session = client.keyspace::<Locks>("locks")?.of(name);
+    let (acquired, mut events) = session.call_and_listen(&Acquire { name, wait })?;
+    let (Acquired::Granted { fence } | Acquired::Queued { fence }) = acquired else {
+        return Err("the request was refused".into());
+    };
+    if let Err(error) = events.until(Duration::from_secs(20), |it| it.fence == fence) {
+        session.call(&Release { fence })?;
+        return Err(error.into());
+    }
+    work(fence);
+    if !session.call(&Release { fence })? {
+        return Err("the lock was lost during the work".into());
+    }
+    Ok(())
+}
+
+margay_machine::wire_snapshot! { published_bytes_stay for Locks {
+    command Release { fence: 7 } => "2: 07";
+    query Holder { name: "a" } => "1: 01 61";
+    value Acquired::Granted { fence: 7 } => "00 07";
+} }
+
+#[test]
+fn the_programs_of_the_manual_run() -> Result<(), Box<dyn Error>> {
+    let cluster = Cluster::with_groups(1);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    cluster.succeeds(&["keyspace", "create", "locks", "--machine", "lock"]);
+    cluster.succeeds(&["health", "--wait"]);
+    let addresses = cluster.endpoints().join(",");
+    greet(&addresses)?;
+    let one = Client::connect(&addresses)?.within(PATIENCE);
+    let other = Client::connect(&addresses)?.within(PATIENCE);
+    announce(&one, &other)?;
+    follow(&one)?;
+    let mut fences = Vec::new();
+    with_lock(&one, |fence| fences.push(fence))?;
+    with_lock(&other, |fence| fences.push(fence))?;
+    assert!(fences[0] < fences[1], "{fences:?}");
+    one.close()?;
+    other.close()?;
+    cluster.finish();
+    Ok(())
+}
+
+#[test]
+fn the_manual_quotes_these_programs_as_they_are() {
+    let source = include_str!("manual.rs");
+    for chapter in CHAPTERS {
+        let blocks: Vec<&str> = chapter.split("```rust,ignore").skip(1).collect();
+        assert!(!blocks.is_empty(), "{:?}", chapter.lines().next());
+        for block in blocks {
+            let (quoted, _) = block.split_once("```").expect("a block ends");
+            assert!(source.contains(quoted), "this file lacks:{quoted}");
+        }
+    }
+}

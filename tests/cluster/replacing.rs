@@ -1,0 +1,119 @@
+//! An operator replaces replicas while clients write.
+
+use crate::harness::{Cluster, Load, Node, Shape, eventually, margay, replica};
+use margay_types::ReplicaNumber;
+use margay_wire::admin::Formation;
+use serde_json::Value;
+
+fn json(printed: &[u8]) -> Value {
+    serde_json::from_slice(printed).expect("JSON")
+}
+
+/// The number of a node in its cluster.
+fn number(node: &Node) -> String {
+    match node.status().expect("it answers").formation {
+        Formation::Member { node, .. } => node.to_string(),
+        Formation::Blank => panic!("it belongs to a cluster"),
+    }
+}
+
+/// The command is repeated with the number of the old replica: then it waits for the end, and begins nothing new.
+#[test]
+fn a_replica_is_replaced_under_load_and_a_repeated_command_waits_for_it() {
+    let mut cluster = Cluster::with_groups(1);
+    let group = cluster.groups()[0];
+    let mut load = Load::start(&cluster, Shape::default());
+    load.advance(200);
+    let node = number(&cluster.nodes[1]);
+    let replace = ["group", "replace", "1", "--node", &node, "-o", "json"];
+    let planned = cluster.operator(&[&replace[..], &["--dry-run"]].concat());
+    let planned = json(&planned.stdout);
+    assert_eq!(
+        (&planned["state"], &planned["new"]),
+        (&"possible".into(), &4.into())
+    );
+    let old = planned["old"].to_string();
+    for _ in 0..2 {
+        let repeated = [&replace[..], &["--replica", &old]].concat();
+        let done = json(cluster.succeeds(&repeated).as_bytes());
+        assert_eq!((&done["state"], &done["new"]), (&"done".into(), &4.into()));
+    }
+    load.advance(200);
+    let found = replica(&cluster.nodes[1], group).expect("it answers");
+    assert_eq!(found.replica, ReplicaNumber::new(4));
+    cluster.nodes[1].kill();
+    load.advance(200);
+    cluster.nodes[1].start();
+    cluster.succeeds(&["health", "--wait"]);
+    load.finish();
+    cluster.finish();
+}
+
+/// Look at the lost node when it comes back: nobody lets it in, and nothing of it counts.
+#[test]
+fn a_blank_node_takes_the_place_of_one_that_is_lost() {
+    let mut cluster = Cluster::with_groups(2);
+    let mut load = Load::start(&cluster, Shape::default());
+    load.advance(100);
+    let lost = number(&cluster.nodes[1]);
+    let new = cluster.stranger("new");
+    let address = new.address();
+    let replace = ["node", "replace", &lost, &address];
+    let alive = cluster.operator(&replace);
+    assert_ne!(alive.status.code(), Some(0), "{alive:?}");
+    let mut old = std::mem::replace(&mut cluster.nodes[1], new);
+    cluster.nodes[1].start();
+    let refused = cluster.operator(&replace);
+    assert_eq!(refused.status.code(), Some(5), "it runs: {refused:?}");
+    old.kill();
+    load.advance(100);
+    let planned = cluster.succeeds(&[&replace[..], &["--dry-run"]].concat());
+    assert!(planned.contains("3 of 3 groups"), "{planned}");
+    for _ in 0..2 {
+        let done = cluster.succeeds(&replace);
+        assert!(
+            done.contains(&format!("node {lost} is {address} now")),
+            "{done}"
+        );
+    }
+    old.begin();
+    load.advance(200);
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[0].kill();
+    load.advance(200);
+    cluster.nodes[0].start();
+    cluster.succeeds(&["health", "--wait"]);
+    load.finish();
+    old.kill();
+    cluster.finish();
+}
+
+/// The node of the new replica is away. Look at what the operator is told, and that the group does the rest by itself.
+#[test]
+fn a_replacement_that_nobody_waits_for_ends_when_the_node_is_back() {
+    let mut cluster = Cluster::with_groups(1);
+    let group = cluster.groups()[0];
+    let (other, node) = (number(&cluster.nodes[0]), number(&cluster.nodes[2]));
+    cluster.nodes[2].kill();
+    let endpoints = cluster.endpoints().join(",");
+    let replace = ["group", "replace", "1", "--node", &node, "-e", &endpoints];
+    let left = eventually("a replacement that waits", || {
+        let mut replace = margay(&replace);
+        let output = replace.args(["--timeout", "1s"]).output();
+        let output = output.expect("the binary was built");
+        let is_it = output.status.code() == Some(6);
+        is_it.then_some(output.clone()).ok_or(output)
+    });
+    let said = String::from_utf8_lossy(&left.stderr).into_owned();
+    assert!(said.contains("waiting until its node runs"), "{said}");
+    let refused = cluster.operator(&["group", "replace", "1", "--node", &other]);
+    assert_eq!(refused.status.code(), Some(5), "{refused:?}");
+    let told = cluster.operator(&["health"]);
+    let told = String::from_utf8_lossy(&told.stdout).into_owned();
+    assert!(told.contains("M219"), "{told}");
+    cluster.nodes[2].start();
+    cluster.succeeds(&["health", "--wait"]);
+    let found = replica(&cluster.nodes[2], group).expect("it answers");
+    assert_eq!(found.replica, ReplicaNumber::new(4));
+    cluster.finish();
+}

@@ -8,6 +8,7 @@ import json
 import math
 import os
 import random
+import shutil
 import signal
 import socket
 import subprocess
@@ -115,6 +116,15 @@ class Node:
     def resident_bytes(self):
         return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * PAGE_BYTES
 
+    def disk_bytes(self):
+        """What its files take on the disk. `du` passes over segments that are deleted meanwhile."""
+        return int(subprocess.run(["du", "-s", "-B1", self.data], capture_output=True, text=True).stdout.split()[0])
+
+    def wipe(self):
+        """Makes a blank node of one that does not run."""
+        shutil.rmtree(self.data)
+        run_to_end([self.margay, "format", "--data", self.data])
+
     def stop(self):
         if self.process is None:
             return
@@ -184,6 +194,26 @@ class Cluster:
     def start_load(self, arguments):
         return subprocess.Popen(self.load_command(arguments), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
+    def ask(self, *arguments):
+        """The exit code of an operator's command, and what it printed."""
+        done = subprocess.run([self.margay, *arguments, "-e", self.endpoints, "-o", "json"], capture_output=True,
+                              text=True, timeout=STEP_SECONDS_MAX)
+        return done.returncode, done.stdout + done.stderr
+
+    def replace(self, blank, seconds_max):
+        """Puts a blank node in the place of the lost one at its address; the seconds until it is whole."""
+        time.sleep(1)  # until it listens
+        begun = time.monotonic()
+        while True:
+            code, said = self.ask("node", "replace", blank.address, blank.address, "--timeout", "60s")
+            seconds = time.monotonic() - begun
+            if code == 0:
+                return seconds
+            print(f"    after {seconds:.0f} s: {' '.join(said.split())[-300:]}", flush=True)
+            if seconds > seconds_max:
+                sys.exit(f"{blank.name} is not whole after {seconds_max} s")
+            time.sleep(0.5)
+
     def overview(self):
         """What the nodes say of themselves, as `status` prints it; nothing when nobody answers."""
         done = subprocess.run([self.margay, "status", "-e", self.endpoints, "-o", "json", "--timeout", "5s"],
@@ -215,6 +245,12 @@ def started_at(directory, kind="write"):
         if line.startswith("#[StartTime:"):
             return float(line.split(":")[1].split()[0])
     sys.exit(f"{directory} does not say when it was started")
+
+
+def by_quarters(samples):
+    """The greatest sample of each quarter."""
+    quarter = len(samples) // 4
+    return [max(samples[at * quarter:(at + 1) * quarter]) for at in range(4)]
 
 
 def mib(number):

@@ -22,15 +22,10 @@ import time
 from pathlib import Path
 from statistics import median
 
-from cluster import Cluster, ended, keep, mib, parser_of, run_to_end
+from cluster import Cluster, by_quarters, ended, keep, mib, parser_of, run_to_end
 
 WAIT_SECONDS_MAX = 60
 IDLE_SECONDS = 30
-
-
-def disk_bytes(folder):
-    """Bytes that its files take on the disk."""
-    return sum(path.stat().st_blocks * 512 for path in folder.rglob("*") if path.is_file())
 
 
 def until(what, ask):
@@ -56,12 +51,9 @@ def memory(options, cluster):
     while running.poll() is None and len(samples) < seconds + 30:
         time.sleep(1)
         samples.append(([mib(node.resident_bytes()) for node in cluster.nodes],
-                        [mib(disk_bytes(node.data)) for node in cluster.nodes]))
+                        [mib(node.disk_bytes()) for node in cluster.nodes]))
     report = ended(running, "the load")
-    quarter = len(samples) // 4
-    quarters = [samples[at * quarter:(at + 1) * quarter] for at in range(4)]
-    resident = [max(max(sample[0]) for sample in part) for part in quarters]
-    disk = [max(max(sample[1]) for sample in part) for part in quarters]
+    resident, disk = (by_quarters([max(sample[kind]) for sample in samples]) for kind in (0, 1))
     print(f"memory    {report['operations']['write']['per_s']:,.0f}/s for {seconds:.0f} s: largest node at most "
           + ", ".join(f"{number:,.0f}" for number in resident) + " MiB in the four quarters", flush=True)
     print("disk      fullest node at most " + ", ".join(f"{number:,.0f}" for number in disk) + " MiB", flush=True)

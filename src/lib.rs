@@ -37,3 +37,13 @@ pub use server::Server;
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// The machines of the manual run. Its clients need a server: see `tests/cluster/manual.rs`.
+#[cfg(doctest)]
+#[doc = include_str!("manual/machines.md")]
+struct MachinesChapter;
+
+/// The manual's machine with two versions runs.
+#[cfg(doctest)]
+#[doc = include_str!("manual/changing.md")]
+struct ChangingChapter;

@@ -111,7 +111,8 @@ fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option
         }
     };
     let lock = lock.file().ok()?;
-    let watch = DirectoryWatch::start(data, lock, give_up).ok()?;
+    let log_count = u32::try_from(shards.numbers().count()).ok()?;
+    let watch = DirectoryWatch::start(data, lock, log_count, give_up).ok()?;
     let begin = watch.beginning();
     // Nothing else is in a mailbox of a shard that has just been started.
     let _ = shards.visit(ShardId::FIRST, Box::new(move |_| begin()));

@@ -1,7 +1,9 @@
 //! A data directory that is taken from under a running node, or that refuses what a node needs: the node ends with the
 //! place and the remedy, and what it had acknowledged is on the others.
 
-use crate::harness::{Cluster, Load, Node, Shape, after, is_root, margay, name_spaces, skip, text};
+use crate::harness::{
+    Cluster, Load, Node, Shape, after, eventually, is_root, margay, name_spaces, skip, text,
+};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
@@ -37,20 +39,22 @@ fn demand(output: &Output, exit: i32, words: &[&str]) {
     }
 }
 
+/// Removes a folder of a running node, which may create a spare segment in it meanwhile.
+fn remove(folder: &Path) {
+    eventually("an empty folder", || fs::remove_dir_all(folder));
+}
+
 /// What is done to a directory, and what the node misses first: nothing certain where files go one by one, for the node
 /// may look in between.
 type Harm = (fn(&Path), &'static str);
 
 const HARMS: [Harm; 4] = [
-    (|data| fs::remove_dir_all(data).expect("it is ours"), ""),
+    (remove, ""),
     (
         |data| fs::rename(data, data.with_extension("moved")).expect("it is ours"),
         "lock",
     ),
-    (
-        |data| fs::remove_dir_all(data.join("log-0")).expect("it is ours"),
-        "log-0",
-    ),
+    (|data| remove(&data.join("log-0")), "log-0"),
     (
         |data| fs::remove_file(data.join("manifest.a")).expect("it is ours"),
         "manifest.a",
@@ -82,7 +86,7 @@ fn a_member_whose_directory_is_deleted_stops_and_the_others_have_everything() {
     let leader = cluster.leader(group);
     let node = &mut cluster.nodes[leader];
     let data = node.data().to_owned();
-    fs::remove_dir_all(&data).expect("it is ours");
+    remove(&data);
     demand_end(node, 22, &["M203", text(&data)]);
     demand(&run(node), 3, &["M111", text(node.data())]);
     assert_ne!(cluster.leader(group), leader);

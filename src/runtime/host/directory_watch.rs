@@ -13,9 +13,9 @@
 //! are not looked at: recovery names one that is missing. An error that does not say that something is gone, such as
 //! one of the disk, says nothing here.
 
-use crate::storage::log_manifest::LOG_DIRECTORY_PREFIX;
 use crate::storage::manifest;
-use rustix::fs::{CWD, Dir, Mode, OFlags, Stat, fstat, openat, stat};
+use crate::storage::segment::log_directory;
+use rustix::fs::{Stat, fstat, stat};
 use rustix::io::Errno;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -41,13 +41,14 @@ pub(crate) struct DirectoryWatch {
 
 impl DirectoryWatch {
     /// Starts a thread that begins to look when told to, and calls `on_missing` once, with what is missing. `lock` is
-    /// the locked file.
+    /// the locked file, and each of `log_count` shards has a log.
     ///
     /// # Errors
     /// When the kernel refuses a thread.
     pub(crate) fn start(
         directory: &Path,
         lock: OwnedFd,
+        log_count: u32,
         on_missing: impl FnOnce(&Path) + Send + 'static,
     ) -> io::Result<Self> {
         let directory = directory.to_owned();
@@ -55,7 +56,10 @@ impl DirectoryWatch {
         let thread = std::thread::Builder::new()
             .name("watch".to_owned())
             .spawn(move || {
-                let missing = watch(&directory, &lock, &told)?;
+                let Ok(Word::Begin) = told.recv() else {
+                    return None;
+                };
+                let missing = watch(&Expected::find(&directory, &lock, log_count), &told)?;
                 on_missing(&missing);
                 Some(missing)
             })?;
@@ -80,12 +84,7 @@ impl DirectoryWatch {
 }
 
 /// Checks the directory until something is missing, or until the watch is stopped.
-fn watch(directory: &Path, lock: &OwnedFd, told: &Receiver<Word>) -> Option<PathBuf> {
-    match told.recv() {
-        Ok(Word::Begin) => {}
-        Ok(Word::End) | Err(_) => return None,
-    }
-    let expected = Expected::find(directory, lock);
+fn watch(expected: &Expected, told: &Receiver<Word>) -> Option<PathBuf> {
     let mut is_over = false;
     loop {
         // Also when the node ends: a log that could not make a file may have noticed it first.
@@ -112,8 +111,8 @@ struct Expected {
 }
 
 impl Expected {
-    /// The files that a running node needs.
-    fn find(directory: &Path, lock: &OwnedFd) -> Self {
+    /// The files that a running node needs. It may serve already, so some of them may be gone by now.
+    fn find(directory: &Path, lock: &OwnedFd, log_count: u32) -> Self {
         let mut expected = Self {
             same: Vec::new(),
             there: manifest::FILE_NAMES
@@ -124,10 +123,10 @@ impl Expected {
             let path = directory.join(super::directory_lock::FILE_NAME);
             expected.same.push((path, identity(&found)));
         }
-        for log in logs(directory).unwrap_or_default() {
+        for log in (0..log_count).map(|id| log_directory(directory, id)) {
+            let manifests = manifest::FILE_NAMES.map(|name| log.join(name));
+            expected.there.extend(manifests);
             if let Ok(found) = stat(&log) {
-                let manifests = manifest::FILE_NAMES.map(|name| log.join(name));
-                expected.there.extend(manifests);
                 expected.same.push((log, identity(&found)));
             }
         }
@@ -154,20 +153,6 @@ fn says_gone(error: Errno) -> bool {
     matches!(error, Errno::NOENT | Errno::NOTDIR)
 }
 
-fn logs(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let opened = openat(CWD, directory, flags, Mode::empty())?;
-    let mut logs = Vec::new();
-    for entry in Dir::read_from(&opened)? {
-        if let Ok(name) = entry?.file_name().to_str()
-            && name.starts_with(LOG_DIRECTORY_PREFIX)
-        {
-            logs.push(directory.join(name));
-        }
-    }
-    Ok(logs)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -190,7 +175,7 @@ mod tests {
     /// What is missing after `harm`.
     fn missing_after(harm: impl FnOnce(&Path)) -> Option<String> {
         let (directory, lock) = node();
-        let expected = Expected::find(directory.path(), &lock.file().unwrap());
+        let expected = Expected::find(directory.path(), &lock.file().unwrap(), 1);
         assert_eq!(expected.missing(), None);
         harm(directory.path());
         let missing = expected.missing()?;
@@ -224,6 +209,15 @@ mod tests {
     }
 
     #[test]
+    fn a_log_that_is_gone_before_the_first_look_is_missed() {
+        let (directory, lock) = node();
+        let log = directory.path().join("log-0");
+        fs::remove_dir_all(&log).unwrap();
+        let expected = Expected::find(directory.path(), &lock.file().unwrap(), 1);
+        assert_eq!(expected.missing(), Some(log.join("manifest.a")));
+    }
+
+    #[test]
     fn what_a_node_writes_and_removes_itself_is_not_missed() {
         let missing = missing_after(|data| {
             fs::write(data.join("log-0/segment-1"), "").unwrap();
@@ -237,7 +231,7 @@ mod tests {
     fn a_watch_that_was_never_begun_ends_when_it_is_told() {
         let (directory, lock) = node();
         let file = lock.file().unwrap();
-        let watch = DirectoryWatch::start(directory.path(), file, |_| unreachable!()).unwrap();
+        let watch = DirectoryWatch::start(directory.path(), file, 1, |_| unreachable!()).unwrap();
         fs::remove_dir_all(directory.path()).unwrap();
         assert_eq!(watch.finish(), None);
     }

@@ -8,14 +8,14 @@
 //! The node promises nothing before the restart batch of a log is durable. `recover` ends with that batch.
 
 use crate::shard::disk::recovery::{RecoveredReplicas, ReplicaError};
-use crate::storage::log_manifest::LOG_DIRECTORY_PREFIX;
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::node_manifest::{LogEntry, NodeManifest};
 use crate::storage::recovery::{self, Peers, RecoveryError, RecoveryOptions};
+use crate::storage::segment::log_directory;
 use crate::storage::{Disk, Log, LogOptions, StorageError, format_log};
 use margay_types::{ProcessLife, ShardId};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Why a node cannot start from a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -133,11 +133,6 @@ pub async fn boot<D: Disk>(
         manifest,
         manifest_files: files,
     })
-}
-
-/// The directory of a log is named after the log's number, which is also the number of its shard.
-fn log_directory(data: &Path, id: u32) -> PathBuf {
-    data.join(format!("{LOG_DIRECTORY_PREFIX}{id}"))
 }
 
 /// The id that the log writes into all its headers. The log's number would identify it as well, but clients could then

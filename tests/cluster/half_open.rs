@@ -125,7 +125,14 @@ fn a_peer_whose_process_stands_still_is_named_as_one_that_does_not_read() {
     };
     let mut load = Load::start(&cluster, large);
     load.advance(300);
-    cluster.nodes[2].freeze();
+    // A follower that is behind may have read all that leaders send without an acknowledgement. Then only heartbeats
+    // would follow, which do not fill its buffer.
+    load.hold(|| {
+        for group in cluster.groups() {
+            cluster.demand_agreement(group);
+        }
+        cluster.nodes[2].freeze();
+    });
     let deaf = format!("peer {}", cluster.nodes[2].address());
     eventually("a line about the node that does not read", || {
         let mut printed = cluster.nodes[..2].iter().map(Node::printed);

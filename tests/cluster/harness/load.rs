@@ -51,6 +51,7 @@ impl Default for Shape {
 #[derive(Debug, Default)]
 struct Shared {
     answered: AtomicU64,
+    is_held: AtomicBool,
     is_stopped: AtomicBool,
 }
 
@@ -92,6 +93,13 @@ impl Load {
             let answered = self.answered();
             (answered >= wanted).then_some(()).ok_or(answered)
         });
+    }
+
+    /// Issues no new commands while `meanwhile` runs.
+    pub(crate) fn hold(&self, meanwhile: impl FnOnce()) {
+        self.shared.is_held.store(true, Ordering::Relaxed);
+        meanwhile();
+        self.shared.is_held.store(false, Ordering::Relaxed);
     }
 
     /// Waits for what is under way, checks the whole, and gives how many commands that were.
@@ -153,7 +161,9 @@ impl Worker {
     /// Writes until it is stopped, then waits for what is under way.
     fn write(&mut self, shared: &Shared) {
         while !shared.is_stopped.load(Ordering::Relaxed) {
-            self.submit();
+            if !shared.is_held.load(Ordering::Relaxed) {
+                self.submit();
+            }
             self.turn(u64::MAX);
             self.take_answers(shared);
         }

@@ -12,6 +12,7 @@
 mod cluster;
 mod keyspaces;
 #[path = "../../cluster/harness/load.rs"]
+#[allow(dead_code, reason = "other tests need more of it")]
 mod load;
 mod node;
 #[path = "../../../src/testing/port.rs"]

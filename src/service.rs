@@ -252,6 +252,7 @@ fn storage_code(error: &StorageError) -> Code {
         StorageError::Manifest { .. } => Code::DirectoryFailed,
         StorageError::Write { .. }
         | StorageError::Io { .. }
+        | StorageError::Unreadable { .. }
         | StorageError::OutOfRoom
         | StorageError::Segment { .. }
         | StorageError::Record { .. }

@@ -76,6 +76,16 @@ pub enum StorageError {
         /// Why the record cannot be used.
         cause: RecordError,
     },
+    /// The device cannot read a part of a segment. Treat this as damage.
+    #[error("cannot read segment {segment} at offset {offset_bytes}: {cause}")]
+    Unreadable {
+        /// Number of the segment.
+        segment: u32,
+        /// Offset in the segment at which the read began.
+        offset_bytes: u64,
+        /// The error from the device.
+        cause: Arc<io::Error>,
+    },
     /// The index of the log points to a place with another record. Treat this as damage.
     #[error("entry {index} of group {group} is not in segment {segment} at offset {offset_bytes}")]
     Misplaced {
@@ -116,6 +126,7 @@ impl StorageError {
             Self::Segment { segment, .. }
             | Self::Record { segment, .. }
             | Self::Misplaced { segment, .. } => Some(*segment),
+            Self::Unreadable { segment, .. } => (!self.is_given_up()).then_some(*segment),
             Self::Write { .. }
             | Self::Io { .. }
             | Self::OutOfRoom
@@ -128,7 +139,9 @@ impl StorageError {
     #[must_use]
     pub fn is_given_up(&self) -> bool {
         match self {
-            Self::Io { cause, .. } => cause.raw_os_error() == Some(libc::ECANCELED),
+            Self::Io { cause, .. } | Self::Unreadable { cause, .. } => {
+                cause.raw_os_error() == Some(libc::ECANCELED)
+            }
             Self::Write { .. }
             | Self::OutOfRoom
             | Self::Manifest { .. }

@@ -17,6 +17,8 @@ mod model;
 #[cfg(feature = "mutants")]
 #[path = "mutants.rs"]
 mod mutants;
+#[path = "rare_damage.rs"]
+mod rare_damage;
 #[path = "remains.rs"]
 mod remains;
 #[path = "space.rs"]

@@ -129,6 +129,13 @@ impl<D: Disk> Log<D> {
         configuration: Index,
         write: WriteId,
     ) -> Result<Sequence, StorageError> {
+        let from = pointer.at.index.next();
+        if pointer.tail == Tail::Cut && self.last(group).index >= from {
+            // The pointer says so, too. But once a later one has taken its place, damage in it is ignored.
+            let own = OwnRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
+            self.append_own(own, &[], Waiter::Nobody)?;
+            self.keep_dead();
+        }
         let pointer = CheckpointPointer {
             // Behind every batch with an entry that the state replaces.
             first_origin: self.next_sequence,

@@ -18,12 +18,10 @@ use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::payload::{ChunkHeader, Created};
 use crate::storage::format::record::{RecordError, RecordKind, RecordView};
-use crate::storage::format::segment::segment_path;
 use crate::storage::log::Log;
 use crate::storage::memory::index::IndexItem;
 use margay_types::{GroupId, Index};
 use std::collections::VecDeque;
-use std::path::Path;
 use std::rc::Rc;
 
 /// Entries read from disk: whole records in index order.
@@ -55,11 +53,13 @@ impl<F> Span<F> {
         let (result, block) = disk
             .read(&self.file, start, Block::for_reading(wanted))
             .await;
-        let path = || segment_path(Path::new(""), self.segment);
-        let read = result.map_err(|error| StorageError::io("read", &path(), error))?;
-        if read < wanted {
-            let short = std::io::ErrorKind::UnexpectedEof.into();
-            return Err(StorageError::io("read", &path(), short));
+        let unreadable = |cause: std::io::Error| StorageError::Unreadable {
+            segment: self.segment,
+            offset_bytes: start,
+            cause: cause.into(),
+        };
+        if result.map_err(unreadable)? < wanted {
+            return Err(unreadable(std::io::ErrorKind::UnexpectedEof.into()));
         }
         let skipped = u64::from(self.offset) - start;
         Ok((

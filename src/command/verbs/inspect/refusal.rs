@@ -93,6 +93,7 @@ pub(super) fn unreadable(directory: &Path, error: &StorageError) -> Failure {
         } => newer(directory, *found, *known),
         StorageError::Write { .. }
         | StorageError::Io { .. }
+        | StorageError::Unreadable { .. }
         | StorageError::OutOfRoom
         | StorageError::Manifest { .. }
         | StorageError::Segment { .. }

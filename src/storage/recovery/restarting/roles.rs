@@ -150,7 +150,8 @@ pub(crate) fn assign(chain: &Chain, live: &[LiveSegment]) -> Roles {
         };
         let span = spans.remove(&entry.name);
         match span.map(|span| span.widened(entry.full)) {
-            Some(span) if span.is_kept => {
+            // The records of a batch with a bad header or directory may all be good, and in use.
+            Some(span) if span.is_kept || segment.look == Look::Written => {
                 roles
                     .used
                     .push((entry.name, span.first, span.last, span.last_hash));

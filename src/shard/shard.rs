@@ -100,6 +100,8 @@ pub struct Shard<S: Seams> {
     pub(crate) created_here: (Index, Rc<[(GroupId, Index)]>),
     /// The nodes with another data directory than at first, from group 0 and from peers that know more of it.
     pub(crate) places: Vec<Placed>,
+    /// Places that the manifest does not have yet, encoded.
+    pub(crate) places_to_keep: Option<Vec<u8>>,
     /// Ticks of this turn that the groups have not received yet.
     pub(crate) ticks_to_tell: u64,
     /// Group 0 has applied entries in this turn and may have created groups.
@@ -157,6 +159,7 @@ impl<S: Seams> Shard<S> {
             laggards: Laggards::default(),
             created_here: Default::default(),
             places: Vec::new(),
+            places_to_keep: None,
             ticks_to_tell: 0,
             // The first turn learns the versions and continues births. The log writes nothing before that.
             is_system_served: true,
@@ -173,7 +176,7 @@ impl<S: Seams> Shard<S> {
         shard.tell_siblings(|| Word::Ready);
         shard.follow_format();
         shard.adopt_founding();
-        shard.keep_genesis();
+        shard.keep_nodes();
         shard.update_peers();
         shard
     }
@@ -464,10 +467,10 @@ impl<S: Seams> Shard<S> {
                 None => return,
             },
         };
-        for placed in &self.places {
+        for placed in self.known_places() {
             let mut known = nodes.iter_mut();
             if let Some(node) = known.find(|node| node.node == placed.node.node) {
-                *node = placed.node.clone();
+                *node = placed.node;
             }
         }
         let own = nodes.iter().find(|node| node.node == self.manifest.node);

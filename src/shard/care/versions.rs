@@ -110,6 +110,9 @@ impl<S: Seams> Shard<S> {
         {
             manifest.genesis = genesis;
         }
+        if let Some(places) = self.places_to_keep.take() {
+            manifest.places = places;
+        }
         let inbox = self.means.cold.clone();
         self.means.log.disk().clone().spawn(Box::pin(async move {
             let result = files.replace(manifest.encode()).await;
@@ -144,11 +147,11 @@ impl<S: Seams> Shard<S> {
         genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
     }
 
-    /// A process of before did not write the genesis into the manifest.
-    pub(crate) fn keep_genesis(&mut self) {
-        let is_missing = self.manifest.genesis.is_empty() && self.genesis_known().is_some();
-        if is_missing
-            && self.means.format.knows(Rules::HEALING)
+    /// Writes the manifest if it lacks something that the node needs to find its peers without group 0.
+    pub(crate) fn keep_nodes(&mut self) {
+        let lacks_genesis = || self.manifest.genesis.is_empty() && self.genesis_known().is_some();
+        if self.means.format.knows(Rules::HEALING)
+            && (self.places_to_keep.is_some() || lacks_genesis())
             && let Some(files) = self.manifest_files.take()
         {
             self.write_manifest(files, self.manifest.clone());

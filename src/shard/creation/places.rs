@@ -141,8 +141,33 @@ impl<S: Seams> Shard<S> {
         if self.rules() < Rules::HEALING || applied < self.manifest.created_up_to {
             return;
         }
-        let places = self.ask_system(&Places).unwrap_or_default();
+        let Ok(places) = self.ask_system(&Places) else {
+            return;
+        };
+        let kept = self.kept_places();
+        if kept != places && kept.iter().all(|placed| placed.since <= applied) {
+            let encoded = postcard::to_allocvec(&places).ok();
+            let bytes_max = self.manifest.places_bytes_max();
+            self.places_to_keep = encoded.filter(|bytes| bytes.len() <= bytes_max);
+        }
         self.follow_places(places);
+    }
+
+    /// The places in the manifest.
+    fn kept_places(&self) -> Vec<Placed> {
+        postcard::from_bytes(&self.manifest.places).unwrap_or_default()
+    }
+
+    /// All places, oldest first. Those of the manifest count until group 0 has come that far on this node.
+    pub(crate) fn known_places(&self) -> Vec<Placed> {
+        let system = self.groups.get(&GroupId::SYSTEM);
+        let serving = system.filter(|system| system.stopped.is_none());
+        let applied = serving.map_or(Index::ZERO, |system| system.host.applied_index());
+        let mut places = self.kept_places();
+        places.retain(|placed| placed.since > applied);
+        places.extend_from_slice(&self.places);
+        places.sort_by_key(|placed| placed.since);
+        places
     }
 
     /// A peer knows which nodes have another data directory. It may be ahead of group 0 here.

@@ -60,6 +60,7 @@ impl<S: Seams> Shard<S> {
         self.look_at_room_left();
         self.look_at_laggards();
         self.plead();
+        self.keep_nodes();
         self.look_at_segments();
         let holders = self.holders();
         let mut groups = self.means.upkeep.take_all();

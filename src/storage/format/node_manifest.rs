@@ -5,15 +5,18 @@
 //!  32 process life u64                       40 placement epoch u64
 //!  48 greatest election timeout ever reported, in ticks, u32    52 node id u16   54 shard count u16
 //!  56 index of group 0 up to which creations are done, u64
-//!  64 log count u16   66 nodes at formation u16   68 name length u32   72 name of the cluster, 64 bytes
+//!  64 log count u16   66 nodes at formation u16   68 name length u16   70 length of the places u16
+//!  72 name of the cluster, 64 bytes
 //! 136 logs, 16 bytes each: id u32 · zero u32 · placement epoch u64
-//!   then, in format 3: the stamp of the groups that the entry at that index of group 0 created, u64 · the genesis
+//!   then, in format 3: the stamp of the groups that the entry at that index of group 0 created, u64 · the places
+//!   · the genesis
 //! ```
 //!
 //! It is written when the data directory is formatted, at bootstrap, at every start, after a change of placement and
 //! after creations. Until the node joins a cluster, its cluster id and node id are zero. The genesis is in the first
-//! log, as the `created` record of group 0. The cluster id is its hash. The copy here is for a node whose replica of
-//! group 0 is damaged: without it, the node would not know whom to ask for another one.
+//! log, as the `created` record of group 0. The cluster id is its hash. The places are the nodes that
+//! were replaced since, from group 0. The copies here are for a node whose replica of group 0 is damaged or new:
+//! without them, the node would not know whom to ask.
 
 use crate::limits;
 use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
@@ -90,6 +93,8 @@ pub struct NodeManifest {
     pub logs: Vec<LogEntry>,
     /// The genesis of the cluster. Empty if this copy has none, as in format 1 and 2.
     pub genesis: Vec<u8>,
+    /// The nodes that were replaced, encoded by the shard. Empty if there are none.
+    pub places: Vec<u8>,
 }
 
 /// Byte layout, as drawn above.
@@ -106,7 +111,8 @@ struct HeaderLayout {
     created_up_to: U64,
     logs: U16,
     founders: U16,
-    name_length: U32,
+    name_length: U16,
+    places_length: U16,
     name: [u8; limits::CLUSTER_NAME_BYTES_MAX],
 }
 
@@ -137,7 +143,15 @@ impl NodeManifest {
             founders: 0,
             logs: Vec::new(),
             genesis: Vec::new(),
+            places: Vec::new(),
         }
+    }
+
+    /// The bytes that a copy has left for the places. With up to 128 shards, seven long names fit.
+    #[must_use]
+    pub fn places_bytes_max(&self) -> usize {
+        let others = size_of::<HeaderLayout>() + self.logs.len() * LOG_BYTES + STAMP_BYTES;
+        FILE_BYTES - MANIFEST_HEADER_BYTES - others - GENESIS_BYTES_MAX
     }
 
     /// Encodes the body of a copy.
@@ -168,7 +182,8 @@ impl NodeManifest {
             created_up_to: U64::new(self.created_up_to.number()),
             logs: U16::new(u16::try_from(self.logs.len()).expect("at most LOGS_MAX")),
             founders: U16::new(self.founders),
-            name_length: U32::new(u32::try_from(length).expect("at most 64")),
+            name_length: U16::new(u16::try_from(length).expect("at most 64")),
+            places_length: U16::new(u16::try_from(self.places.len()).expect("they fit the file")),
             name,
         };
         let mut bytes = header.as_bytes().to_vec();
@@ -180,8 +195,10 @@ impl NodeManifest {
             };
             bytes.extend_from_slice(log.as_bytes());
         }
-        if self.created_stamp != Stamp::new(0) || !self.genesis.is_empty() {
+        let has_copies = !self.places.is_empty() || !self.genesis.is_empty();
+        if self.created_stamp != Stamp::new(0) || has_copies {
             bytes.extend_from_slice(&self.created_stamp.number().to_le_bytes());
+            bytes.extend_from_slice(&self.places);
             bytes.extend_from_slice(&self.genesis);
         }
         bytes
@@ -202,16 +219,15 @@ impl NodeManifest {
             return None;
         }
         let (logs, behind) = behind.split_at_checked(count * LOG_BYTES)?;
-        let (created_stamp, genesis) = match behind {
+        let (created_stamp, copies) = match behind {
             [] => (0, behind),
             _ => {
-                let (stamp, genesis) = behind.split_first_chunk()?;
-                (u64::from_le_bytes(*stamp), genesis)
+                let (stamp, copies) = behind.split_first_chunk()?;
+                (u64::from_le_bytes(*stamp), copies)
             }
         };
-        let name = header
-            .name
-            .get(..usize::try_from(header.name_length.get()).ok()?)?;
+        let (places, genesis) = copies.split_at_checked(header.places_length.get().into())?;
+        let name = header.name.get(..usize::from(header.name_length.get()))?;
         let logs = logs.chunks_exact(LOG_BYTES).map(|log| {
             let log = LogLayout::ref_from_bytes(log).ok()?;
             Some(LogEntry {
@@ -235,6 +251,7 @@ impl NodeManifest {
             founders: header.founders.get(),
             logs,
             genesis: genesis.to_vec(),
+            places: places.to_vec(),
         })
     }
 }
@@ -261,6 +278,7 @@ mod tests {
                 placement_epoch: 8,
             }],
             genesis: Vec::new(),
+            places: Vec::new(),
         }
     }
 
@@ -289,6 +307,7 @@ mod tests {
         let plain_length = plain.encode().len();
         let whole = NodeManifest {
             genesis: b"genesis".to_vec(),
+            places: b"places".to_vec(),
             ..manifest()
         };
         assert_eq!(NodeManifest::parse(&whole.encode()), Ok(whole));

@@ -316,6 +316,28 @@ fn a_full_disk_delays_a_stream_and_keeps_its_reserve() {
     stage.until_whole();
 }
 
+/// It never has room for all chunks. With the larger state it also keeps asking for checkpoints that cannot reach it.
+#[test]
+fn a_member_with_a_full_disk_does_not_fill_the_disk_of_its_leader() {
+    for outputs in [30, 40] {
+        let mut stage = Stage::new();
+        stage.hoard(outputs);
+        stage.leave_behind();
+        let (away, leader) = (stage.away, stage.leader());
+        stage.world.nodes[away].disk.set_capacity_bytes(0);
+        stage.world.cuts.clear();
+        for second in 0..40 {
+            stage.write(2);
+            stage.world.steps(100);
+            let segments = stage.world.nodes[leader].segments();
+            assert!(segments < 22, "{segments} of 24 segments after {second} s");
+        }
+        stage.world.nodes[away].disk.set_capacity_bytes(u64::MAX);
+        stage.world.steps(500);
+        stage.until_whole();
+    }
+}
+
 /// The machine of one node panics where the others do not. Their state is behind the entry that it cannot apply.
 #[test]
 fn a_machine_that_stopped_alone_gets_the_state_of_the_others() {

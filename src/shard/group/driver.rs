@@ -169,7 +169,10 @@ impl Hosted {
         if is_heard && self.is_state_needed_by(from) {
             means.upkeep.add(self.group());
         }
-        if wants_checkpoint && let Some(reign) = &mut self.reign {
+        if wants_checkpoint
+            && !self.lacks_last_checkpoint(from)
+            && let Some(reign) = &mut self.reign
+        {
             reign.asked_for_checkpoint = true;
             means.upkeep.add(self.group());
         }

@@ -17,6 +17,10 @@ impl Hosted {
     /// Installs the state that was read. During an election, and while entries for the old machine are being read, it
     /// waits for the next look.
     pub(crate) fn try_install<S: Seams>(&mut self, means: &mut Means<S>) {
+        if self.replica.is_leader() {
+            // It would keep the place of the leader's own checkpoints.
+            return self.drop_incoming(means);
+        }
         if self.loading != Loading::No || self.replica.role() != Role::Follower {
             return;
         }

@@ -31,6 +31,10 @@ pub(crate) struct Outgoing {
     offered_ns: Option<u64>,
     /// When the member last asked for chunks, or said that it is at work on them.
     pub(crate) asked_ns: u64,
+    /// The chunk behind the furthest one that the member has asked for.
+    furthest: u32,
+    /// When it last asked for a further one, or said that it is at work on all of them.
+    advanced_ns: u64,
     /// When the member last proved more of its log.
     proven_ns: u64,
     /// The last entry that the member had proven then.
@@ -77,6 +81,8 @@ impl Outgoing {
             begun_ns: now_ns,
             offered_ns: None,
             asked_ns: now_ns,
+            furthest: 0,
+            advanced_ns: now_ns,
             proven_ns: now_ns,
             proven: Index::ZERO,
             committed: Index::new(u64::MAX),
@@ -101,6 +107,9 @@ impl Outgoing {
             self.next = first;
         }
         self.end = first.saturating_add(count);
+        if self.end > self.furthest || count == 0 {
+            (self.furthest, self.advanced_ns) = (self.end, now_ns);
+        }
         self.is_taken = true;
         self.asked_ns = now_ns;
     }
@@ -130,6 +139,11 @@ impl Outgoing {
         }
         let before = std::mem::replace(&mut self.committed, committed);
         proven >= before
+    }
+
+    /// Does the member begin again and again, as on a disk without room for the state?
+    pub(crate) fn is_stuck(&self, now_ns: u64) -> bool {
+        self.checkpoint.is_some() && now_ns - self.advanced_ns > STREAM_PATIENCE_NS
     }
 
     /// Has the member the state, and falls behind all the same? It does not if it only was away.

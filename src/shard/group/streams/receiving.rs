@@ -82,6 +82,8 @@ impl Hosted {
         match &mut self.incoming {
             Some(incoming) if incoming.is_of(at, &offer) => incoming.ask_again(now_ns),
             Some(incoming) if !incoming.is_replaceable(now_ns) => return,
+            // No chunk would find room, and a checkpoint of the present state may be about to free some.
+            None if means.log.room() >= Room::Hard => return,
             Some(_) | None => {
                 self.drop_incoming(means);
                 if self.is_writing_checkpoint() {

@@ -50,14 +50,19 @@ impl Hosted {
         let members: Vec<MemberProgress> = self.replica.progress().collect();
         let (commit, newest) = (self.replica.commit_index(), self.checkpoints.newest);
         let is_streaming = self.reign.as_ref().is_some_and(|it| !it.streams.is_empty());
-        let is_log_long = is_streaming && self.lag(means) > Lag::Long;
+        let lag = if is_streaming {
+            self.lag(means)
+        } else {
+            Lag::Usual
+        };
         let mut late = Vec::new();
         self.end_streams(means, |stream, means| {
             // What is kept for an older checkpoint takes room that others need.
             let is_costly = stream.at.index < newest && means.log.room() > Room::Free;
             let member = members.iter().find(|member| member.number == stream.to);
             let is_over = member.is_none_or(|member| is_over(stream, (member, commit), means));
-            let is_late = !is_over && is_log_long && stream.is_losing_ground();
+            let is_stuck = lag > Lag::Usual && stream.is_stuck(means.now_ns);
+            let is_late = !is_over && (is_stuck || (lag > Lag::Long && stream.is_losing_ground()));
             if is_late {
                 late.push(stream.to);
             }

@@ -111,6 +111,14 @@ impl Hosted {
         self.replica.set_wants_checkpoint(is_wanted);
     }
 
+    /// Does a member with a running machine lack even the entry of the newest checkpoint? It cannot know that, and
+    /// another one would not reach it either.
+    pub(crate) fn lacks_last_checkpoint(&self, member: ReplicaNumber) -> bool {
+        let mut members = self.replica.progress();
+        members
+            .any(|it| it.number == member && it.applies && it.match_index < self.checkpoints.newest)
+    }
+
     /// Takes a checkpoint without an entry that requests it. This is needed if the log accepts no more entries and this
     /// group prevents it from freeing room: the request could not be stored either. The log has a reserve for this
     /// case.

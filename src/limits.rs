@@ -362,8 +362,10 @@ pub const MENDINGS_MAX: usize = 16;
 pub const MENDING_TRIES: u32 = 2;
 /// Bytes of missing entries in one answer, but at least one entry.
 pub const MISSING_BYTES_MAX: usize = 256 << 10;
-/// Most answers that a shard reads at a time. Further questions are not answered. They come again.
-pub const LENDINGS_MAX: usize = 4;
+/// Most answers that a shard reads at a time. Further questions are not answered. They come again. There is room
+/// for the questions of two members: one that is not answered asks for a new replica.
+/// Test: `many_damaged_replicas_are_repaired_at_once`.
+pub const LENDINGS_MAX: usize = 2 * MENDINGS_MAX;
 
 // Streams: they send the state to a member that needs released entries.
 

@@ -168,3 +168,59 @@ fn a_leader_that_cannot_read_an_entry_sends_the_state() {
     });
     world.node(leader).is_mended();
 }
+
+/// One bad block of a batch holds entries of many groups.
+#[test]
+fn many_damaged_replicas_are_repaired_at_once() {
+    let mut world = formed(3, 16);
+    let groups = (1..=16).map(GroupId::new);
+    for group in groups.clone() {
+        let leader = world.until("a leader", |world| leader_of(world, group));
+        let mut client = Client::connect(&mut world, leader, group.number().into());
+        client.group = group;
+        let session = client.open(&mut world);
+        let request = client.count_large(&mut world, session, 1, 1_000);
+        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    }
+    world.steps(50);
+    let numbers = |world: &mut World| -> Vec<_> {
+        let replicas = world.shard(0).replicas();
+        replicas.map(|it| it.replica.number()).collect()
+    };
+    let before = numbers(&mut world);
+    world.crash(0);
+    groups.for_each(|group| world.node(0).damage(group));
+    // Its first questions reach nobody.
+    world.isolate(0);
+    world.start(0);
+    world.steps(400);
+    world.cuts.clear();
+    world.steps(800);
+    assert_eq!(numbers(&mut world), before);
+}
+
+/// It frees nothing while a replica is damaged.
+#[test]
+fn a_damaged_replica_is_repaired_on_a_full_disk() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let place = (leader + 1) % 3;
+    let mut client = Client::connect(&mut world, leader, 1);
+    let session = client.open(&mut world);
+    world.steps(50);
+    world.nodes[place].disk.set_capacity_bytes(0);
+    // Outputs that stay make checkpoints too large to free anything.
+    for sequence in 1..=30 {
+        let request = client.count(&mut world, session, (sequence, 1), 60_000);
+        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    }
+    let mut other = Client::connect(&mut world, leader, 2);
+    let session = other.open_many(&mut world, 1)[0];
+    write(&mut world, &mut other, session, 1..=16);
+    world.steps(20);
+    assert!(world.shard(place).room() >= margay::storage::Room::Hard);
+    world.crash(place);
+    world.node(place).damage(GROUP);
+    world.start(place);
+    world.until("it is repaired", |world| replica(world, place));
+}

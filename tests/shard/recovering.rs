@@ -266,7 +266,6 @@ fn a_damaged_replica_that_stood_aside_does_not_vote_when_it_is_repaired() {
         tell(&mut world, damaged, GROUP, aside),
         ReplicaRecovered::Done
     );
-    world.steps(20);
     world.crash(damaged);
     world.start(damaged);
     world.node(damaged).is_mended();
@@ -274,4 +273,49 @@ fn a_damaged_replica_that_stood_aside_does_not_vote_when_it_is_repaired() {
     world.steps(600);
     assert_eq!(look(&mut world, damaged, GROUP).state, RemainsState::Split);
     assert_eq!(leader_of(&mut world, GROUP), None);
+}
+
+/// The kept replica takes over right after this answer.
+#[test]
+fn a_replica_says_that_it_stands_aside_only_when_that_is_durable() {
+    let mut world = formed(3, 1);
+    (1..3).for_each(|place| world.crash(place));
+    let remains = world.until("it gives up", |world| {
+        Some(look(world, 0, GROUP)).filter(|it| it.leader.is_none())
+    });
+    let step = RecoverStep::StandAside {
+        kept: remains.voters[1].0,
+    };
+    world.node(0).holds_writes = true;
+    let mut operator = Client::operate(&mut world, 0, 1);
+    let request = operator.send_admin(&mut world, &ReplicaRecover { group: GROUP, step });
+    let told = operator.wait(&mut world, request);
+    assert!(
+        matches!(told, Told::Refused(Refusal::NotReady { .. })),
+        "{told:?}"
+    );
+    world.node(0).holds_writes = false;
+    assert_eq!(tell(&mut world, 0, GROUP, step), ReplicaRecovered::Done);
+}
+
+/// Otherwise the plan prefers its log to one of a later term, with commands that were answered.
+#[test]
+fn a_damaged_replica_does_not_call_its_whole_log_committed() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let mut client = Client::connect(&mut world, leader, 1);
+    let session = client.open(&mut world);
+    world.steps(150);
+    let committed = look(&mut world, leader, GROUP).committed;
+    world.isolate(leader);
+    for sequence in 1..=4 {
+        client.count_large(&mut world, session, sequence, 1_000);
+    }
+    world.steps(20);
+    world.crash(leader);
+    world.node(leader).damage(GROUP);
+    world.start(leader);
+    let remains = look(&mut world, leader, GROUP);
+    assert!(remains.last.index > committed);
+    assert_eq!(remains.committed, committed);
 }

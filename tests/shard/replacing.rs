@@ -1,8 +1,9 @@
 //! A replica is replaced by a new one on the same node, whatever happens in between.
 
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, leader_of};
+use crate::recovering::look;
 use crate::world::World;
-use margay::storage::record::RecordView;
+use margay::storage::record::{RecordKind, RecordView};
 use margay_types::{GroupId, Incarnation, Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::Splitter;
 use margay_wire::admin::{
@@ -315,9 +316,8 @@ fn only_a_lost_node_is_replaced_and_a_node_has_one_place() {
     assert!(matches!(told, NodeReplaced::InForce(_)), "{told:?}");
 }
 
-/// Two of three nodes have new data directories. All lose their power at once, and must know each other again.
-#[test]
-fn nodes_know_each_other_after_two_were_replaced_and_all_started_again() {
+/// The first two of three nodes have new data directories.
+fn with_two_nodes_replaced() -> World {
     let mut world = formed(3, 1);
     count(&mut world, 1);
     for place in 0..2 {
@@ -332,6 +332,31 @@ fn nodes_know_each_other_after_two_were_replaced_and_all_started_again() {
         }
         demand_whole(&mut world, GROUP);
     }
+    world
+}
+
+/// The genesis does not name the peers of the last node, and the others did not form the cluster.
+#[test]
+fn a_node_whose_group_0_is_damaged_finds_peers_that_were_replaced() {
+    for place in 0..3 {
+        let mut world = with_two_nodes_replaced();
+        world.steps(50);
+        world.crash(place);
+        world.node(place).may_be_damaged();
+        let is_birth = |record: &RecordView<'_>| record.kind() == RecordKind::Created;
+        world.node(place).damage_all(GroupId::SYSTEM, is_birth);
+        world.start(place);
+        assert_eq!(group(&mut world, place, GroupId::SYSTEM), None);
+        demand_whole(&mut world, GroupId::SYSTEM);
+        count(&mut world, 2);
+        demand_whole(&mut world, GROUP);
+    }
+}
+
+/// All lose their power at once, and must know each other again.
+#[test]
+fn nodes_know_each_other_after_two_were_replaced_and_all_started_again() {
+    let mut world = with_two_nodes_replaced();
     for place in 0..3 {
         world.crash(place);
     }
@@ -476,6 +501,11 @@ fn a_new_replica_counts_for_nobody_before_it_votes() {
     world.until("the new replica is born", |world| {
         group(world, place, GROUP).filter(|status| status.replica == NEW)
     });
+    assert_eq!(
+        look(&mut world, place, GROUP).greatest,
+        NEW,
+        "a recovery must not use its number"
+    );
     world.isolate(other);
     let commit = |world: &mut World| group(world, leader, GROUP).unwrap().commit;
     let before = commit(&mut world);

@@ -47,7 +47,6 @@ impl<S: Seams> Shard<S> {
         if self.damaged.is_empty() || !self.means.format.knows(Rules::HEALING) {
             return;
         }
-        self.ask_for_missing();
         let means = &mut self.means;
         let is_hopeless = |group| !self.mendings.is_hopeful(group);
         let lost = self.damaged.iter();
@@ -69,6 +68,8 @@ impl<S: Seams> Shard<S> {
         if !pleas.is_empty() {
             means.peers.plead(&pleas, &mut means.outbox);
         }
+        // Last, so that each question has its second.
+        self.ask_for_missing();
     }
 
     /// A node asks for new replicas.

@@ -24,6 +24,10 @@ use margay_wire::peer::{self, Missing};
 impl<S: Seams> Shard<S> {
     /// Asks all members for the entries that damaged replicas lack.
     pub(crate) fn ask_for_missing(&mut self) {
+        if self.means.peers.connected().is_empty() {
+            // A question that nobody hears is no try.
+            return;
+        }
         for group in self.mendings.take_turn() {
             for peer in self.means.peers.connected() {
                 if self.means.peers.peer_of(peer.node, group) == peer {
@@ -137,7 +141,8 @@ impl<S: Seams> Shard<S> {
             let is_entry = matches!(record.kind(), RecordKind::Entry(_));
             let is_next = hole.takes(record.index(), record.term(), before);
             let is_expected = record.group() == group && is_entry && is_next;
-            if !is_expected || !self.means.log.make_room(record.bytes().len()) {
+            // They may use the reserve, because a damaged replica keeps segments from being freed.
+            if !is_expected || !self.means.log.make_room_for_upkeep(record.bytes().len()) {
                 break;
             }
             match mending.wound.store(&mut self.means.log, &record) {

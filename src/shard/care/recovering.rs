@@ -17,11 +17,27 @@ impl<S: Seams> Shard<S> {
     /// What the node has of a group, or does about it.
     ///
     /// # Errors
-    /// If the replica is being read. Ask again.
+    /// If the replica is being read, or what it did is not durable yet. Ask again.
     pub(crate) fn recover_replica(
         &mut self,
         asked: ReplicaRecover,
     ) -> Result<ReplicaRecovered, Refusal> {
+        let answer = self.take_recover_step(asked)?;
+        let stands_aside = matches!(asked.step, RecoverStep::StandAside { .. });
+        // The kept replica takes over after this answer. No crash may bring the vote back then.
+        if stands_aside && answer == ReplicaRecovered::Done {
+            let (newest, durable) = (self.means.log.newest(), self.means.log.durable());
+            if !self
+                .mendings
+                .on_standing_aside(asked.group, newest, durable)
+            {
+                return Err(not_ready());
+            }
+        }
+        Ok(answer)
+    }
+
+    fn take_recover_step(&mut self, asked: ReplicaRecover) -> Result<ReplicaRecovered, Refusal> {
         let ReplicaRecover { group, step } = asked;
         if self.manifest.cluster.is_zero() {
             return Err(Refusal::NotFormed);
@@ -47,6 +63,9 @@ impl<S: Seams> Shard<S> {
         match step {
             RecoverStep::Look => Ok(ReplicaRecovered::Found(remains)),
             RecoverStep::StandAside { .. } => {
+                if self.mendings.is_reading(group) || !self.means.log.make_room_for_upkeep(0) {
+                    return Err(not_ready());
+                }
                 self.set_damaged_aside(group);
                 Ok(ReplicaRecovered::Done)
             }
@@ -110,11 +129,13 @@ impl<S: Seams> Shard<S> {
         let mut damaged = self.damaged.iter();
         let damaged = damaged.find(|damaged| damaged.group == group)?;
         let mended = self.mendings.find(group).map(|mending| &mending.wound);
-        let end = damaged.wound.as_ref().or(mended).map(|wound| wound.end());
-        let end = end.unwrap_or_default();
+        let wound = damaged.wound.as_ref().or(mended);
+        let end = wound.map(|wound| wound.end()).unwrap_or_default();
         let members = damaged.members.as_ref();
         let voters = members.iter().flat_map(|members| &members.voters);
+        let outgoing = members.iter().flat_map(|members| &members.outgoing_voters);
         let known = members.iter().flat_map(|members| members.members());
+        let known = known.map(|member| member.number).chain(damaged.replica);
         Some(Remains {
             node: self.means.node,
             replica: damaged.replica,
@@ -123,10 +144,11 @@ impl<S: Seams> Shard<S> {
                 term: end.term,
                 index: end.index,
             },
-            committed: end.index,
+            committed: wound.map(|wound| wound.committed()).unwrap_or_default(),
             leader: None,
             voters: voters.map(|voter| (voter.number, voter.node)).collect(),
-            greatest: known.map(|it| it.number).max().unwrap_or_default(),
+            outgoing: outgoing.map(|voter| (voter.number, voter.node)).collect(),
+            greatest: known.max().unwrap_or_default(),
             reason: Some(damaged.reason.clone()),
         })
     }

@@ -38,8 +38,11 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn make_room_for(&mut self, birth: &Birth) -> bool {
         let bytes = record::record_bytes(birth.created.encode().len());
         let is_replaced = self.groups.contains_key(&birth.group);
+        // The end of a damaged replica frees segments, so it may use the reserve.
+        let frees_room = self.is_damaged(birth.group);
         let log = &mut self.means.log;
-        (is_replaced || log.group_count() < log.groups_max()) && log.make_room(bytes)
+        (is_replaced || log.group_count() < log.groups_max())
+            && (log.make_room(bytes) || (frees_room && log.make_room_for_upkeep(bytes)))
     }
 
     /// Carries out the new creations in group 0 that have this node as a member. If there is no room for one, it and

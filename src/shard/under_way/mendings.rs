@@ -27,6 +27,8 @@ pub(crate) struct Mendings {
     reading: BTreeSet<GroupId>,
     /// Those of them with which an operator lets the group continue. New replicas get numbers above these.
     taking_over: BTreeMap<GroupId, ReplicaNumber>,
+    /// Replicas that an operator has told to stand aside, with the batch that says so.
+    standing_aside: BTreeMap<GroupId, Sequence>,
     /// Reads for others.
     lending: usize,
     /// Groups whose members have lately spoken to a later replica than the one here.
@@ -83,8 +85,7 @@ impl Mendings {
     /// Can others probably still repair this replica? Otherwise it needs a new one in its place.
     pub(crate) fn is_hopeful(&self, group: GroupId) -> bool {
         let waiting = self.waiting.get(&group);
-        waiting.is_some_and(|mending| mending.asked <= MENDING_TRIES)
-            || self.reading.contains(&group)
+        waiting.is_some_and(|mending| mending.asked < MENDING_TRIES) || self.is_reading(group)
     }
 
     /// Takes the replicas whose missing entries are all durable.
@@ -98,6 +99,24 @@ impl Mendings {
     /// The checkpoint of this group is being read.
     pub(crate) fn on_reading(&mut self, group: GroupId) {
         self.reading.insert(group);
+    }
+
+    pub(crate) fn is_reading(&self, group: GroupId) -> bool {
+        self.reading.contains(&group)
+    }
+
+    /// A replica stands aside by this batch, unless an earlier one says so. Returns whether that is durable.
+    pub(crate) fn on_standing_aside(
+        &mut self,
+        group: GroupId,
+        batch: Sequence,
+        durable: Sequence,
+    ) -> bool {
+        let is_durable = *self.standing_aside.entry(group).or_insert(batch) <= durable;
+        if is_durable {
+            self.standing_aside.remove(&group);
+        }
+        is_durable
     }
 
     /// The checkpoint was read. Returns whether it still matters.

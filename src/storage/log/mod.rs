@@ -284,6 +284,12 @@ impl<D: Disk> Log<D> {
         Sequence(self.commit.durable())
     }
 
+    /// The batch with the newest record.
+    #[must_use]
+    pub fn newest(&self) -> Sequence {
+        Sequence(self.next_sequence - 1)
+    }
+
     /// Is any write in progress?
     #[must_use]
     pub fn is_writing(&self) -> bool {

@@ -80,6 +80,8 @@ pub struct Remains {
     pub leader: Option<ReplicaNumber>,
     /// The replicas that vote, and their nodes, as this one knows them.
     pub voters: Vec<(ReplicaNumber, NodeId)>,
+    /// The voters of before, while the group changes its members. It needs a majority of these, too.
+    pub outgoing: Vec<(ReplicaNumber, NodeId)>,
     /// The greatest number of a replica that it knows.
     pub greatest: ReplicaNumber,
     /// What is wrong with it.

@@ -291,6 +291,7 @@ mod tests {
             group: GroupId::new(7),
             replicas: vec![replica(1, State::Whole), replica(2, State::Forgot)],
             voters: vec![(1, 1), (2, 2), (3, 3)],
+            outgoing: Vec::new(),
             greatest: 3,
         }
     }

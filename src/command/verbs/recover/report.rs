@@ -236,6 +236,7 @@ mod tests {
             group: GroupId::new(7),
             replicas,
             voters: vec![(1, 1), (2, 2), (3, 3)],
+            outgoing: Vec::new(),
             greatest: 3,
         }
     }
@@ -267,6 +268,20 @@ mod tests {
         assert_eq!(scene.best().map(|it| it.node), Some(2));
         scene.replicas[1].committed = 80;
         assert_eq!(scene.best().map(|it| it.node), Some(1));
+    }
+
+    /// Replica 4 was about to take the place of replica 3, which has ended, when node 2 was lost.
+    #[test]
+    fn a_group_is_stuck_if_its_outgoing_voters_have_no_majority() {
+        let new = Replica {
+            replica: Some(4),
+            ..replica(3, State::Whole, 9)
+        };
+        let mut scene = scene(vec![replica(1, State::Whole, 9), new]);
+        scene.outgoing = std::mem::replace(&mut scene.voters, vec![(1, 1), (2, 2), (4, 3)]);
+        assert!(scene.is_stuck());
+        scene.replicas.push(replica(2, State::Whole, 9));
+        assert!(!scene.is_stuck());
     }
 
     #[test]

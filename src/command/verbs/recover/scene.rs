@@ -4,7 +4,7 @@ use super::nodes::Nodes;
 use crate::codes::{Code, Failure};
 use crate::command::cluster::{Named, at_once, operator_failure};
 use margay_client::operator::{Deadline, ask};
-use margay_types::GroupId;
+use margay_types::{GroupId, NodeId, ReplicaNumber};
 use margay_wire::admin::{RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
 use margay_wire::refusal::Refusal;
 use serde::Serialize;
@@ -17,6 +17,8 @@ pub(super) struct Scene {
     pub(super) replicas: Vec<Replica>,
     /// The replicas that vote, and their nodes, according to the longest log. Empty if no node knows.
     pub(super) voters: Vec<(u16, u16)>,
+    /// The voters of before, if the group was changing its members. It needs a majority of these, too.
+    pub(super) outgoing: Vec<(u16, u16)>,
     /// The greatest number of a replica that any node knows.
     pub(super) greatest: u16,
 }
@@ -102,14 +104,16 @@ impl Scene {
             .iter()
             .filter(|(_, remains)| !remains.voters.is_empty());
         let longest = known.max_by_key(|(_, remains)| remains.last);
-        let voters = longest.map(|(_, remains)| remains.voters.clone());
-        let voters = voters.unwrap_or_default();
+        let numbers = |voters: &[(ReplicaNumber, NodeId)]| {
+            let voters = voters.iter();
+            voters
+                .map(|(replica, node)| (replica.number(), node.number()))
+                .collect()
+        };
         Ok(Self {
             group,
-            voters: voters
-                .iter()
-                .map(|(replica, node)| (replica.number(), node.number()))
-                .collect(),
+            voters: longest.map_or_else(Vec::new, |(_, remains)| numbers(&remains.voters)),
+            outgoing: longest.map_or_else(Vec::new, |(_, remains)| numbers(&remains.outgoing)),
             greatest: found
                 .iter()
                 .map(|(_, remains)| remains.greatest.number())
@@ -137,15 +141,28 @@ impl Scene {
 
     /// Does this replica vote? A new one does not vote yet, even if its node has a vote, and may lack entries.
     pub(super) fn has_vote(&self, it: &Replica) -> bool {
-        let mut voters = self.voters.iter();
-        voters
-            .any(|(replica, node)| *node == it.node && it.replica.is_none_or(|own| own == *replica))
+        it.is_among(&self.voters)
+    }
+
+    /// How many voters are well, and how many elect a leader. The outgoing ones count if they have no majority.
+    fn quorum(&self) -> (usize, usize) {
+        let count = |voters: &[(u16, u16)]| {
+            let whole = self.replicas.iter().filter(|it| it.state == State::Whole);
+            (
+                whole.filter(|it| it.is_among(voters)).count(),
+                voters.len() / 2 + 1,
+            )
+        };
+        let (well, needed) = count(&self.outgoing);
+        match !self.outgoing.is_empty() && well < needed {
+            true => (well, needed),
+            false => count(&self.voters),
+        }
     }
 
     /// The number of voters that are well.
     pub(super) fn well(&self) -> usize {
-        let whole = self.replicas.iter().filter(|it| it.state == State::Whole);
-        whole.filter(|it| self.has_vote(it)).count()
+        self.quorum().0
     }
 
     /// Is some replica damaged? Others may repair it.
@@ -155,7 +172,7 @@ impl Scene {
 
     /// The number of voters that elect a leader.
     pub(super) fn needed(&self) -> usize {
-        self.voters.len() / 2 + 1
+        self.quorum().1
     }
 
     /// Can the group not go on by itself?
@@ -174,11 +191,18 @@ impl Scene {
 }
 
 impl Replica {
+    fn is_among(&self, voters: &[(u16, u16)]) -> bool {
+        let mut voters = voters.iter();
+        voters.any(|(replica, node)| {
+            *node == self.node && self.replica.is_none_or(|own| own == *replica)
+        })
+    }
+
     fn of((address, remains): (String, Remains)) -> Self {
         Self {
             node: remains.node.number(),
             address,
-            replica: remains.replica.map(margay_types::ReplicaNumber::number),
+            replica: remains.replica.map(ReplicaNumber::number),
             state: match remains.state {
                 RemainsState::Whole => State::Whole,
                 RemainsState::Forgot => State::Forgot,

@@ -17,7 +17,7 @@ impl Hosted {
     ) -> ReplicaRecovered {
         let remains = self.remains(means);
         let own = self.replica.number();
-        let is_alone = remains.voters == [(own, means.node)];
+        let is_alone = remains.voters == [(own, means.node)] && remains.outgoing.is_empty();
         let is_done = is_alone && remains.state == RemainsState::Whole;
         match step {
             RecoverStep::Look => ReplicaRecovered::Found(remains),
@@ -82,6 +82,12 @@ impl Hosted {
     fn remains<S: Seams>(&self, means: &Means<S>) -> Remains {
         let replica = &self.replica;
         let voters = replica.configuration().voters.iter();
+        let outgoing = replica.configuration().outgoing_voters.iter();
+        // A new replica may lack the entry that names it.
+        let known = replica
+            .configuration()
+            .members()
+            .map(|member| member.number);
         let last = replica.last_index();
         Remains {
             node: means.node,
@@ -98,12 +104,8 @@ impl Hosted {
             committed: replica.commit_index(),
             leader: replica.leader(),
             voters: voters.map(|voter| (voter.number, voter.node)).collect(),
-            greatest: replica
-                .configuration()
-                .members()
-                .map(|member| member.number)
-                .max()
-                .unwrap_or_default(),
+            outgoing: outgoing.map(|voter| (voter.number, voter.node)).collect(),
+            greatest: known.fold(replica.number(), Ord::max),
             reason: News::of_standing(self.group(), replica, None).map(|news| news.text),
         }
     }

@@ -13,7 +13,7 @@ use crate::storage::memory::index::IndexItem;
 use crate::storage::recovery::judging::merge::{Loss, Merged};
 use crate::storage::recovery::reading::fact::{Origin, Place};
 use crate::storage::recovery::reading::runs::FoundRecord;
-use margay_raft::{Position, Standing};
+use margay_raft::{Memory, Position, Standing};
 use margay_types::{GroupId, Index, Term};
 
 /// What is left of a damaged replica.
@@ -103,6 +103,19 @@ impl Wound {
             term: span.term,
             index: before,
         })
+    }
+
+    /// The last of the entries up to [`Self::end`] that is known to be committed.
+    #[must_use]
+    pub fn committed(&self) -> Index {
+        let remembered = Memory::decode(&self.merged.recollections).unwrap_or_default();
+        let checkpoint = self.merged.checkpoint.as_ref();
+        let checkpoint = checkpoint.map_or(Index::ZERO, |it| it.pointer.at.index);
+        remembered
+            .committed
+            .index
+            .max(checkpoint)
+            .min(self.end().index)
     }
 
     /// Forgets everything that is uncertain, and what is behind the first missing entry.

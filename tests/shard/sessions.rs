@@ -181,3 +181,32 @@ fn a_full_group_refuses_sessions_without_an_entry() {
         "{written} entries, and not only the leader's own"
     );
 }
+
+/// No client can attach while the new leader applies its log, and that takes longer than their timeout.
+#[test]
+fn a_session_outlives_a_long_replay_of_its_leader() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let mut client = Client::connect(&mut world, leader, 1);
+    let request = client.send_open(&mut world, 1_000);
+    let session = client.bound(&mut world, request);
+    for first in (1..600).step_by(30) {
+        let sent = (first..first + 30).map(|it| client.count(&mut world, session, (it, first), 0));
+        let last = sent.max().unwrap();
+        assert!(matches!(client.wait(&mut world, last), Told::Done(_)));
+    }
+    (0..3).for_each(|place| world.crash(place));
+    crate::machine::slow_down(10_000_000);
+    (0..3).for_each(|place| world.start(place));
+    let leader = world.until("a leader", |world| leader_of(world, GROUP));
+    world.until("it has applied its log", |world| {
+        let status = group(world, leader, GROUP)?;
+        (status.applied.number() > 600 && status.applied == status.commit).then_some(())
+    });
+    crate::machine::slow_down(0);
+    world.steps(20);
+    let sessions = |world: &mut _| group(world, leader, GROUP).unwrap().sessions;
+    assert_eq!(sessions(&mut world), 1);
+    world.steps(130);
+    assert_eq!(sessions(&mut world), 0, "its client never came back");
+}

@@ -251,8 +251,8 @@ impl Hosted {
             EntryKind::Skip => self.bytes_since_checkpoint += self.checkpoints.trigger_bytes(),
             // Commands only postpone the expiry of their session, so they never make the upkeep due earlier.
             EntryKind::CommandPlain | EntryKind::CommandKeeping => return,
-            EntryKind::NoOp
-            | EntryKind::Open
+            EntryKind::NoOp => self.on_term_applied(means),
+            EntryKind::Open
             | EntryKind::Close
             | EntryKind::Expire
             | EntryKind::Refresh

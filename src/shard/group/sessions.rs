@@ -30,6 +30,9 @@ const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
 };
 
+/// A quarter of the shortest timeout of a session: clients leave so much time to spare.
+const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
+
 impl Hosted {
     /// A client opens a session.
     pub(crate) fn on_open<S: Seams>(
@@ -195,6 +198,15 @@ impl Hosted {
         }
     }
 
+    /// The first entry of a term is applied, and has refreshed all sessions as of its own time. If its leader had a
+    /// long log to apply before it, no client could attach meanwhile.
+    pub(crate) fn on_term_applied<S: Seams>(&mut self, means: &Means<S>) {
+        let Some(reign) = &mut self.reign else { return };
+        let now = reign.clock.now(means.observed);
+        let is_late = self.host.log_time().plus_ns(LATE_TERM_NS) < now;
+        reign.hears_since = is_late.then_some(now);
+    }
+
     /// A client closes a session.
     pub(crate) fn on_close<S: Seams>(
         &mut self,
@@ -290,6 +302,10 @@ impl Hosted {
         let mut due = Vec::new();
         self.host
             .due_for_expiry(now, EXPIRIES_PER_ENTRY_MAX, &reign.keep_alives, &mut due);
+        if let Some(since) = reign.hears_since {
+            let timeout_ns = |session| self.host.session(session).map_or(0, |it| it.timeout_ns);
+            due.retain(|session| since.plus_ns(timeout_ns(*session)) <= now);
+        }
         let expired: Vec<SessionNumber> = due.into_iter().map(SessionNumber::new).collect();
         if !expired.is_empty() {
             self.append_housekeeping(means, EntryKind::Expire, expired.as_bytes());

@@ -40,6 +40,8 @@ pub(crate) struct Reign {
     pub(crate) skipped: Option<Callback>,
     /// A skip to repeat when the machine is rebuilt. It refreshes all sessions, which could not be heard meanwhile.
     pub(crate) skip_again: Option<Callback>,
+    /// When this leader began to hear sessions, if that was long after its first entry. Their timeouts count from here.
+    pub(crate) hears_since: Option<LogTime>,
     /// Did a member ask for a checkpoint because its log is short of room?
     pub(crate) asked_for_checkpoint: bool,
     /// Entries on their way to followers that are far behind.
@@ -77,6 +79,7 @@ impl Reign {
             refresh: Index::ZERO,
             skipped: None,
             skip_again: None,
+            hears_since: None,
             asked_for_checkpoint: false,
             feeds: Vec::new(),
             streams: Vec::new(),

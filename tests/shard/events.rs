@@ -154,6 +154,16 @@ fn a_linearizable_command_does_not_wait_for_a_session_that_has_ended() {
     assert_eq!(ear.receipt(&world, request), Some(true));
 }
 
+#[test]
+fn an_event_that_was_lost_does_not_count_as_received() {
+    let (mut world, mut ear) = Ear::open();
+    let lost = ear.tell(&mut world, 1, &Tell(1, None));
+    ear.tell(&mut world, 2, &Tell(1_100, None));
+    ear.listen(&mut world, 1, 0);
+    ear.listen(&mut world, 1, 1_101);
+    assert_eq!(ear.receipt(&world, lost), Some(false));
+}
+
 /// Its receipt is logged at once, because that frees more than a quarter of its bound.
 #[test]
 fn a_listener_that_comes_late_is_told_what_it_has_lost() {

@@ -168,7 +168,8 @@ fn next_of(session: &Session, stream: Stream) -> Option<Next> {
         .inbox
         .answers
         .front()
-        .filter(|it| it.events <= passed);
+        .filter(|it| it.events <= passed)
+        .filter(|it| it.behind < session.sequencer.acknowledged_below());
     let is_before_query = || query.is_none_or(|it| session.sequencer.index_of_oldest() <= it.index);
     if answered.is_some_and(|events| events <= passed) && is_before_query() {
         return Some(Next::Command);

@@ -418,6 +418,7 @@ impl Protocol {
             deadline_ns: question.deadline_ns,
             turn: self.asked_count,
             sent_on: None,
+            behind: SequenceNumber::new(0),
             passed_over: None,
             backoff: Backoff::default(),
             retry_at_ns: 0,

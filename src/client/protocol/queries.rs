@@ -15,7 +15,7 @@ use crate::protocol::state::session::Binding;
 use margay_types::Rules;
 use margay_types::{GroupId, Index, NodeId, SequenceNumber};
 use margay_wire::client::LooseCommand;
-use margay_wire::client::{Answer, Attachment, Query, Response};
+use margay_wire::client::{Answer, Attachment, Query, QueryLevel, Response};
 use margay_wire::{Code, Refusal};
 
 /// The present destination of a query.
@@ -67,6 +67,9 @@ impl Protocol {
                     return;
                 };
                 query.sent_on = Some(connection);
+                if query.level != QueryLevel::Causal {
+                    query.behind = issued;
+                }
                 let number = Number::of_query(key.slot, key.generation);
                 let payload = core::mem::take(&mut query.payload);
                 let (operation, level) = (query.operation, query.level);
@@ -230,18 +233,21 @@ impl Protocol {
         }
         match response.answer {
             Answer::Done(output) => {
-                let owner = self.queries.get_mut(key).and_then(|query| query.session);
-                if let Some(owner) = owner
+                let query = self.queries.get_mut(key);
+                if let Some((owner, behind)) = query.and_then(|it| Some((it.session?, it.behind)))
                     && let Some(session) = self.sessions.get_mut(owner)
                 {
                     session.seen = session.seen.max(response.head.index);
                     let (index, events) = (response.head.index, response.head.events);
-                    if events > session.events_passed() || !session.inbox.answers.is_empty() {
+                    let is_early = events > session.events_passed()
+                        || behind >= session.sequencer.acknowledged_below();
+                    if is_early || !session.inbox.answers.is_empty() {
                         let output = output.to_vec();
                         session.inbox.answers.push_back(HeldAnswer {
                             query: key,
                             index,
                             events,
+                            behind,
                             output,
                         });
                         return self.deliver(owner, Stream::Open);

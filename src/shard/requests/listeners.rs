@@ -23,6 +23,8 @@ pub(crate) struct Listener {
     pub(crate) received: u64,
     /// About the size of the events between these two.
     pub(crate) under_way_bytes: u64,
+    /// The last event that the client was told it has lost. It acknowledges lost events like others.
+    pub(crate) lost: u64,
 }
 
 /// A command of level `Linearizable` that is applied. It waits for one receiver after the other.
@@ -62,6 +64,7 @@ impl Listeners {
             sent: listen.received,
             received: listen.received,
             under_way_bytes: 0,
+            lost: self.lost_by(session),
         };
         let known = self.sessions.entry(session).or_insert(new);
         if new.binding > known.binding {
@@ -88,6 +91,11 @@ impl Listeners {
             return self.sessions.get(&session).map_or(0, |it| it.sent);
         }
         self.sessions.get(&session).map_or(0, |it| it.received)
+    }
+
+    /// The last event that a session has lost here.
+    pub(crate) fn lost_by(&self, session: SessionId) -> u64 {
+        self.sessions.get(&session).map_or(0, |it| it.lost)
     }
 
     /// The number of commands that wait.

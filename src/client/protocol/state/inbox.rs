@@ -21,13 +21,15 @@ pub(crate) struct HeldEvent {
     pub(crate) before: SequenceNumber,
 }
 
-/// The answer to a query that has seen events which the program has not.
+/// The answer to a query that has seen events or commands which the program has not.
 #[derive(Debug)]
 pub(crate) struct HeldAnswer {
     pub(crate) query: QueryKey,
     pub(crate) index: Index,
     /// The last event before it.
     pub(crate) events: u64,
+    /// The last command before it. One of level `Linearizable` may be answered later than the query.
+    pub(crate) behind: SequenceNumber,
     pub(crate) output: Vec<u8>,
 }
 

@@ -4,7 +4,7 @@
 use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
 use crate::protocol::state::backoff::Backoff;
 use crate::protocol::state::buffers::Buffers;
-use margay_types::{GroupId, NodeId, OperationId};
+use margay_types::{GroupId, NodeId, OperationId, SequenceNumber};
 use margay_wire::client::QueryLevel;
 use std::collections::BTreeSet;
 
@@ -26,6 +26,8 @@ pub(crate) struct PendingQuery {
     pub(crate) turn: usize,
     /// The connection on which it was sent; `None` while it waits.
     pub(crate) sent_on: Option<ConnectionId>,
+    /// The last command of its session whose answer must come before this one.
+    pub(crate) behind: SequenceNumber,
     /// The last node that could not answer. Other nodes are asked first.
     pub(crate) passed_over: Option<NodeId>,
     pub(crate) backoff: Backoff,

@@ -53,6 +53,33 @@ fn a_query_carries_what_its_session_has_seen_and_is_asked_again_elsewhere() {
     assert_eq!(world.protocol.seen(key), Some(Index::new(140)));
 }
 
+/// The server answers the query at once, while the command waits for the receivers of its events.
+#[test]
+fn a_query_completes_after_an_earlier_linearizable_command() {
+    let (mut world, key) = World::with_session();
+    let submitted = world
+        .protocol
+        .submit_linearizable(key, ADD, u64::MAX, |out| out.push(b'a'));
+    submitted.expect("there is room");
+    let command = world.only("n1:1", FrameKind::Command);
+    let question = Question {
+        session: Some(key),
+        level: QueryLevel::Sequential,
+        ..QUESTION
+    };
+    world.protocol.ask(question, |out| out.push(b'q'));
+    let query = world.only("n1:1", FrameKind::Query);
+    let head = ResponseHead {
+        term: Term::new(1),
+        index: Index::new(101),
+        events: 0,
+    };
+    world.answer("n1:1", |out| write_done(out, query.request, head, b"x"));
+    assert!(world.news().is_empty());
+    world.apply("n1:1", &command);
+    assert_eq!(world.news(), ["1 done a", "answer x"]);
+}
+
 /// Members that cannot be reached or cannot answer are skipped.
 #[test]
 fn queries_outside_of_a_session_are_asked_of_followers_in_turn() {

@@ -110,6 +110,7 @@ impl Hosted {
                 }
                 wait.is_unreceived = true;
             }
+            wait.is_unreceived |= number <= self.listeners.lost_by(receiver);
             wait.passed += 1;
         }
         self.answer_from_table(means, wait);

@@ -70,6 +70,9 @@ impl Hosted {
                 .send(listener.connection, &mut means.outbox, |out| {
                     event.write_after(out, lost)
                 });
+            if lost > 0 {
+                listener.lost = number - 1;
+            }
             listener.sent = number;
             listener.under_way_bytes += (size_of_val(&event) + event.payload.len()) as u64;
         }

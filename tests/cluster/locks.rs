@@ -87,10 +87,25 @@ fn a_lock_waits_passes_signals_on_and_ends_as_its_command_did() {
     )
     .demand_exit(0);
     Verb::start(&cluster, &["lock", "nightly", "--", script]).demand_exit(9);
-    // Nobody can tell this one that its session expires.
-    let mut alone = lock(&cluster, &["--ttl", "5s"], JOB);
+    // A job of cron ends at once. Its lock stays taken for the hosts that come later.
+    let mut first = lock(&cluster, &["--no-wait", "--hold", "5m"], "echo fence 1");
+    fence(&first);
+    pass(Duration::from_millis(500));
+    lock(&cluster, &["--no-wait"], "true").demand_exit(10);
+    first.signal(Signal::TERM);
+    first.demand_exit(0);
+    // Nobody can tell these that their sessions expire. The inner shell has time to clean up.
+    let mut alone = lock(&cluster, &["--ttl", "10s"], JOB);
+    let slow = r#"sh -c 'trap "sleep 0.2; echo tidy; exit" TERM; echo fence 1; while :; do sleep 1; done'; :"#;
+    let mut tidy = Verb::start(
+        &cluster,
+        &["lock", "other", "--ttl", "10s", "--", "sh", "-c", slow],
+    );
     fence(&alone);
+    fence(&tidy);
     cluster.nodes.iter_mut().for_each(Node::kill);
     alone.demand_exit(6);
     demand_job_ended(&alone);
+    tidy.demand_exit(6);
+    assert!(tidy.printed().contains("tidy"), "{}", tidy.printed());
 }

@@ -213,6 +213,9 @@ impl Run<'_> {
         if lease.standing() != Standing::Held {
             return Err(self.lost(UNCONFIRMED, "was not started"));
         }
+        if let Some(signal) = self.signals.take().filter(|it| ENDING.contains(it)) {
+            return Ok(BY_SIGNAL + signal.as_raw());
+        }
         let variables = [
             ("MARGAY_LOCK", &*self.lock.name),
             ("MARGAY_FENCE", &fence.to_string()),
@@ -266,7 +269,8 @@ impl Run<'_> {
             if let Some(code) = ended {
                 // A shell dies of a signal at once, while what it has started still cleans up.
                 let grace = grace.get_or_insert_with(|| Deadline::after(GRACE));
-                if !is_interrupted || !job.has_processes() || grace.left().is_none() {
+                let was_signalled = is_interrupted || lost.is_some();
+                if !was_signalled || !job.has_processes() || grace.left().is_none() {
                     break code;
                 }
             }

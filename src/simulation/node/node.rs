@@ -278,9 +278,10 @@ impl Node {
     #[must_use]
     pub fn next_event_ns(&self) -> Option<u64> {
         let disk_ns = self.disk.next_event().map(nanoseconds);
-        let own_ns = match self.phase {
+        let own_ns = match &self.phase {
             Phase::Down => return None,
-            Phase::Booting(_) if self.is_fresh => Some(0),
+            // A fault that looks at the disk lets its tasks run, and may thereby end the boot.
+            Phase::Booting(booted) if self.is_fresh || booted.borrow().is_some() => Some(0),
             Phase::Booting(_) => disk_ns,
             Phase::Running(_) => [
                 disk_ns,

@@ -1,19 +1,26 @@
 //! Bits flip on the disk of one node, and its next process finds them.
 //!
-//! Only what a later batch covers can be told from a torn write. So the bit is drawn first, and flips when its bytes
-//! are old enough. The other nodes are well at that moment: with two damaged ones, an operator may have to decide.
+//! Only what a later batch covers can be told from a torn write. So the bit is drawn first, and flips a little later
+//! if it is covered by then. The other nodes are well at that moment: with two damaged ones, an operator may have to decide.
 
+use crate::disk::VirtualDisk;
 use crate::disk::fault::{Fate, Loss};
 use crate::faults::flip::Flip;
 use crate::network::Place;
 use crate::world::world::{Repair, World};
+use margay::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
 use margay::storage::Disk;
+use margay::storage::batch::BatchHeader;
+use margay::storage::segment::segment_path;
 use std::path::Path;
 
 const MS: u64 = 1_000_000;
 
 /// Bytes that are in use if one of them is not zero.
 const LINE_BYTES: usize = 32;
+
+/// No simulated log has a segment with a greater number.
+const SEGMENT_NUMBER_MAX: u32 = 256;
 
 impl World {
     /// Chooses a bit of a log.
@@ -54,7 +61,8 @@ impl World {
             let line = bytes.get(flip.offset..flip.offset + LINE_BYTES)?;
             Some(line.to_vec())
         });
-        if !are_well || line.as_ref() != Some(&flip.line) {
+        let disk = &self.nodes[flip.place].disk;
+        if !are_well || line.as_ref() != Some(&flip.line) || !is_covered(disk, flip) {
             return;
         }
         self.lose(flip.place, &Loss::All(Fate::Kept), 50 * MS);
@@ -70,4 +78,28 @@ impl World {
         );
         self.trace.note(self.now_ns, &text);
     }
+}
+
+/// Does a later batch cover the one with this line? A node that was paused may have written none.
+fn is_covered(disk: &VirtualDisk, flip: &Flip) -> bool {
+    let headers = |path: &Path| -> Vec<BatchHeader> {
+        let bytes = disk.bytes(path).unwrap_or_default();
+        let units = bytes.chunks(WRITE_UNIT_BYTES);
+        units
+            .filter_map(|unit| Some(BatchHeader::parse(unit).ok()?.0))
+            .collect()
+    };
+    // The header of a segment is written with its first batch.
+    let offset = flip.offset.max(SEGMENT_HEADER_BYTES) as u64;
+    let holds_it = |it: &BatchHeader| {
+        (u64::from(it.offset)..u64::from(it.offset + it.length)).contains(&offset)
+    };
+    let Some(own) = headers(&flip.path).into_iter().find(holds_it) else {
+        return true;
+    };
+    let directory = flip.path.parent().expect("a segment is in a log");
+    let paths = (1..=SEGMENT_NUMBER_MAX).map(|number| segment_path(directory, number));
+    paths
+        .flat_map(|path| headers(&path))
+        .any(|it| it.durable_sequence >= own.sequence)
 }

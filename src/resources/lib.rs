@@ -11,6 +11,7 @@
 extern crate alloc;
 
 pub mod bench;
+mod key;
 pub mod lock;
 pub mod map;
 pub mod options;

@@ -22,13 +22,17 @@ pub use watch::{
 };
 pub use watchers::{DELETED_BYTES_MAX, Reach};
 
+use crate::key::Key;
 use crate::shared_bytes::whole;
+use alloc::borrow::ToOwned;
+use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::error::Error;
 use core::fmt;
+use core::time::Duration;
 use margay_machine::{
     Answer, Apply, Commit, Context, EVENT_BYTES_MAX, Machine, Residual, SessionChange, SessionId,
-    View, operations, shared,
+    TimerKey, View, operations, shared,
 };
 use serde::{Deserialize, Serialize};
 use watchers::Watchers;
@@ -189,6 +193,22 @@ pub struct Map {
     limits: Limits,
     /// `None` until the first change or watch under version 3.
     watchers: Option<Watchers>,
+    /// Memory of the last event, for the next one. It is no part of the state.
+    spare: Spare,
+}
+
+/// The parts of an event, and its receivers.
+#[derive(Debug, Default)]
+struct Spare {
+    key: Vec<u8>,
+    value: Vec<u8>,
+    sessions: Vec<SessionId>,
+}
+
+/// A copy of `bytes` in the memory of `spare`.
+fn copy_in(spare: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
+    bytes.clone_into(spare);
+    core::mem::take(spare)
 }
 
 operations! { Map {
@@ -206,7 +226,9 @@ operations! { Map {
 
 impl Map {
     fn version(&self, key: &[u8]) -> Option<u64> {
-        self.entries.get(key).map(|versioned| versioned.version)
+        self.entries
+            .get(Key::of(key))
+            .map(|versioned| versioned.version)
     }
 
     /// Sets a key's value, unless the state would grow past its limit. Returns the version of the old value.
@@ -217,9 +239,11 @@ impl Map {
         context: &mut Context<Self>,
     ) -> Result<Option<u64>, Full> {
         let version = context.index().number();
-        let known = self.entries.get(key);
-        let replaced = known.map(|known| known.version);
-        let before = known.map_or(0, |known| entry_bytes(key, known.value.borrow()));
+        let known = self.entries.get_mut(Key::of(key));
+        let replaced = known.as_ref().map(|known| known.version);
+        let before = known
+            .as_ref()
+            .map_or(0, |known| entry_bytes(key, known.value.borrow()));
         let after = entry_bytes(key, value);
         let state_bytes = self.state_bytes - before + after;
         let state_bytes_max = self.limits.state_bytes_max;
@@ -234,8 +258,8 @@ impl Map {
             version,
             value: value.into(),
         };
-        match replaced {
-            Some(_) => *self.entries.get_mut(key).expect("it was found") = versioned,
+        match known {
+            Some(known) => *known = versioned,
             None => self.entries.insert(key.into(), versioned),
         }
         self.tell(key, Some(value), context);
@@ -244,10 +268,10 @@ impl Map {
 
     /// Removes a key, and returns the version that it had.
     fn remove(&mut self, key: &[u8], context: &mut Context<Self>) -> Option<u64> {
-        let known = self.entries.get(key)?;
+        let known = self.entries.get(Key::of(key))?;
         let version = known.version;
         self.state_bytes -= entry_bytes(key, known.value.borrow());
-        self.entries.remove(key);
+        self.entries.remove(Key::of(key));
         self.tell(key, None, context);
         Some(version)
     }
@@ -256,6 +280,18 @@ impl Map {
     fn watchers(&mut self, context: &Context<Self>) -> Option<&mut Watchers> {
         let first = || Watchers::after(context.index().number() - 1);
         (context.version() >= 3).then(|| self.watchers.get_or_insert_with(first))
+    }
+
+    /// Removes some watches of an ended session, and sets a timer for the others.
+    fn clear(&mut self, session: u64, context: &mut Context<Self>) {
+        if self
+            .watchers
+            .as_mut()
+            .is_some_and(|it| it.remove_some(session))
+        {
+            // This cannot fail: a group may have more timers than watches.
+            let _ = context.schedule((0, session), Duration::ZERO, None);
+        }
     }
 
     /// Tells the watchers of a key that it has a new value, or none.
@@ -267,10 +303,14 @@ impl Map {
         if value.is_none() {
             watchers.note_deleted(key, version);
         }
-        let sessions = (watchers.len() > 0).then(|| watchers.of_key(key));
-        let Some(sessions) = sessions.filter(|it| !it.is_empty()) else {
+        let (Some(watchers), spare) = (&self.watchers, &mut self.spare) else {
             return;
         };
+        watchers.of_key(key, &mut spare.sessions);
+        spare.sessions.retain(|session| context.is_open(*session));
+        if spare.sessions.is_empty() {
+            return;
+        }
         let change = match (
             (EVENT_BYTES_MAX - CHANGE_OVERHEAD_BYTES).checked_sub(key.len()),
             value,
@@ -281,13 +321,16 @@ impl Map {
                 version,
             },
             (Some(room), Some(value)) => Change::Put {
-                key: key.to_vec(),
+                key: copy_in(&mut spare.key, key),
                 version,
-                value: (value.len() <= room).then(|| value.to_vec()),
+                value: (value.len() <= room).then(|| copy_in(&mut spare.value, value)),
             },
         };
-        // It fits, and watches end with their sessions.
-        let _ = context.publish_to(sessions, &change);
+        // It fits, and the sessions are open.
+        let _ = context.publish_to(spare.sessions.drain(..), &change);
+        if let Change::Put { key, value, .. } = change {
+            (spare.key, spare.value) = (key, value.unwrap_or_default());
+        }
     }
 }
 
@@ -307,10 +350,12 @@ impl Machine for Map {
         Self::restore(limits, State::default())
     }
 
-    fn on_session(&mut self, session: SessionId, _: SessionChange, _: &mut Context<Self>) {
-        if let Some(watchers) = &mut self.watchers {
-            watchers.remove_session(session.number());
-        }
+    fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
+        self.clear(session.number(), context);
+    }
+
+    fn on_timer(&mut self, (_, session): TimerKey, context: &mut Context<Self>) {
+        self.clear(session, context);
     }
 }
 
@@ -388,7 +433,7 @@ impl Answer<Get<'_>> for Map {
     type Output<'a> = Option<Found<'a>>;
 
     fn answer<'a>(&'a self, query: Get<'_>, _: &View) -> Option<Found<'a>> {
-        let Versioned { version, value } = self.entries.get(query.key)?;
+        let Versioned { version, value } = self.entries.get(Key::of(query.key))?;
         Some(Found {
             version: *version,
             value: value.borrow(),
@@ -416,6 +461,7 @@ impl Residual for Map {
             entries,
             limits,
             watchers,
+            spare: Spare::default(),
         }
     }
 

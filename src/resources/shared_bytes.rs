@@ -4,6 +4,7 @@
 //! Finding a value compares its key with many others. Keys that are stored in place need no access to another part of
 //! memory. Such accesses take most of the time of a command on a large map.
 
+use crate::key::Key;
 use alloc::sync::Arc;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
@@ -41,6 +42,13 @@ impl Borrow<[u8]> for SharedBytes {
     }
 }
 
+impl Borrow<Key> for SharedBytes {
+    #[inline]
+    fn borrow(&self) -> &Key {
+        Key::of(self.bytes())
+    }
+}
+
 impl From<&[u8]> for SharedBytes {
     fn from(whole: &[u8]) -> Self {
         let mut bytes = [0; IN_PLACE_MAX];
@@ -69,7 +77,7 @@ impl PartialOrd for SharedBytes {
 
 impl Ord for SharedBytes {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.bytes().cmp(other.bytes())
+        Key::of(self.bytes()).cmp(Key::of(other.bytes()))
     }
 }
 

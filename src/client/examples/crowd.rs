@@ -96,14 +96,14 @@ impl Crowd {
     }
 }
 
-/// Each session watches a key. It writes the key that is `put` greater.
-fn puts(group: GroupId, seconds: u64, put: usize) -> Result<u64> {
+/// Each session writes an even key, and watches the one that is `beside` greater. So both loads search alike.
+fn puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
     let mut crowd = Crowd::open(group, 64)?;
     for at in 0..64_usize {
         crowd.submit::<Map, _>(
             at,
             &Watch {
-                key: &at.to_be_bytes(),
+                key: &(2 * at + beside).to_be_bytes(),
                 reach: Reach::Key,
             },
         )?;
@@ -115,7 +115,7 @@ fn puts(group: GroupId, seconds: u64, put: usize) -> Result<u64> {
                 crowd.submit::<Map, _>(
                     at,
                     &Put {
-                        key: &(at + put).to_be_bytes(),
+                        key: &(2 * at).to_be_bytes(),
                         value: &[7; 256],
                     },
                 )?;
@@ -123,7 +123,7 @@ fn puts(group: GroupId, seconds: u64, put: usize) -> Result<u64> {
         }
         crowd.turn()?;
     }
-    let per_second = if put == 0 {
+    let per_second = if beside == 0 {
         crowd.events
     } else {
         crowd.answers
@@ -133,7 +133,7 @@ fn puts(group: GroupId, seconds: u64, put: usize) -> Result<u64> {
         crowd.submit::<Map, _>(
             at,
             &Unwatch(Watch {
-                key: &at.to_be_bytes(),
+                key: &(2 * at + beside).to_be_bytes(),
                 reach: Reach::Key,
             }),
         )?;
@@ -178,7 +178,7 @@ fn main() -> Result<()> {
         number.parse::<std::num::NonZeroU64>()?.get(),
     );
     let figure = match what.as_str() {
-        "puts" => puts(group, number, 64)?,
+        "puts" => puts(group, number, 1)?,
         "events" => puts(group, number, 0)?,
         "timers" => timers(group, number)?,
         "sessions" => Crowd::open(group, number)?.sessions.len() as u64,

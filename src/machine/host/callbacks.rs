@@ -119,7 +119,7 @@ impl Host {
         for (session, event) in waiting.drain(..) {
             let slot = self.sessions.find(session);
             let slot = slot.expect("no session ends within a callback");
-            let number = self.sessions.publish(slot, event);
+            let number = self.sessions.publish(slot, event, &effects.events);
             effects.publications.numbered.push((session, number));
             self.bound_events(entry, slot, effects);
         }

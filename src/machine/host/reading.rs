@@ -279,7 +279,7 @@ impl Host {
         &self,
         session: SessionId,
         number: u64,
-    ) -> impl Iterator<Item = (u64, &Event)> {
+    ) -> impl Iterator<Item = (u64, Event<'_>)> {
         let session = self
             .sessions
             .find(session)

@@ -13,11 +13,11 @@ use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::entries::payload::Callback;
 use crate::host::skips::Skips;
 use crate::interface::timers::{Timer, Timers};
-use crate::results::event::{Awaited, Event};
+use crate::results::event::{Awaited, Payload, StoredEvent};
 use crate::sessions::session::{CachedOutput, Session};
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 #[cfg(feature = "mutants")]
@@ -26,7 +26,10 @@ use margay_types::{Index, LogTime, Overflow, SessionId};
 
 /// The events that were written or read so far, by index and ordinal.
 #[derive(Default)]
-pub(super) struct KnownEvents(BTreeMap<(Index, u64), Event>);
+pub(super) struct KnownEvents {
+    written: BTreeSet<(Index, u64)>,
+    read: BTreeMap<(Index, u64), StoredEvent>,
+}
 
 impl KnownEvents {
     pub(super) fn write(&mut self, session: &Session, sink: &mut dyn Sink) {
@@ -39,9 +42,9 @@ impl KnownEvents {
         );
         for (_, event) in session.events_after(0) {
             put(sink, [event.index.number(), event.ordinal]);
-            if let Entry::Vacant(place) = self.0.entry((event.index, event.ordinal)) {
+            if self.written.insert((event.index, event.ordinal)) {
                 put(sink, [event.time.number(), event.bytes.len() as u64]);
-                sink.put(&place.insert(event.clone()).bytes);
+                sink.put(event.bytes);
             }
         }
     }
@@ -59,20 +62,23 @@ impl KnownEvents {
         }
         for _ in 0..count {
             let (index, ordinal) = (Index::new(bytes.u64()?), bytes.u64()?);
-            let event = match self.0.entry((index, ordinal)) {
+            let event = match self.read.entry((index, ordinal)) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(place) => place.insert(Event {
+                Entry::Vacant(place) => place.insert(StoredEvent {
                     index,
                     ordinal,
                     time: LogTime::new(bytes.u64()?),
-                    bytes: Arc::from(bytes.bytes()?),
+                    payload: Payload::Shared(Arc::from(bytes.bytes()?)),
                 }),
             };
             #[cfg(feature = "mutants")]
             if mutant::is(Mutant::EventsNotRestored) {
                 continue;
             }
-            session.pending.get_or_insert_default().push(event.clone());
+            session
+                .pending
+                .get_or_insert_default()
+                .push(event.clone(), &[]);
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use crate::encoding::codec::Encode;
 use crate::entries::limits::{EVENT_BYTES_MAX, TIMER_NS_MAX, TIMER_NS_MIN, TIMERS_MAX};
 use crate::interface::timers::{TimerKey, Timers};
 use crate::results::effects::{SideEffects, TimerChange};
-use crate::results::event::Event;
+use crate::results::event::{Payload, StoredEvent};
 use crate::sessions::session_table::SessionTable;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -12,6 +12,9 @@ use core::time::Duration;
 use margay_types::{Index, LogTime, Rules, SessionId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zerocopy::IntoBytes;
+
+/// An event for one session is copied into the session's buffer up to this size. A larger one is worth an allocation.
+const COPIED_BYTES_MAX: usize = 1 << 10;
 
 /// Why an event was not published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -70,15 +73,23 @@ impl Surroundings<'_> {
         sessions: impl IntoIterator<Item = SessionId>,
         event: &impl Encode,
     ) -> Result<(), PublishError> {
-        let event = self.encode(event)?;
+        self.encode(event)?;
         let SideEffects {
             events,
             publications,
+            encoded,
             ..
         } = self.effects;
-        events.extend_from_slice(&(event.bytes.len() as u64).to_le_bytes());
-        events.extend_from_slice(&event.bytes);
-        let mut published = Ok(());
+        events.extend_from_slice(&(encoded.len() as u64).to_le_bytes());
+        publications.count += 1;
+        let event = StoredEvent {
+            index: self.index,
+            time: self.time,
+            ordinal: publications.count,
+            payload: Payload::Within(events.len()..events.len() + encoded.len()),
+        };
+        events.extend_from_slice(encoded);
+        let (mut published, first) = (Ok(()), publications.waiting.len());
         for session in sessions {
             if self.sessions.find(session).is_some() {
                 events.extend_from_slice(&session.number().to_le_bytes());
@@ -89,10 +100,17 @@ impl Surroundings<'_> {
             }
         }
         events.extend_from_slice(&[0; 8]);
+        let receivers = &mut publications.waiting[first..];
+        if receivers.len() > 1 || encoded.len() > COPIED_BYTES_MAX {
+            let shared = Payload::Shared(Arc::from(&encoded[..]));
+            for (_, event) in receivers {
+                event.payload = shared.clone();
+            }
+        }
         published
     }
 
-    fn encode(&mut self, event: &impl Encode) -> Result<Event, PublishError> {
+    fn encode(&mut self, event: &impl Encode) -> Result<(), PublishError> {
         if self.rules < Rules::EVENTS {
             return Err(PublishError::NotInForce);
         }
@@ -103,13 +121,7 @@ impl Surroundings<'_> {
             return Err(PublishError::TooLarge(core::mem::take(encoded).len()));
         }
         self.effects.is_used = true;
-        self.effects.publications.count += 1;
-        Ok(Event {
-            index: self.index,
-            time: self.time,
-            ordinal: self.effects.publications.count,
-            bytes: Arc::from(&encoded[..]),
-        })
+        Ok(())
     }
 
     pub(crate) fn schedule(

@@ -3,15 +3,15 @@
 //! A callback may walk through the sessions while it publishes. So its events wait here, and reach the sessions when it
 //! has returned.
 
-use crate::results::event::Event;
+use crate::results::event::StoredEvent;
 use alloc::vec::Vec;
 use margay_types::SessionId;
 
 /// The events of the entry that is being applied.
 #[derive(Debug, Default)]
 pub(crate) struct Publications {
-    /// Events of the present callback.
-    pub(crate) waiting: Vec<(SessionId, Event)>,
+    /// Events of the present callback. Their buffer is the list of events that the chain hashes.
+    pub(crate) waiting: Vec<(SessionId, StoredEvent)>,
     /// Calls of `publish` at this entry.
     pub(crate) count: u64,
     /// Each event that has reached a session: the session, and the event's number there.

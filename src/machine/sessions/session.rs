@@ -250,10 +250,14 @@ impl Session {
     /// The client has received the events up to this one.
     pub(crate) fn on_received(&mut self, received: u64) {
         self.events_received = self.events_received.max(received.min(self.event_counter));
-        match (&mut self.pending, self.event_counter - self.events_received) {
-            (None, _) | (_, 0) => self.pending = None,
-            (Some(pending), left) => pending.keep_newest(left),
+        if let Some(pending) = &mut self.pending {
+            pending.keep_newest(self.event_counter - self.events_received);
         }
+    }
+
+    /// Frees the queue of its events, if that is empty. A session that sends commands keeps it for the next ones.
+    pub(crate) fn free_empty_queue(&mut self) {
+        self.pending.take_if(|pending| pending.len() == 0);
     }
 
     /// Size of its pending events in bytes.
@@ -269,12 +273,11 @@ impl Session {
     }
 
     /// Its pending events with numbers above `number`.
-    pub(crate) fn events_after(&self, number: u64) -> impl Iterator<Item = (u64, &Event)> {
+    pub(crate) fn events_after(&self, number: u64) -> impl Iterator<Item = (u64, Event<'_>)> {
         self.pending.iter().flat_map(move |pending| {
-            let all = pending.all();
             let wanted = usize::try_from(self.event_counter.saturating_sub(number));
-            let count = wanted.unwrap_or(usize::MAX).min(all.len());
-            (self.event_counter - count as u64 + 1..).zip(all.range(all.len() - count..))
+            let count = wanted.unwrap_or(usize::MAX).min(pending.len());
+            (self.event_counter - count as u64 + 1..).zip(pending.newest(count))
         })
     }
 

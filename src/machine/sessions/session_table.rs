@@ -21,7 +21,7 @@ use crate::entries::limits::{
 };
 use crate::entries::payload::{Open, Refresh};
 use crate::results::code::Code;
-use crate::results::event::Event;
+use crate::results::event::StoredEvent;
 use crate::sessions::pending_events::Bounds;
 use crate::sessions::session::{CachedOutput, Session};
 use crate::shared;
@@ -260,6 +260,7 @@ impl SessionTable {
             refresh.acknowledged_below(),
             Some(refresh.events_received()),
         );
+        self.open.at_mut(slot).free_empty_queue();
     }
 
     /// The client of this session was heard from.
@@ -283,11 +284,11 @@ impl SessionTable {
         self.free(freed);
     }
 
-    /// Gives a session its next event, and returns the event's number.
-    pub(crate) fn publish(&mut self, slot: Slot, event: Event) -> u64 {
+    /// Gives a session its next event, and returns the event's number. `from` is the buffer of its present holder.
+    pub(crate) fn publish(&mut self, slot: Slot, event: StoredEvent, from: &[u8]) -> u64 {
         let session = self.open.at_mut(slot);
         self.event_bytes -= session.event_bytes();
-        session.pending.get_or_insert_default().push(event);
+        session.pending.get_or_insert_default().push(event, from);
         self.event_bytes += session.event_bytes();
         session.event_counter += 1;
         session.event_counter
@@ -372,7 +373,7 @@ impl SessionTable {
             for (number, event) in session.events_after(0) {
                 digest.number(number);
                 digest.number(event.time.number());
-                digest.bytes(&event.bytes);
+                digest.bytes(event.bytes);
             }
         }
         for ended in self.ended() {

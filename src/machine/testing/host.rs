@@ -11,7 +11,6 @@ use crate::interface::operations::{Command, Operations, Query};
 use crate::interface::timers::TimerKey;
 use crate::results::answers::{Answers, Recipient};
 use crate::results::code::Code;
-use crate::results::event::Event;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
@@ -72,7 +71,7 @@ pub struct Host<M> {
     now: LogTime,
     clients: u64,
     /// Events that sessions have received, and the test has not taken.
-    received: BTreeMap<SessionId, Vec<Event>>,
+    received: BTreeMap<SessionId, Vec<Vec<u8>>>,
     is_rebuilding: bool,
     machine: PhantomData<fn(&M)>,
 }
@@ -168,7 +167,10 @@ impl<M: Operations> Host<M> {
     /// Takes the events that a session has got since the last call.
     pub fn events(&mut self, session: SessionId) -> Vec<M::Event> {
         let events = self.received.remove(&session).unwrap_or_default();
-        events.iter().map(decoded::<M>).collect()
+        let events = events.iter().map(|bytes| M::Event::decode(bytes));
+        events
+            .map(|event| event.expect("it was read when it was published"))
+            .collect()
     }
 
     /// The keys of the timers that are set, in the order in which they fire.
@@ -357,11 +359,12 @@ impl<M: Operations> Host<M> {
         for &(session, number) in self.answers.events() {
             let mut pending = self.host.events_after(session, number - 1);
             if let Some((_, event)) = pending.next().filter(|(first, _)| *first == number) {
-                decoded::<M>(event);
+                let is_read = M::Event::decode(event.bytes).is_ok();
+                assert!(is_read, "the event at {} does not read back", event.index);
                 self.received
                     .entry(session)
                     .or_default()
-                    .push(event.clone());
+                    .push(event.bytes.to_vec());
             }
         }
         if self.is_rebuilding {
@@ -369,9 +372,4 @@ impl<M: Operations> Host<M> {
         }
         index
     }
-}
-
-fn decoded<M: Operations>(event: &Event) -> M::Event {
-    M::Event::decode(&event.bytes)
-        .unwrap_or_else(|_| panic!("the event at {} does not read back", event.index))
 }

@@ -5,7 +5,6 @@
 use core::time::Duration;
 use margay_machine::*;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 
 const MS: u64 = 1_000_000;
 
@@ -184,7 +183,7 @@ impl Group {
             .events_after(ONE, 0)
             .filter(|(_, it)| it.index == self.host.applied_index());
         events
-            .map(|(_, it)| String::decode(&it.bytes).unwrap())
+            .map(|(_, it)| String::decode(it.bytes).unwrap())
             .collect()
     }
 
@@ -321,7 +320,7 @@ fn pending_events_share_their_bytes_through_a_checkpoint() {
     assert!(group.checkpoint().len() < 21_000);
     group.restart();
     let [one, two] = [ONE, other].map(|it| group.host.events_after(it, 1).next().unwrap().1);
-    assert!(Arc::ptr_eq(&one.bytes, &two.bytes));
+    assert!(std::ptr::eq(one.bytes, two.bytes));
     let awaited = group.host.awaited(ONE, SequenceNumber::new(1)).unwrap();
     assert_eq!(*awaited.receivers, [(ONE, 2), (other, 2)]);
 }

@@ -19,6 +19,10 @@ pub const SESSION_WATCHES_MAX: usize = 1_024;
 
 /// Watches of a group. Further ones are refused: `NotWatched::TooMany`.
 pub const WATCHES_MAX: usize = 200_000;
+const _: () = assert!(
+    WATCHES_MAX <= margay_machine::TIMERS_MAX,
+    "each ended session can have a timer"
+);
 
 /// Lets the session watch keys, until it ends. Returns a version: it gets all later changes as events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -197,6 +201,31 @@ mod tests {
         });
         assert_eq!(deleted, [None, Some(2), Some(1)]);
     }
+
+    #[test]
+    fn the_watches_of_an_ended_session_go_in_slices() {
+        let mut host = Host::<Map>::new().rebuilding();
+        let [ended, writer] = [(); 2].map(|()| host.open());
+        for key in 0..40 {
+            host.call(ended, &Watch { key: &[key], ..ALL }).unwrap();
+        }
+        host.close(ended);
+        assert_eq!(host.timers().len(), 1);
+        put(&mut host, writer, &[39], b"1");
+        (0..2).for_each(|_| host.pass(core::time::Duration::from_millis(10)));
+        assert_eq!(host.timers(), []);
+    }
+
+    margay_machine::wire_snapshot! { published_bytes_stay for Map {
+        command Put { key: b"a", value: b"b" } => "1: 01 61 01 62";
+        command Delete { key: b"a" } => "2: 01 61";
+        command ALL => "5: 00 01";
+        command Unwatch(ALL) => "6: 00 01";
+        query DeletedAfter { keys: ALL, version: 7 } => "3: 00 01 07";
+        value Change::Put { key: b"a".into(), version: 7, value: Some(b"b".into()) } => "00 01 61 07 01 01 62";
+        value Change::Deleted { key: b"a".into(), version: 7 } => "01 01 61 07";
+        value Change::Untold { version: 7 } => "02 07";
+    } }
 
     #[test]
     fn watches_beyond_the_limits_are_refused() {

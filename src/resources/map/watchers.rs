@@ -3,6 +3,7 @@
 //! A map keeps no old values. A watcher that was away finds what it missed by the versions of the keys that are there,
 //! and by the deletions that are remembered here.
 
+use crate::key::Key;
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -14,6 +15,9 @@ use serde::{Deserialize, Serialize};
 pub const DELETED_BYTES_MAX: u64 = 768 << 10;
 
 const DELETED_OVERHEAD_BYTES: u64 = 64;
+
+/// Watches of an ended session that one callback removes, so that many sessions can end in one entry.
+const CLEARED_AT_ONCE: usize = 16;
 
 /// Which keys a watch is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -100,23 +104,29 @@ impl Watchers {
         true
     }
 
-    pub(super) fn remove_session(&mut self, session: u64) {
+    /// Removes some watches of a session. Returns whether it has more.
+    pub(super) fn remove_some(&mut self, session: u64) -> bool {
         let watches: Vec<_> = self
             .of_session(session)
+            .take(CLEARED_AT_ONCE)
             .map(|(reach, key)| (reach, key.clone()))
             .collect();
         for (reach, key) in watches {
             self.remove(session, reach, key.borrow());
         }
+        self.of_session(session).next().is_some()
     }
 
-    /// The sessions that watch a key, each once.
-    pub(super) fn of_key(&self, key: &[u8]) -> Vec<SessionId> {
-        let mut found = Vec::new();
+    /// Puts the sessions that watch a key into `found`, each once.
+    pub(super) fn of_key(&self, key: &[u8], found: &mut Vec<SessionId>) {
+        found.clear();
+        if self.lengths.is_empty() {
+            return;
+        }
         for (&length, _) in self.lengths.range(..=key.len()) {
             let watches = self
                 .by_key
-                .get(&key[..length])
+                .get(Key::of(&key[..length]))
                 .into_iter()
                 .flat_map(shared::Map::iter);
             let covering =
@@ -125,7 +135,6 @@ impl Watchers {
         }
         found.sort_unstable();
         found.dedup();
-        found
     }
 
     pub(super) fn note_deleted(&mut self, key: &[u8], version: u64) {

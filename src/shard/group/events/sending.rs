@@ -63,7 +63,7 @@ impl Hosted {
                 attachment: listener.attachment,
                 number,
                 index: event.index,
-                payload: &event.bytes,
+                payload: event.bytes,
             };
             means
                 .responses

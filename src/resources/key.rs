@@ -1,0 +1,77 @@
+//! A key to search for. It is ordered like its bytes, and compared eight at a time.
+//!
+//! A search compares a key with a dozen others. Most keys are so short that a call of `memcmp` takes longer than that.
+
+use core::cmp::Ordering;
+use zerocopy::{FromBytes, Immutable, KnownLayout, Unaligned};
+
+/// Beyond this many bytes, `memcmp` is faster.
+const COMPARED_HERE_BYTES_MAX: usize = 32;
+
+/// The bytes of a key.
+#[derive(PartialEq, Eq, FromBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+pub(crate) struct Key([u8]);
+
+impl Key {
+    #[inline]
+    pub(crate) fn of(bytes: &[u8]) -> &Self {
+        Self::ref_from_bytes(bytes).expect("any bytes are a key")
+    }
+}
+
+impl Ord for Key {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let (mut own, mut other) = (&self.0, &other.0);
+        if own.len().min(other.len()) > COMPARED_HERE_BYTES_MAX {
+            return own.cmp(other);
+        }
+        while let (Some((left, own_rest)), Some((right, other_rest))) =
+            (own.split_first_chunk(), other.split_first_chunk())
+        {
+            if left != right {
+                return u64::from_be_bytes(*left).cmp(&u64::from_be_bytes(*right));
+            }
+            (own, other) = (own_rest, other_rest);
+        }
+        own.iter().cmp(other)
+    }
+}
+
+impl PartialOrd for Key {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec;
+    use alloc::vec::Vec;
+
+    #[test]
+    fn keys_are_ordered_like_their_bytes() {
+        let mut keys = Vec::new();
+        for length in [0, 1, 7, 8, 9, 16, 17, 32, 33, 40] {
+            keys.push(vec![1; length]);
+            for (at, byte) in (0..length).flat_map(|at| [(at, 0), (at, 200)]) {
+                let mut key = vec![1; length];
+                key[at] = byte;
+                keys.push(key);
+            }
+        }
+        for (one, other) in keys
+            .iter()
+            .flat_map(|one| keys.iter().map(move |other| (one, other)))
+        {
+            assert_eq!(
+                Key::of(one).cmp(Key::of(other)),
+                one.cmp(other),
+                "{one:?}, {other:?}"
+            );
+        }
+    }
+}

@@ -123,6 +123,7 @@ const CONFINED: [Confined; 13] = [
             "src/storage/device/block.rs",
             "src/runtime/kernel/ring.rs",
             "src/runtime/kernel/buffers.rs",
+            "src/runtime/kernel/priority.rs",
             "src/runtime/sockets/silence.rs",
             "src/main.rs",
             "loadgen/host/floor.rs",

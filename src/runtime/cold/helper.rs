@@ -5,6 +5,7 @@
 //! peers wait for it. Long computations also get a thread of their own, with a low priority.
 
 use crate::runtime::clock::BootClock;
+use crate::runtime::kernel::priority;
 use crate::runtime::mailbox::MailboxSender;
 use crate::runtime::slots::Key;
 use crate::shard::Clock;
@@ -24,9 +25,6 @@ const JOBS_MAX: usize = 1024;
 
 /// Names with a thread at a time: more than a cluster has nodes. Past it those threads end that have nothing to do.
 const NAMES_MAX: usize = 256;
-
-/// The nice value of threads that compute for long: shards get the processor before them.
-const ASIDE_NICE: i32 = 19;
 
 /// Something that may block.
 pub(crate) enum Job {
@@ -144,8 +142,7 @@ impl Job {
 fn begin(work: Aside) -> io::Result<()> {
     let thread = std::thread::Builder::new().name("aside".to_owned());
     thread.spawn(move || {
-        // Without the right to be nice it is as good as others.
-        let _ = rustix::process::setpriority_process(None, ASIDE_NICE);
+        priority::take_only_idle_time();
         work();
     })?;
     Ok(())

@@ -8,5 +8,6 @@ pub(crate) mod address;
 pub(crate) mod buffers;
 pub(crate) mod listener;
 pub(crate) mod operation;
+pub(crate) mod priority;
 pub(crate) mod request;
 pub(crate) mod ring;

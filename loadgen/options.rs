@@ -33,8 +33,8 @@ Exit codes:
    5  the cluster refused a request
    6  a request may have been carried out or not
   10  the check failed: a command was lost or applied twice, or replicas differ;
-      or a limit was missed: --fail-if, --fail-below, --slo
-  11  the run is invalid: the generator was too slow, so it shows in the latencies";
+      or a limit was missed: --fail-if, --fail-below, or --slo at every rate
+  11  the run is invalid: the generator was too slow or suspended, or over 1 % was never sent";
 
 /// Puts a Margay cluster under load, checks every answer and measures latencies.
 #[derive(Debug, Parser)]
@@ -152,8 +152,8 @@ pub(crate) struct Run {
     #[arg(value_parser = value_parser!(u16).range(2..=999))]
     pub(crate) rounds: u16,
 
-    /// TOML file with options of the load, or one of one-client, read-mostly, failover. Options on the command
-    /// line win
+    /// TOML file with options of the load, or one of one-client, read-mostly, failover (not for sweeps). Options
+    /// on the command line win
     #[arg(long, value_name = "NAME|FILE")]
     workload: Option<PathBuf>,
 

@@ -26,7 +26,7 @@
 //! * **In order.** The commands of one group are applied in the order in which they got their turn. There is no order
 //!   between groups.
 //! * **A deadline for every call**: five seconds, unless `within` sets another one. It ends the wait, not the command.
-//! * **Errors that say what happened.** [`ClientError::conclusion`] says whether a command was applied, was not
+//! * **Errors that say what happened.** [`ClientError::conclusion`] says whether a command was refused, was not
 //!   applied, or may have been applied. [`Fate`] has all the details.
 //! * **No overload errors.** When there are too many calls at once, they wait for their turn instead of failing.
 //!
@@ -57,7 +57,7 @@
 //! The box is a state machine without sockets or a clock. Its behaviour depends only on its inputs, so tests can script
 //! it and the simulator can run it.
 //!
-//! Not implemented: a session always asks and listens at the leader.
+//! A session always asks and listens at the leader, never at a follower.
 
 #![cfg_attr(
     not(feature = "tokio"),

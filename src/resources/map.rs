@@ -711,7 +711,6 @@ mod tests {
         assert_eq!(put(&mut host, session, b"c", b"3"), Err(full(TWO)));
     }
 
-    /// `src/manual/operating.md` explains how to write these bytes by hand.
     #[test]
     fn the_options_are_one_number() {
         let told = Limits::decode(b"\x80\x80\x80\x20").unwrap();

@@ -10,12 +10,12 @@ pub(super) const REPLICA_FORGOT: Explanation = Explanation {
     danger: "With its vote, a leader could be elected that lacks commands which were answered. As long as the replica \
              does not count, its group has one member less: a group of three stops if another member is down.",
     done: "The replica takes no part in elections and commits, and answers no queries. It fetches what it lacks from \
-           the others, and counts again as soon as it has everything. That takes seconds, if more than half of the \
-           members of the group are well without it.",
+           the others, and counts again once it has everything and has heard from every other voter. That takes \
+           seconds if they all run.",
     remedy: "Start the other members of the group: `margay group show` names them. Those that were running when the \
              copy was put back have the missing entries. Then find out why the disk went back in time.",
     avoid: "Do not stop or replace the member that remembers: it may be the only one that has these entries. Do not \
-            put back copies of data directories; a node that lost its disk catches up from the others.",
+            put back copies of data directories; for a lost disk, use `margay node replace`.",
     concerns: &["margay group show", "margay health", "M205", "M305"],
 };
 

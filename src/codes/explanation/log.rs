@@ -11,7 +11,8 @@ pub(super) const LOG_DEVICE_FAILED: Explanation = Explanation {
            elect new leaders; a majority of them has everything that was acknowledged.",
     remedy: "Check `dmesg`, the SMART data of the device and the free space. If the device is well, start the node: \
              it removes incomplete records at the end of the log and catches up. If the device is bad, leave the node \
-             down and check that the others are well (`margay status`).",
+             down and check that the others are well (`margay status`). Then put a blank node in its place with \
+             `margay node replace`.",
     avoid: "Do not restart in a loop. Do not run fsck or copy the directory to a new disk while the node runs.",
     concerns: &["data", "margay status", "log.in_flight_writes", "M212"],
 };
@@ -67,7 +68,7 @@ pub(super) const DAMAGED_REPLICA: Explanation = Explanation {
               acknowledged, or this binary cannot run the replica: it lacks the machine or has another version of it, \
               or cannot read what another version of Margay wrote. The text says which.",
     danger: "The group has one member less, and may stop after one more failure. While records are damaged, the log \
-             cannot free space, so M212 may follow.",
+             keeps the segments that it found at its start, so M212 may follow.",
     done: "Excluded the replica from votes and acknowledgements, kept what can be read, and serves the other groups \
            of the node. If only entries are missing, it gets them from any member that has them, and takes part \
            again. If more is lost and enough other members are well, the group replaces it by a new replica, which \
@@ -112,8 +113,8 @@ pub(super) const LITTLE_SPACE: Explanation = Explanation {
     done: "Asked the groups that need the oldest segment for a checkpoint. Refuses commands and tells clients when to \
            retry. Accepts commands again as soon as there is room.",
     remedy: "Free space on the disk or enlarge it. If LimitNOFILE= is low, raise it. If the text names a member that \
-             is behind, bring its node back. If it names a damaged replica, see M210: nothing is freed while that \
-             replica is there.",
+             is behind, bring its node back. If it names a damaged replica, see M210: it keeps segments until it \
+             is repaired.",
     avoid: "Do not delete segments: every one that is left is needed. Do not raise log.spares now: that takes even \
             more space.",
     concerns: &[

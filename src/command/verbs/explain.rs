@@ -72,6 +72,10 @@ fn row(code: Code) -> Row {
 }
 
 fn exit_number(code: Code) -> Option<u8> {
+    if code == Code::NotStarted {
+        // As in a shell. Its explanation names the other one.
+        return Some(127);
+    }
     Some(code.exit())
         .filter(|exit| *exit != Exit::Done)
         .map(Exit::number)

@@ -154,7 +154,7 @@ async fn contents<D: Disk>(
     keepers: &BTreeSet<u32>,
     groups: &mut [RecoveredGroup],
 ) -> Result<LogContents<D>, StorageError> {
-    // It is not known what a damaged group needs, so nothing is freed until it is repaired.
+    // It is not known what a damaged group needs, so none of these segments is freed until it is repaired.
     let is_held = groups
         .iter()
         .any(|group| group.status != GroupStatus::Serves);

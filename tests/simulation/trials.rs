@@ -48,4 +48,6 @@ fn bits_that_flip_are_repaired_under_all_faults() {
 #[test]
 fn older_disks_are_put_back_under_all_faults() {
     demand_kept(&[Trial::OlderDisk], 2_000, 1..=12);
+    // A mistake of a machine keeps a third replica behind.
+    demand_kept(&[Trial::OlderDisk], 2_000, [1_489, 1_584].into_iter());
 }

@@ -14,6 +14,8 @@ use crate::node::node::Node;
 use crate::world::world::World;
 use margay::shard::Shard;
 use margay_raft::Standing;
+use margay_types::{GroupId, Index};
+use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
 /// In this time members write down what they remember of each other.
@@ -34,8 +36,11 @@ impl World {
         let faults = std::mem::replace(&mut self.schedule, Schedule::none());
         self.heal();
         self.run_until(Self::are_all_well)?;
+        let groups = self.agreement.groups.iter();
+        let commits = groups.map(|(group, it)| (*group, it.commit_index()));
+        let commits = commits.collect();
         self.run_for(REMEMBERED_NS)?;
-        if !self.are_all_well() {
+        if !self.are_all_well() || !self.have_all_reached(&commits) {
             return Ok(0);
         }
         let groups = self.nodes[place].replicas().count();
@@ -61,6 +66,12 @@ impl World {
 
     fn are_all_well(&self) -> bool {
         self.nodes.iter().all(Node::is_well) && self.operator.is_idle()
+    }
+
+    /// A replica whose machine has a mistake may stay behind for good. It could not stand in for one that forgets.
+    fn have_all_reached(&self, commits: &BTreeMap<GroupId, Index>) -> bool {
+        let mut replicas = self.nodes.iter().flat_map(Node::replicas);
+        replicas.all(|view| Some(&view.replica.commit_index()) >= commits.get(&view.group))
     }
 
     /// Whether the node has this many replicas again, and each of them knows if it forgot something.

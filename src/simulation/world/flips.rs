@@ -1,7 +1,8 @@
 //! Bits flip on the disk of one node, and its next process finds them.
 //!
 //! Only what a later batch covers can be told from a torn write. So the bit is drawn first, and flips a little later
-//! if it is covered by then. The other nodes are well at that moment: with two damaged ones, an operator may have to decide.
+//! if it is covered by then. The other nodes are well at that moment: with two damaged ones, an operator may have to
+//! decide.
 
 use crate::disk::VirtualDisk;
 use crate::disk::fault::{Fate, Loss};

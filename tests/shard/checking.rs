@@ -5,6 +5,7 @@ use crate::world::World;
 use margay::codes::Code;
 use margay::storage::Disk;
 use margay::storage::record::{RecordKind, RecordView};
+use margay::storage::segment::segment_path;
 use margay_types::Index;
 use std::path::PathBuf;
 
@@ -60,6 +61,20 @@ fn what_a_disk_has_lost_is_written_again_before_anybody_needs_it() {
         let mut replicas = world.shard(leader).replicas();
         (replicas.find(|it| it.group == GROUP)?.host.applied_index() == own).then_some(())
     });
+}
+
+#[test]
+fn a_damaged_header_of_a_segment_is_found_and_written_again() {
+    let mut world = formed(3, 1);
+    world.steps(300);
+    let disk = world.nodes[0].disk.clone();
+    for path in (1..8).map(|number| segment_path(&PathBuf::from("data/log-0"), number)) {
+        if disk.bytes(&path).is_ok_and(|bytes| bytes[0] != 0) {
+            disk.flip_bit(&path, 20, 1).unwrap();
+        }
+    }
+    assert!(check_all(&mut world, 0) > 0, "nobody noticed");
+    assert_eq!(check_all(&mut world, 0), 0);
 }
 
 /// A group that writes little may have everything in the segment that its log writes to.

@@ -6,6 +6,7 @@
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_HEADER_BYTES};
 use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::LogManifest;
+use crate::storage::format::segment::SegmentHeader;
 use crate::storage::log::doubtful::ToCheck;
 use crate::storage::recovery::reading::scan::{Extent, batch_at};
 use crate::storage::recovery::reading::window::Window;
@@ -17,7 +18,7 @@ const PIECE_BYTES: u32 = 256 << 10;
 /// The pause between two pieces. So a check takes a small part of the disk.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Is every batch of the segment as it was written? `None` if the segment may not be opened, or the shard stops.
+/// Are the header and all batches as they were written? `None` if the segment may not be opened, or the shard stops.
 pub async fn is_intact<D: Disk>(disk: &D, wanted: &ToCheck) -> Option<bool> {
     let manifest = LogManifest {
         log_id: wanted.log_id,
@@ -27,6 +28,14 @@ pub async fn is_intact<D: Disk>(disk: &D, wanted: &ToCheck) -> Option<bool> {
     let mut window = Window::new(disk, &wanted.directory, &manifest);
     let segment_bytes = u32::try_from(wanted.segment_bytes).ok()?;
     let mut offset = u32::try_from(SEGMENT_HEADER_BYTES).ok()?;
+    let header = Extent {
+        segment: wanted.name,
+        offset: 0,
+        length: offset,
+    };
+    if !SegmentHeader::parse(window.bytes(&header).await).is_ok_and(|it| it.name == wanted.name) {
+        return window.refusal().is_none().then_some(false);
+    }
     let mut paused = offset;
     for sequence in wanted.first_sequence..=wanted.last_sequence {
         let most = u32::try_from(BATCH_BYTES_MAX).ok()?;

@@ -173,6 +173,11 @@ impl<S: Seams> Shard<S> {
         for group in recovered.found.whole {
             shard.add_recovered(group);
         }
+        let has_system =
+            shard.groups.contains_key(&GroupId::SYSTEM) || shard.is_damaged(GroupId::SYSTEM);
+        if shard.manifest_files.is_some() && shard.membership().is_some() && !has_system {
+            shard.means.news.tell(News::of_lost_system());
+        }
         shard.tell_siblings(|| Word::Ready);
         shard.follow_format();
         shard.adopt_founding();

@@ -1,7 +1,9 @@
 //! The files of nodes that real servers wrote, looked at while these do not run: whole, torn and damaged.
 
 use crate::harness::is_root;
-use crate::harness::{Cluster, Load, Node, Shape, eventually, margay, replica, text};
+use crate::harness::{
+    Cluster, Load, Node, Shape, demand_printed, eventually, margay, replica, text,
+};
 use crate::refusals::{behind_mount, demand};
 use margay_types::GroupId;
 use serde_json::Value;
@@ -260,6 +262,21 @@ fn a_node_whose_group_0_is_damaged_goes_on_with_its_other_groups() {
     let mut load = Load::start(&cluster, Shape::default());
     load.advance(200);
     load.finish();
+}
+
+#[test]
+fn a_member_that_has_lost_all_segments_says_so_and_is_not_clean() {
+    let mut cluster = Cluster::with_groups(1);
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    for segment in node.segments() {
+        fs::remove_file(segment).expect("it is ours");
+    }
+    node.start();
+    demand_printed(node, &["M213", "group 0"]);
+    node.kill();
+    let verify = json("verify", node.data(), 10);
+    assert_eq!(verify["start"]["outcome"], "goes_on_without_some");
 }
 
 #[test]

@@ -157,6 +157,16 @@ impl News {
         }
     }
 
+    /// A member has started without a replica of group 0.
+    pub(crate) fn of_lost_system() -> Self {
+        Self {
+            code: Code::LostReplica,
+            group: Some(GroupId::SYSTEM),
+            text: "this node has no replica of group 0, and may lack others: see `margay health`"
+                .to_owned(),
+        }
+    }
+
     /// An operator lets a group continue with the replica of this node.
     pub(crate) fn of_taking_over(group: GroupId) -> Self {
         Self {

@@ -89,7 +89,9 @@ impl Verify {
         let report = Report {
             schema: 1,
             directory: found.path.display().to_string(),
-            is_clean: found.node.said.is_ok() && logs.iter().all(LogView::is_clean),
+            is_clean: found.node.said.is_ok()
+                && logs.iter().all(LogView::is_clean)
+                && !lacks_group_0(&found, &logs),
             start: StartView::of(&found, &logs),
             manifest: CopiesView::of(&found.node),
             logs,
@@ -154,7 +156,8 @@ impl StartView {
         let refused = logs.iter().flat_map(|log| log.groups.iter());
         let refused = refused.filter(|group| group.refused.is_some());
         let refused = refused.map(|group| group.group).collect();
-        let is_unnamed = logs.iter().any(|log| log.unnamed_batches > 0);
+        let is_unnamed =
+            logs.iter().any(|log| log.unnamed_batches > 0) || lacks_group_0(found, logs);
         let reasons = reasons(found, logs, &without);
         let outcome = match (reasons.is_empty(), without.is_empty() && !is_unnamed) {
             (false, _) => StartOutcome::Refuses,
@@ -237,6 +240,12 @@ impl StartView {
             ),
         }
     }
+}
+
+/// Every member has a replica of group 0. Without it, nothing says which other replicas are missing.
+fn lacks_group_0(found: &DataDirectory, logs: &[LogView]) -> bool {
+    let mut groups = logs.iter().flat_map(|log| &log.groups);
+    !found.is_blank() && groups.all(|group| group.group != GroupId::SYSTEM.number())
 }
 
 const fn refused_remedy(found: &DataDirectory) -> &'static str {

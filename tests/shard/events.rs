@@ -158,10 +158,15 @@ fn a_linearizable_command_does_not_wait_for_a_session_that_has_ended() {
 fn an_event_that_was_lost_does_not_count_as_received() {
     let (mut world, mut ear) = Ear::open();
     let lost = ear.tell(&mut world, 1, &Tell(1, None));
-    ear.tell(&mut world, 2, &Tell(1_100, None));
+    let partly = ear.tell(&mut world, 2, &Tell(1_100, None));
     ear.listen(&mut world, 1, 0);
     ear.listen(&mut world, 1, 1_101);
-    assert_eq!(ear.receipt(&world, lost), Some(false));
+    let later = ear.tell(&mut world, 3, &Tell(1, None));
+    ear.listen(&mut world, 1, 1_102);
+    assert_eq!(
+        [lost, partly, later].map(|it| ear.receipt(&world, it)),
+        [false, false, true].map(Some)
+    );
 }
 
 /// Its receipt is logged at once, because that frees more than a quarter of its bound.

@@ -7,7 +7,7 @@ use crate::shard::links::address::ConnectionId;
 use crate::shard::requests::requester::Requester;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{LogTime, SequenceNumber, SessionId};
+use margay_types::{Index, LogTime, SequenceNumber, SessionId};
 use margay_wire::client::{Attachment, Listen};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,8 @@ pub(crate) struct Listener {
     pub(crate) received: u64,
     /// About the size of the events between these two.
     pub(crate) under_way_bytes: u64,
-    /// The last event that the client was told it has lost. It acknowledges lost events like others.
-    pub(crate) lost: u64,
+    /// The client was told of lost events that may be of entries up to this one. It acknowledges them like others.
+    pub(crate) lost: Index,
 }
 
 /// A command of level `Linearizable` that is applied. It waits for one receiver after the other.
@@ -93,9 +93,11 @@ impl Listeners {
         self.sessions.get(&session).map_or(0, |it| it.received)
     }
 
-    /// The last event that a session has lost here.
-    pub(crate) fn lost_by(&self, session: SessionId) -> u64 {
-        self.sessions.get(&session).map_or(0, |it| it.lost)
+    /// The last entry of which a session may have lost events here.
+    pub(crate) fn lost_by(&self, session: SessionId) -> Index {
+        self.sessions
+            .get(&session)
+            .map_or(Index::ZERO, |it| it.lost)
     }
 
     /// The number of commands that wait.

@@ -97,6 +97,9 @@ impl Hosted {
         else {
             return self.answer_from_table(means, wait);
         };
+        let Outcome::Decided { index, .. } = self.host.outcome(session, sequence) else {
+            unreachable!("a command that waits has its output");
+        };
         let now = reign.clock.now(means.observed);
         for &(receiver, number) in &awaited.receivers[wait.passed..] {
             let view = self.host.session(receiver);
@@ -110,7 +113,7 @@ impl Hosted {
                 }
                 wait.is_unreceived = true;
             }
-            wait.is_unreceived |= number <= self.listeners.lost_by(receiver);
+            wait.is_unreceived |= index <= self.listeners.lost_by(receiver);
             wait.passed += 1;
         }
         self.answer_from_table(means, wait);

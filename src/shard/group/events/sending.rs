@@ -71,7 +71,7 @@ impl Hosted {
                     event.write_after(out, lost)
                 });
             if lost > 0 {
-                listener.lost = number - 1;
+                listener.lost = event.index;
             }
             listener.sent = number;
             listener.under_way_bytes += (size_of_val(&event) + event.payload.len()) as u64;

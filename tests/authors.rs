@@ -172,6 +172,13 @@ fn options() -> Options {
     }
 }
 
+/// An index that each member of group 1 reports.
+fn members(cluster: &Cluster, key: &str) -> [u64; 3] {
+    let shown = cluster.margay(&["group", "show", "1", "-o", "json"]);
+    let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
+    [0, 1, 2].map(|member| shown["members"][member][key].as_u64().unwrap_or(0))
+}
+
 fn session(cluster: &Cluster, machine: &str) -> sync::Session<Sum> {
     cluster.create_keyspace("sum", machine, 1);
     let client = sync::Client::connect_with(&cluster.endpoints(), options(), PATIENCE).unwrap();
@@ -195,9 +202,11 @@ fn a_new_command_a_new_option_and_a_new_effect_begin_when_the_version_is_raised(
             Err(ClientError::Refused(Refusal::BadOperation))
         );
     }
+    let before = members(&cluster, "commit").into_iter().max();
     cluster.margay(&["upgrade", "finalize", "--yes"]);
     assert_eq!(sum.call(&Add(1)), Ok(104));
-    // The old entries are applied again, by the version of their time.
+    // A later binary may lack the old version, so no start may need it.
+    assert!((0..1_000).any(|_| members(&cluster, "checkpoint").into_iter().min() > before));
     (1..=3).for_each(|node| cluster.kill_node(node));
     (1..=3).for_each(|node| cluster.start_node(node));
     assert_eq!(sum.call(&Reset), Ok(104));

@@ -256,8 +256,8 @@ impl Hosted {
             | EntryKind::Close
             | EntryKind::Expire
             | EntryKind::Refresh
-            | EntryKind::Tick
-            | EntryKind::Settings => {}
+            | EntryKind::Tick => {}
+            EntryKind::Settings => self.checkpoints.on_raised(),
         }
         self.has_house_changed = true;
     }

@@ -46,8 +46,8 @@ pub(crate) struct Checkpoints {
     pub(crate) newest_bytes: u64,
     /// The size at which a checkpoint was given up for lack of room. The next one needs more than this.
     pub(crate) outgrew_bytes: u64,
-    /// Does the checkpoint or birth that a start begins with record the versions for the entries after it? Under the
-    /// first rules it does not.
+    /// Does the checkpoint or birth that a start begins with record the versions that are in force? Under the first
+    /// rules it records none.
     pub(crate) is_versioned: bool,
 }
 
@@ -67,6 +67,14 @@ impl Checkpoints {
         Self {
             is_versioned,
             ..Self::default()
+        }
+    }
+
+    /// Other versions are in force now. Until the next checkpoint, a restart needs a binary that has the old ones.
+    pub(crate) fn on_raised(&mut self) {
+        self.is_versioned = false;
+        if let Some(writing) = &mut self.writing {
+            writing.is_versioned = false;
         }
     }
 

@@ -71,8 +71,8 @@ impl Hosted {
         self.checkpoints.newest > self.replica.log_floor().index
     }
 
-    /// Would a restart apply older entries with the versions of the binary that runs then, although the group has
-    /// versions in force? A new checkpoint prevents that.
+    /// Would a restart begin with other versions than those in force: older ones, or those of the binary that runs
+    /// then? A new checkpoint prevents that.
     pub(crate) fn replays_without_versions(&self) -> bool {
         self.host.rules() > Rules::FIRST
             && !self.checkpoints.is_versioned

@@ -129,6 +129,9 @@ pub(crate) fn loose_output<O: DecodeOwned>(fate: Fate) -> Result<O, ClientError>
     fate.decoded().into_result().map_err(|error| {
         if error == ClientError::Refused(Refusal::OutputTooLarge) {
             ClientError::NoOutput(Refusal::OutputTooLarge)
+        } else if error == ClientError::Refused(Refusal::StoppedMachine) {
+            // It may be in the log, and is then applied when the machine runs again.
+            ClientError::OutcomeUnknown(error.to_string())
         } else if error.conclusion() == Conclusion::NotApplied {
             ClientError::OutcomeUnknown("not answered in time".to_owned())
         } else {
@@ -141,6 +144,13 @@ pub(crate) fn loose_output<O: DecodeOwned>(fate: Fate) -> Result<O, ClientError>
 mod tests {
     use super::*;
     use margay_machine::Encode;
+
+    #[test]
+    fn a_loose_command_may_be_applied_although_its_machine_has_stopped() {
+        let fate = Fate::of(Index::ZERO, Outcome::Refused(Refusal::StoppedMachine));
+        let error = loose_output::<()>(fate).unwrap_err();
+        assert_eq!(error.conclusion(), Conclusion::Unknown);
+    }
 
     /// For example, the server has another version of the machine. The command was applied, but its result cannot be
     /// read.

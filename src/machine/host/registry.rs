@@ -190,7 +190,11 @@ impl MachineType {
             if takes(from, options) {
                 let whole = (self.whole_options)(from, options);
                 let whole = whole.filter(|whole| takes(wanted.machine_version, whole));
-                made = Some((outputs, whole));
+                // Options that cannot be written stay as they are. If the new version cannot read them, the entry would
+                // stop every replica.
+                if whole.is_some() || takes(wanted.machine_version, options) {
+                    made = Some((outputs, whole));
+                }
             }
         };
         guard(work).ok()?;

@@ -94,6 +94,9 @@ pub trait Machine: Sized + 'static {
 
     /// Decodes the options that an older version wrote. Implement it when the type of the options has changed.
     ///
+    /// The options must then implement `Serialize`, so that they can be stored anew when the version is raised.
+    /// Otherwise the old bytes stay, and the new version reads them as its own.
+    ///
     /// # Errors
     /// If the bytes are not options of that version.
     fn options_of(version: u32, bytes: &[u8]) -> Result<Self::Options, DecodeError> {

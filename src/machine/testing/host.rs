@@ -254,7 +254,10 @@ impl<M: Operations> Host<M> {
             .bytes()
             .to_vec();
         payload.extend_from_slice(&drawn.bytes);
-        self.apply(Input::decode(3, &payload).expect("it was written just now"));
+        self.host
+            .check_command(&payload)
+            .unwrap_or_else(|refusal| panic!("the command is refused: {refusal:?}"));
+        self.apply(Input::decode(3, &payload).expect("it was checked just now"));
         let answer = self
             .answers
             .iter()

@@ -1,5 +1,6 @@
 //! The law that holds for every machine, checked with random steps: replicas that take the same steps are equal.
 
+use crate::entries::limits::TIMER_NS_MAX;
 use crate::guard;
 use crate::host::reading::QueryError;
 use crate::interface::operations::Operations;
@@ -120,7 +121,7 @@ impl<M: Workload> Run<M> {
 
     fn fire_timers(&mut self) {
         if !self.running.timers().is_empty() {
-            self.both(|host| host.advance(Duration::from_secs(24 * 3_600)));
+            self.both(|host| host.advance(Duration::from_nanos(TIMER_NS_MAX)));
             self.both(Host::tick);
         }
     }

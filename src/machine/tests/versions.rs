@@ -593,3 +593,61 @@ mod hasty {
 fn what_an_older_version_forgets_is_found_at_the_raise() {
     testing::check::<hasty::Calls>(testing::seeds(20));
 }
+
+/// Its options have another type than in version 1, and cannot be written.
+mod unwritten {
+    use super::Add;
+    use margay_machine::{
+        Apply, Commit, Context, DecodeError, Machine, Never, Residual, operations,
+    };
+
+    #[derive(Default, serde::Deserialize)]
+    pub(super) struct Options(u64, u64);
+
+    pub(super) struct Sum(u64);
+
+    operations! { Sum { command 1 Add; residual } }
+
+    impl Machine for Sum {
+        type Options = Options;
+        type Event = Never;
+        const VERSION: u32 = 2;
+        const VERSION_OLDEST: u32 = 1;
+
+        fn options_of(_: u32, _: &[u8]) -> Result<Options, DecodeError> {
+            Ok(Options(5, 5))
+        }
+
+        fn new(options: Options) -> Self {
+            Self(options.0 + options.1)
+        }
+    }
+
+    impl Apply<Add> for Sum {
+        type Output = u64;
+
+        fn apply(&mut self, _: Commit<Add>, _: &mut Context<Self>) -> u64 {
+            self.0
+        }
+    }
+
+    impl Residual for Sum {
+        type Frozen = u64;
+        const FROZEN_SINCE: u32 = 1;
+
+        fn freeze(&self) -> u64 {
+            self.0
+        }
+
+        fn restore(_: Options, sum: u64) -> Self {
+            Self(sum)
+        }
+    }
+}
+
+#[test]
+fn a_version_that_cannot_read_the_stored_options_is_not_raised() {
+    let binary = Registry::new().machine::<unwritten::Sum>(NAME);
+    let host = moved(&born(&old_binary()), &binary).unwrap();
+    assert!(host.raised_settings(Rules::NEWEST, 2).is_none());
+}

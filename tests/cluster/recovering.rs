@@ -1,6 +1,6 @@
 //! More than half of the nodes are lost, and an operator lets the groups continue.
 
-use crate::harness::{Cluster, Load, Shape, eventually};
+use crate::harness::{Cluster, Load, Shape, Verb, eventually};
 
 /// Look at the refusals: nothing may be given up by mistake.
 #[test]
@@ -9,6 +9,9 @@ fn one_of_three_nodes_carries_on_alone_and_the_others_come_back_blank() {
     let mut load = Load::start(&cluster, Shape::default());
     load.advance(200);
     load.finish();
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    let mut watch = Verb::start(&cluster, &["kv", "watch", "kv", "key"]);
+    watch.says("watching");
     let numbers: Vec<String> = cluster
         .nodes
         .iter()
@@ -43,6 +46,9 @@ fn one_of_three_nodes_carries_on_alone_and_the_others_come_back_blank() {
     );
     let done = cluster.succeeds(&[&apply[..], &["--yes"]].concat());
     assert!(done.contains("group 0 continues"), "{done}");
+    // The versions that it has printed may be given to other changes.
+    watch.demand_exit(5);
+    watch.says("was recovered");
     let mut addresses = Vec::new();
     let old: Vec<_> = blank
         .into_iter()
@@ -65,4 +71,16 @@ fn one_of_three_nodes_carries_on_alone_and_the_others_come_back_blank() {
     load.finish();
     drop(old);
     cluster.finish();
+}
+
+#[test]
+fn a_group_that_does_not_exist_is_named_as_the_cause() {
+    let cluster = Cluster::with_groups(1);
+    for verb in [["recover", "plan", "99"], ["group", "skip", "99"]] {
+        let said = cluster.operator(&verb).stderr;
+        assert!(
+            String::from_utf8_lossy(&said).contains("no such group"),
+            "{verb:?}"
+        );
+    }
 }

@@ -117,3 +117,17 @@ fn a_replacement_that_nobody_waits_for_ends_when_the_node_is_back() {
     assert_eq!(found.replica, ReplicaNumber::new(4));
     cluster.finish();
 }
+
+/// Its host was repaired, and starts it again. It never learns of later keyspaces.
+#[test]
+fn a_replaced_node_that_runs_again_holds_up_no_verb_that_asks_it_first() {
+    let mut cluster = Cluster::with_groups(1);
+    let lost = number(&cluster.nodes[0]);
+    let mut new = cluster.stranger("new");
+    cluster.nodes[0].kill();
+    new.start();
+    cluster.succeeds(&["node", "replace", &lost, &new.address()]);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    cluster.nodes[0].start();
+    cluster.succeeds(&["kv", "put", "kv", "key", "value"]);
+}

@@ -102,6 +102,11 @@ pub(crate) enum Request {
         session: SessionKey,
         answer: Answer<Option<Refusal>>,
     },
+    /// Asks how often the group of an open session was recovered.
+    Recoveries {
+        session: SessionKey,
+        answer: Answer<Option<u32>>,
+    },
     /// The last handle of a session was dropped.
     #[cfg_attr(
         not(feature = "tokio"),

@@ -275,6 +275,12 @@ impl Protocol {
         self.sessions.get(key).map(|session| session.seen)
     }
 
+    /// How often an operator has recovered the group of a session. `None` while the session is not open.
+    #[must_use]
+    pub fn recoveries(&self, key: SessionKey) -> Option<u32> {
+        Some(self.sessions.get(key)?.identity?.incarnation)
+    }
+
     /// The request that attaches a session on a connection outside of this client. Test programs use it to send
     /// commands a second time and check that they are not applied twice. `None` while the session is not open.
     #[must_use]

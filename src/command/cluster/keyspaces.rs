@@ -48,17 +48,17 @@ pub(crate) fn slots_of(
 }
 
 /// Finds a keyspace and its slots. A node may learn of a new keyspace a little after the cluster confirmed its
-/// creation, so this tries again.
+/// creation, and one that is cut off never does. So this tries again, beginning with the next node.
 fn find(
     endpoints: &[String],
     name: &str,
     deadline: Deadline,
 ) -> Result<(Keyspace, Slots), Failure> {
     let failed = |error| operator_failure(error, Named::WithEndpoints);
-    let mut is_there = false;
+    let (mut is_there, mut in_turn) = (false, endpoints.to_vec());
     loop {
         let left = deadline.left().unwrap_or_default();
-        let known = slot_map(endpoints, left).map_err(failed)?;
+        let known = slot_map(&in_turn, left).map_err(failed)?;
         if let (Some(keyspace), Some(slots)) = (known.map.keyspace(name), known.slots_of(name)) {
             return Ok((keyspace.clone(), slots));
         }
@@ -67,6 +67,7 @@ fn find(
             named(&list.keyspaces, name)?;
             is_there = true;
         }
+        in_turn.rotate_left(1);
         if !deadline.pause(PAUSE) {
             return Err(client_failure(endpoints, ClientError::TimedOut));
         }

@@ -5,6 +5,7 @@
 //! ```
 
 mod client_failure;
+mod group_number;
 mod groups;
 pub(crate) mod keyspaces;
 mod operator_failure;
@@ -16,6 +17,7 @@ pub(crate) mod samples;
 mod survey;
 
 pub(crate) use client_failure::{client_failure, too_large};
+pub(crate) use group_number::demand_known;
 pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
 pub(crate) use operator_failure::{Named, operator_failure};
 pub(crate) use overview::{NodeOverview, Overview, UNTOLD, member_word};

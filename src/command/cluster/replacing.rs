@@ -171,7 +171,9 @@ fn progress(seen: Replacement) -> String {
             ..
         } => {
             let how = match step {
-                ReplaceStep::Birth => "waiting until its node runs, and creates it".to_owned(),
+                ReplaceStep::Birth => {
+                    "waiting until its node runs, and the other voters answer".to_owned()
+                }
                 ReplaceStep::Filling => format!("has {match_index} of {commit} entries"),
                 ReplaceStep::Voters => "has the log, and is about to vote".to_owned(),
             };

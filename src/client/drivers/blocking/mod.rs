@@ -295,6 +295,17 @@ impl Client {
         answered.wait().ok_or_else(|| self.ended())
     }
 
+    /// How often an operator has recovered the group of a session; `None` if the session is not open. A recovery may
+    /// give up entries, so indexes from before it say nothing about the group after it.
+    ///
+    /// # Errors
+    /// See [`Self::why_lost`].
+    pub fn recoveries(&mut self, session: SessionKey) -> Result<Option<u32>, ClientError> {
+        let (answer, answered) = pair();
+        self.line.post(Request::Recoveries { session, answer })?;
+        answered.wait().ok_or_else(|| self.ended())
+    }
+
     /// Closes all sessions and waits until they are closed. Other handles of this client cannot be used afterwards.
     ///
     /// # Errors

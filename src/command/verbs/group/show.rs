@@ -2,15 +2,16 @@
 //! and whether all computed the same.
 
 use super::effect_chains::{Chains, Verdict};
-use crate::codes::{Code, Exit, Failure};
+use crate::codes::{Code, Exit};
 use crate::command::cluster::{
-    GroupOverview, GroupSummary, MemberOverview, Reason, Survey, UNTOLD, member_word, reasons, rows,
+    GroupOverview, GroupSummary, MemberOverview, Reason, Survey, UNTOLD, demand_known, member_word,
+    reasons, rows,
 };
 use crate::command::terminal::{Console, Globals, Outcome, columns, counted, table, time};
 use clap::Args;
 use margay_client::operator::Deadline;
 use margay_types::GroupId;
-use margay_wire::admin::{GroupStatus, Map, ReplicaRole};
+use margay_wire::admin::{GroupStatus, ReplicaRole};
 use serde::Serialize;
 
 /// Show one group: how far each replica is, and whether all agree
@@ -67,22 +68,11 @@ impl Show {
         let deadline = Deadline::after(globals.timeout());
         let group = GroupId::new(self.group);
         let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
-        if survey.map.group(group).is_none() {
-            return Err(no_group(group, &survey.map));
-        }
+        demand_known(group, &survey.map)?;
         let chains = Chains::of(&survey, group, deadline);
         console.result(&Report::new(&survey, group, &chains), text);
         Ok(Exit::Done)
     }
-}
-
-fn no_group(group: GroupId, map: &Map) -> Failure {
-    let last = map.groups.last().map_or(GroupId::SYSTEM, |last| last.group);
-    Failure::new(Code::Refused)
-        .with("group", group)
-        .with("reason", "there is no such group")
-        .with("groups", format!("0 to {last}"))
-        .remedy("margay group list   shows all, with their keyspaces")
 }
 
 impl Report {

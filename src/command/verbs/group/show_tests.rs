@@ -72,7 +72,7 @@ fn what_is_wrong_with_other_groups_is_not_shown() {
 
 #[test]
 fn a_group_that_does_not_exist_is_refused_with_those_that_do() {
-    let failure = no_group(GroupId::new(99), &map(&[0, 1]));
+    let failure = demand_known(GroupId::new(99), &map(&[0, 1])).unwrap_err();
     assert_eq!(failure.exit(), Exit::Refused);
     let text = failure.to_string();
     assert!(text.contains("99") && text.contains("0 to 1"), "{text}");

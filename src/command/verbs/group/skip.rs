@@ -1,12 +1,12 @@
 //! `margay group skip`: skips the callback that stops a group's machine on all nodes.
 
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Named, operator_failure};
+use crate::command::cluster::{Named, demand_known, operator_failure};
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::{Deadline, PAUSE, ask_cluster};
 use margay_types::{GroupId, Index};
-use margay_wire::admin::{GroupSkip, Intent, SkipState};
+use margay_wire::admin::{GroupSkip, Intent, MapRequest, SkipState};
 use serde::Serialize;
 
 /// Pass over the command, timer or session change at which a machine panics
@@ -47,6 +47,9 @@ struct Report {
 impl Skip {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let deadline = Deadline::after(globals.timeout());
+        if let Ok(map) = ask_cluster(&globals.addresses(), &MapRequest, deadline.share(4)) {
+            demand_known(GroupId::new(self.group), &map)?;
+        }
         let ask = |callback, intent| {
             let asked = GroupSkip {
                 group: GroupId::new(self.group),

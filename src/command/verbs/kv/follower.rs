@@ -42,6 +42,8 @@ pub(super) struct Follower {
     pub(super) reach: Reach,
     /// The changes up to this version are reported, or not wanted. `None` stands for now.
     pub(super) known: Option<u64>,
+    /// How often the group had been recovered when the watch began.
+    pub(super) recoveries: Option<u32>,
     pub(super) reports: SyncSender<Report>,
 }
 
@@ -93,9 +95,27 @@ impl Follower {
         watched.map_err(|why| Failure::new(Code::Refused).with("reason", why))
     }
 
+    /// A recovery may take back changes that were reported, and give their versions to others.
+    fn demand_same_history(&mut self, session: &Session<Map>) -> Result<(), Failure> {
+        let told = self.store.client().recoveries(session.key());
+        let told = told.and_then(|it| it.ok_or(ClientError::Submit(SubmitError::NotOpen)));
+        let recoveries = told.map_err(|error| self.failure(error))?;
+        if *self.recoveries.get_or_insert(recoveries) == recoveries {
+            return Ok(());
+        }
+        Err(Failure::new(Code::Refused)
+            .with("group", self.group)
+            .with(
+                "reason",
+                "the group was recovered, and may have lost changes that were printed",
+            )
+            .remedy("begin again with all present values: --after 0"))
+    }
+
     fn watch(&mut self, session: &Session<Map>) -> Result<Events<Change>, Failure> {
         let events = session.events(&self.store.client());
         let events = events.map_err(|error| self.failure(error))?;
+        self.demand_same_history(session)?;
         let now = self.set_watch(session)?;
         let known = *self.known.get_or_insert(now);
         if known > now {

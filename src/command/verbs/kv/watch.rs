@@ -75,6 +75,7 @@ impl Watch {
                 key: key.clone(),
                 reach,
                 known: self.after,
+                recoveries: None,
                 reports: reports.clone(),
             };
             std::thread::spawn(move || follower.run());

@@ -173,11 +173,18 @@ impl Apply {
         }
         let kept = scene.at(self.keep).filter(|kept| scene.has_vote(kept));
         let Some(kept) = kept else {
-            let reason = format!(
-                "node {} does not answer, or its replica has no vote",
-                self.keep
-            );
-            return Err(refused(scene, reason));
+            let node = self.keep;
+            let reason = match scene.at(node) {
+                Some(_) => format!("the replica of node {node} has no vote"),
+                None if scene.silent().contains(&node) => format!("node {node} does not answer"),
+                None => format!("node {node} has no replica of this group"),
+            };
+            let failure = refused(scene, reason);
+            return Err(match self.all {
+                true => failure
+                    .remedy("name the groups one by one instead of --all, each with its node"),
+                false => failure,
+            });
         };
         if let Some(alive) = self.lost.iter().find(|node| scene.at(**node).is_some()) {
             return Err(refused(

@@ -5,7 +5,7 @@ use crate::command::cluster::{Named, at_once, operator_failure};
 use crate::command::terminal::Globals;
 use margay_client::operator::{Deadline, ask, ask_cluster};
 use margay_types::GroupId;
-use margay_wire::admin::{MapRequest, NodeInfoRequest, StatusRequest};
+use margay_wire::admin::{Map, MapRequest, NodeInfoRequest, StatusRequest};
 use std::collections::BTreeSet;
 
 /// Groups of one page of a status.
@@ -15,8 +15,8 @@ const GROUPS_PER_PAGE: u32 = 1_024;
 #[derive(Debug)]
 pub(super) struct Nodes {
     pub(super) addresses: Vec<String>,
-    /// The groups that the cluster knows. Empty if group 0 has no leader.
-    known: Vec<GroupId>,
+    /// What the cluster knows, if a node tells it.
+    pub(super) map: Option<Map>,
 }
 
 impl Nodes {
@@ -26,10 +26,10 @@ impl Nodes {
     /// If no node answers.
     pub(super) fn of(globals: &Globals) -> Result<Self, Failure> {
         let deadline = Deadline::after(globals.timeout());
-        let (mut addresses, mut known) = (globals.addresses(), Vec::new());
-        if let Ok(map) = ask_cluster(&addresses, &MapRequest, deadline.share(4)) {
+        let mut addresses = globals.addresses();
+        let map = ask_cluster(&addresses, &MapRequest, deadline.share(4)).ok();
+        if let Some(map) = &map {
             addresses = map.nodes.iter().map(|node| node.address.clone()).collect();
-            known = map.groups.iter().map(|group| group.group).collect();
         }
         let reach = deadline.share(2);
         let answers = at_once(&addresses, |address| ask(address, &NodeInfoRequest, reach));
@@ -42,10 +42,7 @@ impl Nodes {
         }
         match last_error {
             Some(error) if up.is_empty() => Err(operator_failure(error, Named::WithEndpoints)),
-            Some(_) | None => Ok(Self {
-                addresses: up,
-                known,
-            }),
+            Some(_) | None => Ok(Self { addresses: up, map }),
         }
     }
 
@@ -54,7 +51,8 @@ impl Nodes {
     /// # Errors
     /// If a node does not answer any more.
     pub(super) fn groups(&self, deadline: Deadline) -> Result<Vec<GroupId>, Failure> {
-        let mut groups: BTreeSet<GroupId> = self.known.iter().copied().collect();
+        let known = self.map.iter().flat_map(|map| &map.groups);
+        let mut groups: BTreeSet<GroupId> = known.map(|group| group.group).collect();
         for address in &self.addresses {
             let mut from = Some(GroupId::SYSTEM);
             while let Some(from_group) = from {

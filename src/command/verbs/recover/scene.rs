@@ -2,7 +2,7 @@
 
 use super::nodes::Nodes;
 use crate::codes::{Code, Failure};
-use crate::command::cluster::{Named, at_once, operator_failure};
+use crate::command::cluster::{Named, at_once, demand_known, operator_failure};
 use margay_client::operator::{Deadline, ask};
 use margay_types::{GroupId, NodeId, ReplicaNumber};
 use margay_wire::admin::{RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
@@ -69,10 +69,13 @@ impl Scene {
         deadline: Deadline,
     ) -> Result<Self, Failure> {
         let scene = Self::of(group, nodes, deadline)?;
-        match scene.replicas.is_empty() {
-            true => Err(nowhere(group)),
-            false => Ok(scene),
+        if !scene.replicas.is_empty() {
+            return Ok(scene);
         }
+        if let Some(map) = &nodes.map {
+            demand_known(group, map)?;
+        }
+        Err(nowhere(group))
     }
 
     /// Asks these nodes. There may be no replica of the group left.

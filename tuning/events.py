@@ -7,21 +7,24 @@
 
 Three nodes on loopback. First, puts into a `map` with and without an event for each run in turns. Then others write in
 an open loop at half of their maximum, while `--count` waiters of a `lock` on the same shard give up at one moment, and
-then as many sessions expire. Printed: the p99 of the others in each second of these times, and when nothing happens.
+then as many sessions expire. Printed: the p99 of the others over each of these times, and when nothing happens.
+Each round measures the maximum again, because a shared machine drifts.
 """
 
 import json
 import tempfile
-import time
 from pathlib import Path
 from statistics import median
 
-from cluster import Cluster, ended, keep, p99_us_by_second, parser_of, run_to_end, started_at
+from cluster import Cluster, ended, keep, parser_of, run_to_end
 
 SHAPE = ["--clients", "64", "--in-flight", "16"]
 ROUNDS = 7
-CALM_SECONDS = 8
-LOAD_SECONDS = 50
+BURSTS = 3
+# `crowd` lets its timers fire, and its sessions expire, so long after it has asked for them.
+DUE_SECONDS = 10
+TIMERS_SECONDS = 6
+SESSIONS_SECONDS = 4
 
 
 def create(cluster, machine):
@@ -36,37 +39,41 @@ def crowd(cluster, *arguments):
     return int(run_to_end([program, *arguments], env={"MARGAY_ENDPOINTS": cluster.endpoints}))
 
 
-def expiry(cluster, count):
-    """When the sessions began to end, and when nearly all had."""
-    begun = time.time()
-    for _ in range(LOAD_SECONDS * 2):
-        left = sum(node["sessions"] for node in cluster.overview()["nodes"])
-        if left >= count:
-            begun = time.time()
-        elif left < count / 10:
-            break
-        time.sleep(0.5)
-    return begun, time.time()
+def others(cluster, rate, after_seconds, seconds):
+    """Starts the load of the others, which is measured from so many seconds on."""
+    times = ["--warmup", f"{after_seconds * 1000:.0f}ms", "--duration", f"{seconds}s"]
+    return cluster.start_load([*SHAPE, "--rate", str(rate), *times])
+
+
+def p99_ms(load):
+    return round(ended(load, "the load")["operations"]["write"]["latency_us"]["p99"] / 1e3, 1)
+
+
+def burst(cluster, locks, count):
+    most = cluster.run_load([*SHAPE, "--warmup", "2s", "--duration", "4s"])["operations"]["write"]["per_s"]
+    rate = int(most / 2)
+    row = {"rate": rate, "calm_ms": p99_ms(others(cluster, rate, 1, 3))}
+    load = others(cluster, rate, DUE_SECONDS, TIMERS_SECONDS)
+    row["timers_s"] = crowd(cluster, "timers", locks, count) / 1e3
+    row["timers_ms"] = p99_ms(load)
+    crowd(cluster, "sessions", locks, count)
+    # Their last keep-alives came a little before the client ended.
+    row["sessions_ms"] = p99_ms(others(cluster, rate, DUE_SECONDS - 1, SESSIONS_SECONDS))
+    row["sessions_left"] = sum(node["sessions"] for node in cluster.overview()["nodes"])
+    print(row, flush=True)
+    return row
 
 
 def experiment(options, cluster):
     keys, locks = create(cluster, "map"), create(cluster, "lock")
-    most = cluster.run_load([*SHAPE, "--warmup", "12s", "--duration", "4s"])["operations"]["write"]["per_s"]
+    cluster.run_load([*SHAPE, "--warmup", "8s", "--duration", "1s"])
     turns = [(crowd(cluster, "puts", keys, 2), crowd(cluster, "events", keys, 2)) for _ in range(ROUNDS)]
-    row = {"count": options.count, "share": median(events / puts for puts, events in turns), "rate": int(most / 2)}
+    row = {"count": options.count, "share": median(events / puts for puts, events in turns)}
     print(f"puts a second without and with an event: {turns}, share {row['share']:.2f}", flush=True)
-    report = cluster.directory / "report"
-    load = cluster.start_load([*SHAPE, "--rate", str(row["rate"]), "--duration", f"{LOAD_SECONDS}s", "--out", str(report)])
-    time.sleep(CALM_SECONDS + 3)
-    times = {"calm": (time.time() - CALM_SECONDS, time.time() - 1)}
-    row["timers_s"] = crowd(cluster, "timers", locks, options.count) / 1e3
-    times["timers"] = time.time() - row["timers_s"], time.time()
-    times["sessions"] = expiry(cluster, crowd(cluster, "sessions", locks, options.count))
-    p99s, start = p99_us_by_second(ended(load, "the load")), started_at(report)
-    row["p99_ms"] = {name: [round(p99 / 1e3, 1) for p99 in p99s[max(0, int(first - start)):int(last - start) + 1]]
-                     for name, (first, last) in times.items()}
-    print(f"all timers have fired after {row['timers_s']:.2f} s; p99 of {row['rate']:,} commands a second, in ms: "
-          f"{row['p99_ms']}")
+    bursts = [burst(cluster, locks, options.count) for _ in range(BURSTS)]
+    row |= {name: median(each[name] for each in bursts) for name in bursts[0]}
+    print(f"p99 of {row['rate']:,} commands a second: {row['calm_ms']} ms, {row['timers_ms']} ms while the timers fire, "
+          f"{row['sessions_ms']} ms while the sessions expire")
     return row
 
 

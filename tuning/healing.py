@@ -84,10 +84,11 @@ class Healed(Cluster):
 
 
 def cut(node):
-    """All connections that end at this node's address."""
-    port = node.address.rsplit(":", 1)[1]
-    for end in ("sport", "dport"):
-        subprocess.run(["ss", "-K", "-t", "state", "established", end, "=", f":{port}"], capture_output=True, timeout=20)
+    """Resets all connections of this node's process, whoever dialed. Returns whether there were any."""
+    listed = run_to_end(["ss", "-H", "-t", "-n", "-p", "state", "established"]).splitlines()
+    own = [line.split()[2:4] for line in listed if f"pid={node.process.pid}," in line]
+    killed = [run_to_end(["ss", "-K", "-H", "-t", "state", "established", "src", here, "dst", there]) for here, there in own]
+    return any(map(str.strip, killed))
 
 
 def trouble(cluster, victim, is_over, done):
@@ -103,8 +104,7 @@ def trouble(cluster, victim, is_over, done):
     for turn in range(CUTS):
         if pause():
             return
-        cut(victim)
-        done.append("cut")
+        done.append("cut" if cut(victim) else "nothing to cut")
         if turn in (3, 7):
             kill(victim)
             done.append("receiver killed")

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const KEYS: [&str; 3] = ["ada", "grace", "edsger"];
 
-/// Rounds of a usual run. `MARGAY_FLIP_STEP=1` tries each byte instead, which takes hours.
+/// `tuning/flips.py` tries each byte instead.
 const ROUNDS: usize = 4;
 
 /// Bytes that are in use if one of them is not zero.
@@ -58,10 +58,7 @@ fn three_directories_with_one_flipped_bit_each_lose_nothing() {
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes.iter().for_each(Node::copy_data);
     let used: Vec<_> = cluster.nodes.iter().map(used_bytes).collect();
-    let step = std::env::var("MARGAY_FLIP_STEP");
-    let step = step.map_or(used[0].len() / ROUNDS, |step| {
-        step.parse().expect("a number")
-    });
+    let step = used[0].len() / ROUNDS;
     // The three damages are a third of the log apart, so a third of the way covers all of it.
     for at in (0..used[0].len() / 3).step_by(step.div_ceil(3)) {
         for (place, (node, used)) in cluster.nodes.iter_mut().zip(&used).enumerate() {

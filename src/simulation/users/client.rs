@@ -429,13 +429,14 @@ impl Client {
             return Err("a query completes that was not asked".to_owned());
         };
         let Ok(output) = outcome else { return Ok(()) };
-        if let Some((key, _)) = asked.session
+        if let Some((key, id)) = asked.session
             && let Some(session) = self.session_mut(key)
         {
             session.seen = session.seen.max(index);
             session.hear(history, Heard::QueryAnswer(index));
             if asked.level == QueryLevel::Sequential {
                 session.promised.push((asked.issued, index));
+                history.demand_seen(asked.group, (id, asked.issued), index)?;
             }
         }
         let answered = AnsweredQuery {

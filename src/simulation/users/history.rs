@@ -125,6 +125,27 @@ impl History {
         Ok(())
     }
 
+    /// Checks a sequential query against the commands that were answered before it.
+    ///
+    /// # Errors
+    /// It has missed a command that its session issued earlier.
+    pub(crate) fn demand_seen(
+        &self,
+        group: GroupId,
+        (session, issued): (SessionId, SequenceNumber),
+        saw: Index,
+    ) -> Result<(), String> {
+        let known = self.groups.get(&group).into_iter();
+        let mut later = known.flat_map(|known| known.commands.range(saw.next()..));
+        match later.find(|(_, it)| it.session == session && it.sequence <= issued) {
+            Some((index, missed)) => Err(format!(
+                "a sequential query of session {session} saw {saw}, but its earlier command {} stands at {index}",
+                missed.sequence
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Notes that a query was answered, and checks its index.
     ///
     /// # Errors

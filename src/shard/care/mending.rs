@@ -141,8 +141,7 @@ impl<S: Seams> Shard<S> {
             let is_entry = matches!(record.kind(), RecordKind::Entry(_));
             let is_next = hole.takes(record.index(), record.term(), before);
             let is_expected = record.group() == group && is_entry && is_next;
-            // They may use the reserve, because a damaged replica keeps segments from being freed.
-            if !is_expected || !self.means.log.make_room_for_upkeep(record.bytes().len()) {
+            if !is_expected || !self.means.log.make_room_for_mending(record.bytes().len()) {
                 break;
             }
             match mending.wound.store(&mut self.means.log, &record) {

@@ -90,6 +90,21 @@ fn the_reserve_is_for_upkeep_even_while_it_is_written_to() {
     assert!(log.make_room(9100));
 }
 
+#[test]
+fn mending_takes_only_a_part_of_the_reserve() {
+    let disk = TestDisk::new();
+    let mut log = with_groups(&disk, options());
+    disk.free.set(0);
+    while log.make_room_for_mending(9100) {
+        append(&mut log, GROUP, &[7; 9000]);
+        settle(&mut log, &disk);
+        log.tend();
+        disk.run_tasks();
+    }
+    assert_eq!(log.room(), Room::Reserve);
+    assert!(log.make_room_for_upkeep(9100));
+}
+
 /// The checkpoint cannot be completed while the disk is full. Elections and restarts must still work.
 #[test]
 fn a_checkpoint_that_is_larger_than_the_reserve_leaves_room_for_promises() {

@@ -97,6 +97,14 @@ impl<D: Disk> Log<D> {
         self.has_segments(bytes, Need::Upkeep) && self.make_memory(bytes)
     }
 
+    /// The same for entries that mend a replica. A damaged replica keeps segments from being freed, so they may use
+    /// half of the reserve. If that is not enough, its replacement needs the rest.
+    #[must_use]
+    pub fn make_room_for_mending(&mut self, bytes: usize) -> bool {
+        let leaves_half = self.upkeep_bytes_left() >= bytes as u64 + self.segment_bytes / 2;
+        self.make_room(bytes) || (leaves_half && self.make_room_for_upkeep(bytes))
+    }
+
     /// How many bytes of checkpoints still fit, including the reserve, if nothing else is written.
     #[must_use]
     pub fn upkeep_bytes_left(&self) -> u64 {

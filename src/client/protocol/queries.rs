@@ -371,12 +371,17 @@ impl Protocol {
                 earliest_ns = earliest_ns.min(query.deadline_ns);
                 continue;
             }
-            if let Some(session) = query.session.and_then(|it| self.sessions.get_mut(it)) {
-                session.inbox.answers.retain(|held| held.query != key);
-            }
+            let owner = query.session;
             self.completions
                 .push(Completion::QueryTimedOut { query: key });
             self.queries.remove(key);
+            if let Some(owner) = owner
+                && let Some(session) = self.sessions.get_mut(owner)
+            {
+                session.inbox.answers.retain(|held| held.query != key);
+                // Other answers may have waited only for this one.
+                self.deliver(owner, Stream::Open);
+            }
         }
         earliest_ns
     }

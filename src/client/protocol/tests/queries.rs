@@ -80,6 +80,35 @@ fn a_query_completes_after_an_earlier_linearizable_command() {
     assert_eq!(world.news(), ["1 done a", "answer x"]);
 }
 
+#[test]
+fn an_answer_is_handed_over_when_the_one_before_it_times_out() {
+    let (mut world, key) = World::with_session();
+    let submitted = world
+        .protocol
+        .submit_linearizable(key, ADD, u64::MAX, |out| out.push(b'a'));
+    submitted.expect("there is room");
+    world.only("n1:1", FrameKind::Command);
+    let soon_ns = world.now_ns + 10 * MS;
+    for (level, deadline_ns) in [
+        (QueryLevel::Sequential, soon_ns),
+        (QueryLevel::Causal, u64::MAX),
+    ] {
+        let question = Question {
+            session: Some(key),
+            level,
+            deadline_ns,
+            ..QUESTION
+        };
+        world.protocol.ask(question, |out| out.push(b'q'));
+        let request = world.only("n1:1", FrameKind::Query).request;
+        let head = ResponseHead::default();
+        world.answer("n1:1", |out| write_done(out, request, head, b"x"));
+    }
+    assert!(world.news().is_empty());
+    world.pass(10);
+    assert_eq!(world.news()[1..], ["answer x"]);
+}
+
 /// Members that cannot be reached or cannot answer are skipped.
 #[test]
 fn queries_outside_of_a_session_are_asked_of_followers_in_turn() {

@@ -3,8 +3,11 @@
 //! A high nice value is not enough. The kernel takes the core of such a thread for busy, and wakes other threads on the
 //! remaining cores, where they wait for each other.
 
-/// Gives the calling thread the policy `SCHED_IDLE`. Where that is forbidden, the thread stays as it is.
+const NICEST: i32 = 19;
+
+/// Gives the calling thread the policy `SCHED_IDLE`. Where that is forbidden, the thread is as nice as it may be.
 pub(crate) fn take_only_idle_time() {
+    let _ = rustix::process::setpriority_process(None, NICEST);
     // SAFETY: the structure is plain numbers, and zero is the only priority of this policy. The kernel only reads it.
     unsafe {
         let parameters: libc::sched_param = std::mem::zeroed();

@@ -221,6 +221,6 @@ mod tests {
         };
         let filling = progress(under_way(ReplaceStep::Filling));
         assert_eq!(filling, "replica 4   has 5 of 9 entries");
-        assert!(progress(under_way(ReplaceStep::Birth)).contains("creates it"));
+        assert!(progress(under_way(ReplaceStep::Birth)).contains("its node runs"));
     }
 }

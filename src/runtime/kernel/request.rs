@@ -122,8 +122,9 @@ pub(crate) fn entry_of(
     }
 }
 
-/// A send completes when all of it has left, and a peer that is gone is an error and not a signal.
-const SEND_FLAGS: i32 = libc::MSG_NOSIGNAL | libc::MSG_WAITALL;
+/// A peer that is gone is an error and not a signal. A send may complete in part, and the caller sends the rest: with
+/// MSG_WAITALL the kernel would report the part that left, and drop the only word of why the connection ended.
+const SEND_FLAGS: i32 = libc::MSG_NOSIGNAL;
 
 fn fd(descriptor: &Descriptor) -> Fd {
     Fd(descriptor.as_raw_fd())

@@ -9,7 +9,6 @@ use crate::runtime::driven::Core;
 use crate::runtime::kernel::listener;
 use crate::runtime::limits::FAREWELL_MAX;
 use crate::runtime::slots::Key;
-use std::io;
 
 impl Network {
     /// The other side says no more. It may still read: what is queued for it leaves.
@@ -18,13 +17,8 @@ impl Network {
             return;
         };
         let may_read = matches!(connection.phase, Phase::Client | Phase::Leaving);
-        if !may_read || !self.outgoing.borrow().is_owed(key) {
-            self.end(key, around);
-            return;
-        }
-        if silence::has_ended(&connection.socket) {
-            // The kernel gave it up, and has said so to a send that had begun.
-            self.tell_vanished(key, &io::ErrorKind::BrokenPipe.into(), around.now_ns);
+        let is_owed = self.outgoing.borrow().is_owed(key);
+        if !may_read || !is_owed || silence::has_ended(&connection.socket) {
             self.end(key, around);
             return;
         }

@@ -368,6 +368,14 @@ impl Network {
                 ring.cancel_for(Purpose::Connect(key));
                 self.end(key, around);
             }
+            Phase::Greeting(Greeting {
+                dialed: Some(peer), ..
+            }) => {
+                let error =
+                    io::Error::other("its machine takes the connection, but no hello comes");
+                self.tell_unreachable(peer, &error, around.now_ns);
+                self.end(key, around);
+            }
             Phase::Greeting(_) | Phase::HandingOver(_) => {
                 self.notices
                     .tell(Notice::SlowHello, around.now_ns, &self.remote(key));

@@ -13,7 +13,6 @@
 //!   that, the shard is told that there is no room, and holds large answers back. The backlog of a peer is reported to
 //!   the shard, which limits it.
 
-use crate::runtime::clock::nanoseconds;
 use crate::runtime::kernel::operation::Part;
 use crate::runtime::kernel::ring::SEND_PARTS_MAX;
 use crate::runtime::limits::{
@@ -23,7 +22,6 @@ use crate::runtime::slots::{Key, Slots};
 use crate::shard::{ConnectionId, Outbox, PeerAddress, PeerId, SiblingMessage};
 use crate::storage::Slice;
 use margay_types::ShardId;
-use margay_wire::vanishing::UNACKNOWLEDGED_MAX;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -247,15 +245,6 @@ impl Outgoing {
     pub(crate) fn is_owed(&self, key: Key) -> bool {
         let queue = self.queues.find(key);
         queue.is_some_and(|queue| queue.backlog_bytes() > 0)
-    }
-
-    /// Has nothing left on this connection for as long as the kernel waits, although something should?
-    pub(crate) fn is_stuck(&self, key: Key, now_ns: u64) -> bool {
-        let queue = self.queues.find(key);
-        queue.is_some_and(|queue| {
-            let time_ns = now_ns.saturating_sub(queue.since_ns);
-            queue.backlog_bytes() > 0 && time_ns >= nanoseconds(UNACKNOWLEDGED_MAX)
-        })
     }
 
     /// Is there room for more bytes for a client? Always if nothing waits for it. If much waits for all clients, each

@@ -15,7 +15,6 @@ use crate::shard::PeerId;
 use margay_wire::client::{ResponseHead, write_refusal};
 use margay_wire::hello::HELLO_BYTES;
 use margay_wire::splitter::{FrameError, Frames};
-use margay_wire::vanishing::UNACKNOWLEDGED_MAX;
 use margay_wire::{Code, Frame, Hello, HelloKind, Refusal, WireError};
 use std::io;
 
@@ -255,17 +254,12 @@ impl Network {
     }
 
     /// Tells that the other side of a connection vanished, or takes nothing, if the kernel gave it up for that. The
-    /// kernel says so only once, and a send of which a part had left by then says nothing of it: then the time tells.
+    /// kernel says so only once, to the send or to the receive.
     pub(crate) fn tell_vanished(&mut self, key: Key, error: &io::Error, now_ns: u64) {
-        let is_stuck = self.outgoing.borrow().is_stuck(key, now_ns);
-        if !is_stuck && !listener::is_vanished(error) {
+        if !listener::is_vanished(error) {
             return;
         }
-        let remote = self.remote(key);
-        let text = match is_stuck {
-            true => format!("{remote}: nothing could be sent for {UNACKNOWLEDGED_MAX:?}"),
-            false => format!("{remote}: {error}"),
-        };
+        let text = format!("{}: {error}", self.remote(key));
         let Some(connection) = self.connections.find(key) else {
             return;
         };

@@ -1,6 +1,6 @@
 //! Clients and operators for tests. They write frames directly, and read the answers.
 
-use crate::machine::{Count, Counted, Panic};
+use crate::machine::{Count, Counted, Panic, Swarm};
 use crate::world::World;
 use margay::shard::ConnectionId;
 use margay_machine::CommandHeader;
@@ -287,6 +287,12 @@ impl Client {
     pub(crate) fn panic(&mut self, world: &mut World, session: Session, sequence: u64) -> u64 {
         let payload = postcard::to_allocvec(&Panic).unwrap();
         self.command(world, session, (sequence, 1), (2, &payload))
+    }
+
+    /// The first command of a session, which sets this many timers.
+    pub(crate) fn swarm(&mut self, world: &mut World, session: Session, timers: u64) -> u64 {
+        let payload = postcard::to_allocvec(&Swarm(timers)).unwrap();
+        self.command(world, session, (1, 1), (4, &payload))
     }
 
     fn command(

@@ -88,6 +88,21 @@ impl Apply<Tell> for Counter {
     }
 }
 
+/// Sets this many timers that do nothing, all due at once.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Swarm(pub(crate) u64);
+
+impl Apply<Swarm> for Counter {
+    type Output = ();
+
+    fn apply(&mut self, commit: Commit<Swarm>, context: &mut Context<Self>) {
+        for number in 0..commit.command.0 {
+            let (key, after) = ((u64::MAX - number, 0), std::time::Duration::ZERO);
+            context.schedule(key, after, None).unwrap();
+        }
+    }
+}
+
 /// Makes the machine panic.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Panic;
@@ -126,6 +141,7 @@ operations! { Counter {
     command 1 Count;
     command 2 Panic;
     command 3 Tell;
+    command 4 Swarm;
     query 1 Counted;
     query 2 Lengthy;
     residual

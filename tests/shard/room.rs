@@ -26,6 +26,33 @@ fn an_idle_group_does_not_hold_the_oldest_segment_for_ever() {
     }
 }
 
+/// Look at the group with the timers: it holds the segments that the other one has filled.
+#[test]
+fn a_checkpoint_for_room_waits_a_while_for_a_backlog_of_timers() {
+    let mut world = formed(3, 2);
+    let leaders = [GROUP, GroupId::new(2)].map(|id| leader_of(&mut world, id).unwrap());
+    let mut timed = Client::connect(&mut world, leaders[0], 1);
+    let session = timed.open(&mut world);
+    world.steps(50);
+    let before = group(&mut world, 0, GROUP).unwrap().checkpoint;
+    let request = timed.swarm(&mut world, session, 40_000);
+    assert!(matches!(timed.wait(&mut world, request), Told::Done(_)));
+    let mut other = Client::connect(&mut world, leaders[1], 2);
+    other.group = GroupId::new(2);
+    let session = other.open(&mut world);
+    for sequence in 1..=30 {
+        let request = other.count_large(&mut world, session, sequence, 200 << 10);
+        assert!(matches!(other.wait(&mut world, request), Told::Done(_)));
+    }
+    world.steps(300);
+    assert_eq!(group(&mut world, 0, GROUP).unwrap().checkpoint, before);
+    world.until("a checkpoint", |world| {
+        (group(world, 0, GROUP)?.checkpoint > before).then_some(())
+    });
+    let host = world.shard(0).replicas().find(|it| it.group == GROUP);
+    assert!(host.unwrap().host.tick_due().is_some(), "it waited for all");
+}
+
 /// The disk of a follower hangs. The leaders of several groups send it more than fits into its memory. It must drop
 /// the entries without room, and catch up when the disk continues.
 #[test]

@@ -434,6 +434,7 @@ impl Hosted {
         self.look_after_incoming(means);
         self.release_entries(means);
         self.go_on_with_checkpoint(means);
+        let holds_room = holds_room && !self.delay_checkpoint(means);
         if holds_room {
             self.checkpoint_by_itself(means);
         }

@@ -147,6 +147,7 @@ impl Hosted {
             return;
         }
         self.bytes_since_checkpoint = 0;
+        self.checkpoints.delayed_since_ns = None;
         let frozen = match self.host.freeze() {
             Ok(frozen) => frozen,
             Err(stopped) => return self.on_unkept(means, stopped.message),

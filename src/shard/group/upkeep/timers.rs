@@ -1,8 +1,10 @@
 //! Timers fire when entries are applied. If none comes when a timer is due, the leader appends a tick.
 
+use crate::limits::CHECKPOINT_DELAY_NS_MAX;
 use crate::shard::group::hosted::Hosted;
 use crate::shard::group::means::Means;
 use crate::shard::links::seams::Seams;
+use crate::storage::Room;
 use margay_raft::EntryKind;
 use margay_types::LogTime;
 #[cfg(feature = "mutants")]
@@ -35,5 +37,20 @@ impl Hosted {
         {
             reign.tick = index;
         }
+    }
+
+    /// Lets a checkpoint that would only free room wait for a backlog of timers, and returns whether it does. It would
+    /// write what is about to go, and make each timer copy its part of the state, when the core is busiest.
+    pub(crate) fn delay_checkpoint<S: Seams>(&mut self, means: &Means<S>) -> bool {
+        let now = self.host.log_time();
+        let has_backlog = self.host.tick_due().is_some_and(|due| due <= now);
+        if !has_backlog || means.log.room() > Room::Free || means.log.is_in_doubt(self.group()) {
+            return false;
+        }
+        let since_ns = self
+            .checkpoints
+            .delayed_since_ns
+            .get_or_insert(means.now_ns);
+        means.now_ns - *since_ns < CHECKPOINT_DELAY_NS_MAX
     }
 }

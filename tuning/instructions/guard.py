@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Fails if a bench needs more instructions than `counts.json` allows. Other load on the machine does not change them.
+"""Fails if a bench needs more instructions or allocations than `counts.json` allows. Other load on the machine does not
+change them.
 
     cargo build --release -p instructions
     tuning/instructions/guard.py [--write]
@@ -20,6 +21,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 MARGIN = 0.03
 OTHER_COMPILER_MARGIN = 0.15
+# Allocations belong to batches, not to commands: one more for every twentieth command is too much.
+ALLOCATIONS_MARGIN = 0.05
 
 
 def count(program, bench):
@@ -29,7 +32,8 @@ def count(program, bench):
     found = re.search(r"Collected : ([1-9]\d*)", done.stderr)
     if done.returncode != 0 or not found:
         sys.exit(f"callgrind counted nothing for {bench}:\n{done.stderr}")
-    return round(int(found[1]) / int(done.stdout), 1)
+    operations, allocations = map(int, done.stdout.split())
+    return round(int(found[1]) / operations, 1), round(allocations / operations, 3)
 
 
 def main():
@@ -42,17 +46,23 @@ def main():
         return
     known = json.loads((HERE / "counts.json").read_text())
     with ThreadPoolExecutor() as pool:
-        counts = list(pool.map(lambda bench: count(options.program, bench), known["counts"]))
+        counts, allocations = zip(*pool.map(lambda bench: count(options.program, bench), known["counts"]))
     here = {"architecture": platform.machine(),
             "compiler": subprocess.check_output(["rustc", "--version"], text=True).split()[1],
-            "counts": dict(zip(known["counts"], counts))}
+            "counts": dict(zip(known["counts"], counts)),
+            "allocations": dict(zip(known["counts"], allocations))}
     margin = MARGIN if here["compiler"] == known["compiler"] else OTHER_COMPILER_MARGIN
     changes = {bench: now / known["counts"][bench] - 1 for bench, now in here["counts"].items()}
     for bench, change in changes.items():
-        print(f"{bench:16} {here['counts'][bench]:10,.1f} instructions {change:+7.1%}")
+        print(f"{bench:16} {here['counts'][bench]:10,.1f} instructions {change:+7.1%} "
+              f"{here['allocations'][bench]:7.3f} allocations")
+    allocating = [bench for bench, now in here["allocations"].items()
+                  if now > known["allocations"][bench] + ALLOCATIONS_MARGIN]
     grown = [bench for bench, change in changes.items() if change > margin]
     if options.write:
         (HERE / "counts.json").write_text(json.dumps(here, indent=2) + "\n")
+    elif allocating:
+        sys.exit(f"{', '.join(allocating)}: more allocations than counts.json says. If that is intended, use --write.")
     elif here["architecture"] != known["architecture"]:
         print(f"SKIPPED: nothing is judged, because the known counts are for {known['architecture']}")
     elif grown:

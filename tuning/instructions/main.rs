@@ -1,16 +1,20 @@
-//! Runs the work of one bench a fixed number of times, and prints the number of operations. `guard.py` counts the
-//! instructions inside [`counted`]. All benches share this program, because linking each takes minutes.
+//! Runs the work of one bench a fixed number of times, and prints the number of operations and of their
+//! allocations. `guard.py` counts the instructions inside [`counted`]. All benches share this program, because linking
+//! each takes minutes.
 
 #[path = "../../benches/ground/mod.rs"]
 mod ground;
 
+mod allocator;
+
+use allocator::Counting;
 use ground::{Cluster, Leader, Sessions, Stand, frames};
 use margay_wire::Splitter;
 use std::hint::black_box;
 use std::io::Write;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Counting = Counting;
 
 #[inline(never)]
 fn counted(rounds: u64, round: &mut dyn FnMut()) {
@@ -22,6 +26,7 @@ fn counted(rounds: u64, round: &mut dyn FnMut()) {
 /// The first rounds let buffers grow, and are not counted.
 fn repeat(rounds: u64, mut round: impl FnMut()) -> u64 {
     (0..rounds / 2).for_each(|_| round());
+    allocator::take_count();
     counted(rounds, black_box(&mut round));
     rounds
 }
@@ -70,5 +75,6 @@ fn run(name: &str) -> Option<u64> {
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let name = std::env::args().nth(1).unwrap_or_default();
     let operations = run(&name).ok_or("give the name of a bench in counts.json")?;
-    Ok(writeln!(std::io::stdout(), "{operations}")?)
+    let allocations = allocator::take_count();
+    Ok(writeln!(std::io::stdout(), "{operations} {allocations}")?)
 }

@@ -42,6 +42,8 @@ fn bits_that_flip_are_repaired_under_all_faults() {
     // The node is paused from before its last batch has a witness until the flip.
     let all = [Trial::Flips, Trial::Replacing, Trial::Deleting];
     demand_kept(&all, 3_000, std::iter::once(26_277));
+    // The answer to a creation is lost, and the next leader cannot make the machine.
+    demand_kept(&all, 3_000, std::iter::once(53_906));
 }
 
 /// Replicas that forgot get everything back, and nothing is lost.

@@ -10,8 +10,8 @@ use margay_types::{GroupId, Index};
 use margay_wire::WireError;
 use margay_wire::admin::{
     Bootstrap, BootstrapAnswer, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
-    Raise, ReplaceRefusal, Replacement, ReplicaReplace, Request, Upgrade, UpgradeRequest,
-    read_answer, write_request,
+    KeyspaceListRequest, Raise, ReplaceRefusal, Replacement, ReplicaReplace, Request, Upgrade,
+    UpgradeRequest, read_answer, write_request,
 };
 
 /// Something that the operator must get done. Each errand is safe to repeat.
@@ -21,6 +21,8 @@ pub enum Errand {
     Bootstrap(Place),
     /// Create this keyspace, unless it exists.
     Keyspace(KeyspaceCreate),
+    /// Find out whether an earlier request, whose answer was lost, has created this keyspace.
+    Doubted(KeyspaceCreate),
     /// Bring these versions into force.
     Raise(Raise),
     /// Give a node a new replica of a group.
@@ -69,7 +71,11 @@ impl Errand {
     pub(crate) fn place(&self) -> Option<Place> {
         match self {
             Self::Bootstrap(node) => Some(*node),
-            Self::Keyspace(_) | Self::Raise(_) | Self::Replace(_) | Self::Passing(_) => None,
+            Self::Keyspace(_)
+            | Self::Doubted(_)
+            | Self::Raise(_)
+            | Self::Replace(_)
+            | Self::Passing(_) => None,
         }
     }
 
@@ -77,7 +83,9 @@ impl Errand {
     /// of three errands would always meet the same node.
     pub(crate) fn pause_ns(&self) -> u64 {
         match self {
-            Self::Bootstrap(_) | Self::Keyspace(_) | Self::Raise(_) => 50_000_000,
+            Self::Bootstrap(_) | Self::Keyspace(_) | Self::Doubted(_) | Self::Raise(_) => {
+                50_000_000
+            }
             Self::Replace(replace) => {
                 let (group, node) = (replace.group.number(), replace.node.number());
                 (60 + 11 * u64::from(group) + 3 * u64::from(node)) * 1_000_000
@@ -94,6 +102,7 @@ impl Errand {
                 write_request(out, 1, &Bootstrap { genesis })
             }
             Self::Keyspace(create) => write_request(out, 1, create),
+            Self::Doubted(_) => write_request(out, 1, &KeyspaceListRequest),
             Self::Replace(replace) => write_request(out, 1, replace),
             Self::Passing(passing) => match passing.deletion() {
                 Some(delete) => write_request(out, 1, &delete),
@@ -121,9 +130,12 @@ impl Errand {
                     })
                 }
                 // The leader's node cannot create the machine of this keyspace.
-                Some(KeyspaceCreated::Refused(_)) if create.machine == MISTAKEN => Verdict::Done,
+                Some(KeyspaceCreated::Refused(_)) if create.machine == MISTAKEN => {
+                    Verdict::Then(Self::Doubted(create.clone()))
+                }
                 other => Verdict::Wrong(format!("keyspace {} is answered {other:?}", create.name)),
             },
+            Self::Doubted(create) => judge_list(create, output),
             // Versions are raised step by step, and the raise waits for nodes that are away.
             Self::Raise(raise) => match answer_of::<UpgradeRequest>(output) {
                 Some(versions) if is_in_force(raise, &versions) => Verdict::Done,
@@ -182,6 +194,19 @@ impl Passing {
             None => Verdict::Wrong("an answer about a deletion cannot be read".to_owned()),
         }
     }
+}
+
+fn judge_list(asked: &KeyspaceCreate, output: &[u8]) -> Verdict {
+    let Some(list) = answer_of::<KeyspaceListRequest>(output) else {
+        return Verdict::Wrong("a list of keyspaces cannot be read".to_owned());
+    };
+    let found = list.keyspaces.into_iter().find(|it| it.name == asked.name);
+    found.map_or(Verdict::Done, |keyspace| {
+        Verdict::Made(Made {
+            asked: asked.clone(),
+            groups: keyspace.groups,
+        })
+    })
 }
 
 fn judge_refusal(refusal: ReplaceRefusal) -> Verdict {

@@ -87,7 +87,8 @@ impl FeedSpeed {
             self.calm_ns = Some((3 * calm_ns + mean_ns) / 4);
             return;
         }
-        let is_noticed = mean_ns > calm_ns + calm_ns / 2;
+        // The slowest commands suffer more than the mean does, and they may take half as long again.
+        let is_noticed = mean_ns > calm_ns + calm_ns / 3;
         let wanted = match is_noticed {
             true => self.bytes_per_second / 4 * 3,
             false => self.bytes_per_second / 4 * 5,
@@ -120,7 +121,7 @@ mod tests {
         let least_ns = speed.cost_ns(1 << 20);
         write(&mut speed, &mut now_ns, 300_000, false);
         assert_eq!(speed.cost_ns(1 << 20), least_ns, "nobody is fed");
-        write(&mut speed, &mut now_ns, 400_000, true);
+        write(&mut speed, &mut now_ns, 350_000, true);
         assert!(speed.cost_ns(1 << 20) < least_ns / 10);
         write(&mut speed, &mut now_ns, 900_000, true);
         assert!(speed.cost_ns(1 << 20) > least_ns / 2);

@@ -173,6 +173,8 @@ pub const CHECKPOINT_TRIGGER_FACTOR: u64 = 2;
 /// A checkpoint that would only free room waits at most this long for a backlog of timers.
 /// Test: `a_checkpoint_for_room_waits_a_while_for_a_backlog_of_timers`.
 pub const CHECKPOINT_DELAY_NS_MAX: u64 = 10_000_000_000;
+/// It does not wait if the log has more bytes of entries than this. So the waits of several groups do not add up.
+pub const CHECKPOINT_DELAY_BYTES_MAX: u64 = 1_024 * MIB as u64;
 /// With more segments than this in use, the groups that hold the oldest one are asked for a checkpoint. So an idle
 /// group does not hold it for ever.
 /// Test: `an_idle_group_does_not_hold_the_oldest_segment_for_ever`.

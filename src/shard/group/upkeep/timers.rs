@@ -1,6 +1,6 @@
 //! Timers fire when entries are applied. If none comes when a timer is due, the leader appends a tick.
 
-use crate::limits::CHECKPOINT_DELAY_NS_MAX;
+use crate::limits::{CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX};
 use crate::shard::group::hosted::Hosted;
 use crate::shard::group::means::Means;
 use crate::shard::links::seams::Seams;
@@ -44,7 +44,11 @@ impl Hosted {
     pub(crate) fn delay_checkpoint<S: Seams>(&mut self, means: &Means<S>) -> bool {
         let now = self.host.log_time();
         let has_backlog = self.host.tick_due().is_some_and(|due| due <= now);
-        if !has_backlog || means.log.room() > Room::Free || means.log.is_in_doubt(self.group()) {
+        let log = &means.log;
+        let may_grow = log.room() == Room::Free
+            && log.entry_bytes() < CHECKPOINT_DELAY_BYTES_MAX
+            && log.used_segments() < log.segments_left();
+        if !has_backlog || !may_grow || log.is_in_doubt(self.group()) {
             return false;
         }
         let since_ns = self

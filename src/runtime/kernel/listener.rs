@@ -73,7 +73,8 @@ pub(crate) fn prepare(socket: &OwnedFd) -> io::Result<()> {
     Ok(())
 }
 
-/// Does the error mean that the other side disappeared without closing the connection?
+/// Does the error mean that the other side disappeared without closing the connection? After a router or
+/// firewall has rejected packets, a timeout is reported as that rejection.
 pub(crate) fn is_vanished(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -81,6 +82,8 @@ pub(crate) fn is_vanished(error: &io::Error) -> bool {
             | io::ErrorKind::HostUnreachable
             | io::ErrorKind::NetworkUnreachable
             | io::ErrorKind::NetworkDown
+            | io::ErrorKind::ConnectionRefused
+            | io::ErrorKind::PermissionDenied
     )
 }
 

@@ -79,7 +79,12 @@ fn read(path: &Path) -> Result<String, String> {
         return Ok((*text).to_owned());
     }
     let names = BUILT_IN.map(|(name, _)| name).join(", ");
-    std::fs::read_to_string(path).map_err(|error| format!("{error}\nbuilt in are {names}"))
+    std::fs::read_to_string(path).map_err(|error| {
+        match error.kind() == std::io::ErrorKind::InvalidData {
+            true => "it is not UTF-8 text: save it as UTF-8".to_owned(),
+            false => format!("{error}\nbuilt in are {names}"),
+        }
+    })
 }
 
 /// The keys of a file, each with its word for the command line.

@@ -92,6 +92,18 @@ impl Failure {
         self.with("do", remedy)
     }
 
+    /// The first of two results that has failed. If both have, it names the second one, too.
+    pub(crate) fn first_of(first: Result<(), Self>, second: Result<(), Self>) -> Result<(), Self> {
+        match (first, second) {
+            (Err(first), Err(second)) => {
+                let mut both = first.with("also", second.title);
+                both.facts.extend(second.facts);
+                Err(both)
+            }
+            (first, second) => first.and(second),
+        }
+    }
+
     /// The failure in one line.
     pub(crate) fn title(&self) -> &str {
         &self.title

@@ -149,6 +149,7 @@ pub(crate) struct Run {
 
     /// Runs of each program of --pair
     #[arg(long, default_value_t = 6, requires = "pair")]
+    #[arg(conflicts_with_all = ["endpoints", "server"])]
     #[arg(value_parser = value_parser!(u16).range(2..=999))]
     pub(crate) rounds: u16,
 
@@ -595,6 +596,7 @@ mod tests {
             "--pair a,b,c",
             "--pair a,b --rounds 1",
             "--rounds 3",
+            "--rounds 3 --server margay",
         ] {
             let contradiction = parse(text).map(|run| run.contradiction());
             assert!(!matches!(contradiction, Ok(Ok(()))), "{text}");

@@ -58,8 +58,7 @@ pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let (report, ended) = testbed.measure(options, out.as_ref(), console, &stop)?;
     show(console, &report, out.as_ref().map(Directory::path))?;
     ended?;
-    demand_valid(&report)?;
-    demand_limits(options, &report)
+    Failure::first_of(demand_valid(&report), demand_limits(options, &report))
 }
 
 impl Testbed {
@@ -114,17 +113,31 @@ fn prove(
 /// Fails if the measurement is invalid, so that scripts do not take it for the speed of the cluster. The report is
 /// printed in any case.
 fn demand_valid(report: &Report) -> Result<(), Failure> {
+    let mut kinds = report.operations.kinds();
+    if let Some(kind) = kinds.find(|it| it.errors > 0 && it.count == 0) {
+        let title = "the run is invalid: all operations of one kind failed";
+        return Err(Failure::new(Exit::Invalid, title)
+            .with("failed", kind.errors)
+            .remedy("margay health   shows what is wrong with the cluster"));
+    }
     if let Some(generator) = &report.generator
         && !generator.valid
     {
         let late = format!("by {:.0} us (p99)", generator.late_us_p99);
         let title =
             "the run is invalid: the generator was too slow, or too many operations were not sent";
+        let remedy = if report.is_limited_by_generator() {
+            "lower --rate, or raise --threads and give each thread a core of its own"
+        } else if generator.unsent_count > 0 {
+            "lower --rate, or raise --in-flight or --patience"
+        } else {
+            "give the generator a core of its own"
+        };
         return Err(Failure::new(Exit::Invalid, title)
             .with("late", late)
             .with("busy", busy_text(report))
             .with("not sent", generator.unsent_count)
-            .remedy("lower --rate, raise --threads, or give the generator a core of its own"));
+            .remedy(remedy));
     }
     if let Some(stalled_s) = report.client_stalled_s
         && !report.cluster.spawned
@@ -132,7 +145,7 @@ fn demand_valid(report: &Report) -> Result<(), Failure> {
         let title = "the run is invalid: the generator was suspended";
         return Err(Failure::new(Exit::Invalid, title)
             .with("suspended for", format!("{stalled_s:.1} s"))
-            .remedy("give it a core of its own, and do not suspend it"));
+            .remedy("give it a core of its own, and a --warmup for its first burst"));
     }
     // A cluster that was started for the run only shows that it works, not how fast it is.
     if report.is_limited_by_generator() && !report.cluster.spawned {
@@ -348,6 +361,10 @@ fn shape(options: &Run) -> Shape {
         arrival: options.rate.map(|_| options.arrival().name()),
         warmup_s: options.warmup.as_secs_f64(),
         duration_s: options.duration.as_secs_f64(),
+        connections: options.connections(),
+        threads: options.threads,
+        patience_s: options.patience.map(|it| it.as_secs_f64()),
+        fault: options.fault.iter().map(ToString::to_string).collect(),
     }
 }
 
@@ -386,6 +403,7 @@ mod tests {
     fn late(valid: bool) -> Report {
         let generator = Generator {
             late_us_p99: 812.4,
+            late_us_max: 900.0,
             valid,
             late_count: 7,
             waited_count: 0,
@@ -409,6 +427,22 @@ mod tests {
             Ok(()),
             "a closed loop has no schedule"
         );
+    }
+
+    #[test]
+    fn an_invalid_run_names_a_missed_limit_too() {
+        let missed = Failure::new(Exit::ConditionFalse, "missed").with("found", "p99 is 12 ms");
+        let both = Failure::first_of(demand_valid(&late(false)), Err(missed)).unwrap_err();
+        assert_eq!(both.exit(), Exit::Invalid);
+        assert!(both.to_string().contains("p99 is 12 ms"), "{both}");
+    }
+
+    #[test]
+    fn a_run_whose_writes_all_failed_is_invalid() {
+        let mut report = report();
+        let write = report.operations.write.as_mut().unwrap();
+        (write.count, write.errors) = (0, 9);
+        assert_eq!(demand_valid(&report).unwrap_err().exit(), Exit::Invalid);
     }
 
     /// If the nodes run on the same machine, the generator always limits them, and nobody takes that for a

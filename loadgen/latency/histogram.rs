@@ -44,7 +44,7 @@ pub(crate) struct Longest {
 pub(crate) struct Latencies {
     /// How many operations were answered.
     pub(crate) count: u64,
-    /// How many of them were answered before the measured time ended.
+    /// How many answers came in the measured time, also to operations of the warm-up.
     pub(crate) in_time_count: u64,
     /// How many operations were never answered, or never sent.
     pub(crate) undone_count: u64,
@@ -65,6 +65,8 @@ struct Recorded {
     log: IntervalLog,
     /// How many operations were answered.
     done_count: u64,
+    /// How many of them were due before the measured time. They count for rates, but have no latency here.
+    earlier_count: u64,
     /// How many of them were answered before the measured time ended; `None` while it lasts.
     in_time_count: Option<u64>,
     /// How many operations were answered before the current second.
@@ -95,6 +97,7 @@ impl Recorded {
             whole: histogram(),
             log: IntervalLog::default(),
             done_count: 0,
+            earlier_count: 0,
             in_time_count: None,
             done_before: 0,
             done_counts: Vec::new(),
@@ -156,6 +159,8 @@ impl Recorder {
         for kind in [Kind::Write, Kind::Read] {
             let counts = [self, other].map(|part| part.recorded(kind).in_time_count);
             both.recorded_mut(kind).in_time_count = counts.into_iter().sum();
+            let earlier = [self, other].map(|part| part.recorded(kind).earlier_count);
+            both.recorded_mut(kind).earlier_count = earlier.into_iter().sum();
         }
         both
     }
@@ -165,6 +170,13 @@ impl Recorder {
         let recorded = self.recorded_mut(kind);
         recorded.done_count += 1;
         recorded.second.saturating_record(latency_ns.max(1));
+    }
+
+    /// Counts the answer to an operation of the warm-up. A cluster that is behind does nothing else for a while.
+    pub(crate) const fn count_earlier(&mut self, kind: Kind) {
+        let recorded = self.recorded_mut(kind);
+        recorded.done_count += 1;
+        recorded.earlier_count += 1;
     }
 
     /// Records an operation that was given up, with the time that it had waited.
@@ -205,9 +217,31 @@ impl Recorder {
         // A turn ends slightly late. The short rest after the last second is not shown as a second.
         if rest_ns > SECOND_NS / 10 {
             self.end_second(rest_ns);
-        } else if !self.writes.second.is_empty() || !self.reads.second.is_empty() {
+        } else if self.done() > 0 || !self.writes.second.is_empty() || !self.reads.second.is_empty()
+        {
+            // After an outage that lasts to the end, the answers that have waited come now.
+            if let (Some(rest), Some(last)) = (self.longest(), self.seconds.last_mut()) {
+                let longest = last.longest.get_or_insert(rest);
+                longest.max_us = longest.max_us.max(rest.max_us);
+            }
             self.end_interval(rest_ns);
         }
+    }
+
+    /// How many operations were answered in the current second.
+    const fn done(&self) -> u64 {
+        self.writes.done() + self.reads.done()
+    }
+
+    /// The tail of the current second. Operations that were given up do not make one: without answers, it is a gap.
+    fn longest(&self) -> Option<Longest> {
+        let mut both = self.writes.second.clone();
+        both.add(&self.reads.second)
+            .expect("both have the same bounds");
+        (self.done() > 0 && !both.is_empty()).then(|| Longest {
+            p99_us: quantile_us(&both, 0.99),
+            max_us: both.max() as f64 / 1e3,
+        })
     }
 
     fn end_interval(&mut self, length_ns: u64) {
@@ -217,17 +251,10 @@ impl Recorder {
     }
 
     fn end_second(&mut self, length_ns: u64) {
-        let mut both = self.writes.second.clone();
-        both.add(&self.reads.second)
-            .expect("both have the same bounds");
-        let done = self.writes.done() + self.reads.done();
         self.seconds.push(Second {
             second: self.seconds.len() as u64 + 1,
-            per_s: done as f64 * SECOND_NS as f64 / length_ns as f64,
-            longest: (!both.is_empty()).then(|| Longest {
-                p99_us: quantile_us(&both, 0.99),
-                max_us: both.max() as f64 / 1e3,
-            }),
+            per_s: self.done() as f64 * SECOND_NS as f64 / length_ns as f64,
+            longest: self.longest(),
         });
         self.end_interval(length_ns);
     }
@@ -258,13 +285,18 @@ impl Recorder {
     pub(crate) fn latencies(&self, kind: Kind) -> Latencies {
         let recorded = self.recorded(kind);
         let whole = &recorded.whole;
+        let count = recorded.done_count - recorded.earlier_count;
+        let in_time_count = recorded.in_time_count.unwrap_or(recorded.done_count);
         if whole.is_empty() {
-            return Latencies::default();
+            return Latencies {
+                in_time_count,
+                ..Latencies::default()
+            };
         }
         Latencies {
-            count: recorded.done_count,
-            in_time_count: recorded.in_time_count.unwrap_or(recorded.done_count),
-            undone_count: whole.len() - recorded.done_count,
+            count,
+            in_time_count,
+            undone_count: whole.len() - count,
             min_us: whole.min() as f64 / 1e3,
             p50_us: quantile_us(whole, 0.5),
             p90_us: quantile_us(whole, 0.9),
@@ -407,5 +439,31 @@ mod tests {
         for kind in [Kind::Write, Kind::Read] {
             assert_eq!(merged.latencies(kind), one.latencies(kind));
         }
+    }
+
+    #[test]
+    fn a_backlog_of_the_warm_up_counts_for_the_rate_alone() {
+        let mut recorder = Recorder::new(0);
+        (0..700).for_each(|_| recorder.count_earlier(Kind::Write));
+        recorder.on_time(SECOND_NS);
+        recorder.close();
+        recorder.count_earlier(Kind::Write);
+        recorder.finish(SECOND_NS + 1);
+        let both = recorder.merged(&recorder);
+        let latencies = both.latencies(Kind::Write);
+        assert_eq!((latencies.in_time_count, latencies.count), (1_400, 0));
+        assert_eq!(both.seconds()[0].per_s, 1_400.0);
+    }
+
+    #[test]
+    fn an_outage_to_the_end_is_a_gap_and_then_its_longest_wait() {
+        let mut recorder = Recorder::new(0);
+        recorder.record_undone(Kind::Write, SECOND_NS / 5);
+        recorder.on_time(2 * SECOND_NS);
+        recorder.record(Kind::Write, 2 * SECOND_NS);
+        recorder.finish(2 * SECOND_NS + 1);
+        let longest = recorder.seconds().iter().map(|it| it.longest);
+        let longest: Vec<_> = longest.map(|it| Some(it?.max_us >= 2e6)).collect();
+        assert_eq!(longest, [None, Some(true)]);
     }
 }

@@ -39,6 +39,8 @@ pub(crate) struct Lateness {
 pub(crate) struct Punctuality {
     /// The lateness that the generator itself caused: the 99th percentile, in microseconds.
     pub(crate) late_us_p99: f64,
+    /// The greatest such lateness.
+    pub(crate) late_us_max: f64,
     /// How many sends left more than a millisecond after their scheduled time, whatever the reason.
     pub(crate) late_count: u64,
     /// How many sends waited because all windows were full.
@@ -111,6 +113,7 @@ impl Lateness {
     pub(crate) fn punctuality(&self) -> Punctuality {
         Punctuality {
             late_us_p99: quantile_us(&self.histogram, 0.99),
+            late_us_max: self.histogram.max() as f64 / 1e3,
             late_count: self.late_count,
             waited_count: self.waited_count,
             unsent_count: self.unsent_count,
@@ -172,6 +175,7 @@ mod tests {
     fn a_run_is_valid_up_to_a_tenth_of_its_least_latency() {
         let punctuality = |late_us_p99| Punctuality {
             late_us_p99,
+            late_us_max: late_us_p99,
             late_count: 0,
             waited_count: 0,
             unsent_count: 0,

@@ -398,11 +398,10 @@ impl Accounts {
     }
 
     fn record(&mut self, kind: Kind, (issued_ns, now_ns): (u64, u64)) {
-        if issued_ns < self.measured_from_ns {
-            return;
-        }
-        if let Some(recorder) = &mut self.recorder {
-            recorder.record(kind, now_ns - issued_ns);
+        match &mut self.recorder {
+            Some(recorder) if issued_ns < self.measured_from_ns => recorder.count_earlier(kind),
+            Some(recorder) => recorder.record(kind, now_ns - issued_ns),
+            None => {}
         }
     }
 }

@@ -99,6 +99,7 @@ pub(crate) fn drive(
     let written = after.written_bytes.zip(before.written_bytes);
     let cores = after.cores.zip(before.cores);
     let load = Load {
+        faults: faults.inflicted_by(measured.elapsed_s),
         measured,
         started: before.wall_time,
         server_cpu: used(after.server_cpu, before.server_cpu),
@@ -106,7 +107,6 @@ pub(crate) fn drive(
         server_resident_bytes_max: cluster.processes().and_then(Processes::resident_bytes_max),
         server_written_bytes: written.map(|(after, before)| after.saturating_sub(before)),
         cores: cores.and_then(|(after, before)| after.shares_since(before)),
-        faults: faults.inflicted,
     };
     Ok((load, gate.check().and(tallied)))
 }

@@ -56,6 +56,8 @@ pub(crate) struct Pacer {
     is_waiting: bool,
     /// When a client had room again after the last such wait.
     room_since_ns: u64,
+    /// The last turn in which no send waited at first. What was due before it was late through the generator's fault.
+    woke_ns: u64,
     /// Sends that waited too long, since this list was last taken.
     given_up: Vec<Intent>,
     /// Sends that were issued but not flushed yet.
@@ -92,6 +94,7 @@ impl Pacer {
             },
             is_waiting: false,
             room_since_ns: 0,
+            woke_ns: 0,
             given_up: Vec::new(),
             leaving: Vec::new(),
             lateness: Lateness::new(),
@@ -125,6 +128,9 @@ impl Pacer {
         now_ns: u64,
         workload: &mut Workload,
     ) -> Result<(), QueueFull> {
+        if self.queue.is_empty() {
+            self.woke_ns = now_ns;
+        }
         let is_given_up =
             |intent: &mut Intent| now_ns.saturating_sub(intent.intended_ns) > self.patience_ns;
         while let Some(intent) = self.queue.pop_front_if(is_given_up) {
@@ -156,9 +162,12 @@ impl Pacer {
     pub(crate) fn on_issued(&mut self) {
         let intent = self.queue.pop_front();
         let intended_ns = intent.expect("what is issued was due").intended_ns;
+        // After a stall, more is due than the windows take. Had the generator run, room would have come that much
+        // earlier.
+        let overslept_ns = self.woke_ns.saturating_sub(intended_ns);
         self.leaving.push(Departure {
             intended_ns,
-            ready_ns: intended_ns.max(self.room_since_ns),
+            ready_ns: intended_ns.max(self.room_since_ns.saturating_sub(overslept_ns)),
         });
     }
 

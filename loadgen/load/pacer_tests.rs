@@ -79,6 +79,7 @@ fn a_full_window_delays_sends_and_drops_none() {
 fn waiting_for_an_answer_is_not_the_generators_lateness() {
     let mut world = World::new(1, 1);
     world.turn(0, 10_000);
+    world.turn(MS, MS);
     for turn in 1..=100 {
         let now_ns = turn * 10 * MS;
         // The send is due, and the generator finds that there is no room.
@@ -99,6 +100,23 @@ fn a_generator_that_was_away_is_late_although_there_was_room() {
     assert!(punctuality.late_us_p99 > 8_900.0, "{punctuality:?}");
     assert_eq!((punctuality.late_count, punctuality.waited_count), (8, 0));
     assert!(!punctuality.is_valid_for([20_000.0]));
+}
+
+/// Look at the sends that did not fit into the window after the stall: they wait through no fault of the cluster.
+#[test]
+fn a_generator_that_was_away_is_late_with_all_that_became_due() {
+    let mut world = World::new(1, 1);
+    for ms in 0..1_000 {
+        world.turn(ms * MS, ms * MS);
+        world.answer(0, ms * MS);
+    }
+    let mut now_ns = 1_170 * MS;
+    while !world.turn(now_ns, now_ns).is_empty() {
+        now_ns += 1_000;
+        world.answer(0, now_ns);
+    }
+    let punctuality = world.pacer.lateness.punctuality();
+    assert!(punctuality.late_us_p99 > 150_000.0, "{punctuality:?}");
 }
 
 #[test]

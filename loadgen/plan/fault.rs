@@ -1,6 +1,7 @@
 //! The value of `--fault`: what happens to which node, when, and for how long.
 
 use margay_client::input::time;
+use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -70,6 +71,14 @@ impl FromStr for Fault {
             victim,
             length,
         })
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "at={:?} {}", self.at, self.name)?;
+        self.length
+            .map_or(Ok(()), |it| write!(formatter, " for={it:?}"))
     }
 }
 

@@ -122,6 +122,11 @@ pub(crate) struct Shape {
     pub(crate) arrival: Option<&'static str>,
     pub(crate) warmup_s: f64,
     pub(crate) duration_s: f64,
+    pub(crate) connections: u16,
+    pub(crate) threads: u16,
+    pub(crate) patience_s: Option<f64>,
+    /// The faults that were asked for.
+    pub(crate) fault: Vec<String>,
 }
 
 /// The results for each kind of operation.
@@ -193,6 +198,8 @@ pub(crate) struct Checked {
 pub(crate) struct Generator {
     /// The lateness that the generator itself caused after a client had room: the 99th percentile, in microseconds.
     pub(crate) late_us_p99: f64,
+    /// The greatest such lateness. That much of the highest latencies may be the generator's.
+    pub(crate) late_us_max: f64,
     /// Whether the numbers show the cluster. False if the generator was too slow, or too many sends never left.
     pub(crate) valid: bool,
     /// How many sends left more than a millisecond after their scheduled time, whatever the reason.
@@ -272,6 +279,7 @@ impl Generator {
         let has_time = busy.is_none_or(|busy| busy <= BUSY_MAX);
         Self {
             late_us_p99: punctuality.late_us_p99,
+            late_us_max: punctuality.late_us_max,
             valid: punctuality.is_valid_for(latencies)
                 && punctuality.is_complete_for(operations.count())
                 && has_time,
@@ -287,6 +295,16 @@ impl Operations {
     /// The kinds of operation that the run had.
     pub(crate) fn kinds(&self) -> impl Iterator<Item = Operation> {
         [self.write, self.read].into_iter().flatten()
+    }
+
+    /// Each kind by itself, with its name.
+    pub(crate) fn apart(&self) -> impl Iterator<Item = (&'static str, Self)> + use<> {
+        let Self { write, read } = *self;
+        let kinds = [
+            ("write", Self { write, read: None }),
+            ("read", Self { write: None, read }),
+        ];
+        kinds.into_iter().filter(|(_, it)| it.kinds().count() > 0)
     }
 
     /// Rates and errors are those of all kinds together; a latency is that of the slower kind, in microseconds.

@@ -89,6 +89,10 @@ fn workload() -> Shape {
         arrival: None,
         warmup_s: 1.0,
         duration_s: 5.0,
+        connections: 8,
+        threads: 1,
+        patience_s: None,
+        fault: Vec::new(),
     }
 }
 
@@ -116,7 +120,8 @@ fn the_object_has_the_keys_that_scripts_rest_on() {
         r#""cluster":{"spawned":true,"nodes":3,"shards":1,"groups":4,"machine":"bench"},"#,
         r#""workload":{"clients":64,"in_flight":16,"size_bytes":256,"reads":0.0,"#,
         r#""level":"linearizable","read_from":"leader","rate_per_s":null,"arrival":null,"warmup_s":1.0,"#,
-        r#""duration_s":5.0},"operations":{"write":{"count":1000000,"errors":0,"unanswered":0,"per_s":200000.0,"#,
+        r#""duration_s":5.0,"connections":8,"threads":1,"patience_s":null,"fault":[]},"#,
+        r#""operations":{"write":{"count":1000000,"errors":0,"unanswered":0,"per_s":200000.0,"#,
         r#""latency_us":{"min":310.5,"p50":900.0,"p90":1500.25,"p99":4800.0,"p999":12000.0,"#,
         r#""p9999":48000.0,"max":61000.0}}},"server_cpu_us_per_operation":4.5,"#,
         r#""client_cpu_us_per_operation":0.9,"client_busy":0.35,"server_rss_bytes_max":123000000,"#,
@@ -159,6 +164,7 @@ pub(crate) fn open_report() -> Report {
     report.operations.read = report.operations.write;
     let punctuality = Punctuality {
         late_us_p99: 62.5,
+        late_us_max: 80.0,
         late_count: 1_204,
         waited_count: 1_100,
         unsent_count: 0,
@@ -176,7 +182,7 @@ fn an_open_loop_tells_its_rate_and_how_late_the_generator_was() {
     let json = open_report().json();
     for part in [
         r#""reads":0.25,"level":"linearizable","read_from":"leader","rate_per_s":200000,"arrival":"poisson","#,
-        r#""generator":{"late_us_p99":62.5,"valid":true,"late_count":1204,"waited_count":1100,"#,
+        r#""generator":{"late_us_p99":62.5,"late_us_max":80.0,"valid":true,"late_count":1204,"waited_count":1100,"#,
         r#""unsent_count":0,"refused_count":0},"#,
     ] {
         assert!(json.contains(part), "{part} is not in {json}");
@@ -187,6 +193,7 @@ fn an_open_loop_tells_its_rate_and_how_late_the_generator_was() {
 fn a_kind_of_which_nothing_was_done_has_no_part_in_the_verdict() {
     let punctuality = Punctuality {
         late_us_p99: 62.5,
+        late_us_max: 80.0,
         late_count: 0,
         waited_count: 0,
         unsent_count: 0,
@@ -204,6 +211,7 @@ fn a_kind_of_which_nothing_was_done_has_no_part_in_the_verdict() {
 fn a_generator_without_time_or_with_sends_that_never_left_measures_itself() {
     let on_time = Punctuality {
         late_us_p99: 10.0,
+        late_us_max: 80.0,
         late_count: 0,
         waited_count: 900_000,
         unsent_count: 0,

@@ -141,6 +141,10 @@ pub(crate) fn remarks(report: &Report) -> Vec<String> {
             "limit    the generator was suspended for {stalled_s:.1} s: it caused the longest latencies"
         ));
     }
+    if !report.faults.is_empty() && report.workload.rate_per_s.is_none() {
+        let note = "a closed loop sends nothing in an outage, so its percentiles hide it";
+        remarks.push(format!("note     {note}: use --rate"));
+    }
     if let Some(why) = &report.incomplete {
         remarks.push(format!("INCOMPLETE: {why}"));
     }
@@ -166,9 +170,10 @@ pub(crate) fn generator(generator: &Generator, shape: &Shape) -> String {
         sends += &format!(", {} refused", count(generator.refused_count));
     }
     format!(
-        "sends    {} arrivals; {sends}; the generator was late by {} (p99): {verdict}",
+        "sends    {} arrivals; {sends}; the generator was late by {} (p99), at most {}: {verdict}",
         shape.arrival.unwrap_or("unknown"),
         time(generator.late_us_p99),
+        time(generator.late_us_max),
     )
 }
 
@@ -346,7 +351,7 @@ mod tests {
             generator(shown.expect("it is open"), &report.workload)
         };
         let valid = "sends    poisson arrivals; 1,204 sent late, 1,100 waited for a free client; \
-                     the generator was late by 62 us (p99): valid";
+                     the generator was late by 62 us (p99), at most 80 us: valid";
         assert_eq!(line(&report), valid);
         let shown = report.generator.as_mut().expect("it is open");
         shown.valid = false;

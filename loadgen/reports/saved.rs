@@ -59,6 +59,14 @@ impl Saved {
         settings
     }
 
+    /// What must be equal in runs that are compared.
+    pub(crate) fn conditions(&self) -> Map<String, Value> {
+        let mut conditions = self.settings();
+        let durable = self.durable.clone();
+        conditions.extend(durable.map(|it| ("durable".to_owned(), it.into())));
+        conditions
+    }
+
     /// The offered rate; `None` in a closed loop.
     pub(crate) fn rate_per_s(&self) -> Option<u64> {
         self.workload.get("rate_per_s")?.as_u64()

@@ -20,6 +20,10 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
     if report.operations.count() == 0 {
         reasons.push("nothing was answered".to_owned());
     }
+    let errors: u64 = report.operations.kinds().map(|it| it.errors).sum();
+    if errors > 0 {
+        reasons.push(format!("{} operations failed", count(errors)));
+    }
     if let Some(sends) = report.generator.filter(|it| it.unsent_count > 0) {
         reasons.push(format!(
             "{} operations were not sent",

@@ -19,7 +19,7 @@ pub(crate) struct Faults {
     planned: VecDeque<Fault>,
     away: Vec<Away>,
     end: Duration,
-    pub(crate) inflicted: Vec<Inflicted>,
+    inflicted: Vec<Inflicted>,
 }
 
 /// A node that is killed or paused.
@@ -28,6 +28,8 @@ struct Away {
     node: usize,
     harm: Harm,
     until: Duration,
+    /// Its place among the faults that were inflicted.
+    number: usize,
 }
 
 /// A fault as it happened, for the report.
@@ -66,6 +68,7 @@ impl Faults {
         now: impl Fn() -> Duration,
     ) -> Result<(), Failure> {
         for away in self.away.extract_if(.., |away| away.until <= now()) {
+            self.inflicted[away.number].until_s = now().as_secs_f64();
             let processes = cluster.processes_mut().expect(SPAWNED);
             match away.harm {
                 Harm::Kill => processes.start_node(away.node)?,
@@ -78,7 +81,7 @@ impl Faults {
             let at = now();
             if at >= self.end {
                 return Err(Failure::new(Exit::NotReached, "a fault did not happen")
-                    .with("fault", format!("at={:?} {}", fault.at, fault.name))
+                    .with("fault", fault)
                     .with(
                         "reason",
                         "no running node was found in that role before the measured time ended",
@@ -99,6 +102,7 @@ impl Faults {
                 node,
                 harm: fault.harm,
                 until,
+                number: self.inflicted.len(),
             });
             self.inflicted.push(Inflicted {
                 action: fault.name.to_owned(),
@@ -109,6 +113,15 @@ impl Faults {
             });
         }
         Ok(())
+    }
+
+    /// The faults as they happened in a run that ended after so many seconds, perhaps early.
+    pub(crate) fn inflicted_by(mut self, end_s: f64) -> Vec<Inflicted> {
+        for away in &self.away {
+            let fault = &mut self.inflicted[away.number];
+            fault.until_s = fault.until_s.min(end_s);
+        }
+        self.inflicted
     }
 
     /// How many groups the victim leads, and which node it is. A paused node is not asked: it would never answer.

@@ -4,12 +4,16 @@ use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::options::{Compare, Output};
 use crate::plan::condition::Metric;
-use crate::reports::report::SCHEMA;
+use crate::reports::report::{Operations, SCHEMA};
 use crate::reports::report_text::value;
 use crate::reports::saved::Saved;
 use crate::studies::ratio::Ratio;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::path::Path;
+
+/// An interval that includes 1 shows that both are the same only if it is no wider than this factor.
+const SAME_WIDTH_MAX: f64 = 1.1;
 
 /// The result. Like those of a run, its keys are an interface.
 #[derive(Debug, Serialize)]
@@ -30,7 +34,8 @@ struct Comparison {
 struct Row {
     #[serde(skip)]
     metric: Metric,
-    name: &'static str,
+    /// With the kind of operation, if the runs have both.
+    name: String,
     #[serde(flatten)]
     ratio: Ratio,
     verdict: &'static str,
@@ -43,7 +48,10 @@ struct Row {
 #[serde(rename_all = "lowercase")]
 enum Limit {
     Kept,
+    /// The interval includes the limit, and the ratio keeps it.
     Undecided,
+    /// The interval includes the limit, and the ratio misses it. One round that collapses looks like this.
+    Doubtful,
     Missed,
 }
 
@@ -62,16 +70,24 @@ pub(crate) fn execute(options: &Compare) -> Result<(), Failure> {
                 .with("verdict", run.verdict_text()),
         );
     }
-    let missed = comparison
-        .metrics
-        .iter()
-        .filter(|row| row.limit == Some(Limit::Missed));
-    let missed: Vec<&str> = missed.map(|row| row.name).collect();
-    if missed.is_empty() {
-        return Ok(());
+    if let Some(names) = comparison.names_with(Limit::Missed) {
+        let title = "the new runs are worse than --fail-below allows";
+        return Err(Failure::new(Exit::ConditionFalse, title).with("in", names));
     }
-    let title = "the new runs are worse than --fail-below allows";
-    Err(Failure::new(Exit::ConditionFalse, title).with("in", missed.join(", ")))
+    if let Some(names) = comparison.names_with(Limit::Doubtful) {
+        let title =
+            "the new runs seem worse than --fail-below allows, but they differ too much to be sure";
+        return Err(Failure::new(Exit::Invalid, title)
+            .with("in", names)
+            .remedy("run more --rounds, or select fewer --metrics"));
+    }
+    Ok(())
+}
+
+/// The table of a comparison; `None` if these directories cannot be compared.
+pub(crate) fn table(options: &Compare) -> Option<String> {
+    let (base, new) = (side(&options.base).ok()?, side(&options.new).ok()?);
+    Some(Comparison::new(&base, &new, options).ok()?.table())
 }
 
 fn side(directory: &Path) -> Result<Vec<Saved>, Failure> {
@@ -84,6 +100,18 @@ fn side(directory: &Path) -> Result<Vec<Saved>, Failure> {
         .with("path", directory.display())
         .remedy("loadgen run --pair BINARY_A,BINARY_B --out DIR   then compare DIR/a DIR/b")
         .remedy("or name a directory with two or more runs in it"));
+    }
+    let mut rounds = BTreeSet::new();
+    if !runs
+        .iter()
+        .flat_map(|run| &run.round)
+        .all(|it| rounds.insert(it))
+    {
+        return Err(
+            Failure::new(Exit::Usage, "a directory has both programs of a pair")
+                .with("path", directory.display())
+                .remedy("loadgen compare DIR/a DIR/b"),
+        );
     }
     Ok(runs)
 }
@@ -99,9 +127,13 @@ impl Comparison {
         } else {
             Ratio::unpaired
         };
-        let row = |metric: &Metric| {
-            let ratio = method(&values(base, *metric)?, &values(new, *metric)?);
-            Ok(Row::new(*metric, ratio, options.fail_below))
+        let row = |(kind, metric)| {
+            let ratio = method(&values(base, kind, metric)?, &values(new, kind, metric)?);
+            let mut row = Row::new(metric, ratio, options.fail_below);
+            if let Some(kind) = kind {
+                row.name = format!("{kind} {}", row.name);
+            }
+            Ok(row)
         };
         let metrics = if options.metrics.is_empty() {
             &Metric::MAIN[..]
@@ -118,13 +150,23 @@ impl Comparison {
                 .filter(|it| it.limited_by_generator || it.limited_by_host)
                 .count(),
             valid: all().all(Saved::is_valid),
-            metrics: metrics.iter().map(row).collect::<Result<_, Failure>>()?,
+            metrics: subjects(&base[0].operations, metrics)
+                .into_iter()
+                .map(row)
+                .collect::<Result<_, Failure>>()?,
         })
+    }
+
+    /// The names of the rows with this result, if there are any.
+    fn names_with(&self, limit: Limit) -> Option<String> {
+        let rows = self.metrics.iter().filter(|row| row.limit == Some(limit));
+        let names: Vec<&str> = rows.map(|row| row.name.as_str()).collect();
+        (!names.is_empty()).then(|| names.join(", "))
     }
 
     fn table(&self) -> String {
         let mut lines =
-            vec![" metric   base       new        ratio   95 % interval    verdict".to_owned()];
+            vec![" metric       base       new        ratio   95 % interval    verdict".to_owned()];
         lines.extend(self.metrics.iter().map(Row::line));
         let (base, new, limited) = (self.base_count, self.new_count, self.limited_count);
         lines.push(if self.paired {
@@ -144,21 +186,25 @@ impl Comparison {
 impl Row {
     fn new(metric: Metric, ratio: Ratio, fail_below: Option<f64>) -> Self {
         // Turned so that more is better for every metric.
-        let (worst, best) = if metric == Metric::Done {
-            (ratio.low, ratio.high)
+        let (worst, middle, best) = if metric == Metric::Done {
+            (ratio.low, ratio.ratio, ratio.high)
         } else {
-            (ratio.high.recip(), ratio.low.recip())
+            (ratio.high.recip(), ratio.ratio.recip(), ratio.low.recip())
         };
         let verdict = if worst > 1.0 {
             "better"
         } else if best < 1.0 {
             "worse"
+        } else if best > worst * SAME_WIDTH_MAX {
+            "unclear"
         } else {
             "same"
         };
         let limit = fail_below.map(|limit| {
             if best < limit {
                 Limit::Missed
+            } else if middle < limit {
+                Limit::Doubtful
             } else if worst < limit {
                 Limit::Undecided
             } else {
@@ -167,7 +213,7 @@ impl Row {
         });
         Self {
             metric,
-            name: metric.name(),
+            name: metric.name().to_owned(),
             ratio,
             verdict,
             limit,
@@ -179,19 +225,36 @@ impl Row {
         let interval = format!("{:.3} .. {:.3}", self.ratio.low, self.ratio.high);
         let limit = match self.limit {
             Some(Limit::Missed) => "; BEYOND THE LIMIT",
-            Some(Limit::Undecided) => "; the limit is within the noise: run more rounds",
+            Some(Limit::Undecided | Limit::Doubtful) => {
+                "; the limit is within the noise: run more rounds"
+            }
             Some(Limit::Kept) | None => "",
         };
         format!(
-            " {:<8} {base:<10} {new:<10} {:<7.3} {interval:<16} {}{limit}",
+            " {:<12} {base:<10} {new:<10} {:<7.3} {interval:<16} {}{limit}",
             self.name, self.ratio.ratio, self.verdict
         )
     }
 }
 
-fn values(runs: &[Saved], metric: Metric) -> Result<Vec<f64>, Failure> {
+/// What the rows compare. With reads and writes, each has its own latencies: the slower kind would hide the other.
+fn subjects(operations: &Operations, metrics: &[Metric]) -> Vec<(Option<&'static str>, Metric)> {
+    let mut subjects = Vec::new();
+    for metric in metrics {
+        if operations.kinds().count() < 2 || matches!(metric, Metric::Done | Metric::Errors) {
+            subjects.push((None, *metric));
+        } else {
+            subjects.extend(operations.apart().map(|(kind, _)| (Some(kind), *metric)));
+        }
+    }
+    subjects
+}
+
+fn values(runs: &[Saved], kind: Option<&str>, metric: Metric) -> Result<Vec<f64>, Failure> {
     let of = |run: &Saved| {
-        run.operations
+        let alone = run.operations.apart().find(|(name, _)| Some(*name) == kind);
+        alone
+            .map_or(run.operations.clone(), |(_, alone)| alone)
             .value(metric)
             .filter(|it| *it > 0.0)
             .ok_or_else(|| {
@@ -206,8 +269,8 @@ fn values(runs: &[Saved], metric: Metric) -> Result<Vec<f64>, Failure> {
 }
 
 fn demand_alike(first: &Saved, other: &Saved) -> Result<(), Failure> {
-    let others = other.settings();
-    for (key, value) in first.settings() {
+    let others = other.conditions();
+    for (key, value) in first.conditions() {
         if let Some(differing) = others.get(&key).filter(|it| **it != value) {
             return Err(Failure::new(
                 Exit::Usage,
@@ -227,7 +290,10 @@ fn demand_alike(first: &Saved, other: &Saved) -> Result<(), Failure> {
 mod tests {
     use super::*;
     use crate::reports::directory::Directory;
-    use crate::reports::report::{Report, tests::report};
+    use crate::reports::report::{
+        Report,
+        tests::{open_report, report},
+    };
 
     /// Compares three rounds, of which the new runs are changed.
     fn exit(change: fn(&mut Report)) -> Result<(), Exit> {
@@ -263,6 +329,14 @@ mod tests {
         assert_eq!(exit(|it| scale(it, 0.96)), Err(Exit::ConditionFalse));
         assert_eq!(exit(|it| scale(it, 0.0)), Err(Exit::Usage));
         assert_eq!(exit(|it| it.workload.clients = 1), Err(Exit::Usage));
+        assert_eq!(exit(|it| it.workload.threads = 2), Err(Exit::Usage));
+        assert_eq!(exit(|it| it.durable = Some("unproven")), Err(Exit::Usage));
+        assert_eq!(exit(|it| it.round = Some("1".to_owned())), Err(Exit::Usage));
+        let one_collapses = |it: &mut Report| match it.round.as_deref() {
+            Some("1") => scale(it, 0.1),
+            _ => scale(it, 0.9),
+        };
+        assert_eq!(exit(one_collapses), Err(Exit::Invalid));
         assert_eq!(exit(|it| it.schema = 2), Err(Exit::Usage));
         assert_eq!(
             exit(|it| it.incomplete = Some(String::new())),
@@ -279,6 +353,20 @@ mod tests {
         assert_eq!(judged(Metric::Done, [1.1; 2]), ("better", Limit::Kept));
         assert_eq!(judged(Metric::P99, [1.1; 2]), ("worse", Limit::Missed));
         assert_eq!(judged(Metric::P99, [1.02; 2]), ("worse", Limit::Kept));
-        assert_eq!(judged(Metric::Done, [0.8, 1.0]), ("same", Limit::Undecided));
+        assert_eq!(
+            judged(Metric::Done, [0.8, 1.0]),
+            ("unclear", Limit::Doubtful)
+        );
+        assert_eq!(
+            judged(Metric::Done, [0.997, 1.002]),
+            ("same", Limit::Undecided)
+        );
+    }
+
+    #[test]
+    fn reads_and_writes_have_latencies_of_their_own() {
+        let rows = subjects(&open_report().operations, &[Metric::Done, Metric::P50]);
+        let kinds: Vec<_> = rows.into_iter().map(|(kind, _)| kind).collect();
+        assert_eq!(kinds, [None, Some("write"), Some("read")]);
     }
 }

@@ -2,14 +2,15 @@
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
-use crate::options::{Output, Page};
+use crate::options::{Compare, Output, Page};
 use crate::plan::condition::Metric;
 use crate::reports::directory::Directory;
-use crate::reports::report::{Operations, PerSecond};
+use crate::reports::report::PerSecond;
 use crate::reports::report_text::{count, head, percent, value};
 use crate::reports::saved::{Saved, read_json};
 use crate::studies::picture::{Axis, Line, NAMES_MAX, Picture};
 use crate::studies::sweep::{self, Summary};
+use crate::studies::{compare, pair};
 use hdrhistogram::Histogram;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -47,19 +48,17 @@ pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
         for picture in [section.rates(), section.percentiles()?, section.seconds()] {
             if let Some(svg) = picture.svg() {
                 let name = format!("{stem}-{number}-{}.svg", picture.axis.name());
-                parts.push(format!(
-                    "![{}]({})",
-                    picture.axis.title(),
-                    name.replace(' ', "%20")
-                ));
+                parts.push(format!("![{}]({})", picture.axis.title(), link(&name)));
                 files.push((name, svg));
             }
         }
     }
     files.push((format!("{stem}.md"), parts.join("\n\n")));
     let out = Directory::at(parent.to_owned())?;
-    for (name, text) in files {
-        out.write(&name, &text)?;
+    for (name, text) in &files {
+        out.write(name, text)?;
+    }
+    for (name, _) in files {
         Console::new(Output::Table).result(&parent.join(name).to_string_lossy())?;
     }
     Ok(())
@@ -86,6 +85,7 @@ impl<'a> Section<'a> {
                 .iter()
                 .map(|it| format!("**Knee:** {}.", it.text)),
         );
+        parts.extend(self.comparison());
         parts.push(self.table());
         if self.runs.iter().any(|run| run.rate_per_s().is_none()) {
             parts.push(
@@ -103,6 +103,21 @@ impl<'a> Section<'a> {
         parts
     }
 
+    /// The result of a pair.
+    fn comparison(&self) -> Option<String> {
+        let [base, new] = pair::SIDES.map(|side| self.directory.join(side));
+        let table = compare::table(&Compare {
+            base,
+            new,
+            fail_below: None,
+            metrics: Vec::new(),
+            output: Output::Table,
+        })?;
+        Some(format!(
+            "The first program is `a` (base), the second `b` (new).\n\n```\n{table}\n```"
+        ))
+    }
+
     fn table(&self) -> String {
         let names = Metric::ALL.map(Metric::name).join(" | ");
         let mut table =
@@ -112,15 +127,14 @@ impl<'a> Section<'a> {
             " ---: |".repeat(Metric::ALL.len() + 2)
         );
         for run in &self.runs {
-            let (name, verdict) = (self.name(run).replace('|', "\\|"), run.verdict_text());
+            let name = self.name(run);
+            // A late generator makes a run invalid, but a rate that holds all the same counts in a sweep.
+            let result = self.sweep.as_ref().and_then(|it| it.result_of(&name));
+            let verdict = result.as_deref().unwrap_or(run.verdict_text());
+            let name = name.replace('|', "\\|");
             let offered = run.rate_per_s().map_or("closed".to_owned(), count);
             let busy = run.client_busy.map_or("-".to_owned(), percent);
-            let Operations { write, read } = run.operations;
-            let kinds = [
-                ("write", Operations { write, read: None }),
-                ("read", Operations { write: None, read }),
-            ];
-            for (kind, alone) in kinds.iter().filter(|(_, it)| it.kinds().count() > 0) {
+            for (kind, alone) in run.operations.apart() {
                 let cells = Metric::ALL.map(|it| value(it, alone.value(it))).join(" | ");
                 table +=
                     &format!("\n| {name} | {kind} | {offered} | {cells} | {busy} | {verdict} |");
@@ -142,7 +156,8 @@ impl<'a> Section<'a> {
     }
 
     /// The runs that get lines of their own, with their names. The rounds of a side share a name, and so do the tries
-    /// of a rate. Of a long sweep, the first and last rate and some between them are taken.
+    /// of a rate. Of a long sweep, the first rate, the knee, the rate above it and some between them
+    /// are taken.
     fn drawn(&self) -> Vec<(String, &Saved)> {
         let label = |run: &Saved| {
             let name = self.name(run);
@@ -153,12 +168,19 @@ impl<'a> Section<'a> {
             }
         };
         let mut runs: Vec<_> = self.runs.iter().map(|run| (label(run), run)).collect();
-        if self.sweep.is_some() {
-            let mut names: Vec<String> = self.runs.iter().map(label).collect();
+        if let Some(sweep) = &self.sweep {
+            let held = self
+                .runs
+                .iter()
+                .filter(|run| run.rate_per_s() <= sweep.knee_per_s);
+            let mut names: Vec<String> = held.clone().map(label).collect();
+            let above = self.runs.get(held.count()).map(label);
             names.dedup();
-            let gaps = NAMES_MAX / self.runs[0].operations.kinds().count().max(1) - 1;
+            let gaps = NAMES_MAX / self.runs[0].operations.kinds().count().max(1) - 2;
+            let last = names.len().saturating_sub(1);
             runs.retain(|(name, _)| {
-                (0..=gaps).any(|at| names[at * (names.len() - 1) / gaps] == *name)
+                let mut taken = (0..=gaps).map(|at| names.get(at * last / gaps));
+                above.as_ref() == Some(name) || taken.any(|it| it == Some(name))
             });
         }
         runs
@@ -272,6 +294,15 @@ fn setting(run: &Saved) -> String {
     )
 }
 
+/// The name of a file as the target of a link.
+fn link(name: &str) -> String {
+    let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    name.bytes().map(encoded).collect()
+}
+
 /// A word as a shell needs it.
 fn quoted(word: &str) -> String {
     if word
@@ -300,6 +331,11 @@ mod tests {
             "{points:?}"
         );
         assert_eq!(points.last(), Some(&(3.0, latencies.max() as f64 / 1e3)));
+    }
+
+    #[test]
+    fn any_name_can_be_linked() {
+        assert_eq!(link("r (1)#x.svg"), "r%20%281%29%23x.svg");
     }
 
     #[test]

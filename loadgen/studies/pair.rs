@@ -15,7 +15,7 @@ use crate::studies::compare;
 use std::path::PathBuf;
 
 /// The directories of the two programs.
-const SIDES: [&str; 2] = ["a", "b"];
+pub(crate) const SIDES: [&str; 2] = ["a", "b"];
 
 /// Runs all rounds, and compares the second program with the first.
 pub(crate) fn execute(options: &Run, servers: &[PathBuf; 2]) -> Result<(), Failure> {
@@ -62,12 +62,12 @@ pub(crate) fn execute(options: &Run, servers: &[PathBuf; 2]) -> Result<(), Failu
     }
     console.stage("");
     let [base, new] = sides;
-    compare::execute(&Compare {
+    let compared = compare::execute(&Compare {
         base,
         new,
         fail_below: None,
         metrics: Vec::new(),
         output: options.output,
-    })?;
-    limits
+    });
+    Failure::first_of(compared, limits)
 }

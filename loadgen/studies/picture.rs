@@ -85,7 +85,13 @@ impl Picture {
     ) -> Result<(), Box<dyn Error>> {
         area.fill(&WHITE)?;
         let (above, legend) = area.split_vertically(HEIGHT);
-        let right = self.points().map(|it| it.0).fold(1.0, f64::max).ceil();
+        let marks = self.marks.iter().map(|it| it.0);
+        let right = self
+            .points()
+            .map(|it| it.0)
+            .chain(marks)
+            .fold(1.0, f64::max)
+            .ceil();
         let decades = || self.points().map(|it| it.1.log10().floor());
         let low = 10_f64.powf(decades().fold(f64::MAX, f64::min));
         let high = 10_f64.powf(decades().fold(0.0, f64::max) + 1.0);

@@ -48,6 +48,9 @@ struct Step {
     missed: Vec<String>,
     limited_by_generator: bool,
     limited_by_host: bool,
+    /// Whether most sends waited for a free client.
+    #[serde(default)]
+    windows_full: bool,
 }
 
 /// Runs the steps, prints a line for each, and keeps their reports.
@@ -124,6 +127,12 @@ const fn working_rate(knee: u64) -> u64 {
 }
 
 impl Summary {
+    /// Whether the step in this directory held, in words.
+    pub(crate) fn result_of(&self, directory: &str) -> Option<String> {
+        let step = self.steps.iter().find(|it| it.directory == directory);
+        step.map(Step::result)
+    }
+
     /// Puts the result into words. Fails if no rate held, or the generator may have set the limit.
     fn conclude(&mut self, knee: &Knee) -> Result<(), Failure> {
         self.knee_per_s = knee.held;
@@ -153,6 +162,9 @@ impl Summary {
             text += "; INVALID: the generator limited the rate that failed";
         } else if at(knee.failed).any(|it| it.limited_by_host) {
             text += "; this machine limited the rate that failed";
+        }
+        if at(knee.failed).any(|it| it.windows_full) {
+            text += "; no client was free at that rate, so more --in-flight may raise the knee";
         }
         self.text = text;
         if is_invalid {
@@ -190,6 +202,9 @@ impl Step {
                 .workload
                 .rate_per_s
                 .expect("the loop of a step is open"),
+            windows_full: report
+                .generator
+                .is_some_and(|it| 2 * (it.waited_count + it.unsent_count) > due),
             operations,
             missed,
             limited_by_generator: verdict.is_some_and(|it| it.limited_by_generator),
@@ -202,6 +217,10 @@ impl Step {
     }
 
     fn line(&self) -> String {
+        row(&count(self.rate_per_s), |it| self.shown(it), &self.result())
+    }
+
+    fn result(&self) -> String {
         let mut result = if self.missed.is_empty() {
             "holds".to_owned()
         } else {
@@ -212,7 +231,7 @@ impl Step {
         } else if self.limited_by_host {
             result += "; limited by this machine";
         }
-        row(&count(self.rate_per_s), |it| self.shown(it), &result)
+        result
     }
 }
 

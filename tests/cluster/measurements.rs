@@ -33,7 +33,7 @@ impl Run {
             .stderr(Stdio::null());
         let generator = command.spawn().expect("it was built");
         let applied = || replica(&cluster.nodes[0], GROUP).map(|found| found.applied);
-        let before = applied().expect("it answers");
+        let before = eventually("a replica", applied);
         eventually("a load", || match applied()? {
             enough if enough > Index::new(before.number() + 50) => Ok(()),
             little => Err(format!("only {little} is applied")),
@@ -54,17 +54,18 @@ impl Run {
 #[test]
 fn an_outage_at_the_end_of_a_run_is_in_its_report() {
     let cluster = Cluster::with_groups(1);
-    let run = Run::start(&cluster, "3s");
+    // The outage must begin within the run, also if the disk stalls first. It lasts a second longer than the run.
+    let run = Run::start(&cluster, "6s");
     let leads = |node| {
         replica(node, GROUP).is_ok_and(|it| it.role == margay_wire::admin::ReplicaRole::Leader)
     };
     let followers: Vec<_> = cluster.nodes.iter().filter(|node| !leads(*node)).collect();
     followers.iter().for_each(|node| node.freeze());
-    pass(Duration::from_secs(4));
+    pass(Duration::from_secs(7));
     followers.iter().for_each(|node| node.thaw());
     let (ended, report) = run.finish();
     let longest_us = report["operations"]["write"]["latency_us"]["max"].as_f64();
-    assert!(longest_us >= Some(3_500_000.0), "{ended}: {report}");
+    assert!(longest_us >= Some(6_500_000.0), "{ended}: {report}");
     cluster.finish();
 }
 

@@ -25,8 +25,9 @@ fn a_majority_that_forgot_is_named_and_the_history_with_the_answers_can_be_kept(
     cluster.nodes[0].start();
     cluster.nodes[2].start();
     cluster.succeeds(&["keyspace", "create", "other", "--machine", "map"]);
-    cluster.nodes[1].start();
-    // If both histories have the same terms, only their results tell them apart, and the node ends.
+    // If both histories have the same terms, only their results tell them apart, and the node ends. That may be
+    // before it has answered anybody.
+    cluster.nodes[1].begin();
     eventually("the two histories are named", || {
         let said = cluster.nodes[1].printed();
         (said.contains("M205") || said.contains("M202"))

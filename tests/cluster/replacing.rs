@@ -2,7 +2,6 @@
 
 use crate::harness::{Cluster, Load, Node, Shape, eventually, margay, replica};
 use margay_types::ReplicaNumber;
-use margay_wire::admin::Formation;
 use serde_json::Value;
 
 fn json(printed: &[u8]) -> Value {
@@ -11,10 +10,31 @@ fn json(printed: &[u8]) -> Value {
 
 /// The number of a node in its cluster.
 fn number(node: &Node) -> String {
-    match node.status().expect("it answers").formation {
-        Formation::Member { node, .. } => node.to_string(),
-        Formation::Blank => panic!("it belongs to a cluster"),
-    }
+    node.number().to_string()
+}
+
+/// Runs a verb of replacing that must succeed, and gives what it printed. It is rightly refused while another voter
+/// is behind, and one slow write is enough for that. Only this refusal is a reason to ask again.
+fn replaces(cluster: &Cluster, words: &[&str]) -> String {
+    let output = eventually("other voters that are up to date", || {
+        let output = cluster.operator(words);
+        let is_early = String::from_utf8_lossy(&output.stderr).contains("are up to date");
+        if is_early { Err(output) } else { Ok(output) }
+    });
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8(output.stdout).expect("it prints text")
+}
+
+/// Waits until health names nothing but slow machines (M216). A host that takes the processor away makes them look
+/// slow for as long as the load runs.
+fn demand_health_under_load(cluster: &Cluster) {
+    eventually("health under load", || {
+        let told = cluster.operator(&["health", "-o", "json"]);
+        let report: Value = serde_json::from_slice(&told.stdout).unwrap_or_default();
+        let reasons = report["reasons"].as_array();
+        let is_well = reasons.is_some_and(|all| all.iter().all(|it| it["code"] == 216));
+        is_well.then_some(()).ok_or(told)
+    });
 }
 
 /// The command is repeated with the number of the old replica: then it waits for the end, and begins nothing new.
@@ -26,8 +46,8 @@ fn a_replica_is_replaced_under_load_and_a_repeated_command_waits_for_it() {
     load.advance(200);
     let node = number(&cluster.nodes[1]);
     let replace = ["group", "replace", "1", "--node", &node, "-o", "json"];
-    let planned = cluster.operator(&[&replace[..], &["--dry-run"]].concat());
-    let planned = json(&planned.stdout);
+    let planned = replaces(&cluster, &[&replace[..], &["--dry-run"]].concat());
+    let planned = json(planned.as_bytes());
     assert_eq!(
         (&planned["state"], &planned["new"]),
         (&"possible".into(), &4.into())
@@ -35,17 +55,18 @@ fn a_replica_is_replaced_under_load_and_a_repeated_command_waits_for_it() {
     let old = planned["old"].to_string();
     for _ in 0..2 {
         let repeated = [&replace[..], &["--replica", &old]].concat();
-        let done = json(cluster.succeeds(&repeated).as_bytes());
+        let done = json(replaces(&cluster, &repeated).as_bytes());
         assert_eq!((&done["state"], &done["new"]), (&"done".into(), &4.into()));
     }
     load.advance(200);
-    let found = replica(&cluster.nodes[1], group).expect("it answers");
+    let found = eventually("its replica", || replica(&cluster.nodes[1], group));
     assert_eq!(found.replica, ReplicaNumber::new(4));
     cluster.nodes[1].kill();
     load.advance(200);
     cluster.nodes[1].start();
-    cluster.succeeds(&["health", "--wait"]);
+    demand_health_under_load(&cluster);
     load.finish();
+    cluster.succeeds(&["health", "--wait"]);
     cluster.finish();
 }
 
@@ -67,10 +88,10 @@ fn a_blank_node_takes_the_place_of_one_that_is_lost() {
     assert_eq!(refused.status.code(), Some(5), "it runs: {refused:?}");
     old.kill();
     load.advance(100);
-    let planned = cluster.succeeds(&[&replace[..], &["--dry-run"]].concat());
+    let planned = replaces(&cluster, &[&replace[..], &["--dry-run"]].concat());
     assert!(planned.contains("3 of 3 groups"), "{planned}");
     for _ in 0..2 {
-        let done = cluster.succeeds(&replace);
+        let done = replaces(&cluster, &replace);
         assert!(
             done.contains(&format!("node {lost} is {address} now")),
             "{done}"
@@ -78,12 +99,13 @@ fn a_blank_node_takes_the_place_of_one_that_is_lost() {
     }
     old.begin();
     load.advance(200);
-    cluster.succeeds(&["health", "--wait"]);
+    demand_health_under_load(&cluster);
     cluster.nodes[0].kill();
     load.advance(200);
     cluster.nodes[0].start();
-    cluster.succeeds(&["health", "--wait"]);
+    demand_health_under_load(&cluster);
     load.finish();
+    cluster.succeeds(&["health", "--wait"]);
     old.kill();
     cluster.finish();
 }
@@ -108,12 +130,15 @@ fn a_replacement_that_nobody_waits_for_ends_when_the_node_is_back() {
     assert!(said.contains("waiting until its node runs"), "{said}");
     let refused = cluster.operator(&["group", "replace", "1", "--node", &other]);
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
-    let told = cluster.operator(&["health"]);
-    let told = String::from_utf8_lossy(&told.stdout).into_owned();
-    assert!(told.contains("M219"), "{told}");
+    // Only a leader reports it, and with one node away each short pause causes an election.
+    eventually("health names the replacement", || {
+        let told = cluster.operator(&["health"]);
+        let told = String::from_utf8_lossy(&told.stdout).into_owned();
+        told.contains("M219").then_some(()).ok_or(told)
+    });
     cluster.nodes[2].start();
     cluster.succeeds(&["health", "--wait"]);
-    let found = replica(&cluster.nodes[2], group).expect("it answers");
+    let found = eventually("its replica", || replica(&cluster.nodes[2], group));
     assert_eq!(found.replica, ReplicaNumber::new(4));
     cluster.finish();
 }
@@ -126,7 +151,7 @@ fn a_replaced_node_that_runs_again_holds_up_no_verb_that_asks_it_first() {
     let mut new = cluster.stranger("new");
     cluster.nodes[0].kill();
     new.start();
-    cluster.succeeds(&["node", "replace", &lost, &new.address()]);
+    replaces(&cluster, &["node", "replace", &lost, &new.address()]);
     cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
     cluster.nodes[0].start();
     cluster.succeeds(&["kv", "put", "kv", "key", "value"]);

@@ -40,8 +40,9 @@ fn newest_segment(node: &Node) -> PathBuf {
     let used = node.segments().max_by_key(|path| {
         let bytes = fs::read(path).expect("a segment");
         // The sequence of its first batch is the greatest where the log ends.
-        let first = bytes.get(4_096 + 24..4_096 + 32).expect("a batch");
-        u64::from_le_bytes(first.try_into().expect("8 bytes"))
+        // A spare is empty if the node stopped just after it had created the file.
+        let first = bytes.get(4_096 + 24..4_096 + 32);
+        first.map(|first| u64::from_le_bytes(first.try_into().expect("8 bytes")))
     });
     used.expect("a log has segments")
 }

@@ -1,7 +1,6 @@
-//! The load generator with clusters of its own: faults, threads, sweeps and pages.
+//! The load generator with clusters of its own: faults, threads, sweeps, pairs and pages.
 //!
 //! Every limit here is one that no machine can keep, so no result depends on how fast this one is.
-//! A pair is left out: its four clusters would take longer to start than all of this takes.
 
 use crate::open_loop::generator;
 use serde_json::Value;
@@ -10,6 +9,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
 
+const USAGE: i32 = 2;
 const LIMIT_MISSED: i32 = 10;
 /// What an open loop ends with instead, if the machine made the generator late.
 const INVALID: i32 = 11;
@@ -36,6 +36,8 @@ impl Desk {
     fn run(&self, line: &str, exits: &[i32]) -> Value {
         let mut command = Command::new(&self.generator);
         command.args(line.split(' ')).current_dir(&self.directory);
+        // Its nodes inherit this. A busy disk may not fill spares of the default size while the generator waits.
+        command.env("MARGAY_LOG_SEGMENT_BYTES", "8388608");
         let output = command.output().expect("it was built");
         assert!(
             output.status.code().is_some_and(|it| exits.contains(&it)),
@@ -76,4 +78,22 @@ fn a_sweep_tries_a_failed_rate_twice_and_its_page_has_pictures() {
         page.contains(picture) && desk.path(picture).exists(),
         "{page}"
     );
+}
+
+#[test]
+fn a_pair_runs_in_turns_and_its_page_has_the_comparison() {
+    let desk = Desk::new();
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_margay"), desk.path("margay"))
+        .expect("it is ours");
+    let load = "--spawn 1 --groups 1 --clients 2 --warmup 0s --duration 1s --out p -o json";
+    let compared = desk.run(
+        &format!("run --pair ./margay,./margay --rounds 2 {load}"),
+        &[0],
+    );
+    assert_eq!(compared["paired"], true, "{compared}");
+    assert_eq!(compared["new_count"], 2, "{compared}");
+    desk.run("compare p p/b", &[USAGE]);
+    desk.run("report p --out page.md", &[0]);
+    let page = fs::read_to_string(desk.path("page.md")).expect("it was written");
+    assert!(page.contains("2 interleaved rounds"), "{page}");
 }

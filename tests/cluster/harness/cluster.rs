@@ -70,6 +70,8 @@ impl Cluster {
         let cluster = Self::with_groups(1);
         cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
         cluster.succeeds(&["keyspace", "create", "locks", "--machine", "lock"]);
+        // A node that is behind may give a client a map without them.
+        cluster.demand_agreement(GroupId::SYSTEM);
         cluster
     }
 

@@ -52,6 +52,8 @@ impl Default for Shape {
 struct Shared {
     answered: AtomicU64,
     is_held: AtomicBool,
+    /// It is held, and every command was answered.
+    is_drained: AtomicBool,
     is_stopped: AtomicBool,
 }
 
@@ -95,9 +97,13 @@ impl Load {
         });
     }
 
-    /// Issues no new commands while `meanwhile` runs.
+    /// Waits for what is under way, and issues no new commands while `meanwhile` runs.
     pub(crate) fn hold(&self, meanwhile: impl FnOnce()) {
         self.shared.is_held.store(true, Ordering::Relaxed);
+        super::waiting::eventually("the last answers", || {
+            let is_drained = self.shared.is_drained.load(Ordering::Relaxed);
+            is_drained.then_some(()).ok_or("commands are under way")
+        });
         meanwhile();
         self.shared.is_held.store(false, Ordering::Relaxed);
     }
@@ -161,7 +167,10 @@ impl Worker {
     /// Writes until it is stopped, then waits for what is under way.
     fn write(&mut self, shared: &Shared) {
         while !shared.is_stopped.load(Ordering::Relaxed) {
-            if !shared.is_held.load(Ordering::Relaxed) {
+            let is_held = shared.is_held.load(Ordering::Relaxed);
+            let is_drained = is_held && self.sessions.iter().all(|it| it.in_flight() == 0);
+            shared.is_drained.store(is_drained, Ordering::Relaxed);
+            if !is_held {
                 self.submit();
             }
             self.turn(u64::MAX);

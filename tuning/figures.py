@@ -14,19 +14,27 @@ def speed(it):
         return [row[name] / by for row in it]
 
     share, times, cpu = all_of("share"), all_of("times"), all_of("server_cpu_us")
-    yield "commands a second, with 1 / 64 / 1,024 outstanding", each(all_of("per_s"), "{:,.0f}")
-    yield "of these, share of a bare replicated append", each(share, "{:.2f}"), "0.5 from 64 on", min(share[1:]) >= 0.5
+    yield "commands a second, with 1 / 64 / 1,024 / 8,192 outstanding", each(all_of("per_s"), "{:,.0f}")
+    yield ("of these, share of a bare replicated append", each(share, "{:.2f}"), "0.8 with 64, 0.75 with more",
+           share[1] >= 0.8 and min(share[2:]) >= 0.75)
     yield "p50", each(all_of("p50_us", 1e3), "{:.2f}", " ms")
-    yield "p50, times that of a bare replicated append", each(times, "{:.2f}"), "1.5 for one", times[0] <= 1.5
+    yield "p50, times that of a bare replicated append", each(times, "{:.2f}"), "1.15 for one", times[0] <= 1.15
     yield "p99", each(all_of("p99_us", 1e3), "{:.2f}", " ms")
-    yield "processor time of all servers for a command", each(cpu, "{:,.1f}", " µs"), "5 µs with 1,024", cpu[-1] <= 5
+    yield ("processor time of all servers for a command", each(cpu, "{:,.1f}", " µs"), "3 µs from 1,024 on",
+           max(cpu[2:]) <= 3)
+    written = all_of("written_bytes")
+    yield "bytes that a node writes for a command", each(written, "{:,.0f}"), "400 with 1,024", written[2] <= 400
 
 
 def spread(it):
     yield ("linearizable reads, at the leader / at followers, times the writes",
            f"{it['leader']:.1f} / {it['followers']:.1f}")
-    yield "1,000 clients on 8 groups, share of one group", f"{it['8']:.2f}", "0.85", it["8"] >= 0.85
-    yield "1,000 clients on 1,000 groups, share of one group", f"{it['1000']:.2f}", "0.6", it["1000"] >= 0.6
+    few = it["8"], it["64"]
+    yield "1,000 clients on 8 / 64 groups, share of one group", each(few, "{:.2f}"), "0.9", min(few) >= 0.9
+    yield "1,000 clients on 1,000 groups, share of one group", f"{it['1000']:.2f}", "0.7", it["1000"] >= 0.7
+    yield ("1,000 connections with one command each, share of 8 with 1,024 in all", f"{it['connections']:.2f}", "0.5",
+           it["connections"] >= 0.5)
+    yield "p99.9 at half of the maximum, times p50", f"{it['tail']:.1f}", "4", it["tail"] <= 4
 
 
 def idle(it):
@@ -98,12 +106,30 @@ def state(it):
     yield ("bytes that a node writes for each byte that is put",
            each((row["written_for_each_byte"] for row in it), "{:.1f}"))
     yield "p99 of another keyspace on the same shard, times that on empty nodes", each(p99, "{:.2f}")
+    shares, tails = ([row["flat_out"][name] for row in it] for name in ("share", "p99_times"))
+    yield "its highest throughput, share of that on empty nodes", each(shares, "{:.2f}"), "0.9", min(shares) >= 0.9
+    yield "its p99 then, times that on empty nodes", each(tails, "{:.2f}"), "1.33", max(tails) <= 4 / 3
     yield "memory of a node", each((row["resident_mib"] / 1024 for row in it), "{:.1f}", " GiB")
     yield "a node that was killed is back after", each((row["restart_s"] for row in it), "{:.1f}", " s")
 
 
+def events(it):
+    yield "puts that publish an event, share of those that do not", f"{it['share']:.2f}", "0.7", it["share"] >= 0.7
+    p99 = it["calm_ms"], it["timers_ms"], it["sessions_ms"]
+    yield (f"p99 of others at half of their maximum: calm / {it['count']:,} timers fire / as many sessions expire",
+           each(p99, "{:.0f}", " ms"), "20 ms", max(p99) < 20)
+
+
+def healing(it):
+    yield (f"a wiped node has {it['mib'] / 1024:.1f} GiB again, through {len(it['faults'])} cuts, kills and full disks, "
+           "after", f"{it['seconds']:.0f} s")
+    yield ("p99 of others at half of their maximum meanwhile, times that before (medians of the seconds)",
+           f"{it['times']:.2f}", "1.5", it["times"] <= 1.5)
+    yield "p99 of their worst second", f"{it['worst_ms'] / 1e3:.1f} s"
+
+
 ROWS = {rows.__name__: rows
-        for rows in (speed, spread, idle, endurance, followers, overload, crowd, disk, growth, state)}
+        for rows in (speed, spread, idle, endurance, followers, overload, crowd, disk, growth, state, events, healing)}
 
 
 def machine(first):
@@ -115,7 +141,7 @@ def machine(first):
 
 def headline(rows):
     """The lines of the README."""
-    one, most, host = rows[0], rows[-1], rows[0]["host"]
+    one, most, host = rows[0], rows[2], rows[0]["host"]
     kind = "virtual " if host["virtual"] else ""
     text = (f"{round(most['per_s'], -4):,.0f} commands of 256 bytes a second with {most['outstanding']:,} outstanding, "
             f"and {one['p50_us'] / 1e3:.2f} ms for one alone: on {host['cores']} {kind}cores, which three nodes and the "

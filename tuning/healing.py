@@ -10,7 +10,7 @@ what they reach in a closed one. Then the data of a follower are removed, and `n
 place. With `--faults` the way back is hard, too: while the state is on its way,
 
   * all connections of the receiver are cut ten times,
-  * it is killed twice, and a leader once,
+  * it is killed twice, and the sender once; two nodes are never down at the same time,
   * its disk is full for some seconds: it has one of its own, in a file.
 
 Printed: seconds until the node is whole again, p99 of the others before, meanwhile and afterwards (medians over the
@@ -48,7 +48,12 @@ class Disk:
         run_to_end(["truncate", "-s", f"{mebibytes}M", image])
         run_to_end(["mkfs.ext4", "-q", "-F", "-m", "0", image])
         self.point.mkdir()
-        run_to_end(["mount", "-o", "loop", image, self.point])
+        # Through the page cache, each flush of this disk would write out all that waits in its file.
+        device = run_to_end(["losetup", "--find", "--show", "--direct-io=on", image]).strip()
+        try:
+            run_to_end(["mount", device, self.point])
+        finally:
+            run_to_end(["losetup", "--detach", device])  # takes effect when it is unmounted
 
     def fill(self):
         ballast = self.point / "ballast"
@@ -101,15 +106,26 @@ def trouble(cluster, victim, is_over, done):
         time.sleep(0.5)
         node.start()
 
+    def wait_for(node):
+        """Until its groups are back. Another kill before that would leave one node of three, and no quorum."""
+        while not pause(0.5):
+            nodes = (cluster.overview() or {}).get("nodes", [])
+            if any(each["address"] == node.address and each["state"] != "down" and each["replicas"] for each in nodes):
+                return
+
     for turn in range(CUTS):
-        if pause():
+        while not pause() and not cut(victim):
+            pass
+        if is_over.is_set():
             return
-        done.append("cut" if cut(victim) else "nothing to cut")
+        done.append("cut")
         if turn in (3, 7):
             kill(victim)
             done.append("receiver killed")
         if turn == 5:
-            kill(cluster.leader_of("much"))
+            sender = cluster.leader_of("much")
+            kill(sender)
+            wait_for(sender)
             done.append("leader killed")
     if not pause():
         cluster.disk.fill()
@@ -193,7 +209,8 @@ def main():
     parser.add_argument("--rate", type=int, help="writes a second of the others [default: half of their maximum]")
     parser.add_argument("--seconds", type=int, default=150, help="of the others' load: longer than all the rest")
     parser.add_argument("--faults", action="store_true", help="make the way back hard")
-    parser.set_defaults(set=(), size=256, groups=4, period_ms=100)
+    parser.add_argument("--size", type=int, default=256, help="bytes of a command of the others")
+    parser.set_defaults(set=(), groups=4, period_ms=100)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="margay-healing-") as directory:
         directory = Path(directory)

@@ -8,10 +8,11 @@
 Three nodes on loopback, each with one shard, and three more that stay empty. For each size of values:
 
   puts       a second into a `map` that holds little, and while `--mib` are put into another one
-  written    bytes that a node wrote for each byte that was put; the zeros of new segments are not counted
+  written    bytes that a node wrote for each byte that was put, with the zeros that fill spare segments
   at rest    bytes that a node writes in ten seconds when nobody asks for anything
   neighbour  p99 of `loadgen` on a keyspace of its own, beside all that and on the empty nodes in turns, once while a
              checkpoint is written (after the last put one may be under way) and once when none is
+  flat out   throughput and p99 of that keyspace in a closed loop, against the empty nodes in turns
   restart    a node is killed and started again: seconds until `health` has nothing to say
 
 All bounded, all in a temporary directory. The nodes need about four times `--mib` of disk each, and twice of memory.
@@ -32,8 +33,9 @@ FILL_SECONDS_MAX = 1800
 LITTLE_MIB = 128
 REST_SECONDS = 10
 # p99 of one window is what the machine did in it as much as what the server did: there are many, in turns.
-WINDOWS = 12
-WINDOW_SECONDS = 4
+WINDOWS = 8
+WINDOW_SECONDS = 3
+FLAT_OUT_TURNS = 5
 # A node that writes more than this is writing a checkpoint; the neighbour alone makes it write less than half.
 CHECKPOINT_BYTES_PER_SECOND = 24 << 20
 # What `map` counts for a key, beside its bytes and those of its value. `fill` has keys of 16 bytes.
@@ -51,16 +53,6 @@ def written_bytes(node):
         if line.startswith("write_bytes:"):
             return int(line.split()[1])
     sys.exit("the kernel does not count what a process writes")
-
-
-def segment_bytes(node):
-    """What the log has on disk: each segment was written once with zeros."""
-    return sum(file.stat().st_size for file in node.data.rglob("*") if file.is_file())
-
-
-def logged_bytes(node):
-    """What it wrote until now, but for the zeros of new segments."""
-    return written_bytes(node) - segment_bytes(node)
 
 
 def fill(cluster, keyspace, mebibytes, value_bytes):
@@ -101,6 +93,15 @@ def neighbours(full, empty):
             much, nothing = (statistics.median(side) for side in zip(*pairs))
             medians[when] = {"full": much, "empty": nothing, "windows": len(pairs)}
     return medians
+
+
+def flat_out(full, empty):
+    """Medians of the ratios between the two, each at its highest throughput."""
+    load = ["--clients", "64", "--in-flight", "16", "--warmup", "1s", "--duration", "2s"]
+    turns = [[cluster.run_load(load)["operations"]["write"] for cluster in (full, empty)] for _ in range(FLAT_OUT_TURNS)]
+    return {"share": statistics.median(much["per_s"] / nothing["per_s"] for much, nothing in turns),
+            "p99_times": statistics.median(much["latency_us"]["p99"] / nothing["latency_us"]["p99"]
+                                           for much, nothing in turns)}
 
 
 def create(cluster, keyspace):
@@ -144,11 +145,11 @@ def measure(options, value_bytes, directory):
         little, _, _ = fill(cluster, "little", LITTLE_MIB, value_bytes)
         seconds_until_calm(node)
         # The empty nodes write what the neighbour asks for, and nothing else.
-        logged = logged_bytes(node) - logged_bytes(idle)
+        logged = written_bytes(node) - written_bytes(idle)
         much, longest, put_bytes = fill(cluster, "much", options.mib, value_bytes)
         neighbour_p99 = neighbours(cluster, empty)
         seconds_until_calm(node)
-        logged = logged_bytes(node) - logged_bytes(idle) - logged
+        logged = written_bytes(node) - written_bytes(idle) - logged
         at_rest = written_bytes(node)
         time.sleep(REST_SECONDS)
         at_rest = written_bytes(node) - at_rest
@@ -157,6 +158,7 @@ def measure(options, value_bytes, directory):
             "longest_put_ms": longest, "written_for_each_byte": logged / put_bytes,
             "written_at_rest_bytes": at_rest, "neighbour_p99_ms": neighbour_p99,
             "resident_mib": round(mib(node.resident_bytes())), "restart_s": restart(cluster, node),
+            "flat_out": flat_out(cluster, empty),
         }
         print(f"{value_bytes:,} bytes: {much:,} puts/s, {much / little:.2f} of those into little; longest "
               f"{longest:.0f} ms; {row['written_for_each_byte']:.2f} bytes written for each, {at_rest:,} at rest; "
@@ -164,6 +166,8 @@ def measure(options, value_bytes, directory):
         for when, p99 in neighbour_p99.items():
             print(f"    neighbour, {when}: p99 {p99['full']:.2f} ms, {p99['full'] / p99['empty']:.2f} of that on empty "
                   f"nodes ({p99['windows']} windows)", flush=True)
+        print(f"    flat out: {row['flat_out']['share']:.2f} of the throughput on empty nodes, and "
+              f"{row['flat_out']['p99_times']:.2f} times their p99", flush=True)
         return row
     finally:
         cluster.end()

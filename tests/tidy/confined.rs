@@ -128,6 +128,7 @@ const CONFINED: [Confined; 13] = [
             "src/main.rs",
             "loadgen/host/floor.rs",
             "tuning/bare_append/ring.rs",
+            "tuning/instructions/allocator.rs",
         ],
         reason: "aligned memory, what the kernel reads and writes behind the compiler's back, and the allocator",
     },

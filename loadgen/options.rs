@@ -34,7 +34,8 @@ Exit codes:
    6  a request may have been carried out or not
   10  the check failed: a command was lost or applied twice, or replicas differ;
       or a limit was missed: --fail-if, --fail-below, or --slo at every rate
-  11  the run is invalid: the generator was too slow or suspended, or over 1 % was never sent";
+  11  a run is invalid: the generator was too slow or suspended, over 1 % was never sent,
+      or all reads or all writes failed; or --fail-below needs more rounds to decide";
 
 /// Puts a Margay cluster under load, checks every answer and measures latencies.
 #[derive(Debug, Parser)]
@@ -279,7 +280,8 @@ pub(crate) struct Compare {
     /// Directory with the runs to judge
     pub(crate) new: PathBuf,
 
-    /// End with 10 if the whole interval of done/s is below this ratio, or that of a latency above its inverse
+    /// Lowest ratio allowed for done/s; its inverse is the highest for latencies. Exit with 10 if a whole interval
+    /// misses the limit, and with 11 if a ratio misses it but part of its interval does not
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     pub(crate) fail_below: Option<f64>,
 

@@ -29,14 +29,14 @@ pub(super) const HELLO_REFUSED: Explanation = Explanation {
 };
 
 pub(super) const HELLO_LATE: Explanation = Explanation {
-    meaning: "A connection was made, but no valid greeting came within two seconds. Usual causes: a health check that \
-              only connects, a scanner, or a network that loses packets.",
+    meaning: "Something connected to this node, but sent no valid greeting within two seconds. Usual causes: a health \
+              check that only connects, a scanner, or a network that loses packets.",
     danger: "None by itself. Many such connections at once can take the places of others.",
     done: "Closed the connection.",
     remedy: "The line has the address of the other side. If it is one of your nodes or clients, check the network \
              between the two.",
     avoid: "Do not silence the log because of a health check. Let the check close its connection at once.",
-    concerns: &["listen", "M401", "M406"],
+    concerns: &["listen", "M401", "M406", "M407"],
 };
 
 pub(super) const FRAMES_BROKEN: Explanation = Explanation {
@@ -88,7 +88,8 @@ pub(super) const PEER_UNREACHABLE: Explanation = Explanation {
              stand still.",
     done: "Keeps trying to connect, at least once a second, and sends the missing entries when the peer is back.",
     remedy: "Check `margay status`, and start the node if it is down. If it runs, check from this machine that its \
-             address can be reached, including firewalls and host names on both sides.",
+             address can be reached, including firewalls and host names on both sides. If it takes the connection \
+             but sends no hello, its process is suspended or hangs, or another program has its port.",
     avoid: "Do not restart this node: it is the one that works.",
     concerns: &[
         "listen",

@@ -123,7 +123,7 @@ pub(crate) fn entry_of(
 }
 
 /// A peer that is gone is an error and not a signal. A send may complete in part, and the caller sends the rest: with
-/// MSG_WAITALL the kernel would report the part that left, and drop the only word of why the connection ended.
+/// MSG_WAITALL the kernel would report the part that left, and lose the error that ended the connection.
 const SEND_FLAGS: i32 = libc::MSG_NOSIGNAL;
 
 fn fd(descriptor: &Descriptor) -> Fd {

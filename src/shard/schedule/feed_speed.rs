@@ -87,7 +87,7 @@ impl FeedSpeed {
             self.calm_ns = Some((3 * calm_ns + mean_ns) / 4);
             return;
         }
-        // The slowest commands suffer more than the mean does, and they may take half as long again.
+        // The slowest commands may take 50 % longer. They suffer more than the mean, so that may grow by a third.
         let is_noticed = mean_ns > calm_ns + calm_ns / 3;
         let wanted = match is_noticed {
             true => self.bytes_per_second / 4 * 3,

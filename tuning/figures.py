@@ -123,9 +123,9 @@ def events(it):
 def healing(it):
     yield (f"a wiped node has {it['mib'] / 1024:.1f} GiB again, through {len(it['faults'])} cuts, kills and full disks, "
            "after", f"{it['seconds']:.0f} s")
-    yield ("p99 of others at half of their maximum meanwhile, times that before (medians of the seconds)",
+    yield ("p99 of others at half of their maximum meanwhile, times that when calm (medians of the seconds)",
            f"{it['times']:.2f}", "1.5", it["times"] <= 1.5)
-    yield "p99 of their worst second", f"{it['worst_ms'] / 1e3:.1f} s"
+    yield "p99 of their worst second", f"{it['worst_ms']:,.0f} ms"
 
 
 ROWS = {rows.__name__: rows

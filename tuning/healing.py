@@ -31,8 +31,9 @@ from followers import median
 from state import seconds_until_calm
 
 FILL_SECONDS_MAX = 1800
-CALM_SECONDS = 15
-WARM_UP_SECONDS = 20
+CALM_SECONDS = 20
+MAXIMUM_TRIES = 3
+REST_SECONDS = 6
 VALUE_BYTES = 4096
 UNDER_WAY = 64
 CUTS = 10
@@ -159,6 +160,15 @@ def fill(cluster, options):
         sys.exit(f"fill ended {done.returncode}\n{done.stdout}{done.stderr}")
 
 
+def maximum(cluster, shape):
+    """The best of some tries. After the fill, a disk may be slow for a while, and half of that would be no load."""
+    rates = []
+    for _ in range(MAXIMUM_TRIES):
+        rates.append(cluster.run_load([*shape, "--warmup", "2s", "--duration", "4s"])["operations"]["write"]["per_s"])
+        time.sleep(REST_SECONDS)
+    return max(rates)
+
+
 def experiment(options, directory, disk):
     cluster = Healed(options, directory, disk)
     try:
@@ -168,9 +178,7 @@ def experiment(options, directory, disk):
             seconds_until_calm(node)
         victim = cluster.nodes[2]
         shape = ["--clients", "64", "--in-flight", "16"]
-        # The log takes new room at first, which is faster or slower than what lasts.
-        lasting = ["--warmup", f"{WARM_UP_SECONDS}s", "--duration", "10s"]
-        most = cluster.run_load([*shape, *lasting])["operations"]["write"]["per_s"]
+        most = maximum(cluster, shape)
         rate = options.rate or int(most / 2)
         print(f"{options.mib} MiB are there; the others reach {most:,.0f} writes/s, and do {rate:,} from now on",
               flush=True)
@@ -190,7 +198,8 @@ def experiment(options, directory, disk):
                           "after": median(p99s[last + 2:]) / 1e3},
                "p99_ms_by_second": [round(p99 / 1e3, 2) for p99 in p99s], "wiped_at": first, "whole_at": last,
                "worst_ms": max(p99s[first:last]) / 1e3, "resident_mib": round(mib(victim.resident_bytes()))}
-        row["times"] = row["p99_ms"]["meanwhile"] / row["p99_ms"]["before"]
+        # The better of the two calm times, so that a disturbed one does not flatter the result.
+        row["times"] = row["p99_ms"]["meanwhile"] / min(row["p99_ms"]["before"], row["p99_ms"]["after"])
         print(f"p99 before {row['p99_ms']['before']:.2f} ms, meanwhile {row['p99_ms']['meanwhile']:.2f} ms "
               f"({row['times']:.2f} times), after {row['p99_ms']['after']:.2f} ms; worst second {row['worst_ms']:.0f} ms",
               flush=True)

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | not the leader, leadership lost | find the leader, attach there, resend everything unanswered |
 //! | not ready | wait, then resend from this command on |
-//! | overloaded, no space, window full, stopped | the same, with fewer commands at a time: see `allowance` |
+//! | overloaded, no space, window full, stopped | the same, with fewer commands at a time: see `allowance`, `overload` |
 //! | next is n | resend from n on |
 //! | too large, bad operation | the command completes with this refusal, and its number is skipped |
 //! | output gone, skipped, output too large | the command completes with this refusal, whatever its epoch |
@@ -18,7 +18,7 @@ use super::reaction::Reaction;
 use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
 use crate::protocol::events::Stream;
-use crate::protocol::state::session::{Binding, Closing};
+use crate::protocol::state::session::Binding;
 use margay_types::SequenceNumber;
 use margay_wire::client::{self, Answer, Attachment, Response, ResponseHead};
 use margay_wire::{Code, Refusal, WireError};
@@ -89,11 +89,13 @@ impl Protocol {
         else {
             return;
         };
+        let group = session.group;
         match response.answer {
             Answer::Done(output) => {
                 session.on_progress();
                 session.allowance.on_answered(session.window);
                 self.on_applied(key, sequence, response.head, output);
+                self.on_place_freed(group);
             }
             Answer::Refused(refusal) => {
                 self.refused_count += 1;
@@ -119,8 +121,8 @@ impl Protocol {
         self.send_held_back(key);
     }
 
-    /// Each answer frees a place on the wire, so commands that were held back can be sent.
-    fn send_held_back(&mut self, key: SessionKey) {
+    /// Each completed command frees a place on the wire, so commands that were held back can be sent.
+    pub(super) fn send_held_back(&mut self, key: SessionKey) {
         let session = self.sessions.get(key);
         if session.is_some_and(|session| session.sequencer.has_unsent()) {
             self.transmit(key);
@@ -155,7 +157,7 @@ impl Protocol {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        if session.closing == Closing::Wanted && session.sequencer.len() == 0 {
+        if session.can_close() {
             self.transmit(key);
         }
     }
@@ -176,7 +178,11 @@ impl Protocol {
                 if refusal.code() != Code::NotReady {
                     session.allowance.on_refused(session.sequencer.on_wire());
                 }
+                let group = session.group;
                 self.pause(key, least_ns);
+                if refusal.code() == Code::Overloaded {
+                    self.on_overloaded(group);
+                }
             }
             Reaction::Repeat(next) => self.on_next_is(key, next),
             Reaction::Skip => self.skip(key, sequence, refusal),
@@ -184,7 +190,9 @@ impl Protocol {
                 session.on_progress();
                 session.allowance.on_answered(session.window);
                 session.sequencer.on_decided(sequence, refusal);
+                let group = session.group;
                 self.complete_due(key);
+                self.on_place_freed(group);
             }
             Reaction::Move => self.on_session_refused(key, refusal),
         }
@@ -341,17 +349,21 @@ impl Protocol {
         let Some(key) = self.session_of(number) else {
             return;
         };
+        let Some(session) = self.sessions.get(key) else {
+            return;
+        };
+        let group = session.group;
         match response.answer {
-            Answer::Done(_) => self.lose(key, Refusal::SessionClosed),
-            Answer::Refused(refusal) => {
-                let is_current = self
-                    .sessions
-                    .get(key)
-                    .is_some_and(|session| session.epoch == number.epoch);
-                if is_current {
-                    self.on_session_refused(key, refusal);
-                }
+            Answer::Done(_) => {
+                self.lose(key, Refusal::SessionClosed);
+                self.on_place_freed(group);
             }
+            Answer::Refused(_) if session.epoch != number.epoch => {}
+            Answer::Refused(Refusal::Overloaded { retry_after_ms }) => {
+                self.pause(key, u64::from(retry_after_ms) * 1_000_000);
+                self.on_overloaded(group);
+            }
+            Answer::Refused(refusal) => self.on_session_refused(key, refusal),
         }
     }
 

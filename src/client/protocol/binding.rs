@@ -216,28 +216,24 @@ impl Protocol {
     }
 
     /// Sends the unsent commands of a bound session, in order. When none are left and the session should close, closes
-    /// it.
-    pub(super) fn transmit(&mut self, key: SessionKey) {
-        let now_ns = self.now_ns;
+    /// it. Returns the number of requests sent.
+    pub(super) fn transmit_now(&mut self, key: SessionKey) -> u32 {
         let Some(session) = self.sessions.get_mut(key) else {
-            return;
+            return 0;
         };
         let Binding::Bound(connection, attachment) = session.binding else {
             self.close_unopened(key);
-            return;
+            return 0;
         };
-        if session
-            .paused_until_ns
-            .is_some_and(|due_ns| due_ns > now_ns)
-        {
-            return;
+        if session.is_paused(self.now_ns) {
+            return 0;
         }
         let template = Number::of_session(key, session, Kind::Command, SequenceNumber::new(0));
         // Borrows the two fields separately, so that commands go directly from the session to the link.
         let Some(link) = self.links.get_mut(connection.link as usize) else {
-            return;
+            return 0;
         };
-        let before_bytes = link.out.len();
+        let (before_bytes, mut sent) = (link.out.len(), 0);
         while session.allowance.has_place(session.sequencer.on_wire())
             && let Some((sequence, payload)) = session.sequencer.take_unsent(template.epoch)
         {
@@ -251,8 +247,9 @@ impl Protocol {
                 payload,
             }
             .write(&mut link.out, number);
+            sent += 1;
         }
-        if session.closing == Closing::Wanted && session.sequencer.len() == 0 {
+        if session.can_close() {
             session.closing = Closing::Asked;
             let number = Number {
                 kind: Kind::Close,
@@ -260,10 +257,12 @@ impl Protocol {
             }
             .pack();
             Close { attachment }.write(&mut link.out, number);
+            sent += 1;
         }
         if link.out.len() > before_bytes {
             self.on_written(connection, before_bytes);
         }
+        sent
     }
 
     /// Removes a session that is closed before any server knows it. This needs no request.

@@ -126,6 +126,7 @@ impl Protocol {
             before: session.sequencer.next(),
         });
         self.complete_due(key);
+        self.send_held_back(key);
         Ok(())
     }
 

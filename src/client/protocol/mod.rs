@@ -13,8 +13,8 @@
 //! ```
 //!
 //! Files in this folder: `links` (connections), `binding` (sessions find their leader), `answers` and `reaction` (what
-//! a response means), `events`, `queries`, `maps` and `timers`. `number` packs into a request number what is needed to
-//! find the request of an answer. These files make the decisions; their data is in `state`.
+//! a response means), `overload`, `events`, `queries`, `maps` and `timers`. `number` packs into a request number what
+//! is needed to find the request of an answer. These files make the decisions; their data is in `state`.
 //!
 //! Invariants:
 //! * Commands of a session are sent and complete in the order of their numbers.
@@ -29,6 +29,7 @@ pub mod keys;
 mod links;
 mod maps;
 mod number;
+mod overload;
 mod queries;
 mod reaction;
 mod state;
@@ -53,6 +54,7 @@ use state::query::{PendingQuery, Queries};
 use state::router::Router;
 use state::session::{Binding, Closing, Session, Sessions};
 use state::timer::Timer;
+use state::waiting_room::WaitingRoom;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A connection that the driver should open.
@@ -95,6 +97,8 @@ pub struct Protocol {
     links: Vec<Link>,
     link_of: BTreeMap<Target, u32>,
     sessions: Sessions,
+    /// One for each group whose leader is overloaded.
+    waiting_rooms: BTreeMap<GroupId, WaitingRoom>,
     queries: Queries,
     asked_count: usize,
     timers: BTreeSet<(u64, Timer)>,
@@ -145,6 +149,7 @@ impl Protocol {
             links: Vec::new(),
             link_of: BTreeMap::new(),
             sessions: Sessions::default(),
+            waiting_rooms: BTreeMap::new(),
             queries: Queries::new(),
             asked_count: start,
             timers: BTreeSet::new(),

@@ -34,6 +34,7 @@ impl Protocol {
                 Timer::KeepAlive(connection) => self.on_keep_alive_timer(connection),
                 Timer::Map => self.on_map_timer(),
                 Timer::Queries => self.send_waiting_queries(),
+                Timer::TopUp(group) => self.on_top_up_timer(group),
             }
         }
         self.send_rested_queries();

@@ -2,6 +2,7 @@
 //!
 //! * `link` is a connection to a shard. `session` is a session and its binding, with its `sequencer` (numbers, and
 //!   commands that may be resent) and its `allowance` (how much may be on the wire). `query` has the queries.
+//! * `waiting_room` has the sessions that wait for their turn at an overloaded leader.
 //! * `router` has the map and the leaders, and `map_search` the search for a newer map.
 //! * `timer` says what is due. `backoff` and `buffers` are used by all of them.
 
@@ -16,3 +17,4 @@ pub(crate) mod router;
 pub(crate) mod sequencer;
 pub(crate) mod session;
 pub(crate) mod timer;
+pub(crate) mod waiting_room;

@@ -152,6 +152,24 @@ impl Session {
             .map_or(self.events_received, |it| it.number - 1)
     }
 
+    pub(crate) fn is_paused(&self, now_ns: u64) -> bool {
+        self.paused_until_ns.is_some_and(|due_ns| due_ns > now_ns)
+    }
+
+    /// Whether it has a command or its close request to send, and nothing of its own holds that back.
+    pub(crate) fn can_send(&self, now_ns: u64) -> bool {
+        let has_command =
+            self.sequencer.has_unsent() && self.allowance.has_place(self.sequencer.on_wire());
+        matches!(self.binding, Binding::Bound(..))
+            && !self.is_paused(now_ns)
+            && (has_command || self.can_close())
+    }
+
+    /// Whether it should close, and has no commands left.
+    pub(crate) fn can_close(&self) -> bool {
+        self.closing == Closing::Wanted && self.sequencer.len() == 0
+    }
+
     /// Whether another command may be submitted.
     pub(crate) fn has_room(&self, bytes_max: usize) -> bool {
         self.sequencer.len() < self.window as usize && self.sequencer.bytes() < bytes_max

@@ -1,6 +1,7 @@
 //! What the protocol does at a certain time.
 
 use crate::protocol::keys::{ConnectionId, SessionKey};
+use margay_types::GroupId;
 
 /// A check at a certain time. If it is outdated, it does nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,4 +18,6 @@ pub(crate) enum Timer {
     Map,
     /// Sends the queries whose group was missing from the map.
     Queries,
+    /// A few more commands may go to the overloaded leader of a group.
+    TopUp(GroupId),
 }

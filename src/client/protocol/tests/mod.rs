@@ -4,6 +4,7 @@ mod chaos;
 mod links;
 mod maps;
 mod outcomes;
+mod overload;
 mod queries;
 mod recovery;
 mod refusals;

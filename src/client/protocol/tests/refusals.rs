@@ -110,3 +110,34 @@ fn a_leader_that_asks_for_what_is_done_is_asked_again_later() {
     world.attach("n1:1", &attach, 2);
     assert_eq!(world.numbers("n1:1"), [2]);
 }
+
+/// The answers keep their places on the wire until the event before them has arrived.
+#[test]
+fn what_is_held_back_follows_answers_that_waited_for_an_event() {
+    let (mut world, key) = World::with_session();
+    for bytes in [b"a", b"b", b"c"] {
+        world.submit(key, bytes);
+    }
+    let asked = world.asked("n1:1");
+    world.refuse("n1:1", &asked[0], OVERLOADED);
+    world.pass(60);
+    let index = Index::new(60);
+    for _ in 0..2 {
+        let command = world.only("n1:1", FrameKind::Command);
+        let head = ResponseHead {
+            term: Term::new(2),
+            index,
+            events: 1,
+        };
+        world.answer("n1:1", |out| write_done(out, command.request, head, b""));
+    }
+    assert_eq!(world.asked("n1:1").len(), 0);
+    let event = Event {
+        attachment: Attachment(4),
+        number: 1,
+        index,
+        payload: b"e",
+    };
+    world.answer("n1:1", |out| event.write(out));
+    assert_eq!(world.numbers("n1:1"), [3]);
+}

@@ -1,0 +1,78 @@
+//! Lets the sessions of a group send in turns while its leader is overloaded. `waiting_room` says why.
+
+use super::Protocol;
+use crate::protocol::keys::SessionKey;
+use crate::protocol::state::timer::Timer;
+use crate::protocol::state::waiting_room::{TOP_UP_NS, WaitingRoom};
+use margay_types::GroupId;
+use margay_wire::Refusal;
+
+impl Protocol {
+    /// The leader of a group has refused a request because it has too many.
+    pub(super) fn on_overloaded(&mut self, group: GroupId) {
+        let room = self.waiting_rooms.entry(group).or_insert_with(|| {
+            let due_ns = self.now_ns + TOP_UP_NS;
+            self.timers.insert((due_ns, Timer::TopUp(group)));
+            WaitingRoom::new()
+        });
+        room.on_refused(self.now_ns);
+    }
+
+    /// Sends what a session has to send, at once or in its turn.
+    pub(super) fn transmit(&mut self, key: SessionKey) {
+        if self.waiting_rooms.is_empty() {
+            self.transmit_now(key);
+            return;
+        }
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let room = self.waiting_rooms.get_mut(&session.group);
+        let (Some(room), Some(identity)) = (room.filter(|it| !it.is_free()), session.identity)
+        else {
+            return self.take_turn(key);
+        };
+        if session.can_send(self.now_ns) {
+            let overloaded = Refusal::Overloaded { retry_after_ms: 0 };
+            session.obstacle.get_or_insert(overloaded);
+            room.push(identity.session, key);
+        }
+    }
+
+    /// The leader has answered a request, so it has room for another one.
+    pub(super) fn on_place_freed(&mut self, group: GroupId) {
+        if let Some(room) = self.waiting_rooms.get_mut(&group) {
+            room.on_answered();
+            self.give_turns(group);
+        }
+    }
+
+    pub(super) fn on_top_up_timer(&mut self, group: GroupId) {
+        let room = self.waiting_rooms.get_mut(&group);
+        let room = room.expect("only its timer closes a waiting room");
+        if room.is_over(self.now_ns) {
+            self.waiting_rooms.remove(&group);
+            return;
+        }
+        room.top_up();
+        let due_ns = self.now_ns + TOP_UP_NS;
+        self.timers.insert((due_ns, Timer::TopUp(group)));
+        self.give_turns(group);
+    }
+
+    fn give_turns(&mut self, group: GroupId) {
+        while let Some(room) = self.waiting_rooms.get_mut(&group)
+            && let Some(key) = room.pop_due()
+        {
+            self.take_turn(key);
+        }
+    }
+
+    fn take_turn(&mut self, key: SessionKey) {
+        let sent = self.transmit_now(key);
+        let group = self.sessions.get(key).map(|session| session.group);
+        if let Some(room) = group.and_then(|group| self.waiting_rooms.get_mut(&group)) {
+            room.on_sent(sent);
+        }
+    }
+}

@@ -10,7 +10,7 @@
 //!
 //! Invariants:
 //! * Length, kind and checksum are checked before any byte of the body is stored.
-//! * The buffer grows with the received bytes, not with the length in a header.
+//! * The buffer grows with the received bytes, not with the length in a header, unless the sender is trusted.
 //! * After a [`FrameError`] there are no more frames, because the start of the next one is unknown.
 
 use crate::frame::{FRAME_BYTES_MAX, Frame, FrameKind, HEADER_BYTES, Header};
@@ -124,6 +124,7 @@ pub struct Splitter {
     /// Bytes of the connection before the next frame.
     at: u64,
     broken: bool,
+    is_trusted: bool,
 }
 
 impl Default for Splitter {
@@ -142,7 +143,14 @@ impl Splitter {
             frame_bytes_max,
             at: 0,
             broken: false,
+            is_trusted: false,
         }
+    }
+
+    /// From now on, takes the memory for a whole frame at its start. That saves copies, and suits members of the
+    /// cluster, which are few and send large frames.
+    pub const fn trust(&mut self) {
+        self.is_trusted = true;
     }
 
     /// Lends the frames that `piece` contains or completes. Take them all: what is left in a dropped iterator is
@@ -190,6 +198,9 @@ impl Splitter {
             Ok(checked) => checked,
             Err(fault) => return Some(Err(FrameError { at: self.at, fault })),
         };
+        if self.is_trusted {
+            self.partial.reserve(checked.length - self.partial.len());
+        }
         fill(&mut self.partial, checked.length, rest);
         if self.partial.len() < checked.length {
             return None;

@@ -171,3 +171,18 @@ fn a_splitter_that_shrinks_keeps_no_memory_and_loses_nothing() {
         (0, 0)
     );
 }
+
+#[test]
+fn only_a_trusted_sender_gets_memory_before_its_bytes_arrive() {
+    let stream = frames_of(&[vec![7; 100_000]]);
+    let (mut trusted, mut other) = (Splitter::default(), Splitter::default());
+    trusted.trust();
+    for splitter in [&mut trusted, &mut other] {
+        for piece in stream[..200].chunks(100) {
+            assert_eq!(splitter.split(piece).count(), 0);
+        }
+    }
+    assert!(trusted.partial.capacity() >= stream.len() && other.partial.capacity() < 1_000);
+    let frame = trusted.split(&stream[200..]).next();
+    assert_eq!(frame.expect("a frame").expect("whole").body, [7; 100_000]);
+}

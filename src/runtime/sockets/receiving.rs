@@ -60,6 +60,7 @@ impl Network {
                 broken
             }
             Phase::Peer(peer) => {
+                connection.splitter.trust();
                 let frames = connection.splitter.split(bytes);
                 frames_to(frames, |frame| around.core.on_peer_frame(peer, frame))
             }

@@ -143,8 +143,10 @@ impl<S: Seams> Shard<S> {
         if !is_its_way || !hosted.accepts(&envelope, peer.node) {
             return;
         }
-        let records: Result<SmallVec<[RecordView<'_>; 1]>, _> = record::records(records).collect();
-        let Ok(records) = records else { return };
+        let Some(records) = checked_records(records, append.last.since(append.previous.index))
+        else {
+            return;
+        };
         if records
             .iter()
             .all(|record| record.group() == envelope.group)
@@ -153,4 +155,15 @@ impl<S: Seams> Shard<S> {
             self.go_on_if_many();
         }
     }
+}
+
+/// The records of an append that announces `count` of them; `None` if one is damaged.
+fn checked_records(bytes: &[u8], count: u64) -> Option<SmallVec<[RecordView<'_>; 1]>> {
+    let count_max = bytes.len() / record::RECORD_HEADER_BYTES;
+    let count = usize::try_from(count).map_or(count_max, |count| count.min(count_max));
+    let mut records = SmallVec::with_capacity(count);
+    for record in record::records(bytes) {
+        records.push(record.ok()?);
+    }
+    Some(records)
 }

@@ -20,7 +20,7 @@ pub(crate) struct Directory(PathBuf);
 
 impl Directory {
     /// Makes the directory for the report. This is done before the run, so that no time is spent on a result that
-    /// cannot be saved.
+    /// cannot be saved. An older report there is removed: if the run fails, it would be taken for the result.
     pub(crate) fn of(options: &Run) -> Result<Option<Self>, Failure> {
         let directory = match (&options.out, options.output) {
             (Some(directory), _) => directory.clone(),
@@ -30,7 +30,11 @@ impl Directory {
                 return Self::new_in(Path::new(OUT_DEFAULT), &name).map(Some);
             }
         };
-        Self::at(directory).map(Some)
+        let directory = Self::at(directory)?;
+        for name in ["run.json", "write.hlog", "read.hlog"] {
+            directory.remove(name)?;
+        }
+        Ok(Some(directory))
     }
 
     /// Makes the directory for several runs. It must be empty, because older runs would be taken for a part of them.
@@ -182,6 +186,18 @@ mod tests {
         let kept = directory.keep(&report, &Recorder::new(0), Duration::ZERO);
         assert_eq!(kept, Ok(()));
         assert!(!read.exists() && parent.path().join("write.hlog").exists());
+    }
+
+    #[test]
+    fn a_run_that_fails_leaves_no_older_report() {
+        let parent = tempfile::tempdir().expect("a directory can be made");
+        let [report, other] = ["run.json", "notes.txt"].map(|name| parent.path().join(name));
+        for path in [&report, &other] {
+            fs::write(path, "old").expect("it can be written");
+        }
+        let options = crate::options::tests::parse(&format!("--out {}", parent.path().display()));
+        Directory::of(&options.expect("a good option")).expect("it is there");
+        assert!(!report.exists() && other.exists());
     }
 
     #[test]

@@ -82,6 +82,8 @@ fn generator_limits(report: &Report) -> Vec<String> {
 }
 
 fn host_limits(report: &Report) -> Vec<String> {
+    let wanted = report.client_busy.zip(report.client_waiting);
+    let wanted = wanted.map(|(busy, waiting)| (busy + waiting).min(1.0));
     let limits = [
         ("the cores were busy", report.host_busy, BUSY_MAX),
         ("the hypervisor took", report.host_stolen, STOLEN_MAX),
@@ -90,6 +92,7 @@ fn host_limits(report: &Report) -> Vec<String> {
             report.client_waiting,
             WAITING_MAX,
         ),
+        ("the generator ran or waited to run", wanted, BUSY_MAX),
     ];
     let told = |(what, share, max)| Some(format!("{what} {} of the time", above(share, max)?));
     limits.into_iter().filter_map(told).collect()
@@ -118,6 +121,10 @@ mod tests {
         told(|it| it.host_busy = Some(0.95), "busy 95 %");
         told(|it| it.host_stolen = Some(0.04), "took 4 %");
         told(|it| it.client_waiting = Some(0.3), "for a core 30 %");
+        told(
+            |it| (it.client_busy, it.client_waiting) = (Some(0.88), Some(0.08)),
+            "ran or waited to run 96 %",
+        );
         told(|it| it.client_busy = Some(0.97), "97 % of a core");
         told(
             |it| it.generator.as_mut().unwrap().late_us_p99 = 500.0,

@@ -75,6 +75,7 @@ def overload(it):
 
 def crowd(it):
     yield f"the same from {it['clients']:,} clients with one command each", *at_least(it["share"])
+    yield "latency is normal again after that", f"{it['recovered_s']:.1f} s", "2 s", it["recovered_s"] <= 2
 
 
 def at_least(share):
@@ -149,16 +150,27 @@ def headline(rows):
     return "\n".join([BEGIN, fill(text, 120), END])
 
 
+def shares(it):
+    yield "| time of all cores, in % | servers: own / kernel | load: own / kernel | other | idle | most in the servers |"
+    yield "| --- | --- | --- | --- | --- | --- |"
+    for shape, row in it.items():
+        ours, our_kernel, load, load_kernel, other, idle = (round(100 * share) for share in row["shares"].values())
+        most = ", ".join(f"`{name}` {100 * share:.0f}" for name, share in row["functions"].items())
+        yield f"| {shape} | {ours} / {our_kernel} | {load} / {load_kernel} | {other} | {idle} | {most} |"
+
+
 def section(kept, parts, commit):
-    """The table of all parts, and one of the benches."""
+    """The table of all parts, one of where the time goes, and one of the benches."""
     place = f"Commit `{commit}`." + (" " + machine(kept["speed"][0]) if "speed" in kept else "")
     lines = [BEGIN, "", fill(place, 120), "", "| what | figure | wanted |", "| --- | --- | --- |"]
     for part in parts:
-        if part in ROWS and part not in kept:
+        if part not in kept:
             lines.append(f"| `{part}` | not measured | |")
         for what, figure, *wanted in ROWS[part](kept[part]) if part in ROWS and part in kept else ():
             wanted, is_met = wanted or ("", True)
             lines.append(f"| {what} | {figure if is_met else f'**{figure}**'} | {wanted} |")
+    if "shares" in kept:
+        lines += ["", *shares(kept["shares"])]
     if "benches" in kept:
         lines += ["", "| bench | median |", "| --- | --- |"]
         for name, ns in kept["benches"].items():

@@ -35,7 +35,7 @@ REST_SECONDS = 10
 # p99 of one window is what the machine did in it as much as what the server did: there are many, in turns.
 WINDOWS = 8
 WINDOW_SECONDS = 3
-FLAT_OUT_TURNS = 5
+FLAT_OUT_TURNS = 7
 # A node that writes more than this is writing a checkpoint; the neighbour alone makes it write less than half.
 CHECKPOINT_BYTES_PER_SECOND = 24 << 20
 # What `map` counts for a key, beside its bytes and those of its value. `fill` has keys of 16 bytes.
@@ -157,8 +157,8 @@ def measure(options, value_bytes, directory):
             "value_bytes": value_bytes, "mib": options.mib, "puts_per_s": {"little": little, "much": much},
             "longest_put_ms": longest, "written_for_each_byte": logged / put_bytes,
             "written_at_rest_bytes": at_rest, "neighbour_p99_ms": neighbour_p99,
-            "resident_mib": round(mib(node.resident_bytes())), "restart_s": restart(cluster, node),
-            "flat_out": flat_out(cluster, empty),
+            "resident_mib": round(mib(node.resident_bytes())), "flat_out": flat_out(cluster, empty),
+            "restart_s": restart(cluster, node),
         }
         print(f"{value_bytes:,} bytes: {much:,} puts/s, {much / little:.2f} of those into little; longest "
               f"{longest:.0f} ms; {row['written_for_each_byte']:.2f} bytes written for each, {at_rest:,} at rest; "

@@ -478,13 +478,13 @@ fn share(text: &str) -> Result<f64, String> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
     use crate::failure::Exit;
     use clap::CommandFactory;
     use clap::error::ErrorKind;
 
-    pub(crate) fn parse(text: &str) -> Result<Run, ErrorKind> {
+    fn parse(text: &str) -> Result<Run, ErrorKind> {
         let words = ["loadgen", "run"]
             .into_iter()
             .chain(text.split_whitespace());

@@ -164,6 +164,8 @@ fn date_and_time(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::options::{Arguments, Verb};
+    use clap::Parser;
 
     #[test]
     fn two_runs_in_one_minute_have_a_directory_each() {
@@ -195,8 +197,12 @@ mod tests {
         for path in [&report, &other] {
             fs::write(path, "old").expect("it can be written");
         }
-        let options = crate::options::tests::parse(&format!("--out {}", parent.path().display()));
-        Directory::of(&options.expect("a good option")).expect("it is there");
+        let out = parent.path().to_str().expect("it is text");
+        let Verb::Run(options) = Arguments::parse_from(["loadgen", "run", "--out", out]).verb
+        else {
+            unreachable!("`run` was typed");
+        };
+        Directory::of(&options).expect("it is there");
         assert!(!report.exists() && other.exists());
     }
 

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | not the leader, leadership lost | find the leader, attach there, resend everything unanswered |
 //! | not ready | wait, then resend from this command on |
-//! | overloaded, no space, window full, stopped | the same, with fewer commands at a time: see `allowance`, `overload` |
+//! | overloaded, no space, window full, stopped | the same, with fewer at a time: see `allowance`, `overload` |
 //! | next is n | resend from n on |
 //! | too large, bad operation | the command completes with this refusal, and its number is skipped |
 //! | output gone, skipped, output too large | the command completes with this refusal, whatever its epoch |

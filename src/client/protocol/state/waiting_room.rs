@@ -7,8 +7,8 @@
 //!
 //! Each refusal also costs the turns of a few later answers. That leaves room at the leader for other clients.
 //!
-//! A round gives one turn to each session that waited at its start, in the order of their ids. The servers keep sessions
-//! in that order, too, and find the next one in memory that they have just read.
+//! A round gives one turn to each session that waited at its start, in the order of their ids. The servers keep
+//! sessions in that order, too, and find the next one in memory that they have just read.
 
 use crate::protocol::keys::SessionKey;
 use margay_types::SessionId;

@@ -1,6 +1,8 @@
 //! The newest checkpoint of a replica, and the one that is being written.
 
-use crate::limits::{CHECKPOINT_TRIGGER_BYTES, CHECKPOINT_TRIGGER_FACTOR};
+use crate::limits::{
+    CHECKPOINT_TRIGGER_BYTES, CHECKPOINT_TRIGGER_BYTES_PER_SESSION, CHECKPOINT_TRIGGER_FACTOR,
+};
 use crate::shard::disk::encoding::Piece;
 use margay_raft::Position;
 use margay_types::Index;
@@ -87,7 +89,20 @@ impl Checkpoints {
     }
 
     /// When this many bytes of entries were appended, a checkpoint is due.
-    pub(crate) fn trigger_bytes(&self) -> u64 {
-        CHECKPOINT_TRIGGER_BYTES.max(self.newest_bytes * CHECKPOINT_TRIGGER_FACTOR)
+    pub(crate) fn trigger_bytes(&self, session_count: usize) -> u64 {
+        CHECKPOINT_TRIGGER_BYTES
+            .max(self.newest_bytes * CHECKPOINT_TRIGGER_FACTOR)
+            .max(session_count as u64 * CHECKPOINT_TRIGGER_BYTES_PER_SESSION)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_sessions_make_checkpoints_rarer() {
+        let trigger_mib = |sessions| Checkpoints::default().trigger_bytes(sessions) >> 20;
+        assert_eq!([0, 16_384, 65_536].map(trigger_mib), [64, 64, 256]);
     }
 }

@@ -83,8 +83,9 @@ impl Hosted {
     /// freeing room. In the second case it is useful even without new entries, because the old checkpoint may occupy
     /// that room.
     pub(crate) fn wants_checkpoint(&self, holds_room: bool) -> bool {
-        let is_due = self.bytes_since_checkpoint >= self.checkpoints.trigger_bytes()
-            || self.replays_without_versions();
+        let trigger_bytes = self.checkpoints.trigger_bytes(self.host.session_count());
+        let is_due =
+            self.bytes_since_checkpoint >= trigger_bytes || self.replays_without_versions();
         self.checkpoints.writing.is_none() && (holds_room || is_due)
     }
 

@@ -19,7 +19,7 @@ from statistics import median
 from cluster import Cluster, ended, keep, parser_of, run_to_end
 
 SHAPE = ["--clients", "64", "--in-flight", "16"]
-ROUNDS = 7
+ROUNDS = 21
 BURSTS = 3
 # `crowd` lets its timers fire, and its sessions expire, so long after it has asked for them.
 DUE_SECONDS = 10
@@ -67,7 +67,7 @@ def burst(cluster, locks, count):
 def experiment(options, cluster):
     keys, locks = create(cluster, "map"), create(cluster, "lock")
     cluster.run_load([*SHAPE, "--warmup", "8s", "--duration", "1s"])
-    turns = [(crowd(cluster, "puts", keys, 2), crowd(cluster, "events", keys, 2)) for _ in range(ROUNDS)]
+    turns = [(crowd(cluster, "puts", keys, 1), crowd(cluster, "events", keys, 1)) for _ in range(ROUNDS)]
     row = {"count": options.count, "share": median(events / puts for puts, events in turns)}
     print(f"puts a second without and with an event: {turns}, share {row['share']:.2f}", flush=True)
     bursts = [burst(cluster, locks, options.count) for _ in range(BURSTS)]

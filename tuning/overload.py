@@ -78,6 +78,8 @@ def overload(options, directory, cluster, maximum):
     time.sleep(calm + 1)
     flood_clients = options.flood_clients or options.clients
     flood_in_flight = options.flood_in_flight or options.in_flight
+    # Many clients take seconds to open their sessions, and these seconds are not calm.
+    calm_end = time.time()
     flood = cluster.start_load(
         ["--clients", str(flood_clients), "--in-flight", str(flood_in_flight), "--rate", str(offered),
          "--patience", options.patience, "--warmup", "0s", "--duration", f"{options.seconds}s",
@@ -92,12 +94,12 @@ def overload(options, directory, cluster, maximum):
     done_per_s = sum(done) / options.seconds
     share = done_per_s / maximum
     resident = [max(sample[1]) for sample in watch.between(start, end)]
-    calm_resident = [max(sample[1]) for sample in watch.between(start - calm, start - 1)]
+    calm_resident = [max(sample[1]) for sample in watch.between(calm_end - calm, calm_end)]
     used = watch.between(start, end)
     cpu = (used[-1][2] - used[0][2]) / (used[-1][0] - used[0][0])
     probe_start = started_at(probe_out)
     p99s = [(probe_start + at, p99) for at, p99 in enumerate(p99_us_by_second(probed))]
-    calm_p99s = sorted(p99 for at, p99 in p99s if at + 1 < start - 0.5)
+    calm_p99s = sorted(p99 for at, p99 in p99s if at + 1 < calm_end)
     normal = calm_p99s[len(calm_p99s) // 2]
     worst_calm = calm_p99s[-1]
     bound = max(normal * NORMAL_FACTOR, worst_calm)

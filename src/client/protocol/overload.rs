@@ -1,4 +1,4 @@
-//! Lets the sessions of a group send in turns while its leader is overloaded. `waiting_room` says why.
+//! Lets the sessions of a group send in turns while its leader is overloaded. See `waiting_room` for the reason.
 
 use super::Protocol;
 use crate::protocol::keys::SessionKey;
@@ -54,7 +54,7 @@ impl Protocol {
             self.waiting_rooms.remove(&group);
             return;
         }
-        room.top_up();
+        room.top_up(self.now_ns);
         let due_ns = self.now_ns + TOP_UP_NS;
         self.timers.insert((due_ns, Timer::TopUp(group)));
         self.give_turns(group);

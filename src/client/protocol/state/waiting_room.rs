@@ -5,10 +5,10 @@
 //! each answer, and a few more as time passes. Those few find out whether the leader can take more, and keep the
 //! sessions going when no answers come.
 //!
-//! Each refusal also costs the turns of a few later answers. That leaves room at the leader for other clients.
+//! After each refusal, a few answers let no session send. That leaves room at the leader for other clients.
 //!
-//! A round gives one turn to each session that waited at its start, in the order of their ids. The servers keep
-//! sessions in that order, too, and find the next one in memory that they have just read.
+//! A round gives one turn to each session that waited at its start, in the order of their ids. The servers store
+//! sessions in that order, so this saves cache misses.
 
 use crate::protocol::keys::SessionKey;
 use margay_types::SessionId;
@@ -20,9 +20,11 @@ pub(crate) const TOP_UP_NS: u64 = 10_000_000;
 pub(crate) const TOP_UP_COMMANDS: u32 = 32;
 /// Answers that give no turn after a refusal. Test: `a_refusal_costs_the_turns_of_a_few_answers`.
 pub(crate) const FORFEITS_PER_REFUSAL: u32 = 8;
-/// The most answers that give no turn, however many commands were refused: an eighth of what a leader takes.
+/// Upper limit of `forfeits`: an eighth of the leader's queue.
 const FORFEITS_MAX: u32 = 2_048;
-/// Sessions take turns at least this long after a refusal. The refused ones are back by then.
+/// Forfeits end this long after a refusal. A client with few commands under way would pay for too long otherwise.
+const FORFEITS_NS_MAX: u64 = 100_000_000;
+/// The room stays open at least this long after a refusal, so that refused sessions can retry.
 const OPEN_NS_MIN: u64 = 1_000_000_000;
 
 /// The waiting sessions of one group. Each is in one of the two rounds.
@@ -79,7 +81,7 @@ impl WaitingRoom {
         self.round.pop_first().map(|(_, key)| key)
     }
 
-    /// Credit that was saved up would let the next burst through.
+    /// Drops saved credit, which would allow another burst.
     pub(crate) fn on_refused(&mut self, now_ns: u64) {
         self.refused_ns = now_ns;
         self.credit = self.credit.min(i64::from(TOP_UP_COMMANDS));
@@ -97,8 +99,11 @@ impl WaitingRoom {
         }
     }
 
-    /// Forgives a debt, because refused commands never pay it back.
-    pub(crate) fn top_up(&mut self) {
+    /// Adds credit. Negative credit is reset first, because refused commands earn none.
+    pub(crate) fn top_up(&mut self, now_ns: u64) {
+        if now_ns - self.refused_ns >= FORFEITS_NS_MAX {
+            self.forfeits = 0;
+        }
         self.credit = self.credit.max(0) + i64::from(TOP_UP_COMMANDS);
     }
 }
@@ -132,12 +137,25 @@ mod tests {
     #[test]
     fn a_storm_of_refusals_costs_the_saved_credit_and_a_bounded_number_of_turns() {
         let mut room = WaitingRoom::new();
-        (0..50).for_each(|_| room.top_up());
+        (0..50).for_each(|_| room.top_up(0));
         (0..50_000).for_each(|_| room.on_refused(0));
         room.on_sent(TOP_UP_COMMANDS);
         (0..FORFEITS_MAX).for_each(|_| room.on_answered());
         assert!(!room.is_free());
         room.on_answered();
         assert!(room.is_free());
+    }
+
+    #[test]
+    fn answers_give_turns_again_soon_after_the_last_refusal() {
+        let mut room = WaitingRoom::new();
+        (0..500).for_each(|_| room.on_refused(0));
+        for (now_ns, is_free) in [(FORFEITS_NS_MAX - 1, false), (FORFEITS_NS_MAX, true)] {
+            room.on_sent(1_000);
+            room.top_up(now_ns);
+            room.on_sent(TOP_UP_COMMANDS);
+            room.on_answered();
+            assert_eq!(room.is_free(), is_free);
+        }
     }
 }

@@ -248,11 +248,7 @@ impl Hosted {
                 self.applied_configuration = (at.index, configuration);
             }
             // A corrected binary would carry out the skipped callback, if it had to apply that entry again.
-            EntryKind::Skip => {
-                // The checkpoint must stay due if more sessions open before it is proposed.
-                let sessions = 2 * self.host.session_count();
-                self.bytes_since_checkpoint += self.checkpoints.trigger_bytes(sessions);
-            }
+            EntryKind::Skip => self.checkpoints.is_due_after_skip = true,
             // Commands only postpone the expiry of their session, so they never make the upkeep due earlier.
             EntryKind::CommandPlain | EntryKind::CommandKeeping => return,
             EntryKind::NoOp => self.on_term_applied(means),

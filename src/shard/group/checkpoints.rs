@@ -51,6 +51,8 @@ pub(crate) struct Checkpoints {
     /// Does the checkpoint or birth that a start begins with record the versions that are in force? Under the first
     /// rules it records none.
     pub(crate) is_versioned: bool,
+    /// Was a skip applied since the last checkpoint began?
+    pub(crate) is_due_after_skip: bool,
     /// Since when a checkpoint waits for a backlog of timers.
     pub(crate) delayed_since_ns: Option<u64>,
 }

@@ -105,6 +105,7 @@ impl Hosted {
         self.needs_newer_state = false;
         self.replica.set_applies(Applies::Yes);
         self.bytes_since_checkpoint = 0;
+        self.checkpoints.is_due_after_skip = false;
         self.has_house_changed = true;
         means.drop_apart(before, bytes_before);
     }

@@ -84,8 +84,9 @@ impl Hosted {
     /// that room.
     pub(crate) fn wants_checkpoint(&self, holds_room: bool) -> bool {
         let trigger_bytes = self.checkpoints.trigger_bytes(self.host.session_count());
-        let is_due =
-            self.bytes_since_checkpoint >= trigger_bytes || self.replays_without_versions();
+        let is_due = self.bytes_since_checkpoint >= trigger_bytes
+            || self.checkpoints.is_due_after_skip
+            || self.replays_without_versions();
         self.checkpoints.writing.is_none() && (holds_room || is_due)
     }
 
@@ -148,6 +149,7 @@ impl Hosted {
             return;
         }
         self.bytes_since_checkpoint = 0;
+        self.checkpoints.is_due_after_skip = false;
         self.checkpoints.delayed_since_ns = None;
         let frozen = match self.host.freeze() {
             Ok(frozen) => frozen,

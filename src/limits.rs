@@ -170,8 +170,8 @@ const _: () = assert!(CHECKPOINT_CHUNK_BYTES + 4 * KIB <= RECORD_BYTES_MAX);
 pub const CHECKPOINT_TRIGGER_BYTES: u64 = 64 * MIB as u64;
 /// See [`CHECKPOINT_TRIGGER_BYTES`]. The larger a state is, the less often it is written.
 pub const CHECKPOINT_TRIGGER_FACTOR: u64 = 2;
-/// Also at least this much for each session: it has few bytes, but costs a checkpoint as much time as a command.
-/// Test: `many_sessions_make_checkpoints_rarer`.
+/// The trigger is also at least this much for each session, because sessions are small but slow to encode.
+/// [`SEGMENTS_BEFORE_CHECKPOINT`] still limits the log. Test: `many_sessions_make_checkpoints_rarer`.
 pub const CHECKPOINT_TRIGGER_BYTES_PER_SESSION: u64 = 4 * KIB as u64;
 /// A checkpoint that would only free room waits at most this long for a backlog of timers.
 /// Test: `a_checkpoint_for_room_waits_a_while_for_a_backlog_of_timers`.

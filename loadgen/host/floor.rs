@@ -75,7 +75,7 @@ struct FloorReport {
 }
 
 impl FloorLine {
-    /// The shortest time that a replicated write can take: a round trip to the leader, one to a follower, and one
+    /// About how long a replicated write takes: a round trip to the leader, one to a follower, and one
     /// durable write. The leader's own write takes place at the same time as the follower's.
     pub(crate) fn replicated_write_us(self) -> f64 {
         self.sync_write_us_p50 + 2.0 * self.round_trip_us_p50

@@ -20,7 +20,7 @@ pub(crate) struct Directory(PathBuf);
 
 impl Directory {
     /// Makes the directory for the report. This is done before the run, so that no time is spent on a result that
-    /// cannot be saved. An older report there is removed: if the run fails, it would be taken for the result.
+    /// cannot be saved. Removes an older report, which could be mistaken for the result of a failed run.
     pub(crate) fn of(options: &Run) -> Result<Option<Self>, Failure> {
         let directory = match (&options.out, options.output) {
             (Some(directory), _) => directory.clone(),

@@ -82,8 +82,8 @@ fn generator_limits(report: &Report) -> Vec<String> {
 }
 
 fn host_limits(report: &Report) -> Vec<String> {
-    let wanted = report.client_busy.zip(report.client_waiting);
-    let wanted = wanted.map(|(busy, waiting)| (busy + waiting).min(1.0));
+    let runnable = report.client_busy.zip(report.client_waiting);
+    let runnable = runnable.map(|(busy, waiting)| (busy + waiting).min(1.0));
     let limits = [
         ("the cores were busy", report.host_busy, BUSY_MAX),
         ("the hypervisor took", report.host_stolen, STOLEN_MAX),
@@ -92,7 +92,7 @@ fn host_limits(report: &Report) -> Vec<String> {
             report.client_waiting,
             WAITING_MAX,
         ),
-        ("the generator ran or waited to run", wanted, BUSY_MAX),
+        ("the generator ran or waited to run", runnable, BUSY_MAX),
     ];
     let told = |(what, share, max)| Some(format!("{what} {} of the time", above(share, max)?));
     limits.into_iter().filter_map(told).collect()

@@ -147,8 +147,7 @@ impl Splitter {
         }
     }
 
-    /// From now on, takes the memory for a whole frame at its start. That saves copies, and suits members of the
-    /// cluster, which are few and send large frames.
+    /// Reserves memory for a whole frame when its header arrives, which saves copies. Use it only for peers.
     pub const fn trust(&mut self) {
         self.is_trusted = true;
     }

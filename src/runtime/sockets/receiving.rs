@@ -1,7 +1,7 @@
 //! What arrives on a socket: its hello first, and then frames, straight out of the receive buffer.
 //!
 //! Nothing of what a stranger sends is kept beyond the 96 bytes of a hello; a frame that is not complete is kept by
-//! the connection's splitter, which grows with what arrived and not with what was announced.
+//! the connection's splitter, which for a client grows with what arrived and not with what was announced.
 
 use super::connection::Phase;
 use super::handshake::{self, Arrival};

@@ -91,9 +91,9 @@ def disk(it):
 def growth(it):
     groups, log = it
     changed = groups["leaders_changed"]
-    yield "leaders that change while 1,000 groups keep all that a killed node lacks", str(changed), "0", changed == 0
-    yield (f"a node that was killed starts with {log['log_mib'] / 1024:.1f} GiB of commands of 100 bytes",
-           f"{log['restart_s']:.0f} s, {log['peak_mib']:,} MiB")
+    yield "leaders that change while 1,000 groups go on without a killed node", str(changed), "0", changed == 0
+    yield f"disk of a node after {log['gib']} GiB of commands while another one is away", f"{log['log_mib']:,} MiB"
+    yield "it is killed and started again: time, memory", f"{log['restart_s']:.1f} s, {log['peak_mib']:,} MiB"
 
 
 def state(it):
@@ -151,7 +151,7 @@ def headline(rows):
 
 
 def shares(it):
-    yield "| time of all cores, in % | servers: own / kernel | load: own / kernel | other | idle | most in the servers |"
+    yield "| time of all cores, in % | servers: own / kernel | load: own / kernel | other | idle | busiest server functions |"
     yield "| --- | --- | --- | --- | --- | --- |"
     for shape, row in it.items():
         ours, our_kernel, load, load_kernel, other, idle = (round(100 * share) for share in row["shares"].values())

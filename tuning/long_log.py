@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
-"""Logs that grow because a member is away: what its siblings notice, and how they start again.
+"""A member is away for long: what the others notice and keep, and how they start again.
 
     cargo build --release -p margay -p loadgen
     sudo tuning/long_log.py --binaries target/release
 
-Three nodes on loopback, each with one shard. The third is killed, and the log of the others keeps all that it lacks:
+Three nodes on loopback, each with one shard. The third is killed, and the others go on:
 
   groups     `--items` small commands, spread over a thousand groups: the index of the log has an item for each group in
              each batch. How many leaders changed meanwhile, and p99 of the writes at the beginning and at the end
   bytes      `--gib` of commands of 100 bytes in one group. Then another node is killed, and started with little memory:
-             how long that takes, and how much it needs
+             the size of its log, how long the start takes, and how much it needs
 
 All bounded, all in a temporary directory. A limit of memory needs root.
 """
@@ -37,6 +37,8 @@ def load(cluster, arguments, wanted):
     seen, done = [], 0
     while done < wanted:
         report = cluster.run_load([*arguments, "--duration", f"{LOAD_SECONDS}s", "--warmup", "2s"])["operations"]["write"]
+        if not report["count"]:
+            sys.exit("nothing was answered")
         done += report["count"]
         seen.append({"per_s": round(report["count"] / LOAD_SECONDS), "p99_ms": report["latency_us"]["p99"] / 1e3})
         print(f"    {done:,} of {wanted:,}: {seen[-1]['per_s']:,} a second, p99 {seen[-1]['p99_ms']:.1f} ms", flush=True)
@@ -76,12 +78,9 @@ def many_bytes(options, directory):
     try:
         cluster.nodes[2].stop()
         node = cluster.nodes[0]
-        used = sum(file.stat().st_size for file in node.data.rglob("*.segment"))
-        arguments = ["--clients", "64", "--in-flight", "128"]
-        while used < options.gib << 30:
-            load(cluster, arguments, 1)
-            used = sum(file.stat().st_size for file in node.data.rglob("*.segment"))
+        load(cluster, ["--clients", "64", "--in-flight", "128"], (options.gib << 30) // COMMAND_BYTES)
         node.stop()
+        used = node.disk_bytes()
         limit = MemoryLimit(options.memory_mib << 20)
         node.group = limit
         begun = time.monotonic()
@@ -94,7 +93,7 @@ def many_bytes(options, directory):
             time.sleep(0.1)
         else:
             sys.exit(f"the node did not come back:\n{node.log.read_text()[-2000:]}")
-        row = {"kind": "bytes", "log_mib": round(mib(used)), "memory_limit_mib": options.memory_mib,
+        row = {"kind": "bytes", "gib": options.gib, "log_mib": round(mib(used)), "memory_limit_mib": options.memory_mib,
                "restart_s": time.monotonic() - begun, "peak_mib": round(mib(peak_bytes(node)))}
         print(f"bytes: {row['log_mib']:,} MiB of log, back after {row['restart_s']:.1f} s, with at most "
               f"{row['peak_mib']:,} MiB of memory", flush=True)

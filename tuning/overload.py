@@ -78,7 +78,7 @@ def overload(options, directory, cluster, maximum):
     time.sleep(calm + 1)
     flood_clients = options.flood_clients or options.clients
     flood_in_flight = options.flood_in_flight or options.in_flight
-    # Many clients take seconds to open their sessions, and these seconds are not calm.
+    # Opening many sessions takes seconds, so the calm time ends before that.
     calm_end = time.time()
     flood = cluster.start_load(
         ["--clients", str(flood_clients), "--in-flight", str(flood_in_flight), "--rate", str(offered),

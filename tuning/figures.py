@@ -155,7 +155,7 @@ def shares(it):
     yield "| --- | --- | --- | --- | --- | --- |"
     for shape, row in it.items():
         ours, our_kernel, load, load_kernel, other, idle = (round(100 * share) for share in row["shares"].values())
-        most = ", ".join(f"`{name}` {100 * share:.0f}" for name, share in row["functions"].items())
+        most = ", ".join(f"{name} {100 * share:.0f}" for name, share in row["functions"].items())
         yield f"| {shape} | {ours} / {our_kernel} | {load} / {load_kernel} | {other} | {idle} | {most} |"
 
 

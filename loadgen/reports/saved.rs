@@ -59,10 +59,12 @@ impl Saved {
         settings
     }
 
-    /// What must be equal in runs that are compared.
+    /// What must be equal in runs that are compared. Whether a flush was seen is not among it: the probe goes by times,
+    /// so a noisy disk is `proven` in one run and `unproven` in the next.
     pub(crate) fn conditions(&self) -> Map<String, Value> {
         let mut conditions = self.settings();
-        let durable = self.durable.clone();
+        let durable = self.durable.as_deref();
+        let durable = durable.map(|it| if it == "no" { it } else { "yes" });
         conditions.extend(durable.map(|it| ("durable".to_owned(), it.into())));
         conditions
     }

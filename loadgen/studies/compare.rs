@@ -25,6 +25,8 @@ struct Comparison {
     new_count: usize,
     /// How many of all runs the generator or its machine limited.
     limited_count: usize,
+    /// What the runs say of their durability, each answer once.
+    durable: BTreeSet<String>,
     /// Whether all runs are valid.
     valid: bool,
     metrics: Vec<Row>,
@@ -149,6 +151,7 @@ impl Comparison {
             limited_count: verdicts
                 .filter(|it| it.limited_by_generator || it.limited_by_host)
                 .count(),
+            durable: all().filter_map(|run| run.durable.clone()).collect(),
             valid: all().all(Saved::is_valid),
             metrics: subjects(&base[0].operations, metrics)
                 .into_iter()
@@ -177,6 +180,13 @@ impl Comparison {
         if limited > 0 {
             lines.push(format!(
                 "limit    the generator or its machine limited {limited} of the runs"
+            ));
+        }
+        if self.durable.len() > 1 {
+            let answers: Vec<&str> = self.durable.iter().map(String::as_str).collect();
+            lines.push(format!(
+                "durable  differs between the runs ({}): the disk is noisy, or it is not the same one",
+                answers.join(", ")
             ));
         }
         lines.join("\n")
@@ -295,8 +305,8 @@ mod tests {
         tests::{open_report, report},
     };
 
-    /// Compares three rounds, of which the new runs are changed.
-    fn exit(change: fn(&mut Report)) -> Result<(), Exit> {
+    /// Three rounds, of which the new runs are changed.
+    fn rounds(change: fn(&mut Report)) -> (tempfile::TempDir, Compare) {
         let out = tempfile::tempdir().unwrap();
         let [base, new] = ["a", "b"].map(|side| out.path().join(side));
         for round in 1..=3 {
@@ -316,6 +326,11 @@ mod tests {
             metrics: Vec::new(),
             output: Output::Table,
         };
+        (out, options)
+    }
+
+    fn exit(change: fn(&mut Report)) -> Result<(), Exit> {
+        let (_out, options) = rounds(change);
         execute(&options).map_err(|failure| failure.exit())
     }
 
@@ -330,7 +345,7 @@ mod tests {
         assert_eq!(exit(|it| scale(it, 0.0)), Err(Exit::Usage));
         assert_eq!(exit(|it| it.workload.clients = 1), Err(Exit::Usage));
         assert_eq!(exit(|it| it.workload.threads = 2), Err(Exit::Usage));
-        assert_eq!(exit(|it| it.durable = Some("unproven")), Err(Exit::Usage));
+        assert_eq!(exit(|it| it.durable = Some("no")), Err(Exit::Usage));
         assert_eq!(exit(|it| it.round = Some("1".to_owned())), Err(Exit::Usage));
         let one_collapses = |it: &mut Report| match it.round.as_deref() {
             Some("1") => scale(it, 0.1),
@@ -342,6 +357,15 @@ mod tests {
             exit(|it| it.incomplete = Some(String::new())),
             Err(Exit::Invalid)
         );
+    }
+
+    #[test]
+    fn runs_are_compared_although_only_some_probes_saw_a_flush() {
+        let noisy = |it: &mut Report| it.durable = Some("unproven");
+        assert_eq!(exit(noisy), Ok(()));
+        let text = table(&rounds(noisy).1).unwrap();
+        assert!(text.contains("runs (proven, unproven)"), "{text}");
+        assert!(!table(&rounds(|_| ()).1).unwrap().contains("durable"));
     }
 
     #[test]

@@ -204,7 +204,9 @@ impl Protocol {
     #[must_use]
     pub fn obstacle(&self, key: SessionKey) -> Option<String> {
         let refusal = self.sessions.get(key).and_then(|session| session.obstacle);
+        let overloaded = Refusal::Overloaded { retry_after_ms: 0 };
         let refusal = refusal
+            .or(self.awaits_turn(key).then_some(overloaded))
             .or_else(|| self.stranger())
             .map(|refusal| refusal.to_string());
         refusal.or_else(|| self.last_failure.clone())
@@ -429,7 +431,7 @@ impl Protocol {
             deadline_ns: question.deadline_ns,
             turn: self.asked_count,
             sent_on: None,
-            behind: SequenceNumber::new(0),
+            behind: self.issued_before(question.session, question.level),
             passed_over: None,
             backoff: Backoff::default(),
             retry_at_ns: 0,

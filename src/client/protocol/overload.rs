@@ -5,7 +5,6 @@ use crate::protocol::keys::SessionKey;
 use crate::protocol::state::timer::Timer;
 use crate::protocol::state::waiting_room::{TOP_UP_NS, WaitingRoom};
 use margay_types::GroupId;
-use margay_wire::Refusal;
 
 impl Protocol {
     /// The leader of a group has refused a request because it has too many.
@@ -33,10 +32,17 @@ impl Protocol {
             return self.take_turn(key);
         };
         if session.can_send(self.now_ns) {
-            let overloaded = Refusal::Overloaded { retry_after_ms: 0 };
-            session.obstacle.get_or_insert(overloaded);
             room.push(identity.session, key);
         }
+    }
+
+    /// Whether the session is in the waiting room of its group.
+    pub(super) fn awaits_turn(&self, key: SessionKey) -> bool {
+        self.sessions.get(key).is_some_and(|session| {
+            let room = self.waiting_rooms.get(&session.group);
+            room.zip(session.identity)
+                .is_some_and(|(room, identity)| room.has(identity.session, key))
+        })
     }
 
     /// The leader has answered a request, so it has room for another one.
@@ -65,6 +71,7 @@ impl Protocol {
             && let Some(key) = room.pop_due()
         {
             self.take_turn(key);
+            self.send_queries_of(key);
         }
     }
 

@@ -20,7 +20,7 @@ use margay_wire::{Code, Refusal};
 
 /// The present destination of a query.
 enum Route {
-    On(ConnectionId, Attachment, Index, SequenceNumber),
+    On(ConnectionId, Attachment, Index),
     Wait,
     /// The map does not contain this group.
     NoGroup,
@@ -30,8 +30,7 @@ enum Route {
 impl Route {
     /// The route of a query without a session.
     const fn alone(connection: ConnectionId) -> Self {
-        let nothing_issued = SequenceNumber::new(0);
-        Self::On(connection, Attachment::NONE, Index::ZERO, nothing_issued)
+        Self::On(connection, Attachment::NONE, Index::ZERO)
     }
 }
 
@@ -47,14 +46,14 @@ impl Protocol {
         let (session, group) = (query.session, query.group);
         let (passed_over, turn) = (query.passed_over, query.turn);
         let tried = query.backoff.failures() as usize;
-        let is_command = query.is_command;
+        let (is_command, issued) = (query.is_command, query.behind);
         let read_from = if is_command {
             ReadFrom::Leader
         } else {
             self.options.read_from
         };
         let route = match (session, read_from) {
-            (Some(session), _) => self.route_in_session(session),
+            (Some(session), _) => self.route_in_session(session, issued),
             (None, ReadFrom::Leader) => self.route_alone(group, key.slot),
             (None, ReadFrom::Followers | ReadFrom::Any) => {
                 self.route_to_member(group, passed_over, (turn, key.slot, tried))
@@ -62,14 +61,11 @@ impl Protocol {
         };
         match route {
             Route::On(connection, ..) if is_command => self.send_loose(key, connection),
-            Route::On(connection, attachment, seen, issued) => {
+            Route::On(connection, attachment, seen) => {
                 let Some(query) = self.queries.get_mut(key) else {
                     return;
                 };
                 query.sent_on = Some(connection);
-                if query.level != QueryLevel::Causal {
-                    query.behind = issued;
-                }
                 let number = Number::of_query(key.slot, key.generation);
                 let payload = core::mem::take(&mut query.payload);
                 let (operation, level) = (query.operation, query.level);
@@ -87,7 +83,7 @@ impl Protocol {
                     query.payload = payload;
                 }
             }
-            // The queries of a session are sent when it is bound.
+            // The queries of a session are sent when it is bound, and in its turn.
             Route::Wait if session.is_some() => {}
             Route::Wait => self.queries.waiting.push(key),
             Route::NoGroup if self.router.is_deleted(group) => {
@@ -117,14 +113,28 @@ impl Protocol {
         });
     }
 
-    fn route_in_session(&self, key: SessionKey) -> Route {
+    /// The last command that a query must see, if it is asked now; 0 for none.
+    pub(super) fn issued_before(
+        &self,
+        session: Option<SessionKey>,
+        level: QueryLevel,
+    ) -> SequenceNumber {
+        let session = session.filter(|_| level != QueryLevel::Causal);
+        let session = session.and_then(|key| self.sessions.get(key));
+        SequenceNumber::new(session.map_or(0, |it| it.sequencer.next().number() - 1))
+    }
+
+    fn route_in_session(&self, key: SessionKey, issued: SequenceNumber) -> Route {
         let Some(session) = self.sessions.get(key) else {
             return Route::Gone;
         };
         match session.binding {
+            // At the leader it would wait, too, in a place that the queries of other clients need.
+            Binding::Bound(..) if session.sequencer.is_unsent(issued) && self.awaits_turn(key) => {
+                Route::Wait
+            }
             Binding::Bound(connection, attachment) => {
-                let issued = SequenceNumber::new(session.sequencer.next().number() - 1);
-                Route::On(connection, attachment, session.seen, issued)
+                Route::On(connection, attachment, session.seen)
             }
             Binding::Unbound | Binding::Waiting | Binding::Asked(_) => Route::Wait,
         }
@@ -204,7 +214,7 @@ impl Protocol {
         connection
     }
 
-    /// Sends the queries of a session that is now bound.
+    /// Sends the queries of a session that is now bound, or has had its turn.
     pub(super) fn send_queries_of(&mut self, session: SessionKey) {
         for key in self.queries.of_session(session) {
             if !self.queries.is_resting(key) {

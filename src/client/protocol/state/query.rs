@@ -26,7 +26,7 @@ pub(crate) struct PendingQuery {
     pub(crate) turn: usize,
     /// The connection on which it was sent; `None` while it waits.
     pub(crate) sent_on: Option<ConnectionId>,
-    /// The last command of its session whose answer must come before this one.
+    /// The last command of its session whose answer must come before this one. It is fixed when the program asks.
     pub(crate) behind: SequenceNumber,
     /// The last node that could not answer. Other nodes are asked first.
     pub(crate) passed_over: Option<NodeId>,

@@ -178,6 +178,11 @@ impl Sequencer {
         self.send_from < self.next_number()
     }
 
+    /// Whether this submitted command must be sent, for the first time or again.
+    pub(crate) const fn is_unsent(&self, sequence: SequenceNumber) -> bool {
+        self.send_from <= sequence.number()
+    }
+
     /// The next command to send, in order. Records that it is sent in this epoch.
     pub(crate) fn take_unsent(&mut self, epoch: u8) -> Option<(SequenceNumber, &[u8])> {
         let is_unanswered =

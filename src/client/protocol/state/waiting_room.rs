@@ -64,6 +64,10 @@ impl WaitingRoom {
         self.is_empty() && now_ns - self.refused_ns >= OPEN_NS_MIN
     }
 
+    pub(crate) fn has(&self, id: SessionId, key: SessionKey) -> bool {
+        self.round.contains(&(id, key)) || self.next_round.contains(&(id, key))
+    }
+
     pub(crate) fn push(&mut self, id: SessionId, key: SessionKey) {
         if !self.round.contains(&(id, key)) {
             self.next_round.insert((id, key));

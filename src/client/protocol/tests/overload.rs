@@ -138,3 +138,34 @@ fn a_second_after_the_last_refusal_nobody_waits() {
     submit_all(&mut world, &keys);
     assert_eq!(commands(&mut world).len(), 200);
 }
+
+/// At the leader it would only take one of the places that the queries of all clients share.
+#[test]
+fn a_query_waits_for_the_turn_of_the_command_before_it() {
+    let (mut world, keys) = overloaded();
+    submit_all(&mut world, &keys);
+    world.asked("n1:1");
+    for level in [QueryLevel::Linearizable, QueryLevel::Causal] {
+        let question = Question {
+            session: Some(keys[FEW]),
+            level,
+            ..QUESTION
+        };
+        world.protocol.ask(question, |_| {});
+    }
+    let causal = world.only("n1:1", FrameKind::Query);
+    let level = wire::query(&causal.body).expect("a query").level;
+    assert_eq!(level, QueryLevel::Causal);
+    world.pass(10);
+    let kinds: Vec<_> = world.asked("n1:1").iter().map(|it| it.kind).collect();
+    assert_eq!(kinds[..2], [FrameKind::Command, FrameKind::Query]);
+}
+
+#[test]
+fn a_session_that_had_its_turn_does_not_blame_the_overload() {
+    let (mut world, keys) = overloaded();
+    submit_all(&mut world, &keys);
+    assert!(world.protocol.obstacle(keys[FEW]).is_some());
+    world.pass(10);
+    assert_eq!(world.protocol.obstacle(keys[FEW]), None);
+}

@@ -286,3 +286,24 @@ fn a_query_to_an_unknown_group_asks_for_a_map_now_and_then() {
         }
     }
 }
+
+/// Otherwise it could never be answered in a session that keeps its window full.
+#[test]
+fn a_repeated_query_does_not_wait_for_commands_that_came_after_it() {
+    let (mut world, key) = World::with_session();
+    world.submit(key, b"before");
+    world.asked("n1:1");
+    let question = Question {
+        session: Some(key),
+        ..QUESTION
+    };
+    world.protocol.ask(question, |_| {});
+    let query = world.only("n1:1", FrameKind::Query);
+    world.refuse("n1:1", &query, Refusal::NotReady { retry_after_ms: 10 });
+    world.submit(key, b"after");
+    world.asked("n1:1");
+    world.pass(100);
+    let again = world.only("n1:1", FrameKind::Query);
+    let issued = wire::query(&again.body).expect("a query").issued;
+    assert_eq!(issued, SequenceNumber::new(1));
+}

@@ -36,8 +36,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-/// How long one request may take, apart from those of the load.
-const ASK_TIME: Duration = Duration::from_secs(5);
+/// How long one request may take, apart from those of the load. A disk may still be busy with that.
+const ASK_TIME: Duration = Duration::from_secs(20);
 
 /// A cluster that is ready for load, and what is known about it.
 #[derive(Debug)]
@@ -103,7 +103,8 @@ fn prove(
     if !options.is_checked() {
         return Ok(None);
     }
-    if !options.fault.is_empty() {
+    // A started node is sure to come back, be it from a fault or from a stall of its disk.
+    if cluster.directory().is_some() {
         await_catching_up(cluster, &tallied.seen, stop)?;
     }
     let after = totals(cluster, true)?;

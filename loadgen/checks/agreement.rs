@@ -22,7 +22,7 @@ const QUESTIONS_MAX: usize = 50;
 /// How many rounds wait for every member. After that, a quorum is enough, if all that answer agree.
 const QUESTIONS_TO_ALL: usize = 10;
 
-/// How many rounds a node has to catch up after a fault: about a minute.
+/// How many rounds a node has to catch up: about a minute.
 const CATCH_UP_QUESTIONS_MAX: usize = 600;
 
 /// How long one answer may take.

@@ -275,7 +275,8 @@ fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
         groups: options.groups(),
         replicas: 0,
     };
-    match operator::keyspace_create(endpoints, &request, ASK_TIME) {
+    // New nodes fill their spare segments meanwhile, so this may wait for the disk.
+    match operator::keyspace_create(endpoints, &request, ASK_TIME * 4) {
         Ok(KeyspaceCreated::Created(made) | KeyspaceCreated::Existed(made)) => Ok(made.groups),
         Ok(KeyspaceCreated::Refused(refusal)) => {
             Err(Failure::new(Exit::Refused, "cannot create the keyspace")

@@ -150,7 +150,8 @@ impl Member {
 /// Look at the answers: none of ten thousand sessions is lost, because each finds its way back in time.
 #[test]
 fn ten_thousand_sessions_that_come_back_at_once_are_all_served() {
-    let cluster = Cluster::with_groups(1);
+    // These clients follow no leader, so there must be no other.
+    let cluster = Cluster::with_groups_on(1, &[1]);
     let group = cluster.groups()[0];
     let leader = &cluster.nodes[cluster.leader(group)];
     let mut crowd: Vec<Member> = Vec::new();

@@ -37,6 +37,18 @@ fn a_healthy_cluster_says_so_and_each_verb_shows_it() {
     cluster.finish();
 }
 
+/// The group as it is shown when no election and no write is under way.
+fn shown_at_rest(cluster: &Cluster, group: &str) -> Value {
+    eventually("a group whose members all have its entries", || {
+        let shown = json(cluster, &["group", "show", group]);
+        let mut members = shown["members"].as_array().expect("a list").iter();
+        match shown["state"] == "ok" && members.all(|it| it["match_index"] == it["last"]) {
+            true => Ok(shown),
+            false => Err(shown),
+        }
+    })
+}
+
 /// Look at the leader's view of the others, which no other node has.
 #[test]
 fn a_group_is_shown_with_what_its_leader_knows_and_replicas_that_agree() {
@@ -46,13 +58,10 @@ fn a_group_is_shown_with_what_its_leader_knows_and_replicas_that_agree() {
     load.finish();
     let group = cluster.groups()[0];
     cluster.demand_agreement(group);
-    let number = group.to_string();
-    let shown = json(&cluster, &["group", "show", &number]);
+    let shown = shown_at_rest(&cluster, &group.to_string());
     assert_eq!(shown["chains_agree"], true, "{shown}");
-    assert_eq!(shown["state"], "ok");
     let leader = &shown["leader"];
     for member in shown["members"].as_array().expect("a list") {
-        assert_eq!(member["match_index"], member["last"], "{shown}");
         assert_eq!(member["chain"], shown["members"][0]["chain"]);
         let is_leader = member["node"] == *leader;
         assert_eq!(
@@ -70,8 +79,7 @@ fn every_group_is_shown_whatever_shard_it_lives_on() {
     let cluster = Cluster::with_groups_on(4, &[2, 3, 2]);
     cluster.succeeds(&["health", "--wait"]);
     for group in 0..=4 {
-        let shown = json(&cluster, &["group", "show", &group.to_string()]);
-        assert_eq!(shown["state"], "ok", "{shown}");
+        let shown = shown_at_rest(&cluster, &group.to_string());
         for member in shown["members"].as_array().expect("a list") {
             assert!(
                 member["applied"].is_u64() && member["chain"].is_string(),
@@ -93,13 +101,10 @@ fn a_node_that_is_gone_is_named_and_a_quorum_that_is_gone_too() {
     cluster.nodes[2].kill();
     let one_gone = eventually("only the node that is gone", || {
         let output = cluster.operator(&["health"]);
-        let is_it = output.status.code() == Some(10) && !printed(&output).contains("M304");
+        let is_it = output.status.code() == Some(10)
+            && printed(&output).starts_with("UNHEALTHY  1 reason\nM141 ");
         is_it.then(|| printed(&output)).ok_or(output)
     });
-    assert!(
-        one_gone.starts_with("UNHEALTHY  1 reason\nM141 "),
-        "{one_gone}"
-    );
     assert!(one_gone.contains(&gone), "{one_gone}");
     let nodes = json(&cluster, &["node", "list"]);
     let down = nodes["nodes"].as_array().expect("a list").iter();

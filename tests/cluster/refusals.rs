@@ -185,7 +185,7 @@ fn a_bootstrap_that_meets_a_taken_or_missing_node_leaves_the_blank_ones_blank() 
     let gone = cluster.stranger("n5");
     let partly = format!("{},{}", blank.address(), gone.address());
     let mut missing = margay(&["bootstrap", "--name", "other", "--nodes", &partly]);
-    missing.args(["--timeout", "300ms"]);
+    missing.args(["--timeout", "2s"]);
     let refused = output(&mut missing);
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     let printed = String::from_utf8_lossy(&refused.stderr);

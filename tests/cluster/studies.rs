@@ -2,11 +2,13 @@
 //!
 //! Every limit here is one that no machine can keep, so no result depends on how fast this one is.
 
+use crate::harness::take_turn;
 use crate::open_loop::generator;
 use serde_json::Value;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::MutexGuard;
 use tempfile::TempDir;
 
 const USAGE: i32 = 2;
@@ -18,6 +20,7 @@ const INVALID: i32 = 11;
 struct Desk {
     generator: PathBuf,
     directory: TempDir,
+    _turn: MutexGuard<'static, ()>,
 }
 
 impl Desk {
@@ -25,6 +28,7 @@ impl Desk {
         Self {
             generator: generator(),
             directory: tempfile::tempdir().expect("a directory can be made"),
+            _turn: take_turn(),
         }
     }
 
@@ -54,14 +58,36 @@ fn two_threads_lose_nothing_when_the_leader_is_killed() {
     let workload = "groups = 1\nclients = 5\nrate = 101\nfault = ['at=0s kill-leader for=1s']";
     fs::write(desk.path("load.toml"), workload).expect("it can be written");
     let line =
-        "run --workload load.toml --threads 2 --warmup 0s --duration 3s --fail-if p50>1us -o json";
+        "run --workload load.toml --threads 2 --warmup 0s --duration 5s --fail-if p50>1us -o json";
     let report = desk.run(line, &[LIMIT_MISSED, INVALID]);
-    assert_eq!(report["operations"]["write"]["count"], 303, "{report}");
-    assert_eq!(report["check"]["commands"], 303, "{report}");
+    assert_eq!(report["operations"]["write"]["count"], 505, "{report}");
+    assert_eq!(report["check"]["commands"], 505, "{report}");
     assert_eq!(report["check"]["replicas"], 3, "{report}");
     assert_eq!(report["faults"][0]["led_count"], 1, "{report}");
     assert!(report["client_threads_busy"][1].is_f64(), "{report}");
     assert!(report["verdict"]["text"].is_string(), "{report}");
+}
+
+/// The last node comes back with the end of the measured time, and is compared with the others.
+#[test]
+fn nothing_is_lost_when_nodes_are_paused_or_a_follower_is_killed() {
+    let desk = Desk::new();
+    let workload = "groups = 1\nclients = 2\nrate = 50\nfault = [\n\
+        'at=0s pause-leader for=1s', 'at=2s kill-follower for=500ms', 'at=3s pause-follower']";
+    fs::write(desk.path("load.toml"), workload).expect("it can be written");
+    let line = "run --workload load.toml --warmup 0s --duration 7s -o json";
+    let report = desk.run(line, &[0, INVALID]);
+    let expected = [
+        ("pause-leader", 1),
+        ("kill-follower", 0),
+        ("pause-follower", 0),
+    ];
+    for (at, (action, led_count)) in expected.into_iter().enumerate() {
+        assert_eq!(report["faults"][at]["action"], action, "{report}");
+        assert_eq!(report["faults"][at]["led_count"], led_count, "{report}");
+    }
+    assert_eq!(report["check"]["commands"], 350, "{report}");
+    assert_eq!(report["check"]["replicas"], 3, "{report}");
 }
 
 #[test]
@@ -85,7 +111,7 @@ fn a_pair_runs_in_turns_and_its_page_has_the_comparison() {
     let desk = Desk::new();
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_margay"), desk.path("margay"))
         .expect("it is ours");
-    let load = "--spawn 1 --groups 1 --clients 2 --warmup 0s --duration 1s --out p -o json";
+    let load = "--spawn 1 --groups 1 --clients 2 --warmup 0s --duration 3s --out p -o json";
     let compared = desk.run(
         &format!("run --pair ./margay,./margay --rounds 2 {load}"),
         &[0],

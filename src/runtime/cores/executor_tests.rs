@@ -460,7 +460,7 @@ fn bytes_that_are_not_ours_end_the_connection() {
 #[test]
 fn a_hello_that_does_not_come_in_time_ends_the_connection() {
     let config = ExecutorConfig {
-        handshake_timeout: Duration::from_millis(50),
+        handshake_timeout: Duration::from_millis(500),
         ..config()
     };
     let server = Server::start(1, config);

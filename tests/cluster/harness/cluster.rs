@@ -23,7 +23,7 @@ pub(crate) const KEYSPACE: &str = "bench";
 static TURN: Mutex<()> = Mutex::new(());
 
 /// Waits until no other cluster of this run is there.
-pub(super) fn take_turn() -> MutexGuard<'static, ()> {
+pub(crate) fn take_turn() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

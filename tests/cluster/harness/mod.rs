@@ -35,7 +35,7 @@ mod verb;
 mod waiting;
 mod wire;
 
-pub(crate) use cluster::{Cluster, KEYSPACE, replica};
+pub(crate) use cluster::{Cluster, KEYSPACE, replica, take_turn};
 pub(crate) use dev::Dev;
 pub(crate) use host::{after, is_root, name_spaces, skip};
 pub(crate) use lease::Lease;

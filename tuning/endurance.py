@@ -109,7 +109,7 @@ def restart(options, cluster):
     _, _ = until("health", lambda: subprocess.run(
         [cluster.margay, "health", "-e", victim.address], capture_output=True, timeout=30).returncode == 0)
     healthy_s = time.monotonic() - start
-    print(f"restart   listening after {listening_s:.2f} s, and the cluster healthy, by its word, after {healthy_s:.2f} s",
+    print(f"restart   listening after {listening_s:.2f} s; the cluster says it is healthy after {healthy_s:.2f} s",
           flush=True)
     return {"listening_s": listening_s, "healthy_s": healthy_s}
 

@@ -72,7 +72,7 @@ def experiment(options, cluster):
     print(f"puts a second without and with an event: {turns}, share {row['share']:.2f}", flush=True)
     bursts = [burst(cluster, locks, options.count) for _ in range(BURSTS)]
     row |= {name: median(each[name] for each in bursts) for name in bursts[0]}
-    print(f"p99 of {row['rate']:,} commands a second: {row['calm_ms']} ms, {row['timers_ms']} ms while the timers fire, "
+    print(f"p99 of {row['rate']:,} commands a second: {row['calm_ms']} ms, {row['timers_ms']} ms while timers fire, "
           f"{row['sessions_ms']} ms while the sessions expire")
     return row
 

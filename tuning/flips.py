@@ -112,7 +112,8 @@ def lane(nodes, used, rounds):
             for node in nodes:
                 node.stop()
         if outcomes[-1] not in ("kept", "decided"):
-            print(f"round {at}, {flips}: {outcomes[-1]}", *(node.log.read_text() for node in nodes), sep="\n", flush=True)
+            logs = [node.log.read_text() for node in nodes]
+            print(f"round {at}, {flips}: {outcomes[-1]}", *logs, sep="\n", flush=True)
         elif at % 500 == 0:
             print(f"round {at} of {rounds.stop}", flush=True)
     return outcomes

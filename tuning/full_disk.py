@@ -148,8 +148,8 @@ def experiment(options, directory, points):
         reasons = [f"M{reason['code']} {reason['text']}" for reason in seen["health"] if reason["code"] == 212]
         tell("refused", f"{took:.1f} s after a follower was killed: {sorted(watched.spaces(seen).values())}; health: "
              f"{reasons}", took)
-        reads = cluster.run_load(["--clients", "4", "--in-flight", "4", "--reads", "1", "--rate", "200", "--warmup", "0s",
-                                  "--duration", "3s"])["operations"]["read"]
+        reads = cluster.run_load(["--clients", "4", "--in-flight", "4", "--reads", "1", "--rate", "200",
+                                  "--warmup", "0s", "--duration", "3s"])["operations"]["read"]
         tell("reads", f"{reads['count']} of 600 answered, {reads['errors']} errors, p99 "
              f"{reads['latency_us']['p99'] / 1e3:.1f} ms, by sessions that were opened for them")
         restarted = next(node for node in cluster.nodes if node is not away)

@@ -93,7 +93,8 @@ def cut(node):
     """Resets all connections of this node's process, whoever dialed. Returns whether there were any."""
     listed = run_to_end(["ss", "-H", "-t", "-n", "-p", "state", "established"]).splitlines()
     own = [line.split()[2:4] for line in listed if f"pid={node.process.pid}," in line]
-    killed = [run_to_end(["ss", "-K", "-H", "-t", "state", "established", "src", here, "dst", there]) for here, there in own]
+    killed = [run_to_end(["ss", "-K", "-H", "-t", "state", "established", "src", here, "dst", there])
+              for here, there in own]
     return any(map(str.strip, killed))
 
 
@@ -201,7 +202,8 @@ def experiment(options, directory, disk):
         # The better of the two calm times, so that a disturbed one does not flatter the result.
         row["times"] = row["p99_ms"]["meanwhile"] / min(row["p99_ms"]["before"], row["p99_ms"]["after"])
         print(f"p99 before {row['p99_ms']['before']:.2f} ms, meanwhile {row['p99_ms']['meanwhile']:.2f} ms "
-              f"({row['times']:.2f} times), after {row['p99_ms']['after']:.2f} ms; worst second {row['worst_ms']:.0f} ms",
+              f"({row['times']:.2f} times), after {row['p99_ms']['after']:.2f} ms; "
+              f"worst second {row['worst_ms']:.0f} ms",
               flush=True)
         code, said = cluster.ask("health", "--wait", "--timeout", "60s")
         print(f"health ends with {code}")

@@ -36,12 +36,14 @@ def load(cluster, arguments, wanted):
     """Writes so many; gives how many a second, and p99 in milliseconds, of the first and of the last stretch."""
     seen, done = [], 0
     while done < wanted:
-        report = cluster.run_load([*arguments, "--duration", f"{LOAD_SECONDS}s", "--warmup", "2s"])["operations"]["write"]
+        times = ["--duration", f"{LOAD_SECONDS}s", "--warmup", "2s"]
+        report = cluster.run_load([*arguments, *times])["operations"]["write"]
         if not report["count"]:
             sys.exit("nothing was answered")
         done += report["count"]
         seen.append({"per_s": round(report["count"] / LOAD_SECONDS), "p99_ms": report["latency_us"]["p99"] / 1e3})
-        print(f"    {done:,} of {wanted:,}: {seen[-1]['per_s']:,} a second, p99 {seen[-1]['p99_ms']:.1f} ms", flush=True)
+        print(f"    {done:,} of {wanted:,}: {seen[-1]['per_s']:,} a second, p99 {seen[-1]['p99_ms']:.1f} ms",
+              flush=True)
     return seen
 
 

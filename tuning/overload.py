@@ -119,7 +119,8 @@ def overload(options, directory, cluster, maximum):
     }
     print(f"offered   {offered:,}/s for {options.seconds} s over {flood_clients} x {flood_in_flight} places: "
           f"{done_per_s:,.0f}/s done, {share:.0%} of the maximum; servers used {cpu:.2f} of a core")
-    print(f"          p50 {write['latency_us']['p50'] / 1e3:,.0f} ms, p99 {write['latency_us']['p99'] / 1e3:,.0f} ms of "
+    print(f"          p50 {write['latency_us']['p50'] / 1e3:,.0f} ms, "
+          f"p99 {write['latency_us']['p99'] / 1e3:,.0f} ms of "
           f"what was sent; {generator['unsent_count']:,} not sent, {generator['refused_count']:,} refusals")
     print(f"memory    largest server {mib(max(calm_resident)):,.0f} MiB before, at most {mib(max(resident)):,.0f} MiB")
     print(f"recovery  normal is p99 <= {bound / 1e3:.1f} ms; the first such second began {recovered:.1f} s after the "

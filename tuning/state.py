@@ -98,7 +98,8 @@ def neighbours(full, empty):
 def flat_out(full, empty):
     """Medians of the ratios between the two, each at its highest throughput."""
     load = ["--clients", "64", "--in-flight", "16", "--warmup", "1s", "--duration", "2s"]
-    turns = [[cluster.run_load(load)["operations"]["write"] for cluster in (full, empty)] for _ in range(FLAT_OUT_TURNS)]
+    turns = [[cluster.run_load(load)["operations"]["write"] for cluster in (full, empty)]
+             for _ in range(FLAT_OUT_TURNS)]
     return {"share": statistics.median(much["per_s"] / nothing["per_s"] for much, nothing in turns),
             "p99_times": statistics.median(much["latency_us"]["p99"] / nothing["latency_us"]["p99"]
                                            for much, nothing in turns)}

@@ -146,9 +146,9 @@ def is_done(code, what):
     return code in (0, INVALID_RUN)
 
 
-def run_to_end(command, **options):
+def run_to_end(command, timeout=STEP_SECONDS_MAX, **options):
     command = [str(part) for part in command]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=STEP_SECONDS_MAX, **options)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, **options)
     if not is_done(done.returncode, command[0]):
         sys.exit(f"{' '.join(command)}\nended {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout

@@ -37,6 +37,23 @@ def spread(it):
     yield "p99.9 at half of the maximum, times p50", f"{it['tail']:.1f}", "4", it["tail"] <= 4
 
 
+def peers(it):
+    def row(name, what, wanted):
+        load = it[name]
+        figure = f"{load['times']:.1f} ({load['margay']:,.0f} and {load['peer']:,.0f})"
+        return what, figure, str(wanted), load["times"] >= wanted
+
+    one = it["one"]
+    yield row("writes", f"writes a second of 1,000 clients on 100 connections, times those of etcd {it['etcd']}", 30)
+    yield row("connections", "the same on 1,000 connections", 12)
+    yield row("reads", "linearizable reads on 100 connections, times those of etcd", 80)
+    yield ("p50 of one client, times that of etcd",
+           f"{one['times']:.2f} ({one['margay'] / 1e3:.2f} and {one['peer'] / 1e3:.1f} ms)", "0.25",
+           one["times"] <= 0.25)
+    yield row("groups_1", "writes a second with 2,048 outstanding in one group, times those of Dragonboat v4", 4)
+    yield row("groups_48", "the same in 48 groups", 10)
+
+
 def idle(it):
     yield "1,000 groups that nobody uses, on each node", f"{it['core_percent']:.1f} % of a core"
     yield "memory of one more group", f"{it['group_kib']:.0f} KiB"
@@ -122,22 +139,29 @@ def events(it):
 
 
 def healing(it):
-    yield (f"a wiped node has {it['mib'] / 1024:.1f} GiB again, through {len(it['faults'])} cuts, kills and full disks, "
-           "after", f"{it['seconds']:.0f} s")
+    yield (f"a wiped node has {it['mib'] / 1024:.1f} GiB again, through {len(it['faults'])} cuts, kills and full "
+           "disks, after", f"{it['seconds']:.0f} s")
     yield ("p99 of others at half of their maximum meanwhile, times that when calm (medians of the seconds)",
            f"{it['times']:.2f}", "1.5", it["times"] <= 1.5)
     yield "p99 of their worst second", f"{it['worst_ms']:,.0f} ms"
 
 
+def profiles(it):
+    for name, metrics in it.items():
+        ratios = ("{ratio:.2f} ({low:.2f} to {high:.2f})".format(**metrics[metric]) for metric in ("done/s", "p99"))
+        yield f"profile `{name}` under its own load, times the defaults: commands a second / p99", " / ".join(ratios)
+
+
 ROWS = {rows.__name__: rows
-        for rows in (speed, spread, idle, endurance, followers, overload, crowd, disk, growth, state, events, healing)}
+        for rows in (speed, spread, peers, idle, endurance, followers, overload, crowd, disk, growth, state, events,
+                     healing, profiles)}
 
 
 def machine(first):
     host, kind = first["host"], "virtual " if first["host"]["virtual"] else ""
     disk = f"{host['disk']['file_system']} (write cache: {host['disk']['write_cache']})"
-    return (f"{host['cores']} {kind}cores ({host['cpu']}), Linux {host['kernel'].split('-')[0]}, {disk}. Three nodes of one shard "
-            "and the load share them.")
+    return (f"{host['cores']} {kind}cores ({host['cpu']}), Linux {host['kernel'].split('-')[0]}, {disk}. "
+            "Three nodes of one shard and the load share them.")
 
 
 def headline(rows):
@@ -145,13 +169,14 @@ def headline(rows):
     one, most, host = rows[0], rows[2], rows[0]["host"]
     kind = "virtual " if host["virtual"] else ""
     text = (f"{round(most['per_s'], -4):,.0f} commands of 256 bytes a second with {most['outstanding']:,} outstanding, "
-            f"and {one['p50_us'] / 1e3:.2f} ms for one alone: on {host['cores']} {kind}cores, which three nodes and the "
-            "load share.")
+            f"and {one['p50_us'] / 1e3:.2f} ms for one alone: on {host['cores']} {kind}cores, which three nodes and "
+            "the load share.")
     return "\n".join([BEGIN, fill(text, 120), END])
 
 
 def shares(it):
-    yield "| time of all cores, in % | servers: own / kernel | load: own / kernel | other | idle | busiest server functions |"
+    yield ("| time of all cores, in % | servers: own / kernel | load: own / kernel | other | idle "
+           "| busiest server functions |")
     yield "| --- | --- | --- | --- | --- | --- |"
     for shape, row in it.items():
         ours, our_kernel, load, load_kernel, other, idle = (round(100 * share) for share in row["shares"].values())

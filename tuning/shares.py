@@ -21,10 +21,14 @@ from cluster import Cluster, ended, keep, parser_of, run_to_end
 
 # Groups, and options of `loadgen`.
 SHAPES = {
+    "1 outstanding": (1, "--clients 1 --in-flight 1"),
     "64 outstanding": (1, "--clients 8 --in-flight 8"),
     "1,024 outstanding": (1, "--clients 64 --in-flight 16"),
     "8,192 outstanding": (1, "--clients 128 --in-flight 64"),
+    "48 groups": (48, "--clients 128 --in-flight 16"),
     "1,000 groups": (1000, "--clients 1000 --in-flight 1"),
+    "100 connections": (1, "--clients 1000 --in-flight 1 --connections 100"),
+    "100 connections, reads": (1, "--clients 1000 --in-flight 1 --connections 100 --reads 1"),
     "1,000 connections": (1, "--clients 1000 --in-flight 1 --connections 1000"),
 }
 OWNERS = ["servers", "servers_kernel", "load", "load_kernel", "other", "idle"]
@@ -61,7 +65,7 @@ def sample(options, directory, shape):
         time.sleep(options.seconds + MARGIN_SECONDS)
         data = directory / "perf.data"
         run_to_end(["perf", "record", "-qa", "-e", "cpu-clock", "-F", 2000, "-o", data, "sleep", options.seconds])
-        per_s = ended(load, "the load")["operations"]["write"]["per_s"]
+        per_s = sum(kind["per_s"] for kind in ended(load, "the load")["operations"].values())
         owners = {node.process.pid: "servers" for node in cluster.nodes} | {load.pid: "load"}
         return {"per_s": per_s} | shares_of(run_to_end(["perf", "script", "-i", data, "-F", "pid,ip,sym"]), owners)
     finally:
@@ -79,7 +83,7 @@ def main():
     for name, (options.groups, shape) in SHAPES.items():
         with tempfile.TemporaryDirectory(prefix="margay-shares-") as directory:
             row = rows[name] = sample(options, Path(directory), shape)
-        print(f"{name}: {row['per_s']:,.0f} commands a second")
+        print(f"{name}: {row['per_s']:,.0f} operations a second")
         for part in row["shares"], row["functions"]:
             print("   ", ", ".join(f"{what} {share:.0%}" for what, share in part.items()), flush=True)
     keep(options, rows)

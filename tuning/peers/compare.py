@@ -1,0 +1,191 @@
+#!/usr/bin/env python3
+"""How Margay compares with etcd and Dragonboat, on the same disk in the same minutes.
+
+    cargo build --release -p margay -p loadgen
+    tuning/peers/compare.py --binaries target/release
+
+Each system gets three new nodes on loopback with its default settings, and durable writes of 256 bytes. etcd is driven
+by its own `benchmark`; it stores keys in a database, while Margay's `bench` machine only counts and hashes. Dragonboat
+is a library, so its proposers run inside its leaders (dragonboat.go): they have no connections and no sessions.
+
+The first run builds the peers in target/peers. That needs Go and its module registry, and takes some minutes.
+"""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from statistics import median
+
+HERE = Path(__file__).resolve().parent
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(HERE.parent))
+from cluster import free_port, keep, parser_of, run_to_end  # noqa: E402
+
+ETCD = "v3.6.8"
+DRAGONBOAT = "v4.0.0-20250723143628-076c7f6497dc"
+BUILT = HERE.parents[1] / "target" / "peers"
+# For each module of Go: its version, and its programs with their packages.
+SOURCES = {
+    "go.etcd.io/etcd/v3": (ETCD, {"etcd": "go.etcd.io/etcd/server/v3",
+                                  "benchmark": "go.etcd.io/etcd/v3/tools/benchmark"}),
+    "github.com/lni/dragonboat/v4": (DRAGONBOAT, {"dragonboat": "."}),
+}
+PUT = ["put", "--key-size=8", "--sequential-keys", "--val-size=256"]
+# Clients, connections, what they do, and about as many operations as etcd does in a second on two cores.
+ETCD_LOADS = {
+    "one": (1, 1, [*PUT, "--target-leader"], 500),
+    "writes": (1000, 100, [*PUT, "--target-leader"], 12_000),
+    "connections": (1000, 1000, [*PUT, "--target-leader"], 8_000),
+    "reads": (1000, 100, ["range", "key", "--consistency=l"], 15_000),
+}
+DRAGONBOAT_GROUPS = 1, 48
+PROPOSERS, IN_FLIGHT = 2048, 16
+START_SECONDS_MAX = 30
+
+
+def build():
+    """Each has a module of its own, because they need different versions of the same libraries."""
+    for module, (version, programs) in SOURCES.items():
+        place = BUILT / f"{module.split('/')[-2]}-{version}"
+        place.mkdir(parents=True, exist_ok=True)
+        (place / "go.mod").write_text(f"module peer\n\ngo 1.24\n\nrequire {module} {version}\n")
+        if "." in programs.values():
+            shutil.copy(HERE / "dragonboat.go", place)
+        for name, package in programs.items():
+            command = ["go", "build", "-mod=mod", "-buildvcs=false", "-o", BUILT / name, package]
+            if subprocess.run(command, cwd=place, stdout=sys.stderr).returncode != 0:
+                sys.exit(f"{name} cannot be built")
+
+
+@contextmanager
+def running(commands_in, **streams):
+    """Processes with a temporary directory, from which `commands_in` makes their commands."""
+    with tempfile.TemporaryDirectory(prefix="margay-peers-") as directory, ExitStack() as ends:
+        processes = []
+        for command in commands_in(Path(directory)):
+            process = subprocess.Popen(map(str, command), stderr=subprocess.DEVNULL, text=True, **streams)
+            ends.enter_context(process)
+            ends.callback(process.kill)
+            processes.append(process)
+        yield processes
+
+
+def addresses(count):
+    found = set()
+    while len(found) < count:
+        found.add(f"127.0.0.1:{free_port()}")
+    return list(found)
+
+
+def put_key(address):
+    """Waits until etcd takes the key that the reads ask for: `key`, with 256 bytes. Both are in Base64."""
+    body = json.dumps({"key": "a2V5", "value": "eHh4" * 85 + "eA=="}).encode()
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    deadline = time.monotonic() + START_SECONDS_MAX
+    while True:
+        try:
+            return opener.open(f"http://{address}/v3/kv/put", body, timeout=5).close()
+        except OSError as error:
+            if time.monotonic() > deadline:
+                sys.exit(f"etcd does not answer at {address}: {error}")
+            time.sleep(0.2)
+
+
+def etcd(seconds):
+    six = addresses(6)
+    served, linked = six[:3], six[3:]
+    members = ",".join(f"n{at}=http://{address}" for at, address in enumerate(linked))
+
+    def commands_in(directory):
+        for at in range(3):
+            client, peer = f"http://{served[at]}", f"http://{linked[at]}"
+            yield [BUILT / "etcd", "--name", f"n{at}", "--data-dir", directory / str(at), "--log-level", "warn",
+                   "--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer,
+                   "--initial-advertise-peer-urls", peer, "--initial-cluster", members]
+
+    def measured(clients, connections, what, per_s):
+        said = run_to_end([BUILT / "benchmark", *what, f"--endpoints={','.join(served)}", f"--clients={clients}",
+                           f"--conns={connections}", f"--total={per_s * seconds}"])
+        rate, p50 = re.search(r"Requests/sec:\s+([\d.]+)", said), re.search(r"\b50% in ([\d.]+) secs", said)
+        if not rate or not p50 or "Error distribution" in said:
+            sys.exit(f"etcd's benchmark failed:\n{said[-2000:]}")
+        return {"per_s": float(rate[1]), "p50_us": float(p50[1]) * 1e6}
+
+    with running(commands_in):
+        for address in served:
+            put_key(address)
+        return {name: measured(*load) for name, load in ETCD_LOADS.items()}
+
+
+def line_of(node, pattern):
+    """Dragonboat's own messages may come between those of the program."""
+    for line in node.stdout:
+        if re.fullmatch(pattern, line.strip()):
+            return line
+    sys.exit(f"a node of Dragonboat ended with {node.wait()}")
+
+
+def dragonboat(groups, seconds):
+    members = ",".join(addresses(3))
+
+    def commands_in(directory):
+        return [[BUILT / "dragonboat", "-node", node, "-addresses", members, "-data", directory / str(node),
+                 "-groups", groups, "-proposers", PROPOSERS, "-duration", f"{seconds}s"] for node in (1, 2, 3)]
+
+    with running(commands_in, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as nodes:
+        for node in nodes:
+            line_of(node, "ready")
+        for node in nodes:
+            print(file=node.stdin, flush=True)
+        return {"per_s": sum(float(line_of(node, r"\d[\d.e+]*")) for node in nodes)}
+
+
+def margay(options, shape):
+    times = ["--warmup", f"{options.seconds}s", "--duration", f"{options.seconds}s"]
+    command = [Path(options.binaries) / "loadgen", "run", "-o", "json", "--check", "--size", 256, *times]
+    operation = next(iter(json.loads(run_to_end(command + shape.split()))["operations"].values()))
+    return {"per_s": operation["per_s"], "p50_us": operation["latency_us"]["p50"]}
+
+
+def one_round(options):
+    """For each load, the numbers of the peer and those of Margay."""
+    pairs = {}
+    for name, theirs in etcd(options.seconds).items():
+        clients, connections, what, _ = ETCD_LOADS[name]
+        shape = f"--groups 1 --clients {clients} --in-flight 1 --connections {connections}"
+        pairs[name] = theirs, margay(options, shape + (" --reads 1" if "range" in what else ""))
+    for groups in DRAGONBOAT_GROUPS:
+        shape = f"--groups {groups} --clients {PROPOSERS // IN_FLIGHT} --in-flight {IN_FLIGHT}"
+        pairs[f"groups_{groups}"] = dragonboat(groups, options.seconds), margay(options, shape)
+    return pairs
+
+
+def main():
+    parser = parser_of(__doc__)
+    parser.add_argument("--rounds", type=int, default=3, help="the medians of so many count")
+    parser.add_argument("--seconds", type=int, default=3, help="of each run, roughly")
+    options = parser.parse_args()
+    if not shutil.which("go"):
+        sys.exit("Go is not installed, and the peers are built with it; see https://go.dev/doc/install")
+    build()
+    rounds = [one_round(options) for _ in range(options.rounds)]
+    rows = {}
+    for name in rounds[0]:
+        pairs, key = [it[name] for it in rounds], "p50_us" if name == "one" else "per_s"
+        row = rows[name] = {"peer": median(theirs[key] for theirs, _ in pairs),
+                            "margay": median(ours[key] for _, ours in pairs),
+                            "times": median(ours[key] / theirs[key] for theirs, ours in pairs)}
+        peer = "etcd" if name in ETCD_LOADS else "Dragonboat"
+        print(f"{name}, {key}: {peer} {row['peer']:,.0f}, Margay {row['margay']:,.0f}, {row['times']:.2f} times")
+    keep(options, {"etcd": ETCD} | rows)
+
+
+if __name__ == "__main__":
+    main()

@@ -101,8 +101,9 @@ def at_least(share):
 
 def disk(it):
     took = {row["step"]: row["seconds"] for row in it if "step" in row}
-    yield "all disks are full, and a node is killed: started again, it answers after", f"{took['restart']:.1f} s"
-    yield "there is room again: commands are taken after", f"{took['room']:.1f} s"
+    yield "all disks are full, and a follower is away: commands done, of those offered", f"{it[-1]['share']:.0%}"
+    yield "another node is killed then: started again, it answers after", f"{took['restart']:.1f} s"
+    yield "the follower returns to its full disk, and has caught up after", f"{took['back']:.1f} s"
 
 
 def growth(it):
@@ -141,6 +142,9 @@ def events(it):
 def healing(it):
     yield (f"a wiped node has {it['mib'] / 1024:.1f} GiB again, through {len(it['faults'])} cuts, kills and full "
            "disks, after", f"{it['seconds']:.0f} s")
+    if it["p99_ms"]["before"] > 10 * it["p99_ms"]["after"]:
+        yield "p99 of others meanwhile", "unknown: their load was too much before the node was wiped", "1.5", False
+        return
     yield ("p99 of others at half of their maximum meanwhile, times that when calm (medians of the seconds)",
            f"{it['times']:.2f}", "1.5", it["times"] <= 1.5)
     yield "p99 of their worst second", f"{it['worst_ms']:,.0f} ms"

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A disk that is full: what a cluster refuses, what goes on, and how it recovers.
+"""A disk that is full: what goes on, and how a cluster recovers.
 
     cargo build --release -p margay -p loadgen
     sudo tuning/full_disk.py --binaries target/release
@@ -7,11 +7,10 @@
 Each of three nodes lives on a small ext4 of its own, in a file, mounted by a loop device: this needs root. In turn
 
   1  a file takes all that is left of each disk: the log goes round in the segments that it has
-  2  a follower is killed, so that nothing of the log can be let go of: ordinary commands are refused
-  3  meanwhile: reads, health, a session, and a restart of a node on its full disk
-  4  the file is removed: the cluster recovers by itself
-  5  again until commands are refused; the follower comes back to its disk, which is full, too: the log lets go
-  6  the files are removed again
+  2  a follower is killed and stays away: the others must free what it still needs
+  3  meanwhile: reads, sessions, and a restart of a node on its full disk
+  4  the follower comes back to its disk, which is full, too, and catches up
+  5  the files are removed
 
 A writer in an open loop runs from the start to the end, and checks that every command is applied exactly once. The
 marks of every node are looked at three times a second, all along.
@@ -28,7 +27,8 @@ from pathlib import Path
 from cluster import Cluster, Node, ended, keep, parser_of, run_to_end, started_at
 
 STEP_SECONDS_MAX = 20
-REFUSING = ("soft", "hard", "reserve")
+# In this time the writer sends more than the logs can hold.
+AWAY_SECONDS = 25
 
 
 def mount(image, point, mebibytes):
@@ -89,7 +89,7 @@ class Watched(threading.Thread):
 def main():
     parser = parser_of(__doc__)
     parser.add_argument("--mebibytes", type=int, default=128, help="of each disk")
-    parser.add_argument("--seconds", type=int, default=90, help="of the writer: longer than everything else takes")
+    parser.add_argument("--seconds", type=int, default=65, help="of the writer: longer than everything else takes")
     parser.add_argument("--rate", type=int, default=100)
     parser.add_argument("--size", type=int, default=16384)
     parser.add_argument("--groups", type=int, default=1)
@@ -140,14 +140,9 @@ def experiment(options, directory, points):
              f"{sorted(watched.spaces(seen).values())}: the log goes round in what it has")
         leads = {node["address"]: node["leads"] for node in seen["nodes"]}
         away = next(node for node in cluster.nodes if leads[node.address] == 0)
-        others = [node.address for node in cluster.nodes if node is not away]
         away.stop()
         killed = time.time()
-        seen, took = watched.until("refused", lambda seen: any(
-            node["space"] in REFUSING for node in seen["nodes"]))
-        reasons = [f"M{reason['code']} {reason['text']}" for reason in seen["health"] if reason["code"] == 212]
-        tell("refused", f"{took:.1f} s after a follower was killed: {sorted(watched.spaces(seen).values())}; health: "
-             f"{reasons}", took)
+        time.sleep(AWAY_SECONDS)
         reads = cluster.run_load(["--clients", "4", "--in-flight", "4", "--reads", "1", "--rate", "200",
                                   "--warmup", "0s", "--duration", "3s"])["operations"]["read"]
         tell("reads", f"{reads['count']} of 600 answered, {reads['errors']} errors, p99 "
@@ -158,47 +153,25 @@ def experiment(options, directory, points):
         _, took = watched.until("an answer of the restarted node", lambda seen: all(
             node["state"] != "down" for node in seen["nodes"] if node["address"] == restarted.address))
         tell("restart", f"a node was killed and started again on its full disk: it answers after {took:.1f} s", took)
-        room = time.time()
-        for point in points:
-            make_room(point)
-        _, took = watched.until("free", lambda seen: all(
-            node["space"] == "free" for node in seen["nodes"] if node["address"] in others))
-        tell("room", f"the files are gone: free {took:.1f} s later", took)
-        time.sleep(3)
-        refilled = time.time()
-        for point in points:
-            fill(point)
-        _, took = watched.until("refused again", lambda seen: any(
-            node["space"] in REFUSING for node in seen["nodes"] if node["address"] in others))
-        time.sleep(3)
-        tell("again", f"refused {took:.1f} s after the disks were filled again; 3 s later "
-             f"{sorted(watched.spaces(cluster.overview()).values())}")
         away.start()
-        back = time.time()
         _, took = watched.until("free again", lambda seen: all(
-            node["space"] == "free" and node["lag_entries"] < options.rate for node in seen["nodes"]))
+            node["state"] == "ok" and node["space"] == "free" and node["lag_entries"] < options.rate
+            for node in seen["nodes"]))
         tell("back", f"the follower is back on a full disk of its own: free everywhere, and caught up, {took:.1f} s "
              "later", took)
-        time.sleep(5)
         for point in points:
             make_room(point)
         report = ended(writer, "the writer")
         start = started_at(out)
-        per_second = [(start + at, second["per_s"]) for at, second in enumerate(report["per_second"])]
-
-        def first_after(moment):
-            seconds = (at - moment for at, per_s in per_second if at >= moment and per_s > options.rate * 0.5)
-            return next(seconds, float("inf"))
-
+        per_second = [second["per_s"] for second in report["per_second"]]
+        first = int(killed - start)
+        share = sum(per_second[first:first + AWAY_SECONDS]) / (AWAY_SECONDS * options.rate)
         tell("writer", f"{report['operations']['write']['count']} done, {report['generator']['unsent_count']} never "
              f"left, {report['generator']['refused_count']} refusals; each applied once: "
-             f"{report['check']['applied_exactly_once']}, replicas agree: {report['check']['replicas_agree']}; back at "
-             f"half its rate in the second that began {first_after(room):.1f} s after there was room, and "
-             f"{first_after(back):.1f} s after the follower was back")
+             f"{report['check']['applied_exactly_once']}, replicas agree: {report['check']['replicas_agree']}; "
+             f"{share:.0%} of its rate while the follower was away")
         watched.end()
-        rows.append({"per_second": [round(per_s) for _, per_s in per_second], "killed": killed - start,
-                     "room": room - start, "refilled": refilled - start, "back": back - start,
-                     "marks": watched.marks})
+        rows.append({"per_second": per_second, "killed": killed - start, "share": share, "marks": watched.marks})
         print("marks       ", ", ".join(f"{at} s {'/'.join(marks)}" for at, marks in watched.marks), flush=True)
         return rows
     finally:

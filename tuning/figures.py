@@ -34,7 +34,7 @@ def spread(it):
     yield "1,000 clients on 1,000 groups, share of one group", f"{it['1000']:.2f}", "0.7", it["1000"] >= 0.7
     yield ("1,000 connections with one command each, share of 8 with 1,024 in all", f"{it['connections']:.2f}", "0.5",
            it["connections"] >= 0.5)
-    yield "p99.9 at half of the maximum, times p50", f"{it['tail']:.1f}", "4", it["tail"] <= 4
+    yield "p99.9 at half of the maximum, times p50", f"{it['tail']:.2f}", "4", it["tail"] <= 4
 
 
 def peers(it):
@@ -142,8 +142,8 @@ def events(it):
 def healing(it):
     yield (f"a wiped node has {it['mib'] / 1024:.1f} GiB again, through {len(it['faults'])} cuts, kills and full "
            "disks, after", f"{it['seconds']:.0f} s")
-    if it["p99_ms"]["before"] > 10 * it["p99_ms"]["after"]:
-        yield "p99 of others meanwhile", "unknown: their load was too much before the node was wiped", "1.5", False
+    if it["p99_ms_by_second"][it["wiped_at"] - 1] > 10 * it["p99_ms"]["after"]:
+        yield "p99 of others meanwhile", "unknown: their load was too much when the node was wiped", "1.5", False
         return
     yield ("p99 of others at half of their maximum meanwhile, times that when calm (medians of the seconds)",
            f"{it['times']:.2f}", "1.5", it["times"] <= 1.5)

@@ -10,7 +10,7 @@
 //!   │ Answer<Q>  Residual      │<─────────│   sessions   effect chain   log time           │
 //!   │ operations!              │ by id    │ entries in, results out; nothing else          │
 //!   └──────────────────────────┘          └────────────────────────────────────────────────┘
-//!   for both: sessions   entries   results   shared   encoding
+//!   for both: sessions   results   entries   shared   encoding
 //! ```
 //!
 //! All replicas must compute the same, so this crate is `no_std`: code that uses a clock, a thread, a socket or the

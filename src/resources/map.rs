@@ -24,24 +24,20 @@ pub use watchers::{DELETED_BYTES_MAX, Reach};
 
 use crate::key::Key;
 use crate::shared_bytes::whole;
-use alloc::borrow::ToOwned;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::error::Error;
 use core::fmt;
 use core::time::Duration;
 use margay_machine::{
-    Answer, Apply, Commit, Context, EVENT_BYTES_MAX, Machine, Residual, SessionChange, SessionId,
-    TimerKey, View, operations, shared,
+    Answer, Apply, Commit, Context, Machine, Residual, SessionChange, SessionId, TimerKey, View,
+    operations, shared,
 };
 use serde::{Deserialize, Serialize};
 use watchers::Watchers;
 
 /// Largest encoded output, in bytes: the number of an enum variant and up to two versions.
 const OUTPUT_BYTES: usize = 24;
-
-/// The most that an encoded change has besides its key and value.
-const CHANGE_OVERHEAD_BYTES: usize = 32;
 
 /// Size of an entry besides its key and value: its version, the partly filled nodes of the tree, reference counts, and
 /// the allocator's overhead. All replicas must agree on it, so it is a constant and not a measurement.
@@ -197,18 +193,11 @@ pub struct Map {
     spare: Spare,
 }
 
-/// The parts of an event, and its receivers.
+/// An event and its receivers.
 #[derive(Debug, Default)]
 struct Spare {
-    key: Vec<u8>,
-    value: Vec<u8>,
+    put: Option<Change>,
     sessions: Vec<SessionId>,
-}
-
-/// A copy of `bytes` in the memory of `spare`.
-fn copy_in(spare: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
-    bytes.clone_into(spare);
-    core::mem::take(spare)
 }
 
 operations! { Map {
@@ -311,26 +300,9 @@ impl Map {
         if spare.sessions.is_empty() {
             return;
         }
-        let change = match (
-            (EVENT_BYTES_MAX - CHANGE_OVERHEAD_BYTES).checked_sub(key.len()),
-            value,
-        ) {
-            (None, _) => Change::Untold { version },
-            (Some(_), None) => Change::Deleted {
-                key: key.to_vec(),
-                version,
-            },
-            (Some(room), Some(value)) => Change::Put {
-                key: copy_in(&mut spare.key, key),
-                version,
-                value: (value.len() <= room).then(|| copy_in(&mut spare.value, value)),
-            },
-        };
+        let change = Change::of((key, value), version, &mut spare.put);
         // It fits, and the sessions are open.
-        let _ = context.publish_to(spare.sessions.drain(..), &change);
-        if let Change::Put { key, value, .. } = change {
-            (spare.key, spare.value) = (key, value.unwrap_or_default());
-        }
+        let _ = context.publish_to(spare.sessions.iter().copied(), &change);
     }
 }
 

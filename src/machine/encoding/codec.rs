@@ -59,11 +59,13 @@ mod through_serde {
     impl Flavor for Append<'_> {
         type Output = ();
 
+        #[inline]
         fn try_extend(&mut self, data: &[u8]) -> postcard::Result<()> {
             self.0.extend_from_slice(data);
             Ok(())
         }
 
+        #[inline]
         fn try_push(&mut self, data: u8) -> postcard::Result<()> {
             self.0.push(data);
             Ok(())

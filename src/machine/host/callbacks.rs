@@ -1,7 +1,7 @@
 //! Calls the machine. All callbacks pass here: they are numbered, guarded, perhaps skipped, and their events reach the
 //! sessions when they have returned.
 
-use crate::entries::limits::{OVERFLOWS_PER_ENTRY_MAX, TIMERS_PER_ENTRY_MAX};
+use crate::entries::limits::TIMERS_PER_ENTRY_MAX;
 use crate::entries::payload::Callback;
 use crate::host::host::{Entry, Host, StopReason, Stopped};
 use crate::host::registry::AnyMachine;
@@ -10,11 +10,17 @@ use crate::interface::surroundings::Surroundings;
 use crate::interface::timers::TimerKey;
 use crate::results::code::Code;
 use crate::results::effects::{Effects, SideEffects, TimerChange};
+use crate::results::event::Event;
+use crate::results::publications::Waiting;
 use crate::shared::session_map::Slot;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use margay_types::{OperationId, SessionId};
+
+/// An event for one session is copied into the session's buffer up to this size. A larger one is worth an allocation.
+const COPIED_BYTES_MAX: usize = 1 << 10;
 
 /// Why the machine is called.
 #[derive(Clone, Copy)]
@@ -116,27 +122,33 @@ impl Host {
     /// Hands the events of a callback to their sessions.
     fn number_events(&mut self, entry: Entry, effects: &mut SideEffects) {
         let mut waiting = core::mem::take(&mut effects.publications.waiting);
-        for (session, event) in waiting.drain(..) {
-            let slot = self.sessions.find(session);
-            let slot = slot.expect("no session ends within a callback");
-            let number = self.sessions.publish(slot, event, &effects.events);
-            effects.publications.numbered.push((session, number));
-            self.bound_events(entry, slot, effects);
+        for receivers in waiting.chunk_by(|one, next| one.ordinal == next.ordinal) {
+            let bytes = &effects.events[receivers[0].payload.clone()];
+            let event = Event {
+                index: entry.index,
+                time: entry.time,
+                ordinal: receivers[0].ordinal,
+                bytes,
+            };
+            let is_shared = receivers.len() > 1 || bytes.len() > COPIED_BYTES_MAX;
+            let shared = is_shared.then(|| Arc::from(bytes));
+            for &Waiting { session, slot, .. } in receivers {
+                let number = self.sessions.publish(slot, &event, shared.as_ref());
+                effects.publications.numbered.push((session, number));
+                if !self.sessions.try_bound_events(slot, entry.time) {
+                    effects.publications.note_overflow(session);
+                }
+            }
         }
+        waiting.clear();
         effects.publications.waiting = waiting;
     }
 
     /// Lets the policy of a session decide, if its pending events are beyond their bounds.
     pub(crate) fn bound_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
-        if self.sessions.try_bound_events(slot, entry.time) {
-            return;
-        }
-        let (overflowed, session) = (
-            &mut effects.publications.overflowed,
-            self.sessions.id_at(slot),
-        );
-        if overflowed.len() < OVERFLOWS_PER_ENTRY_MAX && !overflowed.contains(&session) {
-            overflowed.push(session);
+        if !self.sessions.try_bound_events(slot, entry.time) {
+            let session = self.sessions.id_at(slot);
+            effects.publications.note_overflow(session);
             effects.is_used = true;
         }
     }

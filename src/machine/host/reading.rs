@@ -9,6 +9,7 @@ use crate::interface::context::View;
 use crate::interface::operations::{SKIP, Unfit};
 use crate::results::code::Code;
 use crate::results::event::{Awaited, Event};
+use crate::sessions::pending_events::Newest;
 use crate::sessions::session::{Session, Standing};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -275,6 +276,7 @@ impl Host {
 
     /// The pending events of a session with numbers above `number`. If the first one is not the next, those before it
     /// are lost.
+    #[inline]
     pub fn events_after(
         &self,
         session: SessionId,
@@ -285,9 +287,7 @@ impl Host {
             .find(session)
             .map(|slot| self.sessions.at(slot));
         let session = session.filter(|it| !it.is_cut_off_at(number.max(it.events_received)));
-        session
-            .into_iter()
-            .flat_map(move |it| it.events_after(number))
+        session.map_or_else(Newest::none, |it| it.events_after(number))
     }
 
     /// The events for which the answer to an applied command waits, if there are any.

@@ -13,7 +13,7 @@ use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::entries::payload::Callback;
 use crate::host::skips::Skips;
 use crate::interface::timers::{Timer, Timers};
-use crate::results::event::{Awaited, Payload, StoredEvent};
+use crate::results::event::{Awaited, Event};
 use crate::sessions::session::{CachedOutput, Session};
 use alloc::boxed::Box;
 use alloc::collections::btree_map::Entry;
@@ -28,8 +28,11 @@ use margay_types::{Index, LogTime, Overflow, SessionId};
 #[derive(Default)]
 pub(super) struct KnownEvents {
     written: BTreeSet<(Index, u64)>,
-    read: BTreeMap<(Index, u64), StoredEvent>,
+    read: BTreeMap<(Index, u64), ReadEvent>,
 }
+
+/// The log time and the bytes of an event.
+type ReadEvent = (LogTime, Arc<[u8]>);
 
 impl KnownEvents {
     pub(super) fn write(&mut self, session: &Session, sink: &mut dyn Sink) {
@@ -62,23 +65,24 @@ impl KnownEvents {
         }
         for _ in 0..count {
             let (index, ordinal) = (Index::new(bytes.u64()?), bytes.u64()?);
-            let event = match self.read.entry((index, ordinal)) {
+            let (time, payload) = match self.read.entry((index, ordinal)) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(place) => place.insert(StoredEvent {
-                    index,
-                    ordinal,
-                    time: LogTime::new(bytes.u64()?),
-                    payload: Payload::Shared(Arc::from(bytes.bytes()?)),
-                }),
+                Entry::Vacant(place) => {
+                    place.insert((LogTime::new(bytes.u64()?), Arc::from(bytes.bytes()?)))
+                }
             };
             #[cfg(feature = "mutants")]
             if mutant::is(Mutant::EventsNotRestored) {
                 continue;
             }
-            session
-                .pending
-                .get_or_insert_default()
-                .push(event.clone(), &[]);
+            let event = Event {
+                index,
+                time: *time,
+                ordinal,
+                bytes: payload,
+            };
+            let pending = session.pending.get_or_insert_default();
+            pending.push(&event, Some(payload));
         }
         Ok(())
     }

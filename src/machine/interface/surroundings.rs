@@ -4,17 +4,13 @@ use crate::encoding::codec::Encode;
 use crate::entries::limits::{EVENT_BYTES_MAX, TIMER_NS_MAX, TIMER_NS_MIN, TIMERS_MAX};
 use crate::interface::timers::{TimerKey, Timers};
 use crate::results::effects::{SideEffects, TimerChange};
-use crate::results::event::{Payload, StoredEvent};
+use crate::results::publications::Waiting;
 use crate::sessions::session_table::SessionTable;
 use alloc::boxed::Box;
-use alloc::sync::Arc;
 use core::time::Duration;
 use margay_types::{Index, LogTime, Rules, SessionId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zerocopy::IntoBytes;
-
-/// An event for one session is copied into the session's buffer up to this size. A larger one is worth an allocation.
-const COPIED_BYTES_MAX: usize = 1 << 10;
 
 /// Why an event was not published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,31 +78,24 @@ impl Surroundings<'_> {
         } = self.effects;
         events.extend_from_slice(&(encoded.len() as u64).to_le_bytes());
         publications.count += 1;
-        let event = StoredEvent {
-            index: self.index,
-            time: self.time,
-            ordinal: publications.count,
-            payload: Payload::Within(events.len()..events.len() + encoded.len()),
-        };
+        let payload = events.len()..events.len() + encoded.len();
         events.extend_from_slice(encoded);
-        let (mut published, first) = (Ok(()), publications.waiting.len());
+        let mut published = Ok(());
         for session in sessions {
-            if self.sessions.find(session).is_some() {
-                events.extend_from_slice(&session.number().to_le_bytes());
-                publications.waiting.push((session, event.clone()));
-            } else {
+            let Some(slot) = self.sessions.find(session) else {
                 publications.missed = Some(session);
                 published = Err(PublishError::NotOpen(session));
-            }
+                continue;
+            };
+            events.extend_from_slice(&session.number().to_le_bytes());
+            publications.waiting.push(Waiting {
+                session,
+                slot,
+                ordinal: publications.count,
+                payload: payload.clone(),
+            });
         }
         events.extend_from_slice(&[0; 8]);
-        let receivers = &mut publications.waiting[first..];
-        if receivers.len() > 1 || encoded.len() > COPIED_BYTES_MAX {
-            let shared = Payload::Shared(Arc::from(&encoded[..]));
-            for (_, event) in receivers {
-                event.payload = shared.clone();
-            }
-        }
         published
     }
 

@@ -3,15 +3,29 @@
 //! A callback may walk through the sessions while it publishes. So its events wait here, and reach the sessions when it
 //! has returned.
 
-use crate::results::event::StoredEvent;
+use crate::entries::limits::OVERFLOWS_PER_ENTRY_MAX;
+use crate::shared::session_map::Slot;
 use alloc::vec::Vec;
+use core::ops::Range;
 use margay_types::SessionId;
+
+/// An event on its way to one session.
+#[derive(Clone, Debug)]
+pub(crate) struct Waiting {
+    pub(crate) session: SessionId,
+    /// It stays valid, because no session opens or ends within a callback.
+    pub(crate) slot: Slot,
+    /// The call of `publish` at this entry.
+    pub(crate) ordinal: u64,
+    /// Where its bytes are in the list of events that the chain hashes.
+    pub(crate) payload: Range<usize>,
+}
 
 /// The events of the entry that is being applied.
 #[derive(Debug, Default)]
 pub(crate) struct Publications {
-    /// Events of the present callback. Their buffer is the list of events that the chain hashes.
-    pub(crate) waiting: Vec<(SessionId, StoredEvent)>,
+    /// Events of the present callback.
+    pub(crate) waiting: Vec<Waiting>,
     /// Calls of `publish` at this entry.
     pub(crate) count: u64,
     /// Each event that has reached a session: the session, and the event's number there.
@@ -30,6 +44,14 @@ impl Publications {
             numbered: Vec::new(),
             overflowed: Vec::new(),
             missed: None,
+        }
+    }
+
+    /// A session cannot keep up. If this entry ends too many already, a later one ends it.
+    #[cold]
+    pub(crate) fn note_overflow(&mut self, session: SessionId) {
+        if self.overflowed.len() < OVERFLOWS_PER_ENTRY_MAX && !self.overflowed.contains(&session) {
+            self.overflowed.push(session);
         }
     }
 

@@ -15,8 +15,8 @@
 
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
 use crate::results::code::Code;
-use crate::results::event::{Awaited, Event};
-use crate::sessions::pending_events::PendingEvents;
+use crate::results::event::Awaited;
+use crate::sessions::pending_events::{Newest, PendingEvents};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -267,18 +267,16 @@ impl Session {
 
     /// Is the event behind `number` lost, although the session would rather end than lose one?
     pub(crate) fn is_cut_off_at(&self, number: u64) -> bool {
-        let is_lost = |(next, _)| next > number + 1;
-        self.overflow == Overflow::EndSession
-            && self.events_after(number).next().is_some_and(is_lost)
+        let kept = self.pending.as_ref().map_or(0, |it| it.len() as u64);
+        self.overflow == Overflow::EndSession && kept > 0 && number < self.event_counter - kept
     }
 
     /// Its pending events with numbers above `number`.
-    pub(crate) fn events_after(&self, number: u64) -> impl Iterator<Item = (u64, Event<'_>)> {
-        self.pending.iter().flat_map(move |pending| {
-            let wanted = usize::try_from(self.event_counter.saturating_sub(number));
-            let count = wanted.unwrap_or(usize::MAX).min(pending.len());
-            (self.event_counter - count as u64 + 1..).zip(pending.newest(count))
-        })
+    #[inline]
+    pub(crate) fn events_after(&self, number: u64) -> Newest<'_> {
+        let count = self.event_counter.saturating_sub(number);
+        let pending = self.pending.as_ref();
+        pending.map_or_else(Newest::none, |it| it.newest(count, self.event_counter))
     }
 
     /// Drops the outputs below `below`, and says how many bytes that freed.

@@ -21,11 +21,12 @@ use crate::entries::limits::{
 };
 use crate::entries::payload::{Open, Refresh};
 use crate::results::code::Code;
-use crate::results::event::StoredEvent;
+use crate::results::event::Event;
 use crate::sessions::pending_events::Bounds;
 use crate::sessions::session::{CachedOutput, Session};
 use crate::shared;
 use crate::shared::session_map::{SessionMap, Slot};
+use alloc::sync::Arc;
 use margay_types::Overflow;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
@@ -129,6 +130,7 @@ impl SessionTable {
     }
 
     /// Finds an open session. The slot holds until a session opens or ends.
+    #[inline]
     pub(crate) fn find(&self, id: SessionId) -> Option<Slot> {
         match self.last_heard {
             Some((last, slot)) if last == id => Some(slot),
@@ -284,27 +286,31 @@ impl SessionTable {
         self.free(freed);
     }
 
-    /// Gives a session its next event, and returns the event's number. `from` is the buffer of its present holder.
-    pub(crate) fn publish(&mut self, slot: Slot, event: StoredEvent, from: &[u8]) -> u64 {
+    /// Gives a session its next event, and returns the event's number. Its bytes are copied unless they are shared.
+    #[inline]
+    pub(crate) fn publish(&mut self, slot: Slot, event: &Event, shared: Option<&Arc<[u8]>>) -> u64 {
         let session = self.open.at_mut(slot);
-        self.event_bytes -= session.event_bytes();
-        session.pending.get_or_insert_default().push(event, from);
-        self.event_bytes += session.event_bytes();
+        self.event_bytes += session.pending.get_or_insert_default().push(event, shared);
         session.event_counter += 1;
         session.event_counter
     }
 
     /// Brings the pending events of a session within their bounds. Returns `false` if the session must end.
+    #[inline]
     pub(crate) fn try_bound_events(&mut self, slot: Slot, now: LogTime) -> bool {
         let session = self.at(slot);
+        let Some(pending) = &session.pending else {
+            return true;
+        };
         let bounds = self.bounds_of(session, now);
-        if !session
-            .pending
-            .as_ref()
-            .is_some_and(|it| it.is_beyond(bounds))
-        {
-            return !session.is_cut_off_at(session.events_received);
+        match pending.is_beyond(bounds) {
+            true => self.try_lose_events(slot, bounds),
+            false => !session.is_cut_off_at(session.events_received),
         }
+    }
+
+    #[cold]
+    fn try_lose_events(&mut self, slot: Slot, bounds: Bounds) -> bool {
         let session = self.open.at_mut(slot);
         let pending = session
             .pending

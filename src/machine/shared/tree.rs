@@ -162,7 +162,12 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         }
     }
 
+    #[inline]
     pub(crate) fn iter(&self) -> Iter<'_, K, V> {
+        if let Node::Leaf(entries) = &*self.root {
+            let (entries, above) = (entries.iter(), Vec::new());
+            return Iter { entries, above };
+        }
         let mut iter = Iter {
             entries: [].iter(),
             above: Vec::new(),

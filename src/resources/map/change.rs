@@ -1,8 +1,13 @@
 //! The event of a map.
 
 use crate::shared_bytes::{whole, whole_or_none};
+use alloc::borrow::{Cow, ToOwned};
 use alloc::vec::Vec;
+use margay_machine::EVENT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
+
+/// The most that an encoded change has besides its key and value.
+const OVERHEAD_BYTES: usize = 32;
 
 /// A change of a key that a session watches. A session gets each change once, however many of its watches cover it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,5 +45,42 @@ impl Change {
         let (Self::Put { version, .. } | Self::Deleted { version, .. } | Self::Untold { version }) =
             self;
         *version
+    }
+
+    /// The change of a key to this value, or to none. A put uses the memory of `last_put` again.
+    pub(super) fn of<'a>(
+        (new_key, new_value): (&[u8], Option<&[u8]>),
+        new_version: u64,
+        last_put: &'a mut Option<Self>,
+    ) -> Cow<'a, Self> {
+        let Some(room) = (EVENT_BYTES_MAX - OVERHEAD_BYTES).checked_sub(new_key.len()) else {
+            return Cow::Owned(Self::Untold {
+                version: new_version,
+            });
+        };
+        let Some(new_value) = new_value else {
+            let (key, version) = (new_key.to_vec(), new_version);
+            return Cow::Owned(Self::Deleted { key, version });
+        };
+        let put = last_put.get_or_insert_with(|| Self::Put {
+            key: Vec::new(),
+            version: 0,
+            value: None,
+        });
+        let Self::Put {
+            key,
+            version,
+            value,
+        } = put
+        else {
+            unreachable!("only puts are kept");
+        };
+        new_key.clone_into(key);
+        *version = new_version;
+        match new_value.len() <= room {
+            true => new_value.clone_into(value.get_or_insert_default()),
+            false => *value = None,
+        }
+        Cow::Borrowed(put)
     }
 }

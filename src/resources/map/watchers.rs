@@ -124,17 +124,19 @@ impl Watchers {
             return;
         }
         for (&length, _) in self.lengths.range(..=key.len()) {
-            let watches = self
-                .by_key
-                .get(Key::of(&key[..length]))
-                .into_iter()
-                .flat_map(shared::Map::iter);
-            let covering =
-                watches.filter(|((_, reach), ())| *reach == Reach::Prefix || length == key.len());
-            found.extend(covering.map(|((session, _), ())| SessionId::new(*session)));
+            let Some(watches) = self.by_key.get(Key::of(&key[..length])) else {
+                continue;
+            };
+            for (&(session, reach), ()) in watches.iter() {
+                if reach == Reach::Prefix || length == key.len() {
+                    found.push(SessionId::new(session));
+                }
+            }
         }
-        found.sort_unstable();
-        found.dedup();
+        if found.len() > 1 {
+            found.sort_unstable();
+            found.dedup();
+        }
     }
 
     pub(super) fn note_deleted(&mut self, key: &[u8], version: u64) {

@@ -12,7 +12,7 @@ use super::Protocol;
 use crate::protocol::completion::{Completion, Outcome};
 use crate::protocol::keys::{ConnectionId, SessionKey};
 use crate::protocol::number::{Kind, Number};
-use crate::protocol::state::inbox::HeldEvent;
+use crate::protocol::state::inbox::{HeldEvent, copy_in};
 use crate::protocol::state::sequencer::Due;
 use crate::protocol::state::session::{Binding, Session};
 #[cfg(feature = "mutants")]
@@ -118,11 +118,13 @@ impl Protocol {
         }
         session.events_received = event.number;
         session.seen = session.seen.max(event.index);
-        self.receivers.push(key);
+        if self.receivers.last() != Some(&key) {
+            self.receivers.push(key);
+        }
         session.inbox.push(HeldEvent {
             number: event.number,
             index: event.index,
-            payload: event.payload.to_vec(),
+            payload: copy_in(&mut self.spare_payload, event.payload),
             before: session.sequencer.next(),
         });
         self.complete_due(key);
@@ -156,6 +158,7 @@ impl Protocol {
                 Next::Event => {
                     let event = session.inbox.pop().expect("it is next");
                     completions.push_event(key, event.number, event.index, &event.payload);
+                    self.spare_payload = event.payload;
                 }
             }
         }

@@ -111,6 +111,8 @@ pub struct Protocol {
     completions: Completions,
     /// Sessions that have received events, and not acknowledged them yet.
     receivers: Vec<SessionKey>,
+    /// Memory of an event that was passed on, for the next one that arrives.
+    spare_payload: Vec<u8>,
     /// Commands of level `Linearizable` whose events were not received by all.
     unreceived: BTreeSet<(SessionKey, SequenceNumber)>,
     /// Number of answers that refused a command.
@@ -159,6 +161,7 @@ impl Protocol {
             unsent: VecDeque::new(),
             completions: Completions::default(),
             receivers: Vec::new(),
+            spare_payload: Vec::new(),
             unreceived: BTreeSet::new(),
             refused_count: 0,
             last_failure: None,

@@ -11,6 +11,18 @@ const HELD_BYTES_MAX: usize = 16 << 20;
 /// What an event counts in addition to its payload.
 const OVERHEAD_BYTES: usize = 64;
 
+/// Memory that a payload may leave unused.
+const UNUSED_BYTES_MAX: usize = 16;
+
+/// A copy of a payload. It takes the memory of `spare` if that is about as large, so the bound of an inbox still holds.
+pub(crate) fn copy_in(spare: &mut Vec<u8>, payload: &[u8]) -> Vec<u8> {
+    if !(payload.len()..=payload.len() + UNUSED_BYTES_MAX).contains(&spare.capacity()) {
+        return payload.to_vec();
+    }
+    payload.clone_into(spare);
+    std::mem::take(spare)
+}
+
 /// An event that has arrived.
 #[derive(Debug)]
 pub(crate) struct HeldEvent {
@@ -64,6 +76,14 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_small_event_does_not_hold_the_memory_of_a_large_one() {
+        let mut spare = vec![1; 1_000];
+        assert_eq!(copy_in(&mut spare, &[2]).capacity(), 1);
+        let copy = copy_in(&mut spare, &[3; 990]);
+        assert_eq!((copy.capacity(), &copy[..]), (1_000, &[3; 990][..]));
+    }
 
     #[test]
     fn events_behind_a_slow_command_are_bounded() {

@@ -1,8 +1,11 @@
 //! What operators are told while nodes come and go: health, nodes, groups.
 
-use crate::harness::{Cluster, Load, Shape, eventually, margay, text};
+use crate::harness::{Cluster, Load, Shape, eventually, margay, pass, text};
+use margay_machine::Machine;
+use margay_resources::map::Map;
 use serde_json::Value;
 use std::process::Output;
+use std::time::Duration;
 
 fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
     let printed = cluster.succeeds(&[arguments, &["-o", "json"]].concat());
@@ -16,6 +19,9 @@ fn printed(output: &Output) -> String {
 #[test]
 fn a_healthy_cluster_says_so_and_each_verb_shows_it() {
     let cluster = Cluster::with_groups(2);
+    for group in cluster.groups() {
+        cluster.demand_agreement(group);
+    }
     let healthy = cluster.succeeds(&["health", "--wait"]);
     assert_eq!(healthy.trim_end(), "HEALTHY  3 nodes, 3 groups");
     let nodes = json(&cluster, &["node", "list"]);
@@ -34,6 +40,23 @@ fn a_healthy_cluster_says_so_and_each_verb_shows_it() {
         .collect();
     assert_eq!(numbers, [1, 2]);
     assert_eq!(groups["groups"][0]["voters_present"], 3);
+    cluster.finish();
+}
+
+/// The first version of `map` would have no watches.
+#[test]
+fn a_node_that_pauses_does_not_give_a_new_keyspace_the_first_version() {
+    let cluster = Cluster::with_groups(1);
+    cluster.nodes[2].freeze();
+    let created = std::thread::scope(|scope| {
+        let node = &cluster.nodes[2];
+        scope.spawn(move || {
+            pass(Duration::from_secs(2));
+            node.thaw();
+        });
+        json(&cluster, &["keyspace", "create", "kv", "--machine", "map"])
+    });
+    assert_eq!(created["keyspace"]["machine_version"], Map::VERSION);
     cluster.finish();
 }
 

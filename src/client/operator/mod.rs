@@ -107,24 +107,33 @@ pub fn keyspace_list(
 /// the cluster's own choice, if groups with the machine exist, or a node does not say what it has.
 #[must_use]
 pub fn version_of_all(endpoints: &[String], machine: &str, timeout: Duration) -> u32 {
-    let deadline = Deadline::after(timeout.min(VERSIONS_TIMEOUT));
-    let Ok(map) = ask_cluster(endpoints, &MapRequest, deadline) else {
-        return 1;
-    };
-    let offered = map.nodes.iter().map(|node| {
-        let told = ask(&node.address, &UpgradeRequest::default(), deadline).ok()?;
-        if told.rules_in_force == Rules::FIRST {
-            return None;
-        }
-        let offer = told.machines.into_iter().find(|it| it.name == machine)?;
-        offer.in_force.is_none().then_some(offer.newest)
-    });
-    let versions: Option<Vec<u32>> = offered.collect();
-    versions.and_then(|it| it.into_iter().min()).unwrap_or(1)
+    let patience = timeout.min(VERSIONS_TIMEOUT_MIN).max(timeout / 4);
+    try_version_of_all(endpoints, machine, Deadline::after(patience)).unwrap_or(1)
 }
 
-/// How long the nodes have to say which versions they have.
-const VERSIONS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The nodes have a quarter of the timeout to say which versions they have, and at least this long.
+const VERSIONS_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// The same as [`version_of_all`], for a caller that can ask again.
+///
+/// # Errors
+/// A node did not say what it has. Nothing is changed.
+pub fn try_version_of_all(
+    endpoints: &[String],
+    machine: &str,
+    deadline: Deadline,
+) -> Result<u32, OperatorError> {
+    let mut versions = Vec::new();
+    for node in ask_cluster(endpoints, &MapRequest, deadline)?.nodes {
+        let told = ask(&node.address, &UpgradeRequest::default(), deadline)?;
+        let offer = told.machines.iter().find(|it| it.name == machine);
+        match offer.filter(|it| it.in_force.is_none() && told.rules_in_force != Rules::FIRST) {
+            Some(offer) => versions.push(offer.newest),
+            None => return Ok(1),
+        }
+    }
+    Ok(versions.into_iter().min().unwrap_or(1))
+}
 
 /// Creates a keyspace, at the leader of group 0.
 ///

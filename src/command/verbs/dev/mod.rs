@@ -21,7 +21,7 @@ use crate::command::terminal::{Console, Globals, Outcome, columns, counted, shel
 use crate::runtime::Signals;
 use clap::Args;
 use folder::{DevFolder, DevPlace, Temporary, Wish};
-use margay_client::operator::{Deadline, PAUSE, ask, keyspace_create, version_of_all};
+use margay_client::operator::{Deadline, PAUSE, ask, keyspace_create, try_version_of_all};
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, NodeInfoRequest};
 use margay_wire::genesis::NODES_MAX;
 use nodes::{DevNode, DevNodes};
@@ -217,8 +217,7 @@ impl Start<'_> {
                 Ok(done) => return Ok(done),
                 Err(failure) => failure,
             };
-            let may_pass = matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown);
-            if !may_pass || self.deadline.left().is_none() {
+            if !may_pass(&failure) || self.deadline.left().is_none() {
                 return Err(Halt::Failed(failure));
             }
         }
@@ -243,24 +242,33 @@ impl ReportNode {
     }
 }
 
+/// Whether another attempt may succeed.
+fn may_pass(failure: &Failure) -> bool {
+    matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown)
+}
+
 /// Creates a keyspace; `None` when the binary lacks its machine.
 fn create_keyspace(
     endpoints: &[String],
     (name, machine, groups): (&'static str, &str, u32),
     attempt: Deadline,
 ) -> Result<Option<&'static str>, Failure> {
-    let time = attempt.left().unwrap_or_default();
+    let failed = |error| operator_failure(error, Named::WithEndpoints);
+    // The first version would lack commands that the printed lines use, so a slow node is asked again.
+    let machine_version = match try_version_of_all(endpoints, machine, attempt).map_err(failed) {
+        Err(failure) if may_pass(&failure) => return Err(failure),
+        version => version.unwrap_or(1),
+    };
     let request = KeyspaceCreate {
         name: name.to_owned(),
         machine: machine.to_owned(),
-        machine_version: version_of_all(endpoints, machine, time),
+        machine_version,
         options: Vec::new(),
         groups,
         replicas: 0,
     };
     let time = attempt.left().unwrap_or_default();
-    let answer = keyspace_create(endpoints, &request, time)
-        .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+    let answer = keyspace_create(endpoints, &request, time).map_err(failed)?;
     match answer {
         KeyspaceCreated::Created(_) | KeyspaceCreated::Existed(_) => Ok(Some(name)),
         KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine) => Ok(None),

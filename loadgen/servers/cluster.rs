@@ -245,7 +245,7 @@ impl Cluster {
 /// The groups of the keyspace. Creates the keyspace if it does not exist.
 fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
     let what = "find the keyspace";
-    let list = operator::keyspace_list(endpoints, ASK_TIME)
+    let list = operator::keyspace_list(endpoints, ASK_TIME * 4)
         .map_err(|error| Failure::of_operator(what, &error))?;
     let known = list
         .keyspaces
@@ -303,7 +303,7 @@ fn refusal_text(refusal: &KeyspaceRefusal) -> String {
 }
 
 fn ask_map(endpoints: &[String]) -> Result<Map, Failure> {
-    operator::map(endpoints, ASK_TIME)
+    operator::map(endpoints, ASK_TIME * 4)
         .map_err(|error| Failure::of_operator("reach the cluster", &error))
 }
 

@@ -393,8 +393,16 @@ impl margay_machine::Answer<Get> for Counter {
     }
 }
 
-/// An address on which nothing listens: the port was bound and released.
+/// An address on which nothing listens: the port stays bound, so the kernel gives it to nobody else.
 pub(crate) fn dead_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("an address").to_string()
+    use rustix::net;
+    use std::net::SocketAddr;
+    let (family, flags) = (net::AddressFamily::INET, net::SocketFlags::CLOEXEC);
+    let socket = net::socket_with(family, net::SocketType::STREAM, flags, None).expect("a socket");
+    net::bind(&socket, &SocketAddr::from(([127, 0, 0, 1], 0))).expect("any free port");
+    let address = net::getsockname(&socket).expect("it is bound");
+    std::mem::forget(socket);
+    SocketAddr::try_from(address)
+        .expect("it is of the internet")
+        .to_string()
 }

@@ -51,8 +51,12 @@ mod tests {
             fs::create_dir(directory).expect("it is new");
         }
         let owner = own(&alive).expect("it is new");
-        drop(own(&ended).expect("it is new"));
-        drop(own(&other).expect("it is new"));
+        for directory in [&ended, &other] {
+            // Closing is not enough: a child that another test is starting may have a copy of the file.
+            own(directory)
+                .and_then(|it| it.unlock())
+                .expect("it is new");
+        }
         remove_left_over(parent.path(), "run-");
         assert!(alive.exists() && strange.exists() && other.exists() && !ended.exists());
         drop(owner);

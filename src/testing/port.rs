@@ -4,9 +4,10 @@
 //! run leaves nothing behind, and two runs can never hold the same one. A claimed port is then probed, because
 //! strangers do not know of claims.
 
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::io;
-use std::net::TcpListener;
+use std::net::SocketAddr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr as Name, UnixListener};
 
@@ -49,12 +50,25 @@ impl Port {
     fn claim(number: u16) -> io::Result<Self> {
         let name = Name::from_abstract_name(format!("margay-port-{number}"))?;
         let claim = UnixListener::bind_addr(&name)?;
-        drop(TcpListener::bind(("127.0.0.1", number))?);
+        probe(number)?;
         Ok(Self {
             number,
             _claim: claim,
         })
     }
+}
+
+/// Fails if somebody listens at this port. It does not listen itself: a child that another thread is starting has
+/// copies of all sockets for a moment, and a copy that listens would keep the node from its port.
+fn probe(number: u16) -> io::Result<()> {
+    let socket = socket_with(
+        AddressFamily::INET,
+        SocketType::STREAM,
+        SocketFlags::CLOEXEC,
+        None,
+    )?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    Ok(bind(&socket, &SocketAddr::from(([127, 0, 0, 1], number)))?)
 }
 
 /// The first of so many ports.
@@ -76,6 +90,18 @@ mod tests {
         assert!(numbers.iter().all(|it| (PORT_MIN..PORT_END).contains(it)));
         assert!(Port::claim(numbers[1]).is_err());
         drop(row);
-        assert!(Port::claim(numbers[1]).is_ok());
+        // A child that another test is starting may still have a copy of the claim.
+        assert!((0..6_000).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+            Port::claim(numbers[1]).is_ok()
+        }));
+    }
+
+    #[test]
+    fn a_port_at_which_a_stranger_listens_is_not_free() {
+        let stranger = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let number = stranger.local_addr().expect("it is bound").port();
+        let error = Port::claim(number).expect_err("it is taken");
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
     }
 }

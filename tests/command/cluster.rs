@@ -1,14 +1,19 @@
 //! What is said when the other side is not there, or is not Margay.
 
 use super::margay;
+use rustix::net;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::thread;
 
-/// A port that nobody listens on: it was free a moment ago, and the kernel gives it to nobody else soon.
+/// A port that nobody listens on: it stays bound, so the kernel gives it to nobody else.
 fn closed_port() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("any free port");
-    listener.local_addr().expect("it listens")
+    let (family, flags) = (net::AddressFamily::INET, net::SocketFlags::CLOEXEC);
+    let socket = net::socket_with(family, net::SocketType::STREAM, flags, None).expect("a socket");
+    net::bind(&socket, &SocketAddr::from(([127, 0, 0, 1], 0))).expect("any free port");
+    let address = net::getsockname(&socket).expect("it is bound");
+    std::mem::forget(socket);
+    SocketAddr::try_from(address).expect("it is of the internet")
 }
 
 /// Somebody who answers the first connection with `bytes` and hangs up.

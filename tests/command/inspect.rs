@@ -232,7 +232,8 @@ fn a_directory_in_use_is_refused_and_the_lock_stays_where_it_is() {
     for verb in VERBS {
         inspect(verb, &data).fails_with(20, &["M110", &own, "margay status"]);
     }
-    drop(lock);
+    // Closing is not enough: a child that another test is starting may have a copy of the file.
+    lock.unlock().expect("it is ours");
     for verb in VERBS {
         inspect(verb, &data).succeeds();
     }

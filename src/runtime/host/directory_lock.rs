@@ -245,7 +245,13 @@ mod tests {
             Some(own)
         );
         drop(held);
-        assert_eq!(DirectoryLock::holder_of(directory.path()).unwrap(), None);
+        // A child that another test is starting may still have a copy of the file.
+        assert!((0..2_000).any(|_| {
+            thread::sleep(LOCK_PAUSE);
+            DirectoryLock::holder_of(directory.path())
+                .unwrap()
+                .is_none()
+        }));
         DirectoryLock::acquire(directory.path()).unwrap();
     }
 

@@ -81,7 +81,7 @@ fn nobody_listening_is_not_reached() {
     let error = Client::connect(std::slice::from_ref(&address), Options::default(), short).err();
     let conclusion = error.as_ref().map(ClientError::conclusion);
     assert_eq!(conclusion, Some(Conclusion::NotApplied), "{error:?}");
-    let error = operator::node_info(&address, short).expect_err("nobody listens");
+    let error = operator::node_info(&address, TIMEOUT).expect_err("nobody listens");
     assert!(
         matches!(error, OperatorError::NotReached { .. }),
         "{error:?}"

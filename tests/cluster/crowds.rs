@@ -154,7 +154,7 @@ fn ten_thousand_sessions_that_come_back_at_once_are_all_served() {
     let cluster = Cluster::with_groups_on(1, &[1]);
     let group = cluster.groups()[0];
     let leader = &cluster.nodes[cluster.leader(group)];
-    let mut crowd: Vec<Member> = Vec::new();
+    let mut opening = Vec::new();
     for member in 0..CROWD {
         let mut socket = connect(leader);
         say_hello(&mut socket);
@@ -173,16 +173,18 @@ fn ten_thousand_sessions_that_come_back_at_once_are_all_served() {
             clients.push(client);
         }
         socket.write_all(&requests).expect("it reads");
-        let mut member = Member {
+        let member = Member {
             socket,
             splitter: Splitter::default(),
             sessions: Vec::new(),
         };
-        let opened = member.take_answers();
-        member.sessions = clients.into_iter().zip(opened).collect();
-        crowd.push(member);
+        opening.push((member, clients));
     }
-    let sessions: Vec<_> = crowd.into_iter().map(|member| member.sessions).collect();
+    // All open together. One after the other, the first would expire on a slow disk.
+    let sessions: Vec<Vec<_>> = opening
+        .into_iter()
+        .map(|(mut member, clients)| clients.into_iter().zip(member.take_answers()).collect())
+        .collect();
     let begin = now();
     let mut crowd: Vec<Member> = Vec::new();
     for sessions in sessions {

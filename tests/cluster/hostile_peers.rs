@@ -224,11 +224,11 @@ fn a_node_whose_replica_of_group_0_is_outvoted_ends_with_24() {
         chain: [7; 16],
         says: ChainSays::NotYours,
     };
-    let (mut socket, answer) = say(to, &dialing_hello(from, to).encode());
+    // With the hello, because the true peer soon takes its place again.
+    let mut said = dialing_hello(from, to).encode().to_vec();
+    write_chains(&mut said, &[word]);
+    let (_socket, answer) = say(to, &said);
     assert_eq!(answer.refusal, None, "it has the right names");
-    let mut frame = Vec::new();
-    write_chains(&mut frame, &[word]);
-    socket.write_all(&frame).expect("it reads");
     let outvoted = &mut cluster.nodes[2];
     let ended = outvoted.wait();
     assert_eq!(ended.code(), Some(24), "{}", outvoted.printed());

@@ -111,6 +111,8 @@ fn written() -> (Cluster, GroupId) {
     let mut load = Load::start(&cluster, Shape::default());
     load.advance(200);
     load.finish();
+    cluster.demand_agreement(GroupId::SYSTEM);
+    cluster.demand_agreement(group);
     (cluster, group)
 }
 
@@ -137,6 +139,7 @@ fn what_stopped_nodes_wrote_is_shown_and_nothing_of_it_changes() {
     load.finish();
     let data = cluster.nodes[0].data().to_owned();
     cluster.nodes[0].kill();
+    cluster.nodes[0].settle();
     let before = everything(&data);
     for verb in VERBS {
         assert!(inspect(verb, &data, &[]).status.success(), "{verb}");
@@ -162,10 +165,21 @@ fn demand_log_in_order(data: &Path, group: GroupId) {
     let sequences: Vec<u64> = batches.iter().map(|it| number(&it["batch"])).collect();
     assert!(sequences.windows(2).all(|pair| pair[0] < pair[1]));
     assert!(batches.iter().all(|it| it["state"] != "damaged"));
-    let commands: Vec<u64> = records(&batches, group, "command")
-        .map(|(_, record)| number(&record["index"]))
-        .collect();
-    assert!(commands.is_sorted(), "{commands:?}");
+    let mut commands: Vec<u64> = Vec::new();
+    let all = batches
+        .iter()
+        .flat_map(|batch| list(&batch["records"]).iter());
+    for record in all.filter(|it| it["group"] == group.number()) {
+        match record["kind"].as_str() {
+            Some("command") => commands.push(number(&record["index"])),
+            Some("truncation") => commands.retain(|it| *it < number(&record["index"])),
+            _ => {}
+        }
+    }
+    assert!(
+        commands.is_sorted_by(|one, next| one < next),
+        "{commands:?}"
+    );
     assert!(
         records(&batches, group, "checkpoint_pointer")
             .next()

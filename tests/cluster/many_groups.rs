@@ -73,18 +73,29 @@ fn demand_growth(before: &View, after: &View, most: u32) {
     );
 }
 
+/// A new cluster in which every node leads its share. By the homes of the groups that is a third each. But a busy
+/// machine may miss many, and one pause of a node costs it all, so there are three attempts.
+fn evenly_led() -> (Cluster, View) {
+    let mut missed = Vec::new();
+    while missed.len() < 3 {
+        let cluster = Cluster::blank(3);
+        let nodes = cluster.endpoints().join(",");
+        cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &nodes]);
+        let groups = GROUPS.to_string();
+        let machine = ["--machine", "map", "--groups", &groups];
+        cluster.succeeds(&[&["keyspace", "create", "many"][..], &machine].concat());
+        let created = all_led(&cluster, "created");
+        if created.leads.iter().all(|count| *count >= GROUPS / 8) {
+            return (cluster, created);
+        }
+        missed.push(created.leads);
+    }
+    panic!("the nodes led {missed:?}");
+}
+
 #[test]
 fn a_thousand_groups_survive_the_restart_of_one_node_and_of_all() {
-    let mut cluster = Cluster::blank(3);
-    let nodes = cluster.endpoints().join(",");
-    cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &nodes]);
-    let groups = GROUPS.to_string();
-    let machine = ["--machine", "map", "--groups", &groups];
-    cluster.succeeds(&[&["keyspace", "create", "many"][..], &machine].concat());
-    let created = all_led(&cluster, "created");
-    // By the homes of the groups it is a third each; a machine that is busy with other tests may miss many.
-    let least = created.leads.iter().min().copied().unwrap_or(0);
-    assert!(least >= GROUPS / 8, "{:?}", created.leads);
+    let (mut cluster, created) = evenly_led();
 
     cluster.nodes[1].kill();
     cluster.nodes[1].start();

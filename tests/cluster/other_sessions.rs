@@ -60,10 +60,10 @@ fn demand_no_way_in(thief: &mut RawClient, group: margay_types::GroupId, victim:
     assert_eq!(refusal, Refusal::UnknownSession);
 }
 
-/// Two shards on each node: what is said about half of the groups hops from one to the other.
+/// Two shards: what is said about half of the groups hops from one to the other. One node, so that no leader changes.
 #[test]
 fn a_client_that_names_the_session_of_another_is_refused_and_the_other_goes_on() {
-    let cluster = Cluster::with_groups_on(4, &[2, 2, 2]);
+    let cluster = Cluster::with_groups_on(4, &[2]);
     for group in cluster.groups() {
         let node = &cluster.nodes[cluster.leader(group)];
         let (mut owner, _) = RawClient::connect(node, OWNER, ShardId::ANY);

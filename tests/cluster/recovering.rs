@@ -1,6 +1,7 @@
 //! More than half of the nodes are lost, and an operator lets the groups continue.
 
 use crate::harness::{Cluster, Load, Shape, Verb, eventually};
+use margay_types::GroupId;
 
 /// Look at the refusals: nothing may be given up by mistake.
 #[test]
@@ -12,6 +13,7 @@ fn one_of_three_nodes_carries_on_alone_and_the_others_come_back_blank() {
     cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
     let mut watch = Verb::start(&cluster, &["kv", "watch", "kv", "key"]);
     watch.says("watching");
+    cluster.demand_agreement(GroupId::new(3));
     let numbers: Vec<String> = cluster
         .nodes
         .iter()

@@ -50,21 +50,19 @@ fn nodes_with_different_numbers_of_shards_serve_through_kills_and_clients_do_not
     cluster.finish();
 }
 
+/// Each cluster has one node, so that no leader changes.
 #[test]
 fn a_connection_that_names_no_shard_reaches_all_groups_by_one_hop() {
-    let cluster = Cluster::with_groups_on(GROUPS, &SHARDS);
-    let groups = cluster.groups();
-    for (place, node) in cluster.nodes.iter().enumerate() {
-        let led = groups
-            .iter()
-            .filter(|group| cluster.leader(**group) == place);
+    for count in [2, 3] {
+        let cluster = Cluster::with_groups_on(GROUPS, &[count as usize]);
+        let (node, groups) = (&cluster.nodes[0], cluster.groups());
         let (mut client, hello) = RawClient::connect(node, CLIENT, ShardId::ANY);
         assert_eq!(
             hello.from_shard,
             ShardId::FIRST,
             "the well-known port is its"
         );
-        let sessions: Vec<Attached> = led.map(|group| client.open(*group)).collect();
+        let sessions: Vec<Attached> = groups.iter().map(|group| client.open(*group)).collect();
         for sequence in 1..=3 {
             for session in &sessions {
                 client.append(session, sequence);
@@ -75,16 +73,13 @@ fn a_connection_that_names_no_shard_reaches_all_groups_by_one_hop() {
             acknowledged_below: SequenceNumber::new(4),
             events_received: 0,
         });
-        let count = u32::try_from(SHARDS[place]).expect("few");
         let givers = sessions.iter().map(|it| it.attachment.0 % count);
         let givers: BTreeSet<u32> = givers.collect();
         let nobody_detached = |answer: Answer<'_>| match answer {
             Answer::Done(output) => assert_eq!(client::detached(output).count(), 0),
             Answer::Refused(refusal) => panic!("{refusal:?}"),
         };
-        if givers.is_empty() {
-            continue;
-        }
+        assert_eq!(givers.len(), count as usize, "each shard has a group");
         // Each shard answers for what it gave out.
         client.ask(
             |out, request| KeepAlive::write(out, request, items),
@@ -93,10 +88,9 @@ fn a_connection_that_names_no_shard_reaches_all_groups_by_one_hop() {
         for _ in 1..givers.len() {
             client.answer(&nobody_detached);
         }
-        let elsewhere = givers.iter().any(|shard| *shard != 0);
-        assert!(!elsewhere || hops(node).1 > 0, "hops are counted");
+        assert!(hops(node).1 > 0, "hops are counted");
+        cluster.finish();
     }
-    cluster.finish();
 }
 
 #[test]

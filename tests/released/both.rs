@@ -56,7 +56,8 @@ fn nodes_change_their_version_and_back_one_by_one_under_load() {
         load.advance(COMMANDS);
         cluster.nodes[at].start(version);
         load.advance(COMMANDS);
-        cluster.demand_health(version);
+        // Under load, each pause of a busy host would count as a slow machine.
+        load.hold(|| cluster.demand_health(version));
     }
     load.finish();
     cluster.demand_agreement();
@@ -80,7 +81,7 @@ fn a_cluster_is_raised_under_load_once_all_its_nodes_are_new() {
         cluster.nodes[at].start(today);
         load.advance(COMMANDS);
     }
-    cluster.demand_health(today);
+    load.hold(|| cluster.demand_health(today));
     cluster.demand_refusal(today, &later);
     cluster.succeeds(today, &finalize);
     let again = cluster.succeeds(today, &finalize);

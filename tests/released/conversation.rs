@@ -1,9 +1,11 @@
-//! A client that can leave and come back: it asks by frames, and knows what it was answered.
+//! A client that can leave and come back: it asks by frames, and knows what it was answered. It follows the leader,
+//! because a busy machine may cause an election at any time.
 
-use crate::harness::{Node, RawClient};
+use crate::harness::{Cluster, RawClient, eventually};
 use crate::recorded::{Exchange, Session};
 use margay_machine::CommandHeader;
 use margay_types::{ClientId, GroupId, Index, OperationId, SequenceNumber, ShardId};
+use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
 use margay_wire::client::{self, Answer, Attach, Attached, Attachment, Command, Open, Query};
 
@@ -14,23 +16,25 @@ const TIMEOUT_MS: u32 = 600_000;
 pub(crate) type Operation = (OperationId, Vec<u8>);
 
 /// A session that is attached to a connection of its own.
-pub(crate) struct Conversation {
+pub(crate) struct Conversation<'a> {
+    cluster: &'a Cluster,
     connection: RawClient,
     attached: Attached,
     pub(crate) session: Session,
 }
 
-impl Conversation {
+impl<'a> Conversation<'a> {
     /// Opens a session.
-    pub(crate) fn open(node: &Node, client: ClientId, group: GroupId) -> Self {
-        let (mut connection, _) = RawClient::connect(node, client, ShardId::ANY);
+    pub(crate) fn open(cluster: &'a Cluster, client: ClientId, group: GroupId) -> Self {
         let open = Open {
             client,
             attempt: 1,
             group,
             timeout_ms: TIMEOUT_MS,
         };
-        let attached = connection.ask(|out, request| open.write(out, request), attached);
+        let write = |out: &mut Vec<u8>, request| open.write(out, request);
+        let (connection, output) = ask_leader(cluster, (client, group), write);
+        let attached = client::attached(&output).expect("a session");
         let session = Session {
             group,
             client,
@@ -39,6 +43,7 @@ impl Conversation {
             commands: Vec::new(),
         };
         Self {
+            cluster,
             connection,
             attached,
             session,
@@ -46,8 +51,7 @@ impl Conversation {
     }
 
     /// Attaches a session that was opened long ago.
-    pub(crate) fn resume(node: &Node, session: &Session) -> Self {
-        let (mut connection, _) = RawClient::connect(node, session.client, ShardId::ANY);
+    pub(crate) fn resume(cluster: &'a Cluster, session: &Session) -> Self {
         let attach = Attach {
             client: session.client,
             session: session.session,
@@ -55,8 +59,11 @@ impl Conversation {
             group: session.group,
             incarnation: session.incarnation,
         };
+        let write = |out: &mut Vec<u8>, request| attach.write(out, request);
+        let (connection, output) = ask_leader(cluster, (session.client, session.group), write);
         Self {
-            attached: connection.ask(|out, request| attach.write(out, request), attached),
+            cluster,
+            attached: client::attached(&output).expect("a session"),
             connection,
             session: session.clone(),
         }
@@ -82,18 +89,20 @@ impl Conversation {
     pub(crate) fn send(&mut self, number: u64, operation: OperationId, bytes: &[u8]) -> Vec<u8> {
         let (number, first) = (SequenceNumber::new(number), SequenceNumber::new(1));
         let header = CommandHeader::new(self.session.session, number, first, operation);
-        let command = Command {
-            attachment: self.attached.attachment,
-            payload: &[header.bytes(), bytes].concat(),
-        };
-        self.connection
-            .ask(|out, request| command.write(out, request), output)
+        eventually("an answer to a command", || {
+            let command = Command {
+                attachment: self.attached.attachment,
+                payload: &[header.bytes(), bytes].concat(),
+            };
+            let write = |out: &mut Vec<u8>, request| command.write(out, request);
+            let answer = self.connection.ask(write, output);
+            answer.inspect_err(|_| *self = Self::resume(self.cluster, &self.session))
+        })
     }
 }
 
 /// Asks a linearizable query outside of any session.
-pub(crate) fn ask(node: &Node, group: GroupId, (operation, payload): &Operation) -> Vec<u8> {
-    let (mut connection, _) = RawClient::connect(node, ClientId::new([0; 16]), ShardId::ANY);
+pub(crate) fn ask(cluster: &Cluster, group: GroupId, (operation, payload): &Operation) -> Vec<u8> {
     let query = Query {
         attachment: Attachment::NONE,
         group,
@@ -103,16 +112,32 @@ pub(crate) fn ask(node: &Node, group: GroupId, (operation, payload): &Operation)
         issued: SequenceNumber::new(0),
         payload,
     };
-    connection.ask(|out, request| query.write(out, request), output)
+    let write = |out: &mut Vec<u8>, request| query.write(out, request);
+    ask_leader(cluster, (ClientId::new([0; 16]), group), write).1
 }
 
-fn attached(answer: Answer<'_>) -> Attached {
-    client::attached(&output(answer)).expect("a session")
+/// The output of a request, and the new connection on which a leader gave it.
+fn ask_leader(
+    cluster: &Cluster,
+    (client, group): (ClientId, GroupId),
+    write: impl Fn(&mut Vec<u8>, u64),
+) -> (RawClient, Vec<u8>) {
+    eventually("an answer of a leader", || {
+        let (mut connection, _) = RawClient::connect(cluster.leader(group), client, ShardId::ANY);
+        let answer = connection.ask(&write, output);
+        answer.map(|output| (connection, output))
+    })
 }
 
-fn output(answer: Answer<'_>) -> Vec<u8> {
+/// Only a change of leader may refuse a request.
+fn output(answer: Answer<'_>) -> Result<Vec<u8>, Refusal> {
     match answer {
-        Answer::Done(output) => output.to_vec(),
+        Answer::Done(output) => Ok(output.to_vec()),
+        Answer::Refused(
+            refusal @ (Refusal::NotLeader { .. }
+            | Refusal::NotReady { .. }
+            | Refusal::LeadershipLost { .. }),
+        ) => Err(refusal),
         Answer::Refused(refusal) => panic!("{refusal:?}"),
     }
 }

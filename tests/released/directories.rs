@@ -63,7 +63,7 @@ impl Kept {
                 for _ in 0..2 {
                     let number = u8::try_from(conversations.len() + 1).expect("few");
                     let client = ClientId::new([number; 16]);
-                    let opened = Conversation::open(cluster.leader(group), client, group);
+                    let opened = Conversation::open(cluster, client, group);
                     conversations.push((keyspace.machine, opened));
                 }
             }
@@ -86,7 +86,7 @@ impl Kept {
             let is_first = recorded.sessions.last().is_none_or(|it| it.group != group);
             recorded.sessions.push(session);
             for operation in workload::queries(machine).into_iter().filter(|_| is_first) {
-                let answer = ask(cluster.leader(group), group, &operation);
+                let answer = ask(cluster, group, &operation);
                 let (operation, payload) = operation;
                 let exchange = Exchange {
                     operation,
@@ -179,7 +179,7 @@ fn formats() -> [PathBuf; 3] {
 fn write_until_there_are_checkpoints(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let client = ClientId::new([u8::MAX; 16]);
-    let mut conversation = Conversation::open(node, client, cluster.groups_of("map")[0]);
+    let mut conversation = Conversation::open(cluster, client, cluster.groups_of("map")[0]);
     eventually("checkpoints of all groups of a shard", || {
         conversation.run(workload::filler());
         let replicas = node.replicas()?;
@@ -197,7 +197,7 @@ fn write_until_there_are_checkpoints(cluster: &Cluster) {
 fn demand_answers(cluster: &Cluster, recorded: &Recorded) {
     for (group, query) in &recorded.queries {
         let operation = (query.operation, query.payload.clone());
-        let answer = ask(cluster.leader(*group), *group, &operation);
+        let answer = ask(cluster, *group, &operation);
         assert_eq!(answer, query.answer, "{group} answers {query:?}");
     }
 }
@@ -205,8 +205,7 @@ fn demand_answers(cluster: &Cluster, recorded: &Recorded) {
 /// Every session goes on, and every command that is sent again gets its first output.
 fn demand_sessions(cluster: &Cluster, recorded: &Recorded) {
     for session in &recorded.sessions {
-        let leader = cluster.leader(session.group);
-        let mut conversation = Conversation::resume(leader, session);
+        let mut conversation = Conversation::resume(cluster, session);
         let issued = session.commands.len() as u64;
         assert_eq!(conversation.next(), issued + 1, "{session:?}");
         for (number, command) in (1..).zip(&session.commands) {

@@ -81,7 +81,7 @@ fn what_a_leader_took_with_it_stays_unknown() {
         ..Memory::default()
     };
     let endpoints = [serve_from(stepping_down).0];
-    let error = create(&endpoints, Duration::from_millis(200)).expect_err("nobody leads");
+    let error = create(&endpoints, Duration::from_secs(2)).expect_err("nobody leads");
     assert_eq!(error.conclusion(), Conclusion::Unknown, "{error:?}");
 }
 

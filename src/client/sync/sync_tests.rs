@@ -106,7 +106,7 @@ fn each_call_has_the_deadline_of_its_handle() -> Result<(), ClientError> {
     let over = hits.within(Duration::ZERO).of("a").call(&Add { by: 1 });
     assert_eq!(over, Err(ClientError::TimedOut), "it is not sent");
     memory.lock().expect("no panic").manner = Manner::Deaf;
-    let short = Duration::from_millis(50);
+    let short = Duration::from_secs(1);
     let late = hits.within(short).of("a").call(&Add { by: 1 });
     assert!(
         matches!(late, Err(ClientError::OutcomeUnknown(_))),

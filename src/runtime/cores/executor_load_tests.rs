@@ -238,7 +238,8 @@ fn unfinished(bytes: usize) -> Vec<u8> {
 #[test]
 fn a_frame_that_stands_still_ends_its_connection_and_a_slow_one_does_not() {
     let config = ExecutorConfig {
-        handshake_timeout: Duration::from_millis(50),
+        // It is also the time between two looks at an unfinished frame.
+        handshake_timeout: Duration::from_secs(1),
         frame_pause: Duration::from_secs(1),
         ..config()
     };
@@ -247,7 +248,7 @@ fn a_frame_that_stands_still_ends_its_connection_and_a_slow_one_does_not() {
     let mut still = Client::connect(server.address());
     let frame = unfinished(15_000);
     still.socket.write_all(&frame).unwrap();
-    for piece in frame.chunks(100) {
+    for piece in frame.chunks(50) {
         slow.socket.write_all(piece).unwrap();
         pass(&server, 1);
     }

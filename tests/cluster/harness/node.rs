@@ -151,6 +151,7 @@ impl Node {
 
     /// Copies its directory, while it does not run.
     pub(crate) fn copy_data(&self) {
+        self.settle();
         copy(&self.data, &self.data.with_extension("copy"));
     }
 
@@ -183,6 +184,13 @@ impl Node {
         self.signal(Signal::KILL);
         let mut process = self.process.take().expect("it runs");
         process.wait().expect("it is our child");
+    }
+
+    /// Waits for the last writes of a node that was killed. They hold the lock of its directory.
+    pub(crate) fn settle(&self) {
+        let lock = File::open(self.data.join("lock")).expect("format left it");
+        eventually("the lock of a killed node", || lock.try_lock());
+        lock.unlock().expect("it is ours");
     }
 
     /// Ends it in good order, and gives what it ended with.

@@ -30,7 +30,7 @@ mod waiting;
 pub(crate) use cluster::Cluster;
 pub(crate) use keyspaces::KEYSPACES;
 pub(crate) use load::{Load, Shape};
-pub(crate) use node::{Node, text};
+pub(crate) use node::text;
 pub(crate) use raw_client::RawClient;
 pub(crate) use version::Version;
 pub(crate) use waiting::eventually;

@@ -6,12 +6,14 @@
 mod ground;
 
 mod allocator;
+mod watchers;
 
 use allocator::Counting;
 use ground::{Cluster, Leader, Sessions, Stand, frames};
 use margay_wire::Splitter;
 use std::hint::black_box;
 use std::io::Write;
+use watchers::Watchers;
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
@@ -46,6 +48,10 @@ fn run(name: &str) -> Option<u64> {
         "session_apply" => {
             let mut sessions = Sessions::new(1_000);
             repeat(10_000, || sessions.command())
+        }
+        "event_apply" => {
+            let mut watchers = Watchers::new();
+            watchers.round() * repeat(10, || _ = watchers.round())
         }
         "log_append" => {
             let mut stand = Stand::new(1);

@@ -19,7 +19,8 @@ from statistics import median
 from cluster import Cluster, ended, keep, parser_of, run_to_end
 
 SHAPE = ["--clients", "64", "--in-flight", "16"]
-ROUNDS = 21
+# One pair can be off by a fifth on a shared machine.
+ROUNDS = 61
 BURSTS = 3
 # `crowd` lets its timers fire, and its sessions expire, so long after it has asked for them.
 DUE_SECONDS = 10

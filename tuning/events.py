@@ -5,10 +5,10 @@
     cargo build --release -p margay-client --example crowd
     tuning/events.py --binaries target/release
 
-Three nodes on loopback. First, puts into a `map` with and without an event for each run in turns. Then others write in
-an open loop at half of their maximum, while `--count` waiters of a `lock` on the same shard give up at one moment, and
-then as many sessions expire. Printed: the p99 of the others over each of these times, and when nothing happens.
-Each round measures the maximum again, because a shared machine drifts.
+Three nodes on loopback. First, others write in an open loop at half of their maximum, while `--count` waiters of a
+`lock` on the same shard give up at one moment, and then as many sessions expire. Printed: the p99 of the others over
+each of these times, and when nothing happens. Each round measures the maximum again, because a shared machine drifts.
+Then puts into a `map` with and without an event for each run in turns.
 """
 
 import json
@@ -68,13 +68,14 @@ def burst(cluster, locks, count):
 def experiment(options, cluster):
     keys, locks = create(cluster, "map"), create(cluster, "lock")
     cluster.run_load([*SHAPE, "--warmup", "8s", "--duration", "1s"])
-    turns = [(crowd(cluster, "puts", keys, 1), crowd(cluster, "events", keys, 1)) for _ in range(ROUNDS)]
-    row = {"count": options.count, "share": median(events / puts for puts, events in turns)}
-    print(f"puts a second without and with an event: {turns}, share {row['share']:.2f}", flush=True)
+    # The latencies come first, because a shared disk may slow down after minutes of full load.
     bursts = [burst(cluster, locks, options.count) for _ in range(BURSTS)]
-    row |= {name: median(each[name] for each in bursts) for name in bursts[0]}
+    row = {"count": options.count} | {name: median(each[name] for each in bursts) for name in bursts[0]}
     print(f"p99 of {row['rate']:,} commands a second: {row['calm_ms']} ms, {row['timers_ms']} ms while timers fire, "
           f"{row['sessions_ms']} ms while the sessions expire")
+    turns = [(crowd(cluster, "puts", keys, 1), crowd(cluster, "events", keys, 1)) for _ in range(ROUNDS)]
+    row["share"] = median(events / puts for puts, events in turns)
+    print(f"puts a second without and with an event: {turns}, share {row['share']:.2f}")
     return row
 
 

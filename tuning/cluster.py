@@ -164,9 +164,18 @@ class Cluster:
         self.options = options
         self.group = Group(1.0, options.period_ms) if quota else None
         self.nodes = [self.node(directory, name) for name in ("n1", "n2", "n3")]
+        self.endpoints = ",".join(node.address for node in self.nodes)
+        try:
+            self.form()
+            if quota:
+                self.group.set_quota(quota, options.period_ms)
+        except BaseException:
+            self.end()
+            raise
+
+    def form(self):
         for node in self.nodes:
             node.start()
-        self.endpoints = ",".join(node.address for node in self.nodes)
         deadline = time.monotonic() + 30
         while True:
             done = subprocess.run(
@@ -178,8 +187,6 @@ class Cluster:
                 sys.exit(f"bootstrap: {done.stdout}{done.stderr}")
             time.sleep(0.2)
         self.run_load(["--clients", "2", "--in-flight", "1", "--duration", "1s", "--warmup", "0s"])
-        if quota:
-            self.group.set_quota(quota, options.period_ms)
 
     def node(self, directory, name):
         return Node(self.margay, directory, name, self.group, self.options.set or ())

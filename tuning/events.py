@@ -12,6 +12,7 @@ Then puts into a `map` with and without an event for each run in turns.
 """
 
 import json
+import sys
 import tempfile
 from pathlib import Path
 from statistics import median
@@ -24,6 +25,7 @@ ROUNDS = 61
 BURSTS = 3
 # `crowd` lets its timers fire, and its sessions expire, so long after it has asked for them.
 DUE_SECONDS = 10
+# The others are measured for about as long as a burst lasts. A longer time would hide it among calm seconds.
 TIMERS_SECONDS = 6
 SESSIONS_SECONDS = 4
 
@@ -47,7 +49,10 @@ def others(cluster, rate, after_seconds, seconds):
 
 
 def p99_ms(load):
-    return round(ended(load, "the load")["operations"]["write"]["latency_us"]["p99"] / 1e3, 1)
+    writes = ended(load, "the load")["operations"]["write"]
+    if writes["errors"] or writes["unanswered"]:
+        sys.exit(f"some commands of the others are missing from their latencies: {writes}")
+    return round(writes["latency_us"]["p99"] / 1e3, 1)
 
 
 def burst(cluster, locks, count):
@@ -62,6 +67,8 @@ def burst(cluster, locks, count):
     row["sessions_ms"] = p99_ms(others(cluster, rate, DUE_SECONDS - 1, SESSIONS_SECONDS))
     row["sessions_left"] = sum(node["sessions"] for node in cluster.overview()["nodes"])
     print(row, flush=True)
+    if row["sessions_left"] > count / 2:
+        sys.exit("most sessions did not expire while the others were measured")
     return row
 
 

@@ -101,8 +101,9 @@ def at_least(share):
 
 def disk(it):
     took = {row["step"]: row["seconds"] for row in it if "step" in row}
-    yield "all disks are full, and a follower is away: commands done, of those offered", f"{it[-1]['share']:.0%}"
-    yield "another node is killed then: started again, it answers after", f"{took['restart']:.1f} s"
+    yield (f"all disks are full, and a follower is away: commands done, of {it[-1]['offered']}",
+           f"{it[-1]['share']:.0%}")
+    yield "another node is killed then: started again, it answers `status` after", f"{took['restart']:.1f} s"
     yield "the follower returns to its full disk, and has caught up after", f"{took['back']:.1f} s"
 
 

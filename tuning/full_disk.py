@@ -171,7 +171,8 @@ def experiment(options, directory, points):
              f"{report['check']['applied_exactly_once']}, replicas agree: {report['check']['replicas_agree']}; "
              f"{share:.0%} of its rate while the follower was away")
         watched.end()
-        rows.append({"per_second": per_second, "killed": killed - start, "share": share, "marks": watched.marks})
+        rows.append({"per_second": per_second, "killed": killed - start, "share": share, "marks": watched.marks,
+                     "offered": f"{options.rate} a second with {options.size:,} bytes"})
         print("marks       ", ", ".join(f"{at} s {'/'.join(marks)}" for at, marks in watched.marks), flush=True)
         return rows
     finally:

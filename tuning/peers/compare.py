@@ -5,8 +5,9 @@
     tuning/peers/compare.py --binaries target/release
 
 Each system gets three new nodes on loopback with its default settings, and durable writes of 256 bytes. etcd is driven
-by its own `benchmark`; it stores keys in a database, while Margay's `bench` machine only counts and hashes. Dragonboat
-is a library, so its proposers run inside its leaders (dragonboat.go): they have no connections and no sessions.
+by its own `benchmark`, which has no warm-up. It stores keys in a database, and a read returns 256 bytes, while Margay's
+`bench` machine only counts and hashes, and returns a count. Both are asked at their leader. Dragonboat is a library, so
+its proposers run inside its leaders (dragonboat.go): they have no connections and no sessions.
 
 The first run builds the peers in target/peers. That needs Go and its module registry, and takes some minutes.
 """
@@ -21,7 +22,6 @@ import time
 import urllib.request
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from statistics import median
 
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
@@ -43,7 +43,7 @@ ETCD_LOADS = {
     "one": (1, 1, [*PUT, "--target-leader"], 500),
     "writes": (1000, 100, [*PUT, "--target-leader"], 12_000),
     "connections": (1000, 1000, [*PUT, "--target-leader"], 8_000),
-    "reads": (1000, 100, ["range", "key", "--consistency=l"], 15_000),
+    "reads": (1000, 100, ["range", "key", "--consistency=l", "--target-leader"], 15_000),
 }
 DRAGONBOAT_GROUPS = 1, 48
 PROPOSERS, IN_FLIGHT = 2048, 16
@@ -69,12 +69,18 @@ def running(commands_in, **streams):
     """Processes with a temporary directory, from which `commands_in` makes their commands."""
     with tempfile.TemporaryDirectory(prefix="margay-peers-") as directory, ExitStack() as ends:
         processes = []
+        said = Path(directory) / "said"
+        log = ends.enter_context(open(said, "ab"))
         for command in commands_in(Path(directory)):
-            process = subprocess.Popen(map(str, command), stderr=subprocess.DEVNULL, text=True, **streams)
+            process = subprocess.Popen(map(str, command), stderr=log, text=True, **streams)
             ends.enter_context(process)
             ends.callback(process.kill)
             processes.append(process)
-        yield processes
+        try:
+            yield processes
+        except SystemExit:
+            print(said.read_text(errors="replace")[-3000:], file=sys.stderr)
+            raise
 
 
 def addresses(count):
@@ -169,7 +175,7 @@ def one_round(options):
 
 def main():
     parser = parser_of(__doc__)
-    parser.add_argument("--rounds", type=int, default=3, help="the medians of so many count")
+    parser.add_argument("--rounds", type=int, default=3, help="the one with the median ratio counts")
     parser.add_argument("--seconds", type=int, default=3, help="of each run, roughly")
     options = parser.parse_args()
     if not shutil.which("go"):
@@ -179,9 +185,8 @@ def main():
     rows = {}
     for name in rounds[0]:
         pairs, key = [it[name] for it in rounds], "p50_us" if name == "one" else "per_s"
-        row = rows[name] = {"peer": median(theirs[key] for theirs, _ in pairs),
-                            "margay": median(ours[key] for _, ours in pairs),
-                            "times": median(ours[key] / theirs[key] for theirs, ours in pairs)}
+        each = [{"peer": theirs[key], "margay": ours[key], "times": ours[key] / theirs[key]} for theirs, ours in pairs]
+        row = rows[name] = sorted(each, key=lambda it: it["times"])[len(each) // 2]
         peer = "etcd" if name in ETCD_LOADS else "Dragonboat"
         print(f"{name}, {key}: {peer} {row['peer']:,.0f}, Margay {row['margay']:,.0f}, {row['times']:.2f} times")
     keep(options, {"etcd": ETCD} | rows)

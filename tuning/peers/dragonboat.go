@@ -94,16 +94,19 @@ func spreadLeaders(host *dragonboat.NodeHost) {
 	log.Fatal("the leaders do not settle")
 }
 
-func propose(host *dragonboat.NodeHost, group uint64, applied *atomic.Uint64) {
+func propose(host *dragonboat.NodeHost, group uint64, applied, failed *atomic.Uint64) {
 	session, command := host.GetNoOPSession(group), make([]byte, *size)
 	for {
 		request, err := host.Propose(session, command, 5*time.Second)
 		if err != nil {
+			failed.Add(1)
 			time.Sleep(time.Millisecond)
 			continue
 		}
 		if result := <-request.ResultC(); result.Completed() {
 			applied.Add(1)
+		} else {
+			failed.Add(1)
 		}
 		request.Release()
 	}
@@ -118,16 +121,22 @@ func main() {
 	if !input.Scan() {
 		return
 	}
-	var applied atomic.Uint64
+	var applied, failed atomic.Uint64
 	for proposer := uint64(0); proposer < *proposers; proposer++ {
 		if group := 1 + proposer%*groups; home(group) == *node {
-			go propose(host, group, &applied)
+			go propose(host, group, &applied, &failed)
 		}
 	}
 	time.Sleep(*duration)
 	before, begun := applied.Load(), time.Now()
+	failed.Store(0)
 	time.Sleep(*duration)
-	fmt.Println(float64(applied.Load()-before) / time.Since(begun).Seconds())
+	done := applied.Load() - before
+	// Failures would lower the figure unseen.
+	if failed.Load() > done/100 {
+		log.Fatalf("%d proposals failed, and %d were applied", failed.Load(), done)
+	}
+	fmt.Println(float64(done) / time.Since(begun).Seconds())
 	// The other nodes still need this one.
 	input.Scan()
 }

@@ -33,9 +33,14 @@ def load_of(profile, seconds):
 
 
 def server(options, directory, profile):
-    """A program that runs nodes with this profile."""
+    """A program that runs nodes with this profile, and leaves a file that says so."""
     margay, path = shlex.quote(str(Path(options.binaries).resolve() / "margay")), directory / profile
-    path.write_text(f'#!/bin/sh\n[ "$1" = run ] && set -- "$@" --profile {profile}\nexec {margay} "$@"\n')
+    path.write_text(f"""#!/bin/sh
+case " $* " in
+*" run "*) : > "$0.used"; exec {margay} "$@" --profile {profile} ;;
+*) exec {margay} "$@" ;;
+esac
+""")
     path.chmod(0o755)
     return str(path)
 
@@ -46,6 +51,8 @@ def compared(options, profile):
         command = [Path(options.binaries) / "loadgen", "run", "--pair", pair, "--rounds", options.rounds, "-o", "json",
                    "--out", Path(name) / "runs", *load_of(profile, options.seconds)]
         said = run_to_end(command, timeout=options.rounds * (ROUND_SECONDS_MAX + 2 * options.seconds))
+        if not (Path(name) / f"{profile}.used").exists():
+            sys.exit(f"no node ran with the profile {profile}")
         return {row["name"]: row for row in json.loads(said)["metrics"]}
 
 

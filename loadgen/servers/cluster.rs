@@ -40,6 +40,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// How many checks the cluster has to become ready: half a minute.
 const LOOKS_MAX: usize = 600;
+/// The same for the spare segments. With some profiles three nodes fill gigabytes, which takes a shared disk minutes.
+const FILLING_LOOKS_MAX: usize = 8 * LOOKS_MAX;
 
 /// A node that wrote less than this since the last check is not filling segments.
 const QUIET_BYTES: u64 = 64 << 10;
@@ -211,7 +213,7 @@ impl Cluster {
         };
         let mut written = processes.written_bytes().unwrap_or_default();
         let mut quiet_looks = 0;
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..FILLING_LOOKS_MAX {
             stop.pause(PAUSE)?;
             processes.check_alive()?;
             let now_written = processes.written_bytes().unwrap_or_default();

@@ -22,7 +22,7 @@ from cluster import Cluster, ended, keep, parser_of, run_to_end
 SHAPE = ["--clients", "64", "--in-flight", "16"]
 # One pair can be off by a fifth on a shared machine.
 ROUNDS = 61
-BURSTS = 3
+BURSTS = 7
 # `crowd` lets its timers fire, and its sessions expire, so long after it has asked for them.
 DUE_SECONDS = 10
 # The others are measured for about as long as a burst lasts. A longer time would hide it among calm seconds.

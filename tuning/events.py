@@ -12,6 +12,7 @@ Then puts into a `map` with and without an event for each run in turns.
 """
 
 import json
+import math
 import sys
 import tempfile
 from pathlib import Path
@@ -22,7 +23,9 @@ from cluster import Cluster, ended, keep, parser_of, run_to_end
 SHAPE = ["--clients", "64", "--in-flight", "16"]
 # One pair can be off by a fifth on a shared machine.
 ROUNDS = 61
-BURSTS = 7
+BURSTS = 5
+# A disk may allow for some seconds what it does not for a whole burst, so the maximum is taken over as long.
+MAXIMUM_SECONDS = 20
 # `crowd` lets its timers fire, and its sessions expire, so long after it has asked for them.
 DUE_SECONDS = 10
 # The others are measured for about as long as a burst lasts. A longer time would hide it among calm seconds.
@@ -56,7 +59,7 @@ def p99_ms(load):
 
 
 def burst(cluster, locks, count):
-    most = cluster.run_load([*SHAPE, "--warmup", "2s", "--duration", "4s"])["operations"]["write"]["per_s"]
+    most = cluster.run_load([*SHAPE, "--duration", f"{MAXIMUM_SECONDS}s"])["operations"]["write"]["per_s"]
     rate = int(most / 2)
     row = {"rate": rate, "calm_ms": p99_ms(others(cluster, rate, 1, 3))}
     load = others(cluster, rate, DUE_SECONDS, TIMERS_SECONDS)
@@ -66,9 +69,10 @@ def burst(cluster, locks, count):
     # Their last keep-alives came a little before the client ended.
     row["sessions_ms"] = p99_ms(others(cluster, rate, DUE_SECONDS - 1, SESSIONS_SECONDS))
     row["sessions_left"] = sum(node["sessions"] for node in cluster.overview()["nodes"])
-    print(row, flush=True)
     if row["sessions_left"] > count / 2:
-        sys.exit("most sessions did not expire while the others were measured")
+        # Most did not expire while the others were measured, so this burst counts as a miss.
+        row["sessions_ms"] = math.inf
+    print(row, flush=True)
     return row
 
 

@@ -99,11 +99,8 @@ impl Timers {
 
     /// Returns whether the timer was set.
     pub(crate) fn cancel(&mut self, key: TimerKey) -> bool {
-        let Some(rank) = self.ranks.get(&key).copied() else {
-            return false;
-        };
-        self.ranks.remove(&key);
-        self.ranked.remove(&rank)
+        let rank = self.ranks.take(&key);
+        rank.is_some_and(|rank| self.ranked.remove(&rank))
     }
 
     /// Takes the next timer that is due, with the number of its deadlines that have passed. One that repeats is set

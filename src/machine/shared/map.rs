@@ -84,7 +84,16 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        self.tree.remove(key)
+        self.tree.take(key).is_some()
+    }
+
+    /// Removes `key`, and returns its value.
+    pub fn take<Q>(&mut self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        self.tree.take(key)
     }
 
     /// The value of `key`, after setting it to `value()` if there is none.

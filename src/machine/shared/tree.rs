@@ -83,16 +83,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        let mut node = &*self.root;
-        loop {
-            match node {
-                Node::Inner(children) => node = &children[place_of(children, key)].node,
-                Node::Leaf(entries) => {
-                    let at = find(entries, key).ok()?;
-                    return Some(&entries[at].1);
-                }
-            }
-        }
+        self.root.get(key)
     }
 
     /// The value of a key, for changes. Copies the path to its place, even if the key does not exist.
@@ -128,16 +119,13 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         }
     }
 
-    pub(crate) fn remove<Q>(&mut self, key: &Q) -> bool
+    /// Removes a key, and returns its value.
+    pub(crate) fn take<Q>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        // A look before, so that nothing is copied for a key that is not there.
-        if self.get(key).is_none() {
-            return false;
-        }
-        Arc::make_mut(&mut self.root).remove(key);
+        let value = Node::take(&mut self.root, key, false)?;
         self.len -= 1;
         while let Node::Inner(children) = &*self.root
             && children.len() <= 1
@@ -145,11 +133,17 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
             let only = children.first().map(|only| Arc::clone(&only.node));
             self.root = only.unwrap_or_else(|| Arc::new(Node::Leaf(Vec::new())));
         }
-        true
+        Some(value)
     }
 
     pub(crate) fn first(&self) -> Option<(&K, &V)> {
-        self.iter().next()
+        let mut node = &*self.root;
+        loop {
+            match node {
+                Node::Inner(children) => node = &children.first()?.node,
+                Node::Leaf(entries) => return entries.first().map(|(key, value)| (key, value)),
+            }
+        }
     }
 
     pub(crate) fn last(&self) -> Option<(&K, &V)> {
@@ -257,6 +251,24 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
+    #[inline]
+    fn get<Q>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        let mut node = self;
+        loop {
+            match node {
+                Self::Inner(children) => node = &children[place_of(children, key)].node,
+                Self::Leaf(entries) => {
+                    let at = find(entries, key).ok()?;
+                    return Some(&entries[at].1);
+                }
+            }
+        }
+    }
+
     fn insert(&mut self, key: K, value: V) -> Inserted<K, V> {
         match self {
             Self::Leaf(entries) => {
@@ -295,21 +307,27 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    fn remove<Q>(&mut self, key: &Q)
+    /// Removes a key below `node`. `is_found` says that it is known to be there.
+    fn take<Q>(node: &mut Arc<Self>, key: &Q, mut is_found: bool) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        match self {
+        // Nothing is copied for a key that is not there.
+        if !is_found && Arc::strong_count(node) > 1 {
+            node.get(key)?;
+            is_found = true;
+        }
+        match Arc::make_mut(node) {
             Self::Leaf(entries) => {
-                if let Ok(at) = find(entries, key) {
-                    entries.remove(at);
-                }
+                let at = find(entries, key).ok()?;
+                Some(entries.remove(at).1)
             }
             Self::Inner(children) => {
                 let at = place_of(children, key);
-                Arc::make_mut(&mut children[at].node).remove(key);
+                let value = Self::take(&mut children[at].node, key, is_found)?;
                 settle(children, at);
+                Some(value)
             }
         }
     }
@@ -491,11 +509,11 @@ mod tests {
                         }
                     }
                     Step::Remove(key) => {
-                        prop_assert_eq!(tree.remove(&key), plain.remove(&key).is_some());
+                        prop_assert_eq!(tree.take(&key), plain.remove(&key));
                     }
                     Step::RemoveFrom(from, count) => {
                         for key in from..from + count {
-                            prop_assert_eq!(tree.remove(&key), plain.remove(&key).is_some());
+                            prop_assert_eq!(tree.take(&key), plain.remove(&key));
                         }
                     }
                     Step::Copy => copies.push((tree.clone(), plain.clone())),
@@ -516,6 +534,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn nothing_is_copied_to_remove_a_key_that_is_not_there() {
+        let mut tree: Tree<u32, ()> = Tree::new();
+        (0..10_000).for_each(|key| tree.insert(2 * key, ()));
+        let copy = tree.clone();
+        assert_eq!(tree.take(&7), None);
+        assert!(Arc::ptr_eq(&tree.root, &copy.root));
     }
 
     #[test]

@@ -45,6 +45,9 @@ const CLEAR: u64 = 2;
 /// Requests of an ended session that one callback removes, so that many sessions can end in one entry.
 const CLEARED_AT_ONCE: usize = 16;
 
+/// The requests of a session are counted one by one while they are fewer than this.
+const COUNTED_MAX: usize = 16;
+
 /// Asks for a lock. An event tells the outcome, whether that is known at once or later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acquire<'a> {
@@ -126,6 +129,9 @@ pub struct Locks {
     names: shared::Map<u64, SharedBytes>,
     /// Session and fence of each request.
     owned: shared::Map<(u64, u64), ()>,
+    /// The number of requests of some sessions that have many. It only saves counting, so no checkpoint has it.
+    #[serde(skip)]
+    counts: shared::Map<u64, usize>,
 }
 
 operations! { Locks {
@@ -148,6 +154,21 @@ impl Locks {
         owned.map(|((_, fence), ())| *fence)
     }
 
+    /// The number of locks that a session holds or waits for.
+    fn count_of(&self, session: u64) -> usize {
+        let known = self.counts.get(&session).copied();
+        known.unwrap_or_else(|| self.fences_of(session).count())
+    }
+
+    /// A session has `count` requests now.
+    fn note_count(&mut self, session: u64, count: usize) {
+        if count >= COUNTED_MAX {
+            self.counts.insert(session, count);
+        } else {
+            self.counts.remove(&session);
+        }
+    }
+
     /// Removes some requests of a session, and sets a timer for the others.
     fn clear(&mut self, session: u64, context: &mut Context<Self>) {
         let fences: Vec<u64> = self.fences_of(session).take(CLEARED_AT_ONCE).collect();
@@ -162,11 +183,12 @@ impl Locks {
 
     /// Removes a request. If it held the lock, the next one does. Returns its name and its session.
     fn leave(&mut self, fence: u64, context: &mut Context<Self>) -> Option<(SharedBytes, u64)> {
-        let place = (self.names.get(&fence)?.clone(), fence);
-        let session = *self.queues.get(&place)?;
-        self.queues.remove(&place);
-        self.names.remove(&fence);
+        let place = (self.names.take(&fence)?, fence);
+        let session = self.queues.take(&place)?;
         self.owned.remove(&(session, fence));
+        if let Some(&count) = self.counts.get(&session) {
+            self.note_count(session, count - 1);
+        }
         context.cancel((GIVE_UP, fence));
         if let Some(next) = self.holder(&place.0).filter(|(next, _)| *next > fence) {
             context.cancel((GIVE_UP, next.0));
@@ -238,8 +260,8 @@ impl Apply<Acquire<'_>> for Locks {
         }
         let (name, session) = (SharedBytes::from(name.as_bytes()), session_of(&commit));
         let is_taken = self.holder(&name).is_some();
-        let is_full = self.names.len() >= REQUESTS_MAX
-            || self.fences_of(session).count() >= SESSION_REQUESTS_MAX;
+        let count = self.count_of(session);
+        let is_full = self.names.len() >= REQUESTS_MAX || count >= SESSION_REQUESTS_MAX;
         if is_full || (is_taken && wait == Some(Duration::ZERO)) {
             tell(context, &name, (fence, session), false);
             return Acquired::Refused(if is_full {
@@ -251,6 +273,7 @@ impl Apply<Acquire<'_>> for Locks {
         self.queues.insert((name.clone(), fence), session);
         self.names.insert(fence, name.clone());
         self.owned.insert((session, fence), ());
+        self.note_count(session, count + 1);
         if !is_taken {
             tell(context, &name, (fence, session), true);
             return Acquired::Granted { fence };

@@ -111,6 +111,30 @@ fn requests_beyond_the_limits_are_refused() {
     assert_eq!(outcomes(&mut host, next), [(fence, true)]);
 }
 
+/// The numbers of requests are remembered for speed, but not by a checkpoint.
+#[test]
+fn a_session_may_ask_again_for_each_request_that_has_ended() {
+    for is_rebuilt in [false, true] {
+        let mut host = Host::<Locks>::new();
+        let session = host.open();
+        let held = acquire(&mut host, session, None);
+        for number in 1..SESSION_REQUESTS_MAX {
+            acquire(&mut host, session, (number > 1_020).then_some(SECOND));
+        }
+        if is_rebuilt {
+            host.rebuild();
+        }
+        assert!(host.call(session, &Release { fence: held }));
+        host.pass(SECOND);
+        for _ in 0..4 {
+            acquire(&mut host, session, None);
+        }
+        let (name, wait) = ("more", None);
+        let refused = host.call(session, &Acquire { name, wait });
+        assert_eq!(refused, Acquired::Refused(Refused::TooMany));
+    }
+}
+
 margay_machine::wire_snapshot! { published_bytes_stay for Locks {
     command Acquire { name: "a", wait: Some(SECOND) } => "1: 01 61 01 01 00";
     command Release { fence: 7 } => "2: 07";

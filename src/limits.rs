@@ -152,8 +152,13 @@ pub const SPARES_REVIEW_SEGMENTS: usize = 8;
 /// Bytes that are freed at a time when a segment is removed. With the mount option `discard` the file system passes
 /// freed space on to the device, and the device does nothing else meanwhile: freeing a whole segment at once would
 /// delay durable writes.
-pub const REMOVE_BYTES: u64 = MIB as u64;
-/// The pause between two pieces, when a segment is filled or removed: 20 MB/s leave the foreground alone.
+pub const REMOVE_BYTES: u64 = 256 * KIB as u64;
+/// A removal waits this many times [`FILL_PAUSE_MS`] after each piece: 11 MB/s. In a hurry, the pause is divided by
+/// this number instead: 170 MB/s. Test: `spares_are_removed_slowly_unless_their_room_is_missed`.
+pub const REMOVE_PAUSES: u32 = 4;
+/// A removal hurries while the surplus spares take more than this fraction of the free space: 1 in this many.
+pub const SURPLUS_SHARE: u64 = 16;
+/// The pause between two pieces, when a segment is filled: 20 MB/s leave the foreground alone.
 pub const FILL_PAUSE_MS: u64 = 6;
 const _: () = assert!(
     FILL_BYTES as u64 * 1000 / FILL_PAUSE_MS <= 24_000_000,

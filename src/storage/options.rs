@@ -33,7 +33,7 @@ pub struct LogOptions {
     pub segments_max: usize,
     /// How long the shard must be idle before a batch with only a witness is written.
     pub witness_idle: Duration,
-    /// Pause after each write while a spare is filled.
+    /// Pause after each write while a spare is filled. The pace of removals derives from it.
     pub fill_pause: Duration,
 }
 

@@ -37,6 +37,10 @@ pub(crate) struct TestDisk {
     pub(crate) quota_is_used_up: Rc<Cell<bool>>,
     /// Number of bytes that were given back from files.
     pub(crate) punched: Rc<Cell<u64>>,
+    /// No file can be removed.
+    pub(crate) refuses_removals: Rc<Cell<bool>>,
+    /// The sum of all pauses.
+    pub(crate) paused: Rc<Cell<Duration>>,
     /// Number of cold reads so far.
     pub(crate) reads: Rc<Cell<usize>>,
     /// In every file, the byte at this offset cannot be read.
@@ -203,6 +207,9 @@ impl Disk for TestDisk {
     }
 
     async fn remove(&self, path: &Path) -> io::Result<()> {
+        if self.refuses_removals.get() {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         let removed = self.files.borrow_mut().remove(path);
         let removed = removed.ok_or(io::ErrorKind::NotFound)?;
         self.free.set(
@@ -217,7 +224,8 @@ impl Disk for TestDisk {
         Ok(self.free.get())
     }
 
-    async fn pause(&self, _duration: Duration) -> io::Result<()> {
+    async fn pause(&self, duration: Duration) -> io::Result<()> {
+        self.paused.set(self.paused.get() + duration);
         Ok(())
     }
 

@@ -162,6 +162,12 @@ pub fn segment_path(log_directory: &Path, number: u32) -> PathBuf {
     log_directory.join(format!("{number:08}.segment"))
 }
 
+/// Number of the segment with this file name, if [`segment_path`] gives that name.
+pub(crate) fn segment_number(file_name: &str) -> Option<u32> {
+    let number = file_name.strip_suffix(".segment")?.parse().ok()?;
+    (segment_path(Path::new(""), number) == Path::new(file_name)).then_some(number)
+}
+
 /// Path of the directory of log `log_id`.
 #[must_use]
 pub fn log_directory(data: &Path, log_id: u32) -> PathBuf {

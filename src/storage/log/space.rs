@@ -36,7 +36,7 @@ use crate::storage::log::Log;
 use crate::storage::log::room::Room;
 use crate::storage::memory::index::Gone;
 use crate::storage::memory::ledger::{Use, Uses};
-use crate::storage::segments::spares::FreedSegment;
+use crate::storage::segments::spare_state::FreedSegment;
 use margay_raft::Position;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};

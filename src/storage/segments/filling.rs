@@ -36,7 +36,7 @@ pub(crate) enum Pace {
 }
 
 /// Creates a file of a segment's size, fills it with zeros and syncs it. An existing file is left over from an
-/// interrupted filling, and is removed first. `pace` is asked after each piece.
+/// interrupted filling or removal, and is removed first. `pace` is asked after each piece.
 pub(crate) async fn fill<D: Disk>(
     disk: &D,
     path: &Path,

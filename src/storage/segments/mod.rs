@@ -1,4 +1,6 @@
-//! The files of segments: how they are created, filled and reused.
+//! The files of segments: how they are created, filled, reused and removed.
 
 pub(crate) mod filling;
+pub(crate) mod spare_state;
 pub(crate) mod spares;
+pub(crate) mod surplus;

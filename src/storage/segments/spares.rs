@@ -19,7 +19,8 @@
 //!
 //! The number of segments in use rises and falls with every checkpoint. So a spare is surplus only if it was not needed
 //! during many switches. If spares were removed as soon as there are more than wanted, they would soon have to be
-//! filled again, and every byte of the log would be written twice.
+//! filled again, and every byte of the log would be written twice. A removal takes seconds, so other work goes on
+//! between its pieces: see [`super::surplus`].
 //!
 //! The log and a background task share [`SpareState`]. The task runs only while there is work.
 
@@ -27,241 +28,18 @@ use crate::limits;
 use crate::storage::contents::SpareSegment;
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
-use crate::storage::format::log_manifest::{FullSegment, LogManifest, SegmentEntry};
+use crate::storage::format::log_manifest::{LogManifest, SegmentEntry};
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::segment::segment_path;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::segments::filling::{Pace, fill, write_zeros};
+use crate::storage::segments::spare_state::{FreedSegment, SpareState, Step};
+use crate::storage::segments::surplus::{self, Surplus};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
-
-/// A segment that is no longer needed.
-#[derive(Debug)]
-pub(crate) struct FreedSegment<F> {
-    /// Number of the file, and the generation that has ended.
-    pub(crate) name: SegmentName,
-    /// The open file.
-    pub(crate) file: F,
-    /// Shared with the reads in progress.
-    pub(crate) pin: Rc<()>,
-}
-
-/// The state that the log and the background task share.
-#[derive(Debug)]
-pub(crate) struct SpareState<F> {
-    /// The segments that the next manifest must list, by number.
-    entries: BTreeMap<u32, SegmentEntry>,
-    ready: VecDeque<SpareSegment<F>>,
-    freed: VecDeque<FreedSegment<F>>,
-    wanted: usize,
-    segments_max: usize,
-    /// Number of segments taken since the last review of the spares, and the smallest number of spares since then.
-    taken: usize,
-    fewest_ready: usize,
-    /// Number of spares that were not needed for a long time.
-    too_many: usize,
-    /// For this many more switches, new segments are not filled.
-    outrun_switches: usize,
-    is_running: bool,
-    /// The last attempt to create a segment found no room on the disk.
-    is_disk_full: bool,
-    /// One more attempt is allowed.
-    may_try_again: bool,
-    failure: Option<StorageError>,
-    /// The manifest lists files that are not needed any more.
-    pub(crate) is_stale: bool,
-}
-
-/// The next piece of work for the task.
-#[derive(Debug)]
-enum Step<F> {
-    List,
-    Recycle(FreedSegment<F>),
-    Remove(SpareSegment<F>),
-    Fill(u32),
-}
-
-impl<F: Clone> SpareState<F> {
-    pub(crate) fn new(
-        entries: Vec<SegmentEntry>,
-        ready: Vec<SpareSegment<F>>,
-        wanted: usize,
-        segments_max: usize,
-    ) -> Self {
-        Self {
-            entries: entries
-                .into_iter()
-                .map(|entry| (entry.name.number, entry))
-                .collect(),
-            taken: 0,
-            fewest_ready: ready.len(),
-            too_many: 0,
-            outrun_switches: 0,
-            ready: ready.into(),
-            freed: VecDeque::new(),
-            wanted,
-            segments_max,
-            is_running: false,
-            is_disk_full: false,
-            may_try_again: false,
-            failure: None,
-            is_stale: false,
-        }
-    }
-
-    /// Takes a segment to write to, a filled one if possible.
-    pub(crate) fn take_ready(&mut self) -> Option<SpareSegment<F>> {
-        let filled = self.ready.iter().position(is_filled);
-        let taken = self.ready.remove(filled.unwrap_or(0));
-        self.taken += usize::from(taken.is_some());
-        self.fewest_ready = self.fewest_ready.min(self.ready.len());
-        if self.taken >= limits::SPARES_REVIEW_SEGMENTS {
-            self.too_many = self.fewest_ready.saturating_sub(self.wanted);
-            (self.taken, self.fewest_ready) = (0, self.ready.len());
-        }
-        taken
-    }
-
-    /// The log has used a segment up, and has taken the next one. If that was the last spare, it outruns the filling.
-    pub(crate) fn on_used_up(&mut self) {
-        self.outrun_switches = match self.ready.len() > limits::RESERVE_SEGMENTS {
-            true => self.outrun_switches.saturating_sub(1),
-            false => limits::OUTRUN_SEGMENTS,
-        };
-    }
-
-    /// Number of segments that can be taken now.
-    pub(crate) fn ready_count(&self) -> usize {
-        self.ready.len()
-    }
-
-    /// Is there a filled spare in addition to the reserve?
-    pub(crate) fn has_filled(&self) -> bool {
-        self.ready.len() > limits::RESERVE_SEGMENTS && self.ready.iter().any(is_filled)
-    }
-
-    /// Number of segments in the manifest.
-    pub(crate) fn listed_count(&self) -> usize {
-        self.entries.len()
-    }
-
-    /// Can another segment probably be provided?
-    pub(crate) fn can_make(&self) -> bool {
-        let may_fill = self.entries.len() < self.segments_max && !self.is_disk_full;
-        may_fill || !self.freed.is_empty()
-    }
-
-    /// Notes that a segment is full, so that the next manifest says what it holds.
-    pub(crate) fn on_full(&mut self, name: SegmentName, full: FullSegment) {
-        let entry = self.entries.get_mut(&name.number);
-        let entry = entry.unwrap_or_else(|| panic!("segment {} is not listed", name.number));
-        assert!(
-            entry.name == name,
-            "segment {name:?} is listed as {:?}",
-            entry.name
-        );
-        entry.full = Some(full);
-    }
-
-    /// These files are lost, and so is nothing that is needed.
-    pub(crate) fn forget(&mut self, numbers: &[u32]) {
-        self.entries.retain(|number, _| !numbers.contains(number));
-        self.is_stale = true;
-    }
-
-    /// Takes back a segment that is no longer needed.
-    pub(crate) fn free(&mut self, segment: FreedSegment<F>) {
-        self.freed.push_back(segment);
-    }
-
-    /// Allows another attempt to create a segment, because the disk may have room again.
-    pub(crate) fn try_again(&mut self) {
-        self.may_try_again = true;
-    }
-
-    /// The error that ended the task, if there was one.
-    pub(crate) fn failure(&self) -> Option<StorageError> {
-        self.failure.clone()
-    }
-
-    fn has_work(&self) -> bool {
-        self.is_stale
-            || self.can_reuse()
-            || self.has_too_many()
-            || self.must_fill()
-            || self.unfilled().is_some()
-    }
-
-    /// Position of an unfilled spare, if there are enough spares to fill it now.
-    fn unfilled(&self) -> Option<usize> {
-        let is_enough = self.ready.len() >= self.wanted;
-        let unfilled = || self.ready.iter().position(|spare| !is_filled(spare));
-        is_enough.then(unfilled).flatten()
-    }
-
-    fn has_too_many(&self) -> bool {
-        self.too_many > 0 && self.ready.len() > self.wanted
-    }
-
-    /// Only the oldest freed segment may be reused. A later one may contain records that cancel records in an earlier
-    /// one.
-    fn can_reuse(&self) -> bool {
-        self.freed.front().is_some_and(is_unpinned)
-    }
-
-    /// Must a new segment be created? Freed segments count as spares. But if no spare is ready and the oldest freed one
-    /// is still being read, they do not count, so that the log does not wait for that read.
-    fn must_fill(&self) -> bool {
-        let is_stuck = self.ready.is_empty() && !self.can_reuse();
-        let coming = if is_stuck { 0 } else { self.freed.len() };
-        self.ready.len() + coming < self.wanted
-            && self.entries.len() < self.segments_max
-            && (!self.is_disk_full || self.may_try_again)
-    }
-
-    fn next_step(&mut self) -> Option<Step<F>> {
-        if std::mem::take(&mut self.is_stale) {
-            return Some(Step::List);
-        }
-        if let Some(freed) = self.freed.pop_front_if(|freed| is_unpinned(freed)) {
-            return Some(Step::Recycle(freed));
-        }
-        if self.has_too_many() {
-            self.too_many -= 1;
-            return self.ready.pop_back().map(Step::Remove);
-        }
-        let must_fill = self.must_fill();
-        self.may_try_again = false;
-        if must_fill {
-            return Some(Step::Fill(free_number(self.entries.keys().copied())));
-        }
-        let SpareSegment { name, file } = self.ready.remove(self.unfilled()?)?;
-        let pin = Rc::new(());
-        Some(Step::Recycle(FreedSegment { name, file, pin }))
-    }
-}
-
-/// The smallest number that no segment has. `listed` must be in ascending order.
-pub(crate) fn free_number(listed: impl Iterator<Item = u32>) -> u32 {
-    let taken = (1..)
-        .zip(listed)
-        .take_while(|(number, listed)| number == listed);
-    taken.last().map_or(1, |(number, _)| number + 1)
-}
-
-/// Was the whole file written once?
-fn is_filled<F>(spare: &SpareSegment<F>) -> bool {
-    !spare.name.is_unfilled()
-}
-
-/// Has every read of the segment ended?
-fn is_unpinned<F>(freed: &FreedSegment<F>) -> bool {
-    Rc::strong_count(&freed.pin) == 1
-}
 
 /// Provides the segments of one log.
 pub(crate) struct Spares<D: Disk> {
@@ -353,13 +131,11 @@ impl<D: Disk> Spares<D> {
         match step {
             Step::List => self.write_manifest(manifest).await,
             Step::Recycle(freed) => self.recycle(freed, manifest).await,
-            Step::Remove(SpareSegment { name, file }) => {
-                self.state.borrow_mut().entries.remove(&name.number);
-                self.write_manifest(manifest).await?;
-                self.give_back(file).await;
-                let path = segment_path(&self.directory, name.number);
-                let removed = self.disk.remove(&path).await;
-                removed.map_err(|error| StorageError::io("remove", &path, error))
+            Step::Unlist(surplus) => self.unlist(surplus, manifest).await,
+            Step::Sweep => self.sweep(manifest).await,
+            Step::Shrink(surplus) => {
+                self.shrink(surplus).await;
+                Ok(())
             }
             Step::Fill(number) => self.add(number, manifest).await,
         }
@@ -392,22 +168,44 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// Gives back the room of a file in small pieces, and closes the file before it is removed. Freeing a large file at
-    /// once takes the file system a long time, and that would happen in the foreground if the foreground closed the
-    /// file last.
-    async fn give_back(&self, file: D::File) {
-        let mut left = self.segment_bytes;
-        while left > 0 {
-            let piece = left.min(limits::REMOVE_BYTES);
-            left -= piece;
-            if self.disk.punch(&file, left, piece).await.is_err() {
-                // If the file system fails, the removal of the file reports that. If it only lacks this operation,
-                // nothing is lost.
-                return;
-            }
-            if self.disk.pause(self.pause).await.is_err() {
-                return;
-            }
+    /// Starts the removal of a file, once no manifest lists it.
+    async fn unlist(
+        &self,
+        surplus: Surplus<D::File>,
+        manifest: &mut ManifestFiles<D>,
+    ) -> Result<(), StorageError> {
+        self.state.borrow_mut().entries.remove(&surplus.number());
+        self.write_manifest(manifest).await?;
+        self.shrink(surplus).await;
+        Ok(())
+    }
+
+    /// Starts the removal of one file that an earlier process life left behind, if there is one.
+    async fn sweep(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
+        let is_listed = |number| self.state.borrow().entries.contains_key(&number);
+        let Some(remain) = Surplus::find(&self.disk, &self.directory, is_listed).await else {
+            return Ok(());
+        };
+        self.state.borrow_mut().may_have_remains = true;
+        self.unlist(remain, manifest).await
+    }
+
+    /// Gives back a piece of a surplus spare, or removes its file after the last one.
+    async fn shrink(&self, mut surplus: Surplus<D::File>) {
+        let free_bytes = self.disk.free_bytes(&self.directory).await.unwrap_or(0);
+        let is_missed = {
+            let mut state = self.state.borrow_mut();
+            let surplus_bytes = (state.too_many as u64 + 1) * self.segment_bytes;
+            state.is_room_missed =
+                state.is_disk_full || surplus::is_missed(surplus_bytes, free_bytes);
+            state.is_room_missed
+        };
+        let pause = surplus::pause_of(self.pause, is_missed);
+        if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
+            self.state.borrow_mut().surplus = Some(surplus);
+        } else if surplus.remove(&self.disk, &self.directory).await.is_err() {
+            // The log does not need the file. But a sweep would find it again and again.
+            self.state.borrow_mut().may_have_remains = false;
         }
     }
 

@@ -186,6 +186,124 @@ fn spares_that_nobody_needed_for_long_are_removed_piece_by_piece() {
     assert_eq!(disk.punched.get(), 2 * (128 << 10));
 }
 
+/// Four spares, of which two were not needed for long. The task has not begun to remove them.
+fn with_surplus(disk: &TestDisk) -> Spares<TestDisk> {
+    let mut spares = spares(disk, 4, 2);
+    spares.pause = Duration::from_millis(8);
+    // Four pieces each. The files are shorter, which does not matter to a removal.
+    spares.segment_bytes = 4 * limits::REMOVE_BYTES;
+    spares.state().borrow_mut().too_many = 2;
+    spares
+}
+
+/// Carries out so many steps of the task, as if the process were stopped then.
+fn take_steps(spares: &Spares<TestDisk>, count: usize) {
+    let mut manifest = spares.manifest.take().unwrap();
+    for _ in 0..count {
+        let step = spares.state().borrow_mut().next_step().unwrap();
+        run(spares.carry_out(step, &mut manifest)).unwrap();
+    }
+    spares.manifest.replace(Some(manifest));
+}
+
+#[test]
+fn spares_are_removed_slowly_unless_their_room_is_missed() {
+    let paused_ms = |free_segments: u64| {
+        let disk = TestDisk::new();
+        let spares = with_surplus(&disk);
+        disk.free.set(free_segments * spares.segment_bytes);
+        spares.wake();
+        disk.run_tasks();
+        assert_eq!(disk.names().len(), 2);
+        disk.paused.get().as_millis()
+    };
+    // Both slowly, only the second one slowly, and both in a hurry.
+    assert_eq!([32, 31, 8].map(paused_ms), [8 * 32, 4 * 2 + 4 * 32, 8 * 2]);
+}
+
+#[test]
+fn a_freed_segment_does_not_wait_for_a_removal() {
+    let disk = TestDisk::new();
+    let spares = with_surplus(&disk);
+    take_steps(&spares, 1);
+    let SpareSegment { name, file } = spares.state().borrow_mut().take_ready().unwrap();
+    let pin = Rc::new(());
+    let freed = FreedSegment { name, file, pin };
+    spares.state().borrow_mut().free(freed);
+    take_steps(&spares, 1);
+    assert_eq!(spares.state().borrow().ready_count(), 3);
+    assert_eq!(disk.punched.get(), limits::REMOVE_BYTES);
+    take_steps(&spares, 3);
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(disk.names().len(), 3, "the second one was needed after all");
+}
+
+#[test]
+fn a_new_segment_waits_for_a_removal_only_if_room_is_short() {
+    for (free_segments, numbers) in [(100, [2, 3, 4, 5]), (2, [1, 2, 3, 4])] {
+        let disk = TestDisk::new();
+        let spares = with_surplus(&disk);
+        disk.free.set(free_segments * spares.segment_bytes);
+        take_steps(&spares, 1);
+        for _ in 0..2 {
+            spares.state().borrow_mut().take_ready().unwrap();
+        }
+        spares.wake();
+        disk.run_tasks();
+        let listed = listed(&disk).into_iter().map(|entry| entry.name.number);
+        assert_eq!(listed.collect::<Vec<_>>(), numbers);
+        let paths = numbers.map(|number| segment_path(Path::new(DIRECTORY), number));
+        assert_eq!(disk.names(), paths);
+    }
+}
+
+#[test]
+fn a_surplus_file_that_cannot_be_removed_is_no_failure() {
+    let disk = TestDisk::new();
+    let spares = with_surplus(&disk);
+    disk.refuses_removals.set(true);
+    spares.wake();
+    disk.run_tasks();
+    assert!(spares.state().borrow().failure().is_none());
+    spares.state().borrow_mut().may_have_remains = true;
+    spares.wake();
+    disk.run_tasks();
+    assert!(spares.state().borrow().failure().is_none());
+    assert_eq!((listed(&disk).len(), disk.names().len()), (2, 4));
+}
+
+#[test]
+fn the_next_life_removes_what_an_interrupted_removal_left_and_nothing_else() {
+    let disk = TestDisk::new();
+    let before = with_surplus(&disk);
+    let directory = Path::new(DIRECTORY);
+    let put = |name: &str, mode, bytes: &[u8]| {
+        let file = run(disk.open(&directory.join(name), mode)).unwrap();
+        run(disk.write(&file, 0, Block::holding(bytes).whole())).unwrap();
+    };
+    put("00000001.segment", OpenMode::Existing, b"was in use");
+    put("00000007.segment", OpenMode::New, b"unknown");
+    put("8.segment", OpenMode::New, &[0]);
+    put("00000009.segment", OpenMode::New, &[0]);
+    take_steps(&before, 1);
+    assert_eq!(disk.names().len(), 7);
+    let state = SpareState::new(listed(&disk), Vec::new(), 0, 16);
+    let (manifest, numbers) = (before.manifest.take(), (1, SEGMENT_BYTES, Duration::ZERO));
+    Spares::new(
+        disk.clone(),
+        directory.to_owned(),
+        manifest.unwrap(),
+        numbers,
+        state,
+    )
+    .wake();
+    disk.run_tasks();
+    let mut kept = [2, 3, 4, 7].map(|it| segment_path(directory, it)).to_vec();
+    kept.push(directory.join("8.segment"));
+    assert_eq!(disk.names(), kept);
+}
+
 #[test]
 fn a_pinned_segment_waits_until_its_reader_is_done() {
     let disk = TestDisk::new();

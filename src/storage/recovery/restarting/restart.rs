@@ -29,7 +29,7 @@ use crate::storage::recovery::restarting::files::LogFiles;
 use crate::storage::recovery::restarting::order::{RecoveryError, RecoveryOptions};
 use crate::storage::recovery::restarting::roles::{Roles, assign};
 use crate::storage::segments::filling::{Pace, fill};
-use crate::storage::segments::spares::free_number;
+use crate::storage::segments::spare_state::free_number;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Term};

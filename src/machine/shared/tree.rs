@@ -226,6 +226,19 @@ where
     }
 }
 
+/// The number of items at the start for which `is_before` holds, in a node with keys of type `K`.
+///
+/// What is removed is mostly old, and in no cache. There each step of a binary search waits for memory. Comparisons
+/// that do not depend on each other wait together, so more of them take less time, if the keys are plain numbers.
+fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
+    if core::mem::needs_drop::<K>() {
+        return items.partition_point(is_before);
+    }
+    let pairs = items.chunks_exact(2).filter(|pair| is_before(&pair[1]));
+    let at = 2 * pairs.count();
+    at + usize::from(items.get(at).is_some_and(&is_before))
+}
+
 /// Puts an item in. A full node goes on in a new one, which is given.
 fn put<T>(items: &mut Vec<T>, at: usize, item: T) -> Option<Vec<T>> {
     if items.len() < NODE_MAX {
@@ -320,11 +333,12 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
         match Arc::make_mut(node) {
             Self::Leaf(entries) => {
-                let at = find(entries, key).ok()?;
+                let at = count_leading::<K, _>(entries, |(known, _)| known.borrow() < key);
+                entries.get(at).filter(|(known, _)| known.borrow() == key)?;
                 Some(entries.remove(at).1)
             }
             Self::Inner(children) => {
-                let at = place_of(children, key);
+                let at = count_leading::<K, _>(&children[1..], |it| it.from.borrow() <= key);
                 let value = Self::take(&mut children[at].node, key, is_found)?;
                 settle(children, at);
                 Some(value)
@@ -543,6 +557,17 @@ mod tests {
         let copy = tree.clone();
         assert_eq!(tree.take(&7), None);
         assert!(Arc::ptr_eq(&tree.root, &copy.root));
+    }
+
+    /// They are searched in another way than numbers.
+    #[test]
+    fn keys_that_own_memory_are_removed_in_any_order() {
+        let mut tree: Tree<Arc<u32>, u32> = Tree::new();
+        (0..3_000).for_each(|key| tree.insert(Arc::new(key), key));
+        for key in (0..3_000).map(|step| step * 1_237 % 3_000) {
+            assert_eq!([tree.take(&key), tree.take(&key)], [Some(key), None]);
+            tree.check();
+        }
     }
 
     #[test]

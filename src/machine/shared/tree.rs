@@ -333,8 +333,9 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
         match Arc::make_mut(node) {
             Self::Leaf(entries) => {
-                let at = count_leading::<K, _>(entries, |(known, _)| known.borrow() < key);
-                entries.get(at).filter(|(known, _)| known.borrow() == key)?;
+                let order = |(known, _): &(K, V)| known.borrow().cmp(key);
+                let at = count_leading::<K, _>(entries, |entry| order(entry).is_lt());
+                entries.get(at).filter(|entry| order(entry).is_eq())?;
                 Some(entries.remove(at).1)
             }
             Self::Inner(children) => {
@@ -568,6 +569,26 @@ mod tests {
             assert_eq!([tree.take(&key), tree.take(&key)], [Some(key), None]);
             tree.check();
         }
+    }
+
+    /// An author may write the order of a key by hand, and derive its equality.
+    #[test]
+    fn the_order_alone_decides_which_key_is_removed() {
+        #[derive(Clone, PartialEq, Eq)]
+        struct Letter(char);
+        impl Ord for Letter {
+            fn cmp(&self, other: &Self) -> core::cmp::Ordering {
+                (self.0.to_ascii_lowercase()).cmp(&other.0.to_ascii_lowercase())
+            }
+        }
+        impl PartialOrd for Letter {
+            fn partial_cmp(&self, other: &Self) -> Option<core::cmp::Ordering> {
+                Some(self.cmp(other))
+            }
+        }
+        let mut tree = Tree::new();
+        tree.insert(Letter('a'), 1);
+        assert_eq!(tree.take(&Letter('A')), Some(1));
     }
 
     #[test]

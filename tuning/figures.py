@@ -1,214 +1,249 @@
-"""What stands in the documents of what `measure` has found. A figure that is not what is wanted is bold."""
+"""The rows that the documents show of what `measure` has found, with their tables and targets."""
 
 from textwrap import fill
 
-BEGIN, END = "<!-- figures: written by tuning/measure -->", "<!-- end of figures -->"
+import pages
+from pages import Head, Row
+
+
+def summary(part, it):
+    """What the record keeps of a part's result: long series stay out of it."""
+    match part:
+        case "endurance":
+            return {"resident_mib": it["memory"]["resident_mib"], "disk_mib": it["memory"]["disk_mib"],
+                    "core_percent": max(it["idle"]["core_percent"]), "kills": len(it["failover"]["longest_wait_ms"]),
+                    "median_ms": it["failover"]["median_ms"], "healthy_s": it["restart"]["healthy_s"]}
+        case "followers":
+            p99 = it[0]["p99_ms"]
+            return only(it[0], "seconds", "rate_per_s", "caught_up_s") | {"times": p99["catching"] / p99["after"]}
+        case "overload":
+            return only(it, "share", "recovered_s")
+        case "crowd":
+            return only(it, "clients", "share", "recovered_s")
+        case "disk":
+            took = {row["step"]: row["seconds"] for row in it if "step" in row}
+            return only(it[-1], "offered", "share") | {"restart_s": took["restart"], "back_s": took["back"]}
+        case "growth":
+            return only(it[0], "leaders_changed") | only(it[1], "gib", "log_mib", "restart_s", "peak_mib")
+        case "state":
+            return [summary_of_state(row) for row in it]
+        case "healing":
+            was_overloaded = it["p99_ms_by_second"][it["wiped_at"] - 1] > 10 * it["p99_ms"]["after"]
+            return only(it, "seconds", "times", "worst_ms") | {"gib": it["mib"] / 1024, "faults": len(it["faults"]),
+                                                               "was_overloaded": was_overloaded}
+    return it
+
+
+def summary_of_state(row):
+    # Of one or two seconds, the p99 is chance.
+    seen = [p99 for p99 in row["neighbour_p99_ms"].values() if p99["windows"] > 2]
+    return (only(row, "value_bytes", "written_for_each_byte", "restart_s") | only(row["flat_out"], "share", "p99_times")
+            | {"gib": row["mib"] / 1024, "puts_per_s": row["puts_per_s"]["much"],
+               "resident_gib": row["resident_mib"] / 1024, "times": max(p99["full"] / p99["empty"] for p99 in seen)})
+
+
+def only(it, *names):
+    return {name: it[name] for name in names}
 
 
 def each(numbers, form, unit=""):
-    return " / ".join(form.format(number) for number in numbers) + unit
+    return [form.format(number) + unit for number in numbers]
 
 
 def speed(it):
     def all_of(name, by=1):
         return [row[name] / by for row in it]
 
-    share, times, cpu = all_of("share"), all_of("times"), all_of("server_cpu_us")
-    yield "commands a second, with 1 / 64 / 1,024 / 8,192 outstanding", each(all_of("per_s"), "{:,.0f}")
-    yield ("of these, share of a bare replicated append", each(share, "{:.2f}"), "0.8 with 64, 0.75 with more",
-           share[1] >= 0.8 and min(share[2:]) >= 0.75)
-    yield "p50", each(all_of("p50_us", 1e3), "{:.2f}", " ms")
-    yield "p50, times that of a bare replicated append", each(times, "{:.2f}"), "1.15 for one", times[0] <= 1.15
-    yield "p99", each(all_of("p99_us", 1e3), "{:.2f}", " ms")
-    yield ("processor time of all servers for a command", each(cpu, "{:,.1f}", " µs"), "3 µs from 1,024 on",
-           max(cpu[2:]) <= 3)
-    written = all_of("written_bytes")
-    yield "bytes that a node writes for a command", each(written, "{:,.0f}"), "400 with 1,024", written[2] <= 400
+    share, times, cpu, written = map(all_of, ("share", "times", "server_cpu_us", "written_bytes"))
+    yield Head("speed", "commands outstanding", each(all_of("outstanding"), "{:,.0f}"))
+    yield Row("speed", "commands a second on `bench`, which stores nothing", each(all_of("per_s"), "{:,.0f}"))
+    yield Row("speed", "p50 latency", each(all_of("p50_us", 1e3), "{:.2f}", " ms"))
+    yield Row("speed", "p99 latency", each(all_of("p99_us", 1e3), "{:.2f}", " ms"))
+    yield Row("speed", "throughput relative to the baseline", each(share, "{:.2f}"), "0.8 with 64, 0.75 with more",
+              [True, share[1] >= 0.8, share[2] >= 0.75, share[3] >= 0.75])
+    yield Row("speed", "p50 latency relative to the baseline", each(times, "{:.2f}"), "1.15 with 1",
+              [times[0] <= 1.15, True, True, True])
+    yield Row("speed", "processor time of all servers per command", each(cpu, "{:,.1f}", " µs"), "3 µs from 1,024 on",
+              [True, True, cpu[2] <= 3, cpu[3] <= 3])
+    yield Row("speed", "bytes that a node writes per command", each(written, "{:,.0f}"), "400 with 1,024",
+              [True, True, written[2] <= 400, True])
 
 
 def spread(it):
-    yield ("linearizable reads, at the leader / at followers, times the writes",
-           f"{it['leader']:.1f} / {it['followers']:.1f}")
     few = it["8"], it["64"]
-    yield "1,000 clients on 8 / 64 groups, share of one group", each(few, "{:.2f}"), "0.9", min(few) >= 0.9
-    yield "1,000 clients on 1,000 groups, share of one group", f"{it['1000']:.2f}", "0.7", it["1000"] >= 0.7
-    yield ("1,000 connections with one command each, share of 8 with 1,024 in all", f"{it['connections']:.2f}", "0.5",
-           it["connections"] >= 0.5)
-    yield "p99.9 at half of the maximum, times p50", f"{it['tail']:.2f}", "4", it["tail"] <= 4
+    yield Row("loads", "linearizable reads at the leader / at followers, relative to the throughput of writes",
+              each((it["leader"], it["followers"]), "{:.1f}"))
+    yield Row("loads", "throughput of 1,000 clients on 8 / 64 groups, relative to one group", each(few, "{:.2f}"),
+              "0.9", [share >= 0.9 for share in few])
+    yield Row("loads", "throughput of 1,000 clients on 1,000 groups, relative to one group", [f"{it['1000']:.2f}"],
+              "0.7", [it["1000"] >= 0.7])
+    yield Row("loads", "throughput on 1,000 connections, relative to 8 connections", [f"{it['connections']:.2f}"],
+              "0.5", [it["connections"] >= 0.5])
+    yield Row("loads", "p99.9 latency at half of the highest throughput, relative to p50", [f"{it['tail']:.2f}"], "4",
+              [it["tail"] <= 4])
 
 
 def peers(it):
     def row(name, what, wanted):
         load = it[name]
-        figure = f"{load['times']:.1f} ({load['margay']:,.0f} and {load['peer']:,.0f})"
-        return what, figure, str(wanted), load["times"] >= wanted
+        cells = [f"{load['margay']:,.0f}", f"{load['peer']:,.0f}", f"{load['times']:.1f}"]
+        return Row("peers", what, cells, str(wanted), [True, True, load["times"] >= wanted])
 
-    one = it["one"]
-    yield row("writes", f"writes a second of 1,000 clients on 100 connections, times those of etcd {it['etcd']}", 30)
-    yield row("connections", "the same on 1,000 connections", 12)
-    yield row("reads", "linearizable reads on 100 connections, times those of etcd", 80)
-    yield ("p50 of one client, times that of etcd",
-           f"{one['times']:.2f} ({one['margay'] / 1e3:.2f} and {one['peer'] / 1e3:.1f} ms)", "0.25",
-           one["times"] <= 0.25)
-    yield row("groups_1", "writes a second with 2,048 outstanding in one group, times those of Dragonboat v4", 4)
-    yield row("groups_48", "the same in 48 groups", 10)
+    one, etcd = it["one"], f"etcd {it['etcd']}, which stores every key"
+    yield Head("peers", "system and load", ["Margay on `bench`, which stores nothing", "the other system", "ratio"])
+    yield row("writes", f"{etcd}: writes a second, 1,000 clients on 100 connections", 30)
+    yield row("connections", "etcd: writes a second, 1,000 clients on 1,000 connections", 12)
+    yield row("reads", "etcd: linearizable reads a second, 1,000 clients on 100 connections", 80)
+    yield Row("peers", "etcd: p50 latency of the writes of one client",
+              [f"{one['margay'] / 1e3:.2f} ms", f"{one['peer'] / 1e3:.1f} ms", f"{one['times']:.2f}"], "0.25",
+              [True, True, one["times"] <= 0.25])
+    yield row("groups_1", "Dragonboat v4, which only counts: writes a second, 2,048 outstanding in one group", 4)
+    yield row("groups_48", "Dragonboat: writes a second, 2,048 outstanding in 48 groups", 10)
 
 
 def idle(it):
-    yield "1,000 groups that nobody uses, on each node", f"{it['core_percent']:.1f} % of a core"
-    yield "memory of one more group", f"{it['group_kib']:.0f} KiB"
+    yield Row("resources", "processor time of a node with 1,000 idle groups of `map`",
+              [f"{it['core_percent']:.1f} % of a core"])
+    yield Row("resources", "memory of one more empty group of `map`", [f"{it['group_kib']:.0f} KiB"])
 
 
 def endurance(it):
     def is_flat(quarters):
         return quarters[-1] <= 1.1 * quarters[1]
 
-    memory, disk = it["memory"]["resident_mib"], it["memory"]["disk_mib"]
-    yield ("memory of a node at full load, by quarters of two minutes", each(memory, "{:.0f}", " MiB"), "300, flat",
-           is_flat(memory) and max(memory) < 300)
-    yield "disk of a node meanwhile", each(disk, "{:.0f}", " MiB"), "flat", is_flat(disk)
-    core = max(it["idle"]["core_percent"])
-    yield "8 groups that nobody uses, on each node", f"{core:.2f} % of a core", "1 %", core < 1
-    wait = it["failover"]["median_ms"] / 1e3
-    yield "longest wait of any command when the leader is killed at full load", f"{wait:.2f} s", "1 s", wait <= 1
-    back = it["restart"]["healthy_s"]
-    yield "a node that was killed at full load is started: all is well again after", f"{back:.1f} s", "3 s", back <= 3
+    memory, disk, core = it["resident_mib"], it["disk_mib"], it["core_percent"]
+    yield Row("resources", "processor time of a node with 8 idle groups", [f"{core:.2f} % of a core"], "1 %",
+              [core < 1])
+    yield Row("resources", "memory of a node in each quarter of two minutes at full load",
+              each(memory, "{:.0f}", " MiB"), "300 MiB, flat", [is_flat(memory) and mib < 300 for mib in memory])
+    yield Row("resources", "disk space of a node in each quarter of two minutes at full load",
+              each(disk, "{:.0f}", " MiB"), "flat", [is_flat(disk)] * len(disk))
+    wait, back = it["median_ms"] / 1e3, it["healthy_s"]
+    yield Row("failures", f"leader killed at full load: longest wait of a command, median of {it['kills']} runs",
+              [f"{wait:.2f} s"], "1 s", [wait <= 1])
+    yield Row("failures", "node killed at full load: time from its restart to a healthy cluster", [f"{back:.1f} s"],
+              "3 s", [back <= 3])
 
 
 def followers(it):
-    row = it[0]
-    times = row["p99_ms"]["catching"] / row["p99_ms"]["after"]
-    yield (f"a follower that was stopped for {row['seconds']} s at {row['rate_per_s']:,}/s has caught up after",
-           f"{row['caught_up_s']:.1f} s")
-    yield "p99 of the others while it catches up, times that of afterwards", f"{times:.1f}", "2", times <= 2
+    yield Row("failures", f"follower stopped for {it['seconds']} s at {it['rate_per_s']:,} commands a second: "
+              "time to catch up", [f"{it['caught_up_s']:.1f} s"])
+    yield Row("failures", "p99 latency while a follower catches up, relative to afterwards", [f"{it['times']:.1f}"],
+              "2", [it["times"] <= 2])
 
 
-def overload(it):
+def overload(it, clients="64 clients with 16 commands each"):
     share, normal = it["share"], it["recovered_s"]
-    yield ("ten times the load that it can take, from 64 clients with 16 commands each: "
-           "throughput, of the maximum"), *at_least(share)
-    yield "latency is normal again after such a load", f"{normal:.1f} s", "2 s", normal <= 2
+    yield Row("failures", f"tenfold overload from {clients}: throughput, relative to the highest",
+              [f"{share * 100:.0f} %"], "80 %", [share >= 0.8])
+    yield Row("failures", f"time to normal latency after overload from {clients}", [f"{normal:.1f} s"], "2 s",
+              [normal <= 2])
 
 
 def crowd(it):
-    yield f"the same from {it['clients']:,} clients with one command each", *at_least(it["share"])
-    yield "latency is normal again after that", f"{it['recovered_s']:.1f} s", "2 s", it["recovered_s"] <= 2
-
-
-def at_least(share):
-    return f"{share * 100:.0f} %", "80 %", share >= 0.8
+    return overload(it, f"{it['clients']:,} clients with one command each")
 
 
 def disk(it):
-    took = {row["step"]: row["seconds"] for row in it if "step" in row}
-    yield (f"all disks are full, and a follower is away: commands done, of {it[-1]['offered']}",
-           f"{it[-1]['share']:.0%}")
-    yield "another node is killed then: started again, it answers `status` after", f"{took['restart']:.1f} s"
-    yield "the follower returns to its full disk, and has caught up after", f"{took['back']:.1f} s"
+    yield Row("failures", f"all disks full and a follower away: commands done, of {it['offered']}",
+              [f"{it['share'] * 100:.0f} %"])
+    yield Row("failures", "all disks full: time until a restarted node answers `status`", [f"{it['restart_s']:.1f} s"])
+    yield Row("failures", "all disks full: time for a returning follower to catch up", [f"{it['back_s']:.1f} s"])
 
 
 def growth(it):
-    groups, log = it
-    changed = groups["leaders_changed"]
-    yield "leaders that change while 1,000 groups go on without a killed node", str(changed), "0", changed == 0
-    yield f"disk of a node after {log['gib']} GiB of commands while another one is away", f"{log['log_mib']:,} MiB"
-    yield "it is killed and started again: time, memory", f"{log['restart_s']:.1f} s, {log['peak_mib']:,} MiB"
+    changed = it["leaders_changed"]
+    yield Row("failures", "changes of leader while 1,000 groups go on without a killed node", [str(changed)], "0",
+              [changed == 0])
+    yield Row("resources", f"disk space of a node after {it['gib']} GiB of 100-byte commands, with another node away",
+              [f"{it['log_mib']:,} MiB"])
+    yield Row("failures", f"restart after {it['gib']} GiB of 100-byte commands: time / memory",
+              [f"{it['restart_s']:.1f} s", f"{it['peak_mib']:,} MiB"])
 
 
 def state(it):
-    sizes = each((row["value_bytes"] for row in it), "{:,}")
-    gib = it[0]["mib"] / 1024
-    # Of one or two seconds, the p99 is chance.
-    seen = [[p99 for p99 in row["neighbour_p99_ms"].values() if p99["windows"] > 2] for row in it]
-    p99 = [max(p99["full"] / p99["empty"] for p99 in row) for row in seen]
-    yield (f"puts a second into a `map` of {gib:.1f} GiB, with values of {sizes} bytes",
-           each((row["puts_per_s"]["much"] for row in it), "{:,}"))
-    yield ("bytes that a node writes for each byte that is put",
-           each((row["written_for_each_byte"] for row in it), "{:.1f}"))
-    yield "p99 of another keyspace on the same shard, times that on empty nodes", each(p99, "{:.2f}")
-    shares, tails = ([row["flat_out"][name] for row in it] for name in ("share", "p99_times"))
-    yield "its highest throughput, share of that on empty nodes", each(shares, "{:.2f}"), "0.9", min(shares) >= 0.9
-    yield "its p99 then, times that on empty nodes", each(tails, "{:.2f}"), "1.33", max(tails) <= 4 / 3
-    yield "memory of a node", each((row["resident_mib"] / 1024 for row in it), "{:.1f}", " GiB")
-    yield "a node that was killed is back after", each((row["restart_s"] for row in it), "{:.1f}", " s")
+    def all_of(name):
+        return [row[name] for row in it]
+
+    shares, tails = all_of("share"), all_of("p99_times")
+    yield Head("state", "bytes per value", each(all_of("value_bytes"), "{:,}"))
+    yield Row("state", f"puts a second that fill a `map` to {it[0]['gib']:.1f} GiB", each(all_of("puts_per_s"), "{:,}"))
+    yield Row("state", "bytes that a node writes per byte put", each(all_of("written_for_each_byte"), "{:.1f}"))
+    yield Row("state", "memory of a node", each(all_of("resident_gib"), "{:.1f}", " GiB"))
+    yield Row("state", "time from the restart of a killed node to a healthy cluster",
+              each(all_of("restart_s"), "{:.1f}", " s"))
+    yield Row("state", "p99 of a neighbouring keyspace at light load, relative to empty nodes",
+              each(all_of("times"), "{:.2f}"))
+    yield Row("state", "p99 of a neighbouring keyspace at full load, relative to empty nodes", each(tails, "{:.2f}"),
+              "1.33", [times <= 4 / 3 for times in tails])
+    yield Row("state", "highest throughput of a neighbouring keyspace, relative to empty nodes", each(shares, "{:.2f}"),
+              "0.9", [share >= 0.9 for share in shares])
 
 
 def events(it):
-    yield "puts that publish an event, share of those that do not", f"{it['share']:.2f}", "0.7", it["share"] >= 0.7
+    yield Row("loads", "throughput of puts into a `map` with an event each, relative to plain puts",
+              [f"{it['share']:.2f}"], "0.7", [it["share"] >= 0.7])
     p99 = it["calm_ms"], it["timers_ms"], it["sessions_ms"]
-    yield (f"p99 of others at half of their maximum: calm / {it['count']:,} timers fire / as many sessions expire",
-           each(p99, "{:.0f}", " ms"), "20 ms", max(p99) < 20)
+    yield Row("loads", f"p99 of a neighbouring keyspace at half load: calm / while {it['count']:,} timers fire / "
+              "while as many sessions expire", each(p99, "{:.0f}", " ms"), "20 ms", [ms < 20 for ms in p99])
 
 
 def healing(it):
-    yield (f"a wiped node has {it['mib'] / 1024:.1f} GiB again, through {len(it['faults'])} cuts, kills and full "
-           "disks, after", f"{it['seconds']:.0f} s")
-    if it["p99_ms_by_second"][it["wiped_at"] - 1] > 10 * it["p99_ms"]["after"]:
-        yield "p99 of others meanwhile", "unknown: their load was too much when the node was wiped", "1.5", False
+    yield Row("failures", f"time to refill a wiped node ({it['gib']:.1f} GiB of `map`, {it['faults']} injected faults)",
+              [f"{it['seconds']:.0f} s"])
+    what = "p99 of 32-byte commands at half load during a refill"
+    if it["was_overloaded"]:
+        yield Row("failures", what, ["unknown: the load was too much when the node was wiped"], "1.5", [False])
         return
-    yield ("p99 of others at half of their maximum meanwhile, times that when calm (medians of the seconds)",
-           f"{it['times']:.2f}", "1.5", it["times"] <= 1.5)
-    yield "p99 of their worst second", f"{it['worst_ms']:,.0f} ms"
+    yield Row("failures", f"{what}: median second, relative to calm", [f"{it['times']:.2f}"], "1.5",
+              [it["times"] <= 1.5])
+    yield Row("failures", f"{what}: worst second", [f"{it['worst_ms']:,.0f} ms"])
 
 
 def profiles(it):
+    yield Head("profiles", "profile", ["throughput", "p99 latency"])
     for name, metrics in it.items():
-        ratios = ("{ratio:.2f} ({low:.2f} to {high:.2f})".format(**metrics[metric]) for metric in ("done/s", "p99"))
-        yield f"profile `{name}` under its own load, times the defaults: commands a second / p99", " / ".join(ratios)
+        ratios = ["{ratio:.2f} ({low:.2f} to {high:.2f})".format(**metrics[metric]) for metric in ("done/s", "p99")]
+        yield Row("profiles", f"`{name}`", ratios)
+
+
+def shares(it):
+    yield Head("shares", "load",
+               ["servers: own / kernel", "generator: own / kernel", "other", "idle", "busiest server functions"])
+    for shape, row in it.items():
+        ours, our_kernel, load, load_kernel, other, idle = (round(100 * share) for share in row["shares"].values())
+        most = ", ".join(f"{name} {100 * share:.0f}" for name, share in row["functions"].items())
+        yield Row("shares", shape, [f"{ours} / {our_kernel}", f"{load} / {load_kernel}", str(other), str(idle), most])
+
+
+def benches(it):
+    yield Head("benches", "bench", ["median"])
+    for name, ns in it.items():
+        yield Row("benches", f"`{name}`", [f"{ns / 1e3:,.1f} µs" if ns >= 1e3 else f"{ns:.0f} ns"])
 
 
 ROWS = {rows.__name__: rows
         for rows in (speed, spread, peers, idle, endurance, followers, overload, crowd, disk, growth, state, events,
-                     healing, profiles)}
+                     healing, profiles, shares, benches)}
 
 
-def machine(first):
-    host, kind = first["host"], "virtual " if first["host"]["virtual"] else ""
-    disk = f"{host['disk']['file_system']} (write cache: {host['disk']['write_cache']})"
-    return (f"{host['cores']} {kind}cores ({host['cpu']}), Linux {host['kernel'].split('-')[0]}, {disk}. "
-            "Three nodes of one shard and the load share them.")
-
-
-def headline(rows):
-    """The lines of the README."""
-    one, most, host = rows[0], rows[2], rows[0]["host"]
+def machine(host):
     kind = "virtual " if host["virtual"] else ""
+    disk = f"{host['disk']['file_system']} (write cache: {host['disk']['write_cache']})"
+    return f"{host['cores']} {kind}cores ({host['cpu']}), Linux {host['kernel'].split('-')[0]}, {disk}"
+
+
+def headline(result):
+    """The lines of the README."""
+    one, _, most, _ = result["numbers"]
     text = (f"{round(most['per_s'], -4):,.0f} commands of 256 bytes a second with {most['outstanding']:,} outstanding, "
-            f"and {one['p50_us'] / 1e3:.2f} ms for one alone: on {host['cores']} {kind}cores, which three nodes and "
-            "the load share.")
-    return "\n".join([BEGIN, fill(text, 120), END])
+            f"and {one['p50_us'] / 1e3:.2f} ms for one alone, on the state machine `bench`. Each command is durable in "
+            "the log, but `bench` only counts and hashes: it stores nothing. Measured at commit "
+            f"`{result['commit']}`, with three nodes and the load on one host: {result['host']}.")
+    return fill(text, 120)
 
 
-def shares(it):
-    yield ("| time of all cores, in % | servers: own / kernel | load: own / kernel | other | idle "
-           "| busiest server functions |")
-    yield "| --- | --- | --- | --- | --- | --- |"
-    for shape, row in it.items():
-        ours, our_kernel, load, load_kernel, other, idle = (round(100 * share) for share in row["shares"].values())
-        most = ", ".join(f"{name} {100 * share:.0f}" for name, share in row["functions"].items())
-        yield f"| {shape} | {ours} / {our_kernel} | {load} / {load_kernel} | {other} | {idle} | {most} |"
-
-
-def section(kept, parts, commit):
-    """The table of all parts, one of where the time goes, and one of the benches."""
-    place = f"Commit `{commit}`." + (" " + machine(kept["speed"][0]) if "speed" in kept else "")
-    lines = [BEGIN, "", fill(place, 120), "", "| what | figure | wanted |", "| --- | --- | --- |"]
-    for part in parts:
-        if part not in kept:
-            lines.append(f"| `{part}` | not measured | |")
-        for what, figure, *wanted in ROWS[part](kept[part]) if part in ROWS and part in kept else ():
-            wanted, is_met = wanted or ("", True)
-            lines.append(f"| {what} | {figure if is_met else f'**{figure}**'} | {wanted} |")
-    if "shares" in kept:
-        lines += ["", *shares(kept["shares"])]
-    if "benches" in kept:
-        lines += ["", "| bench | median |", "| --- | --- |"]
-        for name, ns in kept["benches"].items():
-            lines.append(f"| `{name}` | " + (f"{ns / 1e3:,.1f} µs |" if ns >= 1e3 else f"{ns:.0f} ns |"))
-    return "\n".join([*lines, "", END])
-
-
-def write(page, written):
-    """Puts it between the two marks of a page."""
-    before, behind = page.read_text().split(BEGIN)
-    page.write_text(before + written + behind.split(END)[1])
+def blocks(record):
+    """The text for each pair of marks that the parts of this record fill."""
+    rows = [(part, row) for part in ROWS if part in record for row in ROWS[part](record[part]["numbers"])]
+    return pages.blocks(rows, record) | ({"headline": headline(record["speed"])} if "speed" in record else {})

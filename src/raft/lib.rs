@@ -12,7 +12,8 @@
 //!   written ───┘                                 └──> role and configuration changes
 //! ```
 //!
-//! The modules of the crate, top layer first. Each uses only the layers below it:
+//! The modules of the crate, top layer first. Each imports only from the layers below it. Calls also go up: the top
+//! layer adds methods to [`Replica`], and `replica` passes each input on to them.
 //!
 //! ```text
 //!   leadership     who leads: elections, roles, time         agreement    entries, members and reads

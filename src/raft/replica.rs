@@ -118,7 +118,8 @@ pub struct Replica {
     pub(crate) all_vote: bool,
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
-    /// Ticks since a leader was heard, or the start: this long it sticks.
+    /// Ticks since a leader was last heard, or since the start. Votes are refused until the shortest election timeout
+    /// has passed.
     pub(crate) heard_ticks: u32,
     pub(crate) election_ticks: u32,
     pub(crate) election_timeout_ticks: u32,

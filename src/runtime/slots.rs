@@ -1,4 +1,4 @@
-//! A table whose places are used again under names that are not.
+//! A slot map: slots are reused, keys never are.
 //!
 //! Operations, connections and waiting tasks are found by their place, in constant time; a generation beside
 //! the place tells a late completion or a late frame for an earlier tenant from one for the present tenant.

@@ -70,8 +70,8 @@ impl<M: Machine> Session<M> {
         )
     }
 
-    /// Runs a command, and returns its output and the events behind its answer. Readers of [`Self::events`] get all
-    /// these events, too.
+    /// Runs a command, and returns its output and the events that follow its answer. Readers of [`Self::events`] get
+    /// all these events, too.
     ///
     /// # Errors
     /// As [`Self::call`].
@@ -86,7 +86,7 @@ impl<M: Machine> Session<M> {
         Ok((fate.into_result()?, Events::new(Wish::granted(reader))))
     }
 
-    /// Runs a command, then waits for the first event behind its answer that `is_wanted` accepts. Both together take
+    /// Runs a command, then waits for the first event after its answer that `is_wanted` accepts. Both together take
     /// at most the timeout of this handle. Use [`Self::call_and_listen`] if you need the output to recognize the event,
     /// or to undo the command when none comes.
     ///

@@ -1,4 +1,4 @@
-//! What the expansion of `operations!` calls; not for hands.
+//! What the expansion of `operations!` calls; not to be called directly.
 
 use crate::encoding::codec::{Decode, Encode};
 use crate::encoding::pieces::{Arena, DecodeError, Sink, Stream};

@@ -35,16 +35,17 @@
 //! a number, as [`SubmitError::QueueFull`](crate::SubmitError::QueueFull). It was not sent; continue after a
 //! completion. [`Session::call_in_turn`] waits for room instead.
 //!
+//! **Events** of a session come from [`Session::events`], as a stream.
+//!
 //! **The end.** When the last handle of a session is dropped, the session is closed after its last command. When the
 //! last handle of a client is dropped, the task waits until the sessions are closed, for at most the client's timeout,
 //! and ends. [`Client::close`] does the same at once and waits for it. If the runtime ends first, the sessions end by
 //! their own timeout.
 //!
-//! Files in this folder: `client`, `session`, `call` and `typed` are the handles; `driver` is the task, with its
-//! `sockets`. The bookkeeping of open calls is in `calls`, for all drivers.
+//! Files in this folder: `client`, `session`, `call`, `events` and `typed` are the handles; `driver` is the task, with
+//! its `sockets`. The bookkeeping of open calls is in `calls`, for all drivers.
 //!
-//! Not done: events of sessions are ignored, as in the blocking driver. The time is always the machine's, even
-//! when a test pauses the clock of the runtime.
+//! Not done: the time is always the machine's, even when a test pauses the clock of the runtime.
 
 mod call;
 mod client;

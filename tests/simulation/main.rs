@@ -1,39 +1,20 @@
 //! A hundred seeds of the whole product, each of them short; `margay-simulation` runs more, and longer ones.
 
 mod births;
-mod deletions;
 mod room;
+mod seeds;
 mod successions;
 mod trials;
 
-use margay_simulation::run::{Report, RunOptions, run_caught};
-use margay_simulation::trace::{Echo, Trace};
+use seeds::demand_kept;
 
 const FAULTY_MS: u64 = 2_000;
-
-/// Runs a seed; a failure names the command that repeats it, and shows what happened last.
-fn run_seed(seed: u64) -> Result<Report, String> {
-    let trace = Trace::new(Echo::Quiet);
-    run_caught(&RunOptions::of_seed(seed, FAULTY_MS), &trace).map_err(|what| {
-        format!(
-            "{}\n{what}\nrepeat: cargo run --release -p margay-simulation -- --seeds {seed} \
-             --faulty-ms {FAULTY_MS} --trace",
-            trace.last_lines(60).join("\n")
-        )
-    })
-}
 
 /// Promises hold under faults, and everything ends well once they are over.
 #[test]
 fn a_hundred_seeds_keep_every_promise() {
-    let (mut failures, mut commands) = (Vec::new(), 0);
-    for seed in 1..=100 {
-        match run_seed(seed) {
-            Ok(report) => commands += report.commands,
-            Err(failure) => failures.push(failure),
-        }
-    }
-    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    let reports = demand_kept(&[], FAULTY_MS, 1..=100);
+    let commands: u64 = reports.iter().map(|report| report.commands).sum();
     assert!(
         commands > 5_000,
         "only {commands} commands were done: the seeds prove little"
@@ -44,8 +25,8 @@ fn a_hundred_seeds_keep_every_promise() {
 #[test]
 fn equal_seeds_are_equal_runs() {
     for seed in [3, 11] {
-        let [one, other] = [run_seed(seed), run_seed(seed)].map(|report| report.unwrap());
-        assert_eq!(one.fingerprint, other.fingerprint);
-        assert_eq!(one.entries, other.entries);
+        let reports = demand_kept(&[], FAULTY_MS, [seed, seed]);
+        assert_eq!(reports[0].fingerprint, reports[1].fingerprint);
+        assert_eq!(reports[0].entries, reports[1].entries);
     }
 }

@@ -18,11 +18,9 @@
 //! ```text
 //! cargo run --release -p margay-simulation --features mutants -- --find --seeds 1..1001 > tests/simulation/noticed.txt
 //! cargo run --release -p margay-simulation --features mutants -- --mutant NAME --seeds A..B
-//! cargo test -p margay --features mutants --test mutants                     the seeds
-//! cargo test -p margay-raft --features mutants --test protocol mutants       the scripts of the core
-//! cargo test -p margay --features mutants --lib --test shard --test storage mutant
-//! cargo test -p margay-machine -p margay-client --features margay-machine/mutants,margay-client/mutants broken
 //! ```
+//!
+//! `.ci/mutants` runs the tests whose names contain `a_broken_rule`. It fails unless each variant is [`noticed`].
 
 use core::sync::atomic::{AtomicU8, Ordering};
 use std::env;
@@ -431,7 +429,13 @@ pub fn demand_noticed<'a>(guards: impl IntoIterator<Item = Guard<'a>>) {
         );
         let is_allowed = guard.passes(Some(mutant));
         assert!(!is_allowed, "{test} {script} allows {}", mutant.name());
+        noticed(mutant, &[test, script].join(" "));
     }
+}
+
+/// Prints the line by which `.ci/mutants` knows that this rule was broken, and that a test failed for it.
+pub fn noticed(mutant: Mutant, by: &str) {
+    std::eprintln!("{mutant:?} is noticed by {by}");
 }
 
 /// A test that stands guard over a rule.
@@ -487,7 +491,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_mutant_is_found_by_its_name() {
+    fn a_broken_rule_is_found_by_its_name() {
         for mutant in Mutant::ALL {
             assert_eq!(Mutant::named(mutant.name()), Some(mutant));
         }

@@ -10,6 +10,7 @@ margin. On another architecture they are only printed.
 """
 import argparse
 import json
+import os
 import platform
 import re
 import shutil
@@ -23,6 +24,14 @@ MARGIN = 0.03
 OTHER_COMPILER_MARGIN = 0.15
 # Allocations belong to batches, not to commands: one more for every twentieth command is too much.
 ALLOCATIONS_MARGIN = 0.05
+
+
+def skip(need: str, why: str) -> None:
+    """Says that nothing is judged on this host. `.ci/skipped` reads the file."""
+    print(f"SKIPPED the instruction counts: {why}")
+    if path := os.environ.get("MARGAY_SKIPPED"):
+        with open(path, "a") as file:
+            file.write(f"{need}\tthe instruction counts\t{why}\n")
 
 
 def count(program, bench):
@@ -42,7 +51,7 @@ def main():
     parser.add_argument("--write", action="store_true", help="accept the present counts")
     options = parser.parse_args()
     if not shutil.which("valgrind"):
-        print("SKIPPED: instructions are not counted, because valgrind is not installed")
+        skip("valgrind", "valgrind is not installed")
         return
     known = json.loads((HERE / "counts.json").read_text())
     with ThreadPoolExecutor() as pool:
@@ -64,7 +73,7 @@ def main():
     elif allocating:
         sys.exit(f"{', '.join(allocating)}: more allocations than counts.json says. If that is intended, use --write.")
     elif here["architecture"] != known["architecture"]:
-        print(f"SKIPPED: nothing is judged, because the known counts are for {known['architecture']}")
+        skip("architecture", f"the known counts are for {known['architecture']}")
     elif grown:
         sys.exit(f"{', '.join(grown)}: more than {margin:.0%} above counts.json. If that is intended, use --write.")
 

@@ -15,6 +15,8 @@
 //! | M200..M219 | the log of a running node |
 //! | M300..M319 | the cluster as a whole |
 //! | M400..M419 | connections of a running node |
+//!
+//! The numbers are the interface, and the type [`Code`] is not: no program meets it, so a new code is a new row here.
 
 mod exit;
 mod explanation;

@@ -8,7 +8,7 @@ use crate::codes::Code;
 use crate::shard::{ConnectionId, PeerId, SiblingMessage};
 use crate::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, Rules, ShardId};
-use margay_wire::{Frame, Hello};
+use margay_wire::{AnyFrame, Hello};
 use std::io;
 
 /// How this core identifies itself to others. It changes once, when a blank node joins a cluster.
@@ -54,7 +54,7 @@ pub trait Core {
     fn on_client_open(&mut self, connection: ConnectionId, hello: &Hello);
 
     /// A frame of a client or an operator, lent from where it was received.
-    fn on_client_frame(&mut self, connection: ConnectionId, frame: Frame<'_>);
+    fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>);
 
     /// The connection is gone; its id is not used again.
     fn on_client_closed(&mut self, connection: ConnectionId);
@@ -63,7 +63,7 @@ pub trait Core {
     fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello);
 
     /// A frame of a peer that is up.
-    fn on_peer_frame(&mut self, peer: PeerId, frame: Frame<'_>);
+    fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>);
 
     /// The connection to a peer is gone, with whatever was on its way.
     fn on_peer_down(&mut self, peer: PeerId);

@@ -2,24 +2,42 @@
 //!
 //! The range of a code says what is known, so that a client can handle codes of later versions:
 //!
-//! | numbers | meaning |
-//! | --- | --- |
-//! | 0 | done |
-//! | 1..=99 | refused at the door: this request changed nothing |
-//! | 100..=199 | the session is not, or no longer, there |
-//! | 200..=299 | the command is decided, but its output cannot be had |
-//! | 300..=399 | not decided yet: ask again |
-//! | 400..=499 | the hello was refused |
+//! | numbers | meaning | a code that is not in [`Code`] is read as |
+//! | --- | --- | --- |
+//! | 0 | done | |
+//! | 1..=99 | refused at the door: this request changed nothing | `BadRequest`, which is not tried again |
+//! | 100..=199 | the session is not, or no longer, there | `SessionExpired` |
+//! | 200..=299 | the command is decided, but its output cannot be had | `OutputGone` |
+//! | 300..=399 | not decided yet: ask again | `LeadershipLost`, without a leader |
+//! | 400..=499 | the hello was refused | `VersionRefused` |
+//!
+//! Programs match [`Code`] without a wildcard, so it is closed. [`AnyCode`] has the same codes and all that are added.
+//! Both come from one table, so a number that is given twice does not compile.
 
 use crate::error::WireError;
 
 macro_rules! codes {
-    ($($(#[$documentation:meta])* $name:ident = $number:literal, $text:literal;)*) => {
-        /// The result of a request or of a hello.
+    (
+        closed { $($(#[doc = $about:literal])* $name:ident = $number:literal, $text:literal;)* }
+        added { $(
+            $(#[doc = $added_about:literal])* $(#[cfg($only:meta)])?
+            $added:ident = $added_number:literal, $added_text:literal;
+        )* }
+    ) => {
+        /// The result of a request or of a hello. No code is added here: see [`AnyCode`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
         pub enum Code {
-            $($(#[$documentation])* $name = $number,)*
+            $($(#[doc = $about])* $name = $number,)*
+        }
+
+        /// Any result that this version knows: those of [`Code`], and those that were added.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[repr(u16)]
+        #[non_exhaustive]
+        pub enum AnyCode {
+            $($(#[doc = $about])* $name = $number,)*
+            $($(#[doc = $added_about])* $(#[cfg($only)])? $added = $added_number,)*
         }
 
         impl Code {
@@ -29,11 +47,34 @@ macro_rules! codes {
             /// The code with this number.
             ///
             /// # Errors
-            /// `BadNumber` if this version does not know the number.
+            /// `BadNumber` if it is not one of these.
             pub fn from_number(number: u16) -> Result<Self, WireError> {
                 match number {
                     $($number => Ok(Self::$name),)*
                     _ => Err(WireError::BadNumber { what: "code", number: u64::from(number) }),
+                }
+            }
+
+            /// The same code in the type that grows.
+            #[must_use]
+            pub const fn any(self) -> AnyCode {
+                match self {
+                    $(Self::$name => AnyCode::$name,)*
+                }
+            }
+        }
+
+        impl AnyCode {
+            /// All codes.
+            pub const ALL: &'static [Self] = &[$(Self::$name,)* $($(#[cfg($only)])? Self::$added,)*];
+
+            /// The code with this number, if this version knows it.
+            #[must_use]
+            pub const fn from_number(number: u16) -> Option<Self> {
+                match number {
+                    $($number => Some(Self::$name),)*
+                    $($(#[cfg($only)])? $added_number => Some(Self::$added),)*
+                    _ => None,
                 }
             }
 
@@ -42,6 +83,7 @@ macro_rules! codes {
             pub const fn text(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)*
+                    $($(#[cfg($only)])? Self::$added => $added_text,)*
                 }
             }
         }
@@ -49,79 +91,100 @@ macro_rules! codes {
 }
 
 codes! {
-    /// Done; the output follows.
-    Done = 0, "done";
+    closed {
+        /// Done; the output follows.
+        Done = 0, "done";
 
-    /// This replica does not lead the group; a hint says who might.
-    NotLeader = 1, "not the leader";
-    /// The leader has not applied an entry of its term yet, or a replica is behind: ask again.
-    NotReady = 2, "not ready";
-    /// Refused to keep the group fast for what it has accepted.
-    Overloaded = 3, "overloaded";
-    /// The session has as much in flight as it may.
-    WindowFull = 4, "window full";
-    /// Commands are missing before this one; send from the number told.
-    NextIs = 5, "earlier commands are missing";
-    /// The command is larger than the group takes.
-    CommandTooLarge = 6, "command too large";
-    /// The machine has no such operation in the version in force, or its bytes do not decode.
-    BadOperation = 7, "unknown or malformed operation, or its version is not in force yet: \
-        see `margay upgrade status`";
-    /// No such group here.
-    UnknownGroup = 8, "unknown group";
-    /// The disks of a quorum are almost full.
-    NoSpace = 9, "no space";
-    /// The request breaks the format.
-    BadRequest = 10, "malformed request";
-    /// The attachment's number means nothing on this connection.
-    UnknownAttachment = 11, "unknown attachment";
-    /// An open with a lower attempt number than one before.
-    AttemptTooLow = 12, "a later attempt has replaced this one";
-    /// The group, or the connection, has as many sessions as it may.
-    TooManySessions = 13, "too many sessions";
-    /// This node belongs to no cluster yet.
-    NotFormed = 14, "the node belongs to no cluster yet";
-    /// No such keyspace, or no such thing of whatever the request names.
-    NotFound = 15, "it does not exist, or was deleted";
+        /// This replica does not lead the group; a hint says who might.
+        NotLeader = 1, "not the leader";
+        /// The leader has not applied an entry of its term yet, or a replica is behind: ask again.
+        NotReady = 2, "not ready";
+        /// Refused to keep the group fast for what it has accepted.
+        Overloaded = 3, "overloaded";
+        /// The session has as much in flight as it may.
+        WindowFull = 4, "window full";
+        /// Commands are missing before this one; send from the number told.
+        NextIs = 5, "earlier commands are missing";
+        /// The command is larger than the group takes.
+        CommandTooLarge = 6, "command too large";
+        /// The machine has no such operation in the version in force, or its bytes do not decode.
+        BadOperation = 7, "unknown or malformed operation, or its version is not in force yet: \
+            see `margay upgrade status`";
+        /// No such group here.
+        UnknownGroup = 8, "unknown group";
+        /// The disks of a quorum are almost full.
+        NoSpace = 9, "no space";
+        /// The request breaks the format.
+        BadRequest = 10, "malformed request";
+        /// The attachment's number means nothing on this connection.
+        UnknownAttachment = 11, "unknown attachment";
+        /// An open with a lower attempt number than one before.
+        AttemptTooLow = 12, "a later attempt has replaced this one";
+        /// The group, or the connection, has as many sessions as it may.
+        TooManySessions = 13, "too many sessions";
+        /// This node belongs to no cluster yet.
+        NotFormed = 14, "the node belongs to no cluster yet";
+        /// No such keyspace, or no such thing of whatever the request names.
+        NotFound = 15, "it does not exist, or was deleted";
 
-    /// Never opened, or of another incarnation of the group.
-    UnknownSession = 100, "unknown session";
-    /// The client was not heard from for the session's timeout.
-    SessionExpired = 101, "session expired";
-    /// The same client opened another session, or bound this one to another connection.
-    SessionReplaced = 102, "session replaced";
-    /// The client closed it.
-    SessionClosed = 103, "session closed";
+        /// Never opened, or of another incarnation of the group.
+        UnknownSession = 100, "unknown session";
+        /// The client was not heard from for the session's timeout.
+        SessionExpired = 101, "session expired";
+        /// The same client opened another session, or bound this one to another connection.
+        SessionReplaced = 102, "session replaced";
+        /// The client closed it.
+        SessionClosed = 103, "session closed";
 
-    /// Applied; the output was acknowledged before and is kept no longer.
-    OutputGone = 200, "the output is no longer kept";
-    /// An operator put the command out of the way; it was never applied and never will be.
-    Skipped = 201, "given up by its client or an operator";
-    /// Applied, or answered; the output is above the limit.
-    OutputTooLarge = 202, "the output is too large";
+        /// Applied; the output was acknowledged before and is kept no longer.
+        OutputGone = 200, "the output is no longer kept";
+        /// An operator put the command out of the way; it was never applied and never will be.
+        Skipped = 201, "given up by its client or an operator";
+        /// Applied, or answered; the output is above the limit.
+        OutputTooLarge = 202, "the output is too large";
 
-    /// Appended here, but this replica leads no longer: the next leader knows.
-    LeadershipLost = 300, "leadership was lost before the outcome was known";
-    /// The group's machine stopped; what is committed waits for an operator.
-    StoppedMachine = 301, "the group's machine has stopped";
+        /// Appended here, but this replica leads no longer: the next leader knows.
+        LeadershipLost = 300, "leadership was lost before the outcome was known";
+        /// The group's machine stopped; what is committed waits for an operator.
+        StoppedMachine = 301, "the group's machine has stopped";
 
-    /// No protocol version in common.
-    VersionRefused = 400, "no protocol version in common";
-    /// The node belongs to another cluster.
-    OtherCluster = 401, "another cluster";
-    /// Another data directory answers at this address.
-    OtherNode = 402, "another node";
-    /// The cluster does not know the sender.
-    UnknownPeer = 403, "unknown peer";
-    /// The node has no such shard.
-    UnknownShard = 404, "unknown shard";
-    /// The node has as many connections as it may.
-    TooManyConnections = 405, "too many connections";
-    /// The sender's largest frame is below what the protocol needs.
-    FrameTooSmall = 406, "largest frame too small";
+        /// No protocol version in common.
+        VersionRefused = 400, "no protocol version in common";
+        /// The node belongs to another cluster.
+        OtherCluster = 401, "another cluster";
+        /// Another data directory answers at this address.
+        OtherNode = 402, "another node";
+        /// The cluster does not know the sender.
+        UnknownPeer = 403, "unknown peer";
+        /// The node has no such shard.
+        UnknownShard = 404, "unknown shard";
+        /// The node has as many connections as it may.
+        TooManyConnections = 405, "too many connections";
+        /// The sender's largest frame is below what the protocol needs.
+        FrameTooSmall = 406, "largest frame too small";
+    }
+    added {
+        /// Lets the tests of this crate take the way of an added code.
+        #[cfg(test)]
+        Example = 499, "an example";
+    }
 }
 
 impl Code {
+    /// The number on the wire.
+    #[must_use]
+    pub const fn number(self) -> u16 {
+        self as u16
+    }
+
+    /// The words for it in messages.
+    #[must_use]
+    pub const fn text(self) -> &'static str {
+        self.any().text()
+    }
+}
+
+impl AnyCode {
     /// The number on the wire.
     #[must_use]
     pub const fn number(self) -> u16 {

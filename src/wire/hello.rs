@@ -13,7 +13,7 @@
 //! A hello names the data directories and processes of both sides, so a message for an earlier process never reaches a
 //! later one. The receiver decides whether the identities match; [`Hello::common_version`] only compares versions.
 
-use crate::code::Code;
+use crate::code::{AnyCode, Code};
 use crate::error::WireError;
 use crate::frame::FRAME_BYTES_MAX;
 use crate::layout;
@@ -151,13 +151,19 @@ impl Hello {
     /// The bytes on the wire.
     #[must_use]
     pub fn encode(&self) -> [u8; HELLO_BYTES] {
+        self.encode_with(self.refusal.map(Code::any))
+    }
+
+    /// The same with `refusal` in the place of the field, which cannot hold an added code.
+    #[must_use]
+    pub fn encode_with(&self, refusal: Option<AnyCode>) -> [u8; HELLO_BYTES] {
         let mut layout = Layout {
             magic: MAGIC,
             protocol_min: U16::new(self.protocol_min),
             protocol_max: U16::new(self.protocol_max),
             kind: self.kind as u8,
             zero_after_kind: 0,
-            refusal: U16::new(self.refusal.map_or(0, Code::number)),
+            refusal: U16::new(refusal.map_or(0, AnyCode::number)),
             cluster: self.cluster.bytes(),
             sender: self.sender.bytes(),
             receiver: self.receiver.bytes(),
@@ -217,6 +223,14 @@ impl Hello {
             shard_count: layout.shard_count.get(),
             frame_bytes_max: layout.frame_bytes_max.get(),
         })
+    }
+
+    /// The refusal in a hello that [`Self::decode`] accepts, if this version knows its code. For an added code,
+    /// `refusal` has only the nearest one.
+    #[must_use]
+    pub fn exact_refusal(bytes: &[u8; HELLO_BYTES]) -> Option<AnyCode> {
+        let layout: &Layout = zerocopy::transmute_ref!(bytes);
+        AnyCode::from_number(layout.refusal.get()).filter(|code| *code != AnyCode::Done)
     }
 
     /// The protocol that both sides speak, if there is one: the newest in common.

@@ -20,6 +20,33 @@
 //! * Lengths from the network are checked before they are used, and decoding never panics. Functions that decode return
 //!   a [`WireError`] or a [`splitter::FrameError`].
 //! * Reserved bytes are zero, so that later versions can use them.
+//!
+//! A server decodes each frame once, into the type of its sender: [`client::ClientRequest`],
+//! [`admin::OperatorRequest`] or [`peer::PeerFrame`].
+//!
+//! # Adding to the protocol
+//!
+//! Programs match the released enums and build the released structs, so those are closed. What is new goes beside them:
+//!
+//! | new | closed | add a row to | a version that does not know it |
+//! | --- | --- | --- | --- |
+//! | kind of frame | [`FrameKind`] | [`AnyKind`], and its sender's type | closes the connection |
+//! | request, step of a recovery | [`admin::RecoverStep`] | [`admin::OperatorRequest`] | refuses it as `BadRequest` |
+//! | code | [`Code`], [`Refusal`] | [`AnyCode`] | takes the nearest [`Code`]: see [`code`] |
+//! | field of the map | [`admin::Map`] | [`admin::ClusterMap`] | refuses to send it, and cannot read it |
+//!
+//! A server first refuses an unknown kind of a client or an operator as `BadRequest`, with request number 0. All other
+//! requests of that connection are lost with it. So these are the rules for sending:
+//!
+//! * **A kind** comes with a new protocol, and is sent only to a side whose hello offers that protocol. Between peers
+//!   it is enough that the rules of that number are in force, because every node has offered them by then. An
+//!   operator's request names that protocol in the client's `Question::SINCE`.
+//! * **A request** in a kind that the server knows may be sent to any server. `BadRequest` means that it is too old.
+//! * **A code** may be sent to anybody if the nearest code makes the receiver do the right thing. Otherwise it may only
+//!   answer a request or a hello that shows that its sender knows the code. The answer to a keep-alive has no added
+//!   codes, and the reasons for which an operator's request fails belong in the type of its answer.
+//! * **A field** of the map comes with a new protocol, and is sent only to a client that asks for it. No bytes are
+//!   appended to any other body: most readers refuse them.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
@@ -30,15 +57,19 @@ pub mod error;
 pub mod frame;
 pub mod genesis;
 pub mod hello;
+mod kind;
 mod layout;
 pub mod peer;
 pub mod refusal;
 pub mod splitter;
 pub mod vanishing;
 
-pub use code::Code;
+pub use code::{AnyCode, Code};
 pub use error::WireError;
-pub use frame::{FRAME_BYTES_MAX, Frame, FrameKind, FrameWriter};
+pub use frame::{AnyFrame, AnyKind, FRAME_BYTES_MAX, Frame, FrameKind, FrameWriter};
 pub use hello::{Hello, HelloKind};
 pub use refusal::Refusal;
 pub use splitter::Splitter;
+
+#[cfg(test)]
+mod growth_tests;

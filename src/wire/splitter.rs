@@ -13,7 +13,7 @@
 //! * The buffer grows with the received bytes, not with the length in a header, unless the sender is trusted.
 //! * After a [`FrameError`] there are no more frames, because the start of the next one is unknown.
 
-use crate::frame::{FRAME_BYTES_MAX, Frame, FrameKind, HEADER_BYTES, Header};
+use crate::frame::{AnyKind, FRAME_BYTES_MAX, Frame, FrameKind, HEADER_BYTES, Header};
 use thiserror::Error;
 use zerocopy::FromBytes;
 use zerocopy::little_endian::{U16, U32};
@@ -63,13 +63,13 @@ pub struct FrameError {
 
 /// A header that passed every check.
 #[derive(Clone, Copy)]
-struct Checked {
+struct Checked<K> {
     length: usize,
-    kind: FrameKind,
+    kind: K,
     request: u64,
 }
 
-impl Checked {
+impl<K: TryFrom<u16>> Checked<K> {
     fn new(header: &Header, max: usize) -> Result<Self, FrameFault> {
         let computed = header.checksum();
         if header.crc.get() != computed {
@@ -88,8 +88,7 @@ impl Checked {
             return Err(FrameFault::Reserved);
         }
         let number = header.kind.get();
-        let kind =
-            FrameKind::from_number(number).ok_or(FrameFault::UnknownKind { kind: number })?;
+        let kind = K::try_from(number).map_err(|_| FrameFault::UnknownKind { kind: number })?;
         Ok(Self {
             length: size_bytes,
             kind,
@@ -97,7 +96,7 @@ impl Checked {
         })
     }
 
-    fn frame(self, body: &[u8]) -> Frame<'_> {
+    fn frame(self, body: &[u8]) -> Frame<'_, K> {
         Frame {
             kind: self.kind,
             flags: 0,
@@ -107,7 +106,7 @@ impl Checked {
     }
 }
 
-impl core::fmt::Debug for Checked {
+impl<K: core::fmt::Debug> core::fmt::Debug for Checked<K> {
     fn fmt(&self, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(formatter, "{:?} of {} bytes", self.kind, self.length)
     }
@@ -154,7 +153,16 @@ impl Splitter {
 
     /// Lends the frames that `piece` contains or completes. Take them all: what is left in a dropped iterator is
     /// lost, so drop one early only together with the connection.
+    pub fn split_any<'a>(&'a mut self, piece: &'a [u8]) -> Frames<'a, AnyKind> {
+        self.split_as(piece)
+    }
+
+    /// The same for a reader that knows only the kinds of [`FrameKind`]. An added kind is unknown to it.
     pub fn split<'a>(&'a mut self, piece: &'a [u8]) -> Frames<'a> {
+        self.split_as(piece)
+    }
+
+    fn split_as<'a, K: TryFrom<u16>>(&'a mut self, piece: &'a [u8]) -> Frames<'a, K> {
         self.whole.clear();
         if self.whole.capacity() > KEPT_BYTES_MAX {
             self.whole = Vec::new();
@@ -190,7 +198,10 @@ impl Splitter {
     }
 
     /// Moves bytes from `rest` to the kept frame; when it is whole, it is in `whole`.
-    fn complete(&mut self, rest: &mut &[u8]) -> Option<Result<Checked, FrameError>> {
+    fn complete<K: TryFrom<u16>>(
+        &mut self,
+        rest: &mut &[u8],
+    ) -> Option<Result<Checked<K>, FrameError>> {
         fill(&mut self.partial, HEADER_BYTES, rest);
         let (header, _) = Header::ref_from_prefix(&self.partial).ok()?;
         let checked = match Checked::new(header, self.frame_bytes_max) {
@@ -219,8 +230,8 @@ fn fill(kept: &mut Vec<u8>, want: usize, rest: &mut &[u8]) {
 
 /// The frames of one piece, in order.
 #[derive(Debug)]
-pub struct Frames<'a> {
-    first: Option<Result<(Checked, &'a [u8]), FrameError>>,
+pub struct Frames<'a, K = FrameKind> {
+    first: Option<Result<(Checked<K>, &'a [u8]), FrameError>>,
     rest: &'a [u8],
     partial: &'a mut Vec<u8>,
     frame_bytes_max: usize,
@@ -228,8 +239,8 @@ pub struct Frames<'a> {
     broken: &'a mut bool,
 }
 
-impl<'a> Frames<'a> {
-    fn take_whole(&mut self, checked: Checked, bytes: &'a [u8]) -> Frame<'a> {
+impl<'a, K: TryFrom<u16>> Frames<'a, K> {
+    fn take_whole(&mut self, checked: Checked<K>, bytes: &'a [u8]) -> Frame<'a, K> {
         *self.at += checked.length as u64;
         checked.frame(bytes.get(HEADER_BYTES..).unwrap_or_default())
     }
@@ -242,8 +253,8 @@ impl<'a> Frames<'a> {
     }
 }
 
-impl<'a> Iterator for Frames<'a> {
-    type Item = Result<Frame<'a>, FrameError>;
+impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
+    type Item = Result<Frame<'a, K>, FrameError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if *self.broken {

@@ -10,7 +10,7 @@ use margay_types::{ClusterId, Rules};
 use margay_wire::admin::read_answer;
 use margay_wire::client::{Answer, response};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
-use margay_wire::{Code, Frame, FrameKind, Refusal, Splitter};
+use margay_wire::{AnyFrame, AnyKind, Code, Refusal, Splitter};
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -146,16 +146,16 @@ impl Link {
                 Ok(count) => count,
                 Err(error) => return Err(self.lost(&error)),
             };
-            for frame in splitter.split(piece.get(..count).unwrap_or_default()) {
+            for frame in splitter.split_any(piece.get(..count).unwrap_or_default()) {
                 let frame = frame.map_err(|error| self.garbled(error))?;
-                if frame.kind == FrameKind::Response && frame.request == REQUEST {
+                if frame.kind == AnyKind::Response && frame.request == REQUEST {
                     return self.read::<Q>(frame);
                 }
             }
         }
     }
 
-    fn read<Q: Question>(&self, frame: Frame<'_>) -> Result<Q::Answer, OperatorError> {
+    fn read<Q: Question>(&self, frame: AnyFrame<'_>) -> Result<Q::Answer, OperatorError> {
         let response = response(frame.body).map_err(|error| self.garbled(error))?;
         match response.answer {
             Answer::Done(output) => read_answer::<Q>(output).map_err(|error| self.garbled(error)),

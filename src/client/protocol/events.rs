@@ -19,7 +19,7 @@ use crate::protocol::state::session::{Binding, Session};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Rules, SequenceNumber};
 use margay_wire::client::{self, Listen};
-use margay_wire::{Frame, Refusal, WireError};
+use margay_wire::{AnyFrame, Refusal, WireError};
 
 /// Whether more can arrive for a session.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl Protocol {
     pub(super) fn on_event(
         &mut self,
         connection: ConnectionId,
-        frame: &Frame<'_>,
+        frame: &AnyFrame<'_>,
     ) -> Result<(), WireError> {
         let (event, lost) = (client::event(frame.body)?, frame.request);
         let Some(key) = self.session_at(connection, event.attachment) else {

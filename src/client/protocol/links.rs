@@ -8,7 +8,7 @@ use crate::protocol::state::link::{Link, LinkState, Target};
 use crate::protocol::state::session::Binding;
 use margay_types::{ClusterId, Incarnation, NodeId, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
-use margay_wire::{Frame, FrameKind, Refusal};
+use margay_wire::{AnyFrame, AnyKind, Refusal};
 
 impl Protocol {
     /// The next connection to dial. Report the result with `on_connected` or `on_closed`.
@@ -98,7 +98,7 @@ impl Protocol {
         };
         let mut splitter = core::mem::take(&mut link.splitter);
         let mut failure = None;
-        for frame in splitter.split(bytes) {
+        for frame in splitter.split_any(bytes) {
             let result = frame
                 .map_err(|error| error.to_string())
                 .and_then(|frame| self.on_frame(connection, frame));
@@ -115,10 +115,10 @@ impl Protocol {
         }
     }
 
-    fn on_frame(&mut self, connection: ConnectionId, frame: Frame<'_>) -> Result<(), String> {
-        let result = if frame.kind == FrameKind::Response {
+    fn on_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>) -> Result<(), String> {
+        let result = if frame.kind == AnyKind::Response {
             self.on_response(connection, frame.request, frame.body)
-        } else if frame.kind == FrameKind::Event {
+        } else if frame.kind == AnyKind::Event {
             self.on_event(connection, &frame)
         } else {
             return Err(format!(
@@ -139,7 +139,8 @@ impl Protocol {
             }
         };
         if let Some(code) = hello.refusal {
-            self.hang_up(connection, code.text());
+            let exact = Hello::exact_refusal(bytes).unwrap_or(code.any());
+            self.hang_up(connection, exact.text());
             if let Some(link) = self.links.get_mut(connection.link as usize) {
                 link.refused = Refusal::without_detail(code);
             }

@@ -11,9 +11,8 @@ use super::number::{Kind, Number};
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::link::{Link, LinkState, Target};
 use crate::protocol::state::timer::Timer;
-use margay_types::Rules;
 use margay_wire::WireError;
-use margay_wire::admin::{self, MapNode, MapRequest, SlotMapRequest};
+use margay_wire::admin::{ClusterMap, MapFields, MapNode};
 use margay_wire::client::{Answer, Response};
 
 /// While there is no connection, the next address is tried after this time: the first node may be frozen.
@@ -90,20 +89,13 @@ impl Protocol {
         self.maps.asked_count += 1;
         self.look_at_map_in(self.options.silence_ns);
         let number = Number::plain(Kind::Map).pack();
-        let knows_slots = self.knows_slots(connection);
-        self.write(connection, |out| {
-            let written = match knows_slots {
-                true => admin::write_request(out, number, &SlotMapRequest::All),
-                false => admin::write_request(out, number, &MapRequest),
-            };
-            written.expect("a request of one byte fits in a frame");
-        });
+        let fields = self.map_fields(connection);
+        self.write(connection, |out| fields.write_request(out, number));
     }
 
-    /// Whether the server supports slots. If it does not, no keyspace is spread.
-    fn knows_slots(&self, connection: ConnectionId) -> bool {
-        let link = self.link(connection);
-        link.is_some_and(|link| link.protocol >= Rules::SLOTS.number())
+    /// The fields of the map that the server has. If the slots are not among them, no keyspace is spread.
+    fn map_fields(&self, connection: ConnectionId) -> MapFields {
+        MapFields::of_protocol(self.link(connection).map_or(0, |link| link.protocol))
     }
 
     fn look_at_map_in(&mut self, time_ns: u64) {
@@ -160,10 +152,7 @@ impl Protocol {
             self.pause_map();
             return Ok(());
         };
-        let map = match self.knows_slots(connection) {
-            true => admin::read_answer::<SlotMapRequest>(output)?,
-            false => admin::read_answer::<MapRequest>(output)?.into(),
-        };
+        let map = ClusterMap::decode(output, self.map_fields(connection))?;
         let known = self.router.map().map(|map| map.nodes.clone());
         let is_newer = self.router.install(map);
         self.maps.asked = None;

@@ -13,7 +13,7 @@ use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, Rules};
 use margay_wire::client::Answer;
 use margay_wire::frame::FrameWriter;
 use margay_wire::hello::HELLO_BYTES;
-use margay_wire::{Code, Frame, FrameKind, Hello, HelloKind, Refusal, Splitter};
+use margay_wire::{AnyFrame, AnyKind, Code, FrameKind, Hello, HelloKind, Refusal, Splitter};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Mutex;
@@ -56,7 +56,7 @@ struct Echo {
 }
 
 impl Echo {
-    fn answer(&mut self, connection: ConnectionId, frame: &Frame<'_>) {
+    fn answer(&mut self, connection: ConnectionId, frame: &AnyFrame<'_>) {
         let mut out = Vec::new();
         let mut writer = FrameWriter::begin(&mut out, FrameKind::Response, frame.request);
         writer.body().extend_from_slice(frame.body);
@@ -104,20 +104,20 @@ impl Core for Echo {
 
     fn on_client_open(&mut self, _connection: ConnectionId, _hello: &Hello) {}
 
-    fn on_client_frame(&mut self, connection: ConnectionId, frame: Frame<'_>) {
-        assert!(frame.kind != FrameKind::Bootstrap, "asked to panic");
+    fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>) {
+        assert!(frame.kind != AnyKind::Bootstrap, "asked to panic");
         std::thread::sleep(self.frame_takes);
         self.frames += 1;
         self.most_frames = self.most_frames.max(self.frames);
-        if frame.kind == FrameKind::Query {
+        if frame.kind == AnyKind::Query {
             self.late.push((connection, frame.body.to_vec()));
             return;
         }
         self.answer(connection, &frame);
-        if frame.kind == FrameKind::Close {
+        if frame.kind == AnyKind::Close {
             self.outbox.close(connection);
         }
-        self.is_stopped |= frame.kind == FrameKind::Status;
+        self.is_stopped |= frame.kind == AnyKind::Status;
     }
 
     fn on_client_closed(&mut self, _connection: ConnectionId) {
@@ -128,7 +128,7 @@ impl Core for Echo {
         self.tell(Event::PeerUp(peer, hello.life));
     }
 
-    fn on_peer_frame(&mut self, peer: PeerId, frame: Frame<'_>) {
+    fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>) {
         self.tell(Event::PeerFrame(peer, frame.body.to_vec()));
     }
 
@@ -562,6 +562,24 @@ fn a_broken_frame_is_refused_with_the_code_and_ends_the_connection() {
     let frame = splitter.split(&bytes).next().unwrap().unwrap();
     let response = margay_wire::client::response(frame.body).unwrap();
     assert_eq!(response.answer, Answer::Refused(Refusal::BadRequest));
+    assert_eq!(server.event(), Event::ClientClosed);
+}
+
+#[test]
+fn a_kind_of_a_later_version_is_refused_and_ends_the_connection() {
+    let server = Server::start(1, config());
+    let mut client = Client::connect(server.address());
+    let mut later = frame(FrameKind::Command, 7, b"");
+    later[4..6].copy_from_slice(&0x02FF_u16.to_le_bytes());
+    let checksum = crc32c::crc32c(&later[..16]);
+    later[16..20].copy_from_slice(&checksum.to_le_bytes());
+    client.socket.write_all(&later).unwrap();
+    let bytes = client.end();
+    let mut splitter = Splitter::default();
+    let frame = splitter.split(&bytes).next().unwrap().unwrap();
+    let answer = margay_wire::client::response(frame.body).unwrap().answer;
+    assert_eq!(answer, Answer::Refused(Refusal::BadRequest));
+    assert_eq!(frame.request, 0);
     assert_eq!(server.event(), Event::ClientClosed);
 }
 

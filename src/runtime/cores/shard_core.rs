@@ -8,7 +8,7 @@ use crate::runtime::sockets::outbox::RingOutbox;
 use crate::shard::{ConnectionId, News, NodeFacts, PeerId, Shard, ShardError, SiblingMessage};
 use crate::storage::WriteToken;
 use margay_types::{ClusterId, NodeId, ShardId};
-use margay_wire::{Frame, Hello, HelloKind};
+use margay_wire::{AnyFrame, Hello, HelloKind};
 use std::io;
 
 /// The seams of a server: the ring's disk and sockets, and the machine's clock.
@@ -76,7 +76,7 @@ impl Core for ShardCore {
         }
     }
 
-    fn on_client_frame(&mut self, connection: ConnectionId, frame: Frame<'_>) {
+    fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>) {
         self.shard.on_client_frame(connection, &frame);
     }
 
@@ -89,7 +89,7 @@ impl Core for ShardCore {
         self.shard.on_peer_up(peer, hello.life);
     }
 
-    fn on_peer_frame(&mut self, peer: PeerId, frame: Frame<'_>) {
+    fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>) {
         self.shard.on_peer_frame(peer, &frame);
     }
 

@@ -15,7 +15,7 @@ use crate::shard::PeerId;
 use margay_wire::client::{ResponseHead, write_refusal};
 use margay_wire::hello::HELLO_BYTES;
 use margay_wire::splitter::{FrameError, Frames};
-use margay_wire::{Code, Frame, Hello, HelloKind, Refusal, WireError};
+use margay_wire::{AnyFrame, AnyKind, Code, Hello, HelloKind, Refusal, WireError};
 use std::io;
 
 impl Network {
@@ -54,14 +54,14 @@ impl Network {
         let broken = match connection.phase {
             Phase::Client => {
                 let kept = connection.splitter.partial_bytes();
-                let frames = connection.splitter.split(bytes);
+                let frames = connection.splitter.split_any(bytes);
                 let broken = frames_to(frames, |frame| around.core.on_client_frame(id, frame));
                 self.on_piece(key, kept + bytes.len(), kept, around);
                 broken
             }
             Phase::Peer(peer) => {
                 connection.splitter.trust();
-                let frames = connection.splitter.split(bytes);
+                let frames = connection.splitter.split_any(bytes);
                 frames_to(frames, |frame| around.core.on_peer_frame(peer, frame))
             }
             Phase::HandingOver(ref mut handover) => {
@@ -287,7 +287,10 @@ impl Network {
 }
 
 /// Hands frames on until they end or break.
-fn frames_to<'a>(frames: Frames<'a>, mut taker: impl FnMut(Frame<'a>)) -> Option<FrameError> {
+fn frames_to<'a>(
+    frames: Frames<'a, AnyKind>,
+    mut taker: impl FnMut(AnyFrame<'a>),
+) -> Option<FrameError> {
     for frame in frames {
         match frame {
             Ok(frame) => taker(frame),

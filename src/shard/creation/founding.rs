@@ -10,20 +10,14 @@ use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use crate::shard::under_way::claim::Held;
 use margay_types::ClusterId;
-use margay_wire::admin::{Bootstrap, BootstrapAnswer, Claim, Claimed, read_request};
+use margay_wire::admin::{Bootstrap, BootstrapAnswer, Claim, Claimed};
 use margay_wire::client::ResponseHead;
-use margay_wire::frame::Frame;
 use margay_wire::genesis::Genesis;
 use margay_wire::refusal::Refusal;
 
 impl<S: Seams> Shard<S> {
-    /// Forms a cluster, or reserves this node for an attempt to form one. Both requests use the same kind of frame.
-    pub(crate) fn on_bootstrap(&mut self, to: Requester, frame: &Frame<'_>) -> Result<(), Refusal> {
-        if let Ok(asked) = read_request::<Claim>(frame.body) {
-            let answer = self.claim(&asked);
-            return self.send_answer::<Claim>(to, &answer);
-        }
-        let asked = read_request::<Bootstrap>(frame.body).map_err(|_| Refusal::BadRequest)?;
+    /// Forms a cluster.
+    pub(crate) fn on_bootstrap(&mut self, to: Requester, asked: &Bootstrap) -> Result<(), Refusal> {
         let answer = match Genesis::decode(&asked.genesis) {
             Err(error) => BootstrapAnswer::NotAGenesis {
                 reason: error.to_string(),
@@ -38,7 +32,7 @@ impl<S: Seams> Shard<S> {
 
     /// Reserves this node for an attempt. Nothing is written to disk: the reservation ends after its time, or with the
     /// process.
-    fn claim(&mut self, asked: &Claim) -> Claimed {
+    pub(crate) fn claim(&mut self, asked: &Claim) -> Claimed {
         let genesis = match Genesis::decode(&asked.genesis) {
             Ok(genesis) => genesis,
             Err(error) => {

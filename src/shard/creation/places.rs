@@ -21,7 +21,7 @@ use crate::shard::under_way::claim::Held;
 use crate::storage::node_manifest::format_of;
 use margay_types::{GroupId, Incarnation, Index, Rules, ShardId};
 use margay_wire::admin::system::{Directory, PlaceChange, Placed, Places};
-use margay_wire::admin::{Formation, MapNode, NodeReplace, NodeReplaced, Welcome, read_request};
+use margay_wire::admin::{Formation, MapNode, NodeReplace, NodeReplaced, Welcome};
 use margay_wire::peer;
 use margay_wire::refusal::Refusal;
 
@@ -31,8 +31,11 @@ const NOT_READY: Refusal = Refusal::NotReady {
 
 impl<S: Seams> Shard<S> {
     /// An operator puts a blank node in the place of a lost one.
-    pub(crate) fn on_node_replace(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
-        let asked = read_request::<NodeReplace>(body).map_err(|_| Refusal::BadRequest)?;
+    pub(crate) fn on_node_replace(
+        &mut self,
+        to: Requester,
+        asked: NodeReplace,
+    ) -> Result<(), Refusal> {
         let answer = match asked {
             NodeReplace::Replace { lost, new } => self.change_place(lost, new)?,
             NodeReplace::Join(welcome) => self.join(welcome)?,

@@ -173,7 +173,7 @@ impl Reads {
 /// Refuses a request. Requests for the map are not refused: they get the map as it is known here.
 fn refuse<S: Seams>(means: &mut Means<S>, to: Requester, head: ResponseHead, refusal: &Refusal) {
     match to.purpose {
-        Purpose::Map | Purpose::SlotMap => means.maps_due.push(to),
+        Purpose::Map(_) => means.maps_due.push(to),
         Purpose::Output | Purpose::Open | Purpose::Close => means.refuse(to, head, refusal),
     }
 }

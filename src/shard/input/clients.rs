@@ -4,16 +4,17 @@ use crate::shard::group::hosted::Hosted;
 use crate::shard::group::means::Means;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::seams::Seams;
+use crate::shard::requests::askers::Asked;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::{Purpose, Requester};
 use crate::shard::shard::Shard;
-use margay_types::{GroupId, Term};
+use margay_types::{GroupId, Overflow, Term};
 use margay_wire::client::{
-    Attachment as AttachmentNumber, Detached, ResponseHead, attach, close, command, keep_alive,
-    listen, loose_command, open_with_overflow, query, write_detached,
+    Attach, Attachment as AttachmentNumber, ClientRequest, Close, Command, Detached, Listen,
+    LooseCommand, Open, Query, ResponseHead, keep_alive, write_detached,
 };
 use margay_wire::code::Code;
-use margay_wire::frame::{Frame, FrameKind};
+use margay_wire::frame::{AnyFrame, AnyKind, Frame};
 use margay_wire::refusal::Refusal;
 
 impl<S: Seams> Shard<S> {
@@ -36,28 +37,36 @@ impl<S: Seams> Shard<S> {
     }
 
     /// A frame from a client or an operator arrived. It may belong to any shard of this node.
-    pub fn on_client_frame(&mut self, connection: ConnectionId, frame: &Frame<'_>) {
-        let asker = self.operators.asker(connection);
-        let hopped = if asker.may_send(frame.kind) {
-            self.hop(connection, frame)
-        } else {
-            Err(Refusal::BadRequest)
-        };
-        match hopped {
-            Ok(true) => {}
-            Ok(false) => {
-                self.take_client_frame(connection, frame);
-                self.go_on_if_many();
-            }
-            Err(refusal) => {
-                let to = Requester {
-                    connection,
-                    request: frame.request,
-                    purpose: Purpose::Output,
-                };
-                self.means.refuse(to, ResponseHead::default(), &refusal);
-            }
+    pub fn on_client_frame(
+        &mut self,
+        connection: ConnectionId,
+        frame: &Frame<'_, impl Copy + Into<AnyKind>>,
+    ) {
+        if let Err(refusal) = self.route_client_frame(connection, &frame.any()) {
+            let to = Requester {
+                connection,
+                request: frame.request,
+                purpose: Purpose::Output,
+            };
+            self.means.refuse(to, ResponseHead::default(), &refusal);
         }
+    }
+
+    /// Decodes a frame, and handles it unless it belongs to another shard.
+    fn route_client_frame(
+        &mut self,
+        connection: ConnectionId,
+        frame: &AnyFrame<'_>,
+    ) -> Result<(), Refusal> {
+        if !self.operators.asker(connection).may_send(frame.kind) {
+            return Err(Refusal::BadRequest);
+        }
+        let asked = Asked::decode(frame);
+        if !self.hop(connection, frame, &asked)? {
+            self.take_client_frame(connection, frame, asked);
+            self.go_on_if_many();
+        }
+        Ok(())
     }
 
     /// Returns a group that clients may use. Group 0 belongs to the cluster: operators use it through frames of their
@@ -73,11 +82,16 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Handles a frame that belongs to this shard.
-    pub(crate) fn take_client_frame(&mut self, connection: ConnectionId, frame: &Frame<'_>) {
+    pub(crate) fn take_client_frame(
+        &mut self,
+        connection: ConnectionId,
+        frame: &AnyFrame<'_>,
+        asked: Asked<'_>,
+    ) {
         self.requests += 1;
-        let purpose = if frame.kind == FrameKind::Open {
+        let purpose = if frame.kind == AnyKind::Open {
             Purpose::Open
-        } else if frame.kind == FrameKind::Close {
+        } else if frame.kind == AnyKind::Close {
             Purpose::Close
         } else {
             Purpose::Output
@@ -87,44 +101,21 @@ impl<S: Seams> Shard<S> {
             request: frame.request,
             purpose,
         };
-        let taken = match frame.kind {
-            FrameKind::Command => self.on_command(to, frame.body),
-            FrameKind::Listen => self.on_listen(to, frame.body),
-            FrameKind::LooseCommand => self.on_loose_command(to, frame.body),
-            FrameKind::Query => self.on_query(to, frame.body),
-            FrameKind::Open => self.on_open(to, frame.body),
-            FrameKind::Attach => self.on_attach(to, frame.body),
-            FrameKind::KeepAlive => self.on_keep_alive(to, frame.body),
-            FrameKind::Close => self.on_close(to, frame.body),
-            FrameKind::Map
-            | FrameKind::NodeInfo
-            | FrameKind::Bootstrap
-            | FrameKind::KeyspaceCreate
-            | FrameKind::KeyspaceList
-            | FrameKind::Status
-            | FrameKind::Chain
-            | FrameKind::Upgrade
-            | FrameKind::GroupMembers
-            | FrameKind::KeyspaceDelete
-            | FrameKind::NodeReplace
-            | FrameKind::GroupSkip
-            | FrameKind::ReplicaRecover => {
-                self.on_operator_frame(connection, frame);
-                Ok(())
-            }
-            FrameKind::PeerAppend
-            | FrameKind::PeerMessages
-            | FrameKind::PeerChains
-            | FrameKind::PeerRoom
-            | FrameKind::PeerRest
-            | FrameKind::PeerInvitation
-            | FrameKind::PeerStamps
-            | FrameKind::PeerStream
-            | FrameKind::PeerPleas
-            | FrameKind::PeerPlaces
-            | FrameKind::PeerMissing
-            | FrameKind::Response
-            | FrameKind::Event => Err(Refusal::BadRequest),
+        let taken = match asked {
+            Asked::Client(request) => match request {
+                ClientRequest::Command(command) => self.on_command(to, command),
+                ClientRequest::Listen(listen) => self.on_listen(to, listen),
+                ClientRequest::LooseCommand(command) => self.on_loose_command(to, command),
+                ClientRequest::Query(query) => self.on_query(to, query),
+                ClientRequest::Open(open, overflow) => self.on_open(to, open, overflow),
+                ClientRequest::Attach(attach) => self.on_attach(to, attach),
+                ClientRequest::KeepAlive(items) => self.on_keep_alive(to, items),
+                ClientRequest::Close(close) => self.on_close(to, close),
+                // Clippy names a request that has no arm.
+                _ => Err(Refusal::BadRequest),
+            },
+            Asked::Operator(request) => self.on_operator_frame(to, *request),
+            Asked::Malformed => Err(Refusal::BadRequest),
         };
         if let Err(refusal) = taken {
             self.means.refuse(to, ResponseHead::default(), &refusal);
@@ -137,30 +128,30 @@ impl<S: Seams> Shard<S> {
         found.ok_or(Refusal::UnknownAttachment)
     }
 
-    fn on_command(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
-        let command = command(body).map_err(|_| Refusal::BadRequest)?;
+    fn on_command(&mut self, to: Requester, command: Command<'_>) -> Result<(), Refusal> {
         let attachment = self.attached(to, command.attachment)?;
         let (hosted, means) = self.enter(attachment.group)?;
         hosted.on_command(means, to, &attachment, command.payload);
         Ok(())
     }
 
-    fn on_loose_command(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
-        let command = loose_command(body).map_err(|_| Refusal::BadRequest)?;
+    fn on_loose_command(
+        &mut self,
+        to: Requester,
+        command: LooseCommand<'_>,
+    ) -> Result<(), Refusal> {
         let (hosted, means) = self.group_of_clients(command.group)?;
         hosted.try_loose_command(means, to, command.payload)
     }
 
-    fn on_listen(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
-        let listen = listen(body).map_err(|_| Refusal::BadRequest)?;
+    fn on_listen(&mut self, to: Requester, listen: Listen) -> Result<(), Refusal> {
         let attachment = self.attached(to, listen.attachment)?;
         let (hosted, means) = self.enter(attachment.group)?;
         hosted.on_listen(means, to.connection, attachment.session, &listen);
         Ok(())
     }
 
-    fn on_query(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
-        let query = query(body).map_err(|_| Refusal::BadRequest)?;
+    fn on_query(&mut self, to: Requester, query: Query<'_>) -> Result<(), Refusal> {
         let session = if query.attachment == AttachmentNumber::NONE {
             None
         } else {
@@ -177,22 +168,19 @@ impl<S: Seams> Shard<S> {
         Ok(())
     }
 
-    fn on_open(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
-        let (open, overflow) = open_with_overflow(body).map_err(|_| Refusal::BadRequest)?;
+    fn on_open(&mut self, to: Requester, open: Open, overflow: Overflow) -> Result<(), Refusal> {
         let (hosted, means) = self.group_of_clients(open.group)?;
         hosted.on_open(means, to, &open, overflow);
         Ok(())
     }
 
-    fn on_attach(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
-        let attach = attach(body).map_err(|_| Refusal::BadRequest)?;
+    fn on_attach(&mut self, to: Requester, attach: Attach) -> Result<(), Refusal> {
         let (hosted, means) = self.group_of_clients(attach.group)?;
         hosted.on_attach(means, to, &attach);
         Ok(())
     }
 
-    fn on_close(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
-        let close = close(body).map_err(|_| Refusal::BadRequest)?;
+    fn on_close(&mut self, to: Requester, close: Close) -> Result<(), Refusal> {
         let attachment = self.attached(to, close.attachment)?;
         let (hosted, means) = self.enter(attachment.group)?;
         hosted.on_close(means, to, &attachment);

@@ -1,7 +1,6 @@
 //! Requests from operators, and requests from clients about the cluster. The shard that receives a request answers it.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::links::address::ConnectionId;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::question::Question;
 use crate::shard::links::seams::Seams;
@@ -15,94 +14,70 @@ use margay_wire::admin::system::{
     SpreadKeyspaces, SystemCommand, SystemQuery,
 };
 use margay_wire::admin::{
-    Chain, ChainLink, ChainRequest, Formation, GroupSkip, KeyspaceCreate, KeyspaceCreateSpread,
-    KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails, KeyspaceDetailsRequest,
-    KeyspaceList, KeyspaceListRequest, KeyspaceRefusal, LeaderHint, Map, MapGroup, MapRequest,
-    NodeInfo, NodeInfoRequest, ReplicaReplace, Request, SlotMap, SlotMapRequest, Spread,
-    SpreadCreated, StatusRequest, UpgradeRequest, read_request, write_answer,
+    Chain, ChainLink, ClusterMap, Formation, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated,
+    KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails, KeyspaceDetailsRequest, KeyspaceList,
+    KeyspaceListRequest, KeyspaceRefusal, LeaderHint, Map, MapFields, MapGroup, NodeInfo,
+    OperatorRequest, Request, Spread, SpreadCreated, write_answer,
 };
 use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
-use margay_wire::frame::{Frame, FrameKind};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
 impl<S: Seams> Shard<S> {
     /// A frame from an operator, or a client's request for the map.
-    pub(crate) fn on_operator_frame(&mut self, connection: ConnectionId, frame: &Frame<'_>) {
-        let to = Requester {
-            connection,
-            request: frame.request,
-            purpose: Purpose::Output,
-        };
-        let answered = match frame.kind {
-            FrameKind::NodeInfo => {
-                self.answer_with(to, frame, |shard, NodeInfoRequest| Ok(shard.node_info()))
+    pub(crate) fn on_operator_frame(
+        &mut self,
+        to: Requester,
+        request: OperatorRequest,
+    ) -> Result<(), Refusal> {
+        match request {
+            OperatorRequest::NodeInfo(asked) => {
+                self.answer_with(to, asked, |shard, _| Ok(shard.node_info()))
             }
-            FrameKind::Bootstrap => self.on_bootstrap(to, frame),
-            FrameKind::KeyspaceCreate => self.on_keyspace_create(to, frame),
-            FrameKind::KeyspaceList => match read_request(frame.body) {
-                Ok(asked) => self
-                    .keyspace_details(&asked)
-                    .and_then(|details| self.send_answer::<KeyspaceDetailsRequest>(to, &details)),
-                Err(_) => self.answer_with(to, frame, |shard, asked| shard.keyspaces(asked)),
-            },
-            FrameKind::Status => read_request::<StatusRequest>(frame.body)
-                .map_err(|_| Refusal::BadRequest)
-                .and_then(|asked| self.survey(to, Question::Status(asked))),
-            FrameKind::Chain => self.answer_with(to, frame, |shard, asked: ChainRequest| {
-                shard.chain(asked.group)
-            }),
-            FrameKind::KeyspaceDelete => self.on_keyspace_delete(to, frame),
-            FrameKind::Map => self.on_map(to, frame),
-            FrameKind::Upgrade => read_request::<UpgradeRequest>(frame.body)
-                .map_err(|_| Refusal::BadRequest)
-                .and_then(|asked| self.on_upgrade(to, &asked)),
-            FrameKind::GroupMembers => {
-                self.answer_with(to, frame, |shard, asked: ReplicaReplace| {
+            OperatorRequest::Claim(asked) => {
+                self.answer_with(to, asked, |shard, asked| Ok(shard.claim(&asked)))
+            }
+            OperatorRequest::Bootstrap(asked) => self.on_bootstrap(to, &asked),
+            OperatorRequest::KeyspaceCreate(asked) => self.on_keyspace_create(to, asked),
+            OperatorRequest::KeyspaceCreateSpread(asked) => {
+                self.on_keyspace_create_spread(to, asked)
+            }
+            OperatorRequest::KeyspaceDetails(asked) => {
+                self.answer_with(to, asked, |shard, asked| shard.keyspace_details(&asked))
+            }
+            OperatorRequest::KeyspaceList(asked) => self.answer_with(to, asked, Self::keyspaces),
+            OperatorRequest::Status(asked) => self.survey(to, Question::Status(asked)),
+            OperatorRequest::Chain(asked) => {
+                self.answer_with(to, asked, |shard, asked| shard.chain(asked.group))
+            }
+            OperatorRequest::KeyspaceDelete(asked) => self.on_keyspace_delete(to, asked),
+            OperatorRequest::Map(fields) => self.on_map(to, fields),
+            OperatorRequest::Upgrade(asked) => self.on_upgrade(to, &asked),
+            OperatorRequest::ReplicaReplace(asked) => {
+                self.answer_with(to, asked, |shard, asked| {
                     let (hosted, means) = shard.enter(asked.group)?;
                     hosted.replace(means, &asked)
                 })
             }
-            FrameKind::GroupSkip => self.answer_with(to, frame, |shard, asked: GroupSkip| {
+            OperatorRequest::GroupSkip(asked) => self.answer_with(to, asked, |shard, asked| {
                 let (hosted, means) = shard.enter(asked.group)?;
                 hosted.skip(means, &asked)
             }),
-            FrameKind::NodeReplace => self.on_node_replace(to, frame.body),
-            FrameKind::ReplicaRecover => self.answer_with(to, frame, Self::recover_replica),
-            FrameKind::PeerAppend
-            | FrameKind::PeerMessages
-            | FrameKind::PeerChains
-            | FrameKind::PeerRoom
-            | FrameKind::PeerRest
-            | FrameKind::PeerInvitation
-            | FrameKind::PeerStamps
-            | FrameKind::PeerStream
-            | FrameKind::PeerPleas
-            | FrameKind::PeerPlaces
-            | FrameKind::PeerMissing
-            | FrameKind::Open
-            | FrameKind::Attach
-            | FrameKind::Command
-            | FrameKind::Query
-            | FrameKind::KeepAlive
-            | FrameKind::Listen
-            | FrameKind::LooseCommand
-            | FrameKind::Close
-            | FrameKind::Response
-            | FrameKind::Event => Err(Refusal::BadRequest),
-        };
-        if let Err(refusal) = answered {
-            self.means.refuse(to, ResponseHead::default(), &refusal);
+            OperatorRequest::NodeReplace(asked) => self.on_node_replace(to, asked),
+            OperatorRequest::ReplicaRecover(asked) => {
+                self.answer_with(to, asked, Self::recover_replica)
+            }
+            // Clippy names a request that has no arm.
+            _ => Err(Refusal::BadRequest),
         }
     }
 
     fn answer_with<R: Request>(
         &mut self,
         to: Requester,
-        frame: &Frame<'_>,
+        asked: R,
         answer: impl FnOnce(&mut Self, R) -> Result<R::Answer, Refusal>,
     ) -> Result<(), Refusal> {
-        let asked = read_request::<R>(frame.body).map_err(|_| Refusal::BadRequest)?;
         let answer = answer(self, asked)?;
         self.send_answer::<R>(to, &answer)
     }
@@ -144,11 +119,7 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Proposes the creation of a keyspace to group 0. The answer is sent when the entry is applied.
-    fn on_keyspace_create(&mut self, to: Requester, frame: &Frame<'_>) -> Result<(), Refusal> {
-        if let Ok(asked) = read_request::<KeyspaceCreateSpread>(frame.body) {
-            return self.on_keyspace_create_spread(to, asked);
-        }
-        let asked = read_request::<KeyspaceCreate>(frame.body).map_err(|_| Refusal::BadRequest)?;
+    fn on_keyspace_create(&mut self, to: Requester, asked: KeyspaceCreate) -> Result<(), Refusal> {
         let settings = match self.settings_of_new(&asked)? {
             Ok(settings) => settings,
             Err(refusal) => {
@@ -186,8 +157,7 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied.
-    fn on_keyspace_delete(&mut self, to: Requester, frame: &Frame<'_>) -> Result<(), Refusal> {
-        let asked = read_request::<KeyspaceDelete>(frame.body).map_err(|_| Refusal::BadRequest)?;
+    fn on_keyspace_delete(&mut self, to: Requester, asked: KeyspaceDelete) -> Result<(), Refusal> {
         self.demand_system_leader()?;
         if self.rules() >= Rules::HEALING {
             return self.propose_to_system(Some(to), &asked);
@@ -381,13 +351,8 @@ impl<S: Seams> Shard<S> {
 
     /// Starts to answer a request for the map. Group 0 knows the members; the leaders are known only by all shards
     /// together.
-    fn on_map(&mut self, to: Requester, frame: &Frame<'_>) -> Result<(), Refusal> {
-        let purpose = if read_request::<SlotMapRequest>(frame.body).is_ok() {
-            Purpose::SlotMap
-        } else {
-            read_request::<MapRequest>(frame.body).map_err(|_| Refusal::BadRequest)?;
-            Purpose::Map
-        };
+    fn on_map(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
+        let purpose = Purpose::Map(fields);
         let (hosted, means) = self.enter_system()?;
         hosted.confirm_map(means, Requester { purpose, ..to });
         Ok(())
@@ -402,24 +367,26 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    /// Sends the same map to all requesters. Those that know about slots receive them, too.
+    /// Sends the same map to all requesters, each with the fields that it asked for.
     pub(crate) fn send_maps(&mut self, to: &[Requester], map: Map) -> Result<(), Refusal> {
-        let slots = self.ask_system(&SpreadKeyspaces)?;
-        let map = SlotMap { map, slots };
-        let knows_slots = |to: &Requester| to.purpose == Purpose::SlotMap;
-        let (with, without): (Vec<_>, Vec<_>) = to.iter().copied().partition(knows_slots);
-        self.send_map(&with, &map);
-        self.send_map(&without, &map.map);
+        let mut map = ClusterMap::from(map);
+        map.slots = self.ask_system(&SpreadKeyspaces)?;
+        let mut by_fields: BTreeMap<MapFields, Vec<Requester>> = BTreeMap::new();
+        for to in to {
+            if let Purpose::Map(fields) = to.purpose {
+                by_fields.entry(fields).or_default().push(*to);
+            }
+        }
+        for (fields, to) in by_fields.into_iter().rev() {
+            self.send_map(&to, &map, fields);
+        }
         Ok(())
     }
 
     /// Sends the same bytes to all requesters.
-    fn send_map(&mut self, to: &[Requester], map: &impl serde::Serialize) {
+    fn send_map(&mut self, to: &[Requester], map: &ClusterMap, fields: MapFields) {
         let (mut output, mut frame, head) = (Vec::new(), Vec::new(), ResponseHead::default());
-        if to.is_empty() {
-            return;
-        }
-        let is_encoded = margay_wire::admin::encode(&mut output, map).is_ok();
+        let is_encoded = map.encode(&mut output, fields).is_ok();
         let fits = is_encoded && output.len() <= OUTPUT_BYTES_MAX;
         for to in to {
             if !fits {

@@ -4,10 +4,11 @@ use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::storage::record::{self, RecordView};
+use margay_raft::AppendEntries;
 use margay_types::ProcessLife;
 use margay_wire::admin::MapNode;
-use margay_wire::frame::{Frame, FrameKind};
-use margay_wire::peer;
+use margay_wire::frame::{AnyKind, Frame};
+use margay_wire::peer::{Envelope, PeerFrame, StreamWord};
 use smallvec::SmallVec;
 
 impl<S: Seams> Shard<S> {
@@ -57,12 +58,17 @@ impl<S: Seams> Shard<S> {
         self.means.peers.on_down(peer);
     }
 
-    /// A frame from a peer arrived.
-    pub fn on_peer_frame(&mut self, peer: PeerId, frame: &Frame<'_>) {
-        match frame.kind {
-            FrameKind::PeerAppend => self.on_peer_append(peer, frame.body),
-            FrameKind::PeerMessages => {
-                for message in peer::messages(frame.body) {
+    /// A frame from a peer arrived. One that is malformed, or that peers do not send, is ignored.
+    pub fn on_peer_frame(&mut self, peer: PeerId, frame: &Frame<'_, impl Copy + Into<AnyKind>>) {
+        let Ok(frame) = PeerFrame::decode(&frame.any()) else {
+            return;
+        };
+        match frame {
+            PeerFrame::Append(envelope, append, records) => {
+                self.on_peer_append(peer, envelope, &append, records);
+            }
+            PeerFrame::Messages(messages) => {
+                for message in messages {
                     let Ok((envelope, message)) = message else {
                         return;
                     };
@@ -85,57 +91,37 @@ impl<S: Seams> Shard<S> {
                     }
                 }
             }
-            FrameKind::PeerChains => self.on_chains(peer, frame.body),
-            FrameKind::PeerRoom => self.on_peer_room(peer, frame.body),
-            FrameKind::PeerRest => self.on_peer_rest(peer, frame.body),
-            FrameKind::PeerInvitation => self.on_invitation(peer, frame.body),
-            FrameKind::PeerStamps => self.on_peer_stamps(peer, frame.body),
-            FrameKind::PeerStream => self.on_peer_stream(peer, frame.body),
-            FrameKind::PeerPleas => self.on_pleas(peer, frame.body),
-            FrameKind::PeerPlaces => self.on_places(frame.body),
-            FrameKind::PeerMissing => self.on_missing(peer, frame.body),
-            // Peers send no other kinds of frames.
-            FrameKind::Open
-            | FrameKind::Attach
-            | FrameKind::Command
-            | FrameKind::Query
-            | FrameKind::KeepAlive
-            | FrameKind::Listen
-            | FrameKind::LooseCommand
-            | FrameKind::GroupSkip
-            | FrameKind::Close
-            | FrameKind::Map
-            | FrameKind::Response
-            | FrameKind::Event
-            | FrameKind::NodeInfo
-            | FrameKind::Bootstrap
-            | FrameKind::KeyspaceCreate
-            | FrameKind::KeyspaceList
-            | FrameKind::Status
-            | FrameKind::Chain
-            | FrameKind::Upgrade
-            | FrameKind::GroupMembers
-            | FrameKind::KeyspaceDelete
-            | FrameKind::NodeReplace
-            | FrameKind::ReplicaRecover => {}
+            PeerFrame::Chains(body) => self.on_chains(peer, body),
+            PeerFrame::Room(body) => self.on_peer_room(peer, body),
+            PeerFrame::Rest(body) => self.on_peer_rest(peer, body),
+            PeerFrame::Invitation(body) => self.on_invitation(peer, body),
+            PeerFrame::Stamps(body) => self.on_peer_stamps(peer, body),
+            PeerFrame::Stream(word) => self.on_peer_stream(peer, &word),
+            PeerFrame::Pleas(body) => self.on_pleas(peer, body),
+            PeerFrame::Places(body) => self.on_places(body),
+            PeerFrame::Missing(body) => self.on_missing(peer, body),
+            // Clippy names a frame that has no arm.
+            _ => {}
         }
     }
 
-    fn on_peer_stream(&mut self, peer: PeerId, body: &[u8]) {
-        let Ok(word) = peer::stream(body) else { return };
+    fn on_peer_stream(&mut self, peer: PeerId, word: &StreamWord<'_>) {
         let group = word.envelope.group;
         if let Some(hosted) = self.groups.get_mut(&group)
             && hosted.accepts(&word.envelope, peer.node)
             && self.means.peers.peer_of(peer.node, group) == peer
         {
-            hosted.on_stream(&mut self.means, &word);
+            hosted.on_stream(&mut self.means, word);
         }
     }
 
-    fn on_peer_append(&mut self, peer: PeerId, body: &[u8]) {
-        let Ok((envelope, append, records)) = peer::append(body) else {
-            return;
-        };
+    fn on_peer_append(
+        &mut self,
+        peer: PeerId,
+        envelope: Envelope,
+        append: &AppendEntries,
+        records: &[u8],
+    ) {
         let Some(hosted) = self.groups.get_mut(&envelope.group) else {
             return;
         };
@@ -151,7 +137,7 @@ impl<S: Seams> Shard<S> {
             .iter()
             .all(|record| record.group() == envelope.group)
         {
-            hosted.on_append(&mut self.means, envelope.from, &append, &records);
+            hosted.on_append(&mut self.means, envelope.from, append, &records);
             self.go_on_if_many();
         }
     }

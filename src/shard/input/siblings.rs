@@ -16,16 +16,16 @@ use crate::shard::links::address::ConnectionId;
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
+use crate::shard::requests::askers::Asked;
 use crate::shard::shard::Shard;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, ShardId};
-use margay_wire::admin::{ChainRequest, GroupSkip, ReplicaRecover, ReplicaReplace, read_request};
+use margay_wire::admin::OperatorRequest;
 use margay_wire::client::{
-    Attachment as AttachmentNumber, KeepAlive, KeepAliveItem, attach, close, command, keep_alive,
-    listen, loose_command, open_with_overflow, query,
+    Attachment as AttachmentNumber, ClientRequest, KeepAlive, KeepAliveItem, keep_alive,
 };
-use margay_wire::frame::{Frame, FrameKind, header};
+use margay_wire::frame::{AnyFrame, AnyKind, header};
 use margay_wire::refusal::Refusal;
 use margay_wire::splitter::Splitter;
 use std::collections::BTreeMap;
@@ -116,8 +116,8 @@ impl<S: Seams> Shard<S> {
         if !self.means.attachments.is_open(connection) {
             self.means.attachments.on_open(connection);
         }
-        for frame in Splitter::default().split(bytes).flatten() {
-            self.take_client_frame(connection, &frame);
+        for frame in Splitter::default().split_any(bytes).flatten() {
+            self.take_client_frame(connection, &frame, Asked::decode(&frame));
         }
     }
 
@@ -145,12 +145,13 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn hop(
         &mut self,
         connection: ConnectionId,
-        frame: &Frame<'_>,
+        frame: &AnyFrame<'_>,
+        asked: &Asked<'_>,
     ) -> Result<bool, Refusal> {
         if self.facts.shard_count == 1 {
             return Ok(false);
         }
-        match self.home_of_frame(frame) {
+        match self.home_of_frame(frame.kind, asked) {
             Home::Here => Ok(false),
             Home::At(shard) => {
                 let mut bytes = header(frame.kind, frame.request, frame.body.len()).to_vec();
@@ -164,8 +165,8 @@ impl<S: Seams> Shard<S> {
                     let mut bytes = Vec::new();
                     KeepAlive::write(&mut bytes, frame.request, items.into_iter());
                     if shard == self.facts.shard {
-                        for part in Splitter::default().split(&bytes).flatten() {
-                            self.take_client_frame(connection, &part);
+                        for part in Splitter::default().split_any(&bytes).flatten() {
+                            self.take_client_frame(connection, &part, Asked::decode(&part));
                         }
                     } else if let Err(refusal) = self.hop_to(shard, connection, bytes) {
                         // If one shard accepts nothing, the sessions on the other shards must still be kept alive.
@@ -203,63 +204,18 @@ impl<S: Seams> Shard<S> {
         Ok(())
     }
 
-    /// The shard that a frame belongs to. A malformed frame belongs to this shard, which refuses it.
-    fn home_of_frame(&self, frame: &Frame<'_>) -> Home {
-        let of_group = |group: GroupId| Some(self.home_of(group));
-        let of_attachment = |number: AttachmentNumber| self.home_of_attachment(number);
-        let shard = match frame.kind {
-            FrameKind::Command => command(frame.body)
-                .ok()
-                .and_then(|it| of_attachment(it.attachment)),
-            FrameKind::Close => close(frame.body)
-                .ok()
-                .and_then(|it| of_attachment(it.attachment)),
-            FrameKind::Query => query(frame.body).ok().and_then(|it| of_group(it.group)),
-            FrameKind::Open => open_with_overflow(frame.body)
-                .ok()
-                .and_then(|(it, _)| of_group(it.group)),
-            FrameKind::Listen => listen(frame.body)
-                .ok()
-                .and_then(|it| of_attachment(it.attachment)),
-            FrameKind::LooseCommand => loose_command(frame.body)
-                .ok()
-                .and_then(|it| of_group(it.group)),
-            FrameKind::GroupSkip => read_request::<GroupSkip>(frame.body)
-                .ok()
-                .and_then(|it| of_group(it.group)),
-            FrameKind::Attach => attach(frame.body).ok().and_then(|it| of_group(it.group)),
-            FrameKind::Chain => read_request::<ChainRequest>(frame.body)
-                .ok()
-                .and_then(|it| of_group(it.group)),
-            FrameKind::GroupMembers => read_request::<ReplicaReplace>(frame.body)
-                .ok()
-                .and_then(|it| of_group(it.group)),
-            FrameKind::ReplicaRecover => read_request::<ReplicaRecover>(frame.body)
-                .ok()
-                .and_then(|it| of_group(it.group)),
-            FrameKind::KeepAlive => return self.home_of_keep_alive(frame.body),
-            FrameKind::Map
-            | FrameKind::NodeInfo
-            | FrameKind::Bootstrap
-            | FrameKind::KeyspaceCreate
-            | FrameKind::KeyspaceList
-            | FrameKind::Upgrade
-            | FrameKind::KeyspaceDelete
-            | FrameKind::NodeReplace
-            | FrameKind::Status => Some(ShardId::FIRST),
-            FrameKind::PeerAppend
-            | FrameKind::PeerMessages
-            | FrameKind::PeerChains
-            | FrameKind::PeerRoom
-            | FrameKind::PeerRest
-            | FrameKind::PeerInvitation
-            | FrameKind::PeerStamps
-            | FrameKind::PeerStream
-            | FrameKind::PeerPleas
-            | FrameKind::PeerPlaces
-            | FrameKind::PeerMissing
-            | FrameKind::Response
-            | FrameKind::Event => None,
+    /// The shard that a frame belongs to. A malformed one is refused here, unless its kind says where it belongs.
+    fn home_of_frame(&self, kind: AnyKind, asked: &Asked<'_>) -> Home {
+        let shard = match asked {
+            Asked::Client(ClientRequest::KeepAlive(items)) => {
+                return self.home_of_keep_alive(items);
+            }
+            Asked::Client(request) => match request.attachment() {
+                Some(number) => self.home_of_attachment(number),
+                None => request.group().map(|group| self.home_of(group)),
+            },
+            Asked::Operator(request) => Some(self.home_of(request.group())),
+            Asked::Malformed => OperatorRequest::is_for_cluster(kind).then_some(ShardId::FIRST),
         };
         match shard {
             Some(shard) if shard != self.facts.shard => Home::At(shard),

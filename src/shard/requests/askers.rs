@@ -10,7 +10,9 @@
 //! requests are known: see `admission` and `queries`.
 
 use crate::shard::links::address::ConnectionId;
-use margay_wire::frame::FrameKind;
+use margay_wire::admin::OperatorRequest;
+use margay_wire::client::ClientRequest;
+use margay_wire::frame::{AnyFrame, AnyKind, Sender};
 use std::collections::BTreeSet;
 
 /// The kind of program at the other end of a connection, according to its hello.
@@ -24,42 +26,33 @@ pub(crate) enum Asker {
 
 impl Asker {
     /// Whether it may send frames of this kind.
-    pub(crate) const fn may_send(self, kind: FrameKind) -> bool {
-        match kind {
-            FrameKind::Open
-            | FrameKind::Attach
-            | FrameKind::Command
-            | FrameKind::Query
-            | FrameKind::KeepAlive
-            | FrameKind::Listen
-            | FrameKind::LooseCommand
-            | FrameKind::Close => matches!(self, Self::Client),
-            FrameKind::Map | FrameKind::NodeInfo => true,
-            FrameKind::Bootstrap
-            | FrameKind::KeyspaceCreate
-            | FrameKind::KeyspaceList
-            | FrameKind::Status
-            | FrameKind::Chain
-            | FrameKind::Upgrade
-            | FrameKind::GroupMembers
-            | FrameKind::KeyspaceDelete
-            | FrameKind::NodeReplace
-            | FrameKind::GroupSkip
-            | FrameKind::ReplicaRecover => matches!(self, Self::Operator),
-            // Only servers send these.
-            FrameKind::PeerAppend
-            | FrameKind::PeerMessages
-            | FrameKind::PeerChains
-            | FrameKind::PeerRoom
-            | FrameKind::PeerRest
-            | FrameKind::PeerInvitation
-            | FrameKind::PeerStamps
-            | FrameKind::PeerStream
-            | FrameKind::PeerPleas
-            | FrameKind::PeerPlaces
-            | FrameKind::PeerMissing
-            | FrameKind::Response
-            | FrameKind::Event => false,
+    pub(crate) fn may_send(self, kind: AnyKind) -> bool {
+        let own = match self {
+            Self::Client => Sender::Client,
+            Self::Operator => Sender::Operator,
+        };
+        kind.sender() == own || kind.sender() == Sender::ClientOrOperator
+    }
+}
+
+/// The decoded frame of a client or an operator.
+pub(crate) enum Asked<'a> {
+    /// About sessions and groups.
+    Client(ClientRequest<'a>),
+    /// About the cluster. It is boxed so that a command does not pay for its size.
+    Operator(Box<OperatorRequest>),
+    /// The body does not decode.
+    Malformed,
+}
+
+impl<'a> Asked<'a> {
+    /// Decodes a frame that its sender may send.
+    pub(crate) fn decode(frame: &AnyFrame<'a>) -> Self {
+        if frame.kind.sender() == Sender::Client {
+            ClientRequest::decode(frame).map_or(Self::Malformed, Self::Client)
+        } else {
+            let request = OperatorRequest::decode(frame);
+            request.map_or(Self::Malformed, |request| Self::Operator(Box::new(request)))
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The origin of a request, to which its answer goes.
 
 use crate::shard::links::address::ConnectionId;
+use margay_wire::admin::MapFields;
 
 /// The purpose of a request, as far as it affects the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,16 +12,14 @@ pub(crate) enum Purpose {
     Open,
     /// To close a session.
     Close,
-    /// To get the map of the cluster, confirmed by group 0.
-    Map,
-    /// To get the same map, with the slots of keyspaces.
-    SlotMap,
+    /// To get the map of the cluster with these fields, confirmed by group 0.
+    Map(MapFields),
 }
 
 impl Purpose {
-    /// Whether the answer is a map, with or without slots.
+    /// Whether the answer is a map.
     pub(crate) fn is_map(self) -> bool {
-        matches!(self, Self::Map | Self::SlotMap)
+        matches!(self, Self::Map(_))
     }
 }
 

@@ -11,7 +11,7 @@ use margay_types::{GroupId, SessionId};
 use margay_wire::client::{
     Answer, Attachment, attach, attached, command, detached, keep_alive, open, query, response,
 };
-use margay_wire::{FrameKind, Splitter};
+use margay_wire::{AnyKind, Splitter};
 use std::collections::BTreeMap;
 
 /// A session and its group.
@@ -40,15 +40,15 @@ impl Hearing {
     /// Notes a frame of a client that arrived at a running node.
     pub fn on_frame(&mut self, now_ns: u64, connection: ConnectionNumber, frame: &WholeFrame) {
         let (kind, body) = (frame.kind, frame.body.as_slice());
-        let word = if kind == FrameKind::Open {
+        let word = if kind == AnyKind::Open {
             open(body).ok().map(|it| Word::Bind(it.group))
-        } else if kind == FrameKind::Attach {
+        } else if kind == AnyKind::Attach {
             attach(body).ok().map(|it| Word::Bind(it.group))
-        } else if kind == FrameKind::Command {
+        } else if kind == AnyKind::Command {
             command(body).ok().map(|it| Word::Speak(it.attachment))
-        } else if kind == FrameKind::Query {
+        } else if kind == AnyKind::Query {
             query(body).ok().map(|it| Word::Speak(it.attachment))
-        } else if kind == FrameKind::KeepAlive {
+        } else if kind == AnyKind::KeepAlive {
             let items = keep_alive(body).flatten();
             Some(Word::Keep(items.map(|it| it.attachment).collect()))
         } else {
@@ -68,7 +68,7 @@ impl Hearing {
         leads: impl Fn(GroupId) -> bool,
     ) {
         let mut splitter = Splitter::default();
-        for frame in splitter.split(bytes).flatten() {
+        for frame in splitter.split_any(bytes).flatten() {
             let Some((at_ns, word)) = self.words.remove(&(connection, frame.request)) else {
                 continue;
             };

@@ -6,7 +6,7 @@
 use margay_raft::Message;
 use margay_types::{GroupId, ReplicaNumber, Term};
 use margay_wire::peer::{self, Envelope};
-use margay_wire::{FrameKind, Splitter};
+use margay_wire::{AnyKind, Splitter};
 use std::collections::BTreeMap;
 
 /// The votes and the leaders of each group, by term.
@@ -23,16 +23,16 @@ impl Votes {
     /// A second vote in one term, or a second leader.
     pub fn on_sent(&mut self, bytes: &[u8]) -> Result<(), String> {
         let mut splitter = Splitter::default();
-        for frame in splitter.split(bytes) {
+        for frame in splitter.split_any(bytes) {
             let frame = frame.map_err(|error| format!("a shard sends a broken frame: {error}"))?;
-            if frame.kind == FrameKind::PeerAppend {
+            if frame.kind == AnyKind::PeerAppend {
                 let (envelope, append, _) = peer::append(frame.body)
                     .map_err(|error| format!("a shard sends a broken append: {error}"))?;
                 self.lead(&envelope, append.term)?;
                 continue;
             }
             // Other frames say nothing about votes.
-            if frame.kind != FrameKind::PeerMessages {
+            if frame.kind != AnyKind::PeerMessages {
                 continue;
             }
             for message in peer::messages(frame.body) {

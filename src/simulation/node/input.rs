@@ -2,7 +2,7 @@
 
 use margay::shard::{ConnectionId, PeerId};
 use margay_types::ProcessLife;
-use margay_wire::{Frame, FrameKind};
+use margay_wire::{AnyFrame, AnyKind};
 
 /// An input for one shard of a node.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub enum Input {
 #[derive(Clone, Debug)]
 pub struct WholeFrame {
     /// The kind of the frame.
-    pub kind: FrameKind,
+    pub kind: AnyKind,
     /// The number of the request. An answer has the number of its request.
     pub request: u64,
     /// The bytes after the header.
@@ -35,7 +35,7 @@ pub struct WholeFrame {
 }
 
 impl WholeFrame {
-    pub(crate) fn of(frame: &Frame<'_>) -> Self {
+    pub(crate) fn of(frame: &AnyFrame<'_>) -> Self {
         Self {
             kind: frame.kind,
             request: frame.request,
@@ -45,8 +45,8 @@ impl WholeFrame {
 
     /// Borrows the frame.
     #[must_use]
-    pub fn lend(&self) -> Frame<'_> {
-        Frame {
+    pub fn lend(&self) -> AnyFrame<'_> {
+        AnyFrame {
             kind: self.kind,
             flags: 0,
             request: self.request,

@@ -181,7 +181,7 @@ impl Sockets {
         let Some(socket) = self.sockets.get_mut(&connection) else {
             return reaction;
         };
-        for frame in socket.splitter.split(rest) {
+        for frame in socket.splitter.split_any(rest) {
             let Ok(frame) = frame else {
                 reaction.close.push(connection);
                 break;

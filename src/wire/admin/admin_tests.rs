@@ -1,5 +1,6 @@
 use super::*;
 use crate::client::{Answer, response};
+use crate::frame::FrameKind;
 use crate::splitter::Splitter;
 use margay_types::{ClusterId, GroupId, Incarnation, Index, NodeId, ProcessLife, ShardId, Term};
 use proptest::prelude::*;

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapRequest;
 
-/// Everything that a client needs to reach the right shard of the right node.
+/// Everything that a client needs to reach the right shard of the right node. No field is added here or to its parts:
+/// see [`ClusterMap`](super::ClusterMap).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Map {
     /// The id of the cluster.

@@ -14,7 +14,8 @@ pub struct ReplicaRecover {
     pub step: RecoverStep,
 }
 
-/// What a replica is told.
+/// What a replica is told. No step is added here, and no answer to [`ReplicaRecovered`]. A new step is a request of its
+/// own in [`OperatorRequest`](super::OperatorRequest), with its own fields and its own answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecoverStep {
     /// Nothing: it only says what it has.

@@ -11,10 +11,12 @@
 //! [`Open`] or [`Attach`] binds a session to a connection. After that, a small number identifies the session. The
 //! payload of a command is also the payload of its log record, so the server copies it unchanged.
 
+mod decoded;
 mod event;
 mod request;
 mod response;
 
+pub use decoded::ClientRequest;
 pub use event::{Event, Listen, event, listen};
 pub use request::{
     Attach, Attachment, Close, Command, KeepAlive, KeepAliveItem, LooseCommand, Open, Query,
@@ -22,6 +24,6 @@ pub use request::{
 };
 pub use response::{
     Answer, Attached, Detached, OUTPUT_BYTES_MAX, Response, ResponseHead, ResponseWriter, attached,
-    detached, is_unreceived, response, write_attached, write_detached, write_done, write_refusal,
-    write_unreceived,
+    detached, exact_code, is_unreceived, response, write_attached, write_code, write_detached,
+    write_done, write_refusal, write_unreceived,
 };

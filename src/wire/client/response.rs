@@ -13,7 +13,7 @@
 //! applied: events up to it come first. The flag is zero, unless a command of level `Linearizable` has waited in vain.
 
 use super::request::Attachment;
-use crate::code::Code;
+use crate::code::{AnyCode, Code};
 use crate::error::WireError;
 use crate::frame::{FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
 use crate::layout::{exactly, take, zeros};
@@ -127,7 +127,7 @@ pub const OUTPUT_BYTES_MAX: usize = FRAME_BYTES_MAX - HEADER_BYTES - size_of::<H
 const UNRECEIVED: U16 = U16::new(0x8000);
 
 impl HeadLayout {
-    fn new(code: Code, head: ResponseHead) -> Self {
+    fn new(code: AnyCode, head: ResponseHead) -> Self {
         Self {
             code: U16::new(code.number()),
             flag: U16::ZERO,
@@ -148,7 +148,7 @@ impl<'a> ResponseWriter<'a> {
         let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
         frame
             .body()
-            .extend_from_slice(HeadLayout::new(Code::Done, head).as_bytes());
+            .extend_from_slice(HeadLayout::new(AnyCode::Done, head).as_bytes());
         Self(frame)
     }
 
@@ -186,7 +186,7 @@ pub fn write_unreceived(out: &mut Vec<u8>, request: u64, head: ResponseHead, out
     let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
     let head = HeadLayout {
         flag: UNRECEIVED,
-        ..HeadLayout::new(Code::Done, head)
+        ..HeadLayout::new(AnyCode::Done, head)
     };
     frame.body().extend_from_slice(head.as_bytes());
     frame.body().extend_from_slice(output);
@@ -203,10 +203,34 @@ pub fn is_unreceived(body: &[u8]) -> bool {
 pub fn write_refusal(out: &mut Vec<u8>, request: u64, head: ResponseHead, refusal: &Refusal) {
     let term = refusal.leader_hint().map_or(head.term, |(_, term)| term);
     let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
-    let head = HeadLayout::new(refusal.code(), ResponseHead { term, ..head });
+    let head = HeadLayout::new(refusal.code().any(), ResponseHead { term, ..head });
     frame.body().extend_from_slice(head.as_bytes());
     refusal.write_detail(frame.body());
     frame.finish();
+}
+
+/// Appends a refusal with an added code, for which there is no [`Refusal`]. [`response`] ignores its `detail`.
+pub fn write_code(
+    out: &mut Vec<u8>,
+    request: u64,
+    head: ResponseHead,
+    code: AnyCode,
+    detail: &[u8],
+) {
+    let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
+    frame
+        .body()
+        .extend_from_slice(HeadLayout::new(code, head).as_bytes());
+    frame.body().extend_from_slice(detail);
+    frame.finish();
+}
+
+/// The code in the body of an answer, and the bytes after the head. `None` unless this version knows the code.
+/// [`response`] gives only the nearest [`Refusal`] for an added code.
+#[must_use]
+pub fn exact_code(body: &[u8]) -> Option<(AnyCode, &[u8])> {
+    let (head, detail) = take::<HeadLayout>("response", body).ok()?;
+    Some((AnyCode::from_number(head.code.get())?, detail))
 }
 
 /// Appends the answer to an open or an attach.

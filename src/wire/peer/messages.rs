@@ -133,7 +133,7 @@ impl MessagesWriter {
     /// Ends the open frame, if one is open.
     pub fn close(&mut self, out: &mut [u8]) {
         if let Some(start) = self.open.take() {
-            frame::close(out, start, FrameKind::PeerMessages, 0);
+            frame::close(out, start, FrameKind::PeerMessages.any(), 0);
         }
     }
 }

@@ -22,6 +22,7 @@
 mod append;
 mod bodies;
 mod chains;
+mod decoded;
 mod envelope;
 mod invitation;
 mod messages;
@@ -35,6 +36,7 @@ mod stream;
 
 pub use append::{APPEND_HEAD_BYTES, AppendHead, append};
 pub use chains::{ChainSays, ChainWord, chains, write_chains};
+pub use decoded::PeerFrame;
 pub use envelope::Envelope;
 pub use invitation::{Invitation, invitation, write_invitation};
 pub use messages::{Messages, MessagesWriter, messages};

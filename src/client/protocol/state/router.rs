@@ -10,7 +10,7 @@
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, NodeId, ShardId, Term};
-use margay_wire::admin::{KeyspaceSlots, Map, SlotMap};
+use margay_wire::admin::{ClusterMap, Map, SlotMap};
 use std::collections::BTreeMap;
 
 /// What the client knows about the leader of a group.
@@ -24,9 +24,7 @@ struct Route {
 /// The map, and the hints from later answers.
 #[derive(Debug)]
 pub(crate) struct Router {
-    map: Option<Map>,
-    /// The slots of keyspaces whose keys are spread.
-    slots: Vec<KeyspaceSlots>,
+    map: Option<ClusterMap>,
     routes: BTreeMap<GroupId, Route>,
     /// The member at which this client starts.
     start: usize,
@@ -38,7 +36,6 @@ impl Router {
     pub(crate) const fn new(start: usize) -> Self {
         Self {
             map: None,
-            slots: Vec::new(),
             routes: BTreeMap::new(),
             start,
             last_group: GroupId::SYSTEM,
@@ -48,7 +45,7 @@ impl Router {
     /// A node says that the group was deleted. Its keyspace is taken out of the map, so that whoever looks for the name
     /// asks for a newer one.
     pub(crate) fn on_deleted(&mut self, group: GroupId) {
-        if let Some(map) = &mut self.map {
+        if let Some(ClusterMap { map, .. }) = &mut self.map {
             map.keyspaces.retain(|known| !known.groups.contains(&group));
             map.groups.retain(|known| known.group != group);
             self.last_group = self.last_group.max(group);
@@ -58,24 +55,27 @@ impl Router {
     /// Whether the group was deleted. Groups get ascending numbers, which are never given again, so a group that is
     /// missing in the map although it has later ones is gone.
     pub(crate) fn is_deleted(&self, group: GroupId) -> bool {
-        let map = self.map.as_ref();
+        let map = self.map();
         group <= self.last_group && map.is_some_and(|map| map.group(group).is_none())
     }
 
     pub(crate) const fn map(&self) -> Option<&Map> {
-        self.map.as_ref()
+        match &self.map {
+            Some(whole) => Some(&whole.map),
+            None => None,
+        }
     }
 
     /// The map with the slots of keyspaces.
     pub(crate) fn slot_map(&self) -> Option<SlotMap> {
-        let map = self.map.clone()?;
-        let slots = self.slots.clone();
+        let ClusterMap { map, slots, .. } = self.map.clone()?;
         Some(SlotMap { map, slots })
     }
 
     /// Installs a map unless it is older than the present one, and uses its leader hints. Returns whether it is newer.
-    pub(crate) fn install(&mut self, SlotMap { map, slots }: SlotMap) -> bool {
-        let known = self.map.as_ref();
+    pub(crate) fn install(&mut self, whole: ClusterMap) -> bool {
+        let map = &whole.map;
+        let known = self.map();
         let is_newer = known.is_none_or(|known| known.version < map.version);
         let is_older = known.is_some_and(|known| known.version > map.version);
         #[cfg(feature = "mutants")]
@@ -89,8 +89,7 @@ impl Router {
                 self.on_hint(group.group, Some(hint.node), hint.term, None);
             }
         }
-        self.map = Some(map);
-        self.slots = slots;
+        self.map = Some(whole);
         is_newer
     }
 
@@ -111,7 +110,8 @@ impl Router {
             route.leader = None;
         }
         if route.leader.is_none() {
-            route.pass_over(self.map.as_ref(), group, self.start, asked);
+            let map = self.map.as_ref().map(|whole| &whole.map);
+            route.pass_over(map, group, self.start, asked);
         }
     }
 
@@ -126,7 +126,7 @@ impl Router {
 
     /// A node cannot be reached. The groups that it led will soon have another leader.
     pub(crate) fn on_unreachable(&mut self, node: NodeId) {
-        let map = self.map.as_ref();
+        let map = self.map.as_ref().map(|whole| &whole.map);
         for (group, route) in &mut self.routes {
             let asked = route
                 .leader
@@ -141,7 +141,7 @@ impl Router {
     /// The node to ask for a group; `None` when there is no map or it lacks the group.
     pub(crate) fn target(&mut self, group: GroupId) -> Option<NodeId> {
         let route = self.routes.entry(group).or_default();
-        let map = self.map.as_ref()?;
+        let map = &self.map.as_ref()?.map;
         if let Some(leader) = route.leader.filter(|leader| map.node(*leader).is_some()) {
             return Some(leader);
         }
@@ -150,7 +150,7 @@ impl Router {
 
     /// The members of a group; empty when there is no map or it lacks the group.
     pub(crate) fn members(&self, group: GroupId) -> &[NodeId] {
-        let known = self.map.as_ref().and_then(|map| map.group(group));
+        let known = self.map().and_then(|map| map.group(group));
         known.map_or(&[], |group| &group.members)
     }
 
@@ -161,15 +161,14 @@ impl Router {
 
     /// The shard of a group on a node.
     pub(crate) fn shard(&self, node: NodeId, group: GroupId) -> ShardId {
-        self.map
-            .as_ref()
+        self.map()
             .and_then(|map| map.node(node))
             .map_or(ShardId::ANY, |place| place.shard_of(group))
     }
 
     /// The address of a shard of a node. Without a port of its own, the shard has the address of the node.
     pub(crate) fn address(&self, node: NodeId, shard: ShardId) -> Option<String> {
-        let place = self.map.as_ref()?.node(node)?;
+        let place = self.map()?.node(node)?;
         let port = place.shard_ports.get(usize::from(shard.number()));
         Some(match (port, place.address.rsplit_once(':')) {
             (Some(port), Some((host, _))) => format!("{host}:{port}"),

@@ -1,0 +1,159 @@
+//! The table of operators' requests: for each its kind of frame, its answer, and whom it is for.
+//!
+//! A new request is a row here and an arm in the shard's dispatch. Requests may share a kind if no body decodes as two
+//! of them.
+
+use super::chain::{Chain, ChainRequest};
+use super::claim::{Claim, Claimed};
+use super::cluster_map::MapFields;
+use super::encoding::decode;
+use super::keyspace::{
+    KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
+    KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest,
+};
+use super::map::{Map, MapRequest};
+use super::members::{Replacement, ReplicaReplace};
+use super::node::{Bootstrap, BootstrapAnswer, NodeInfo, NodeInfoRequest};
+use super::places::{NodeReplace, NodeReplaced};
+use super::recovery::{ReplicaRecover, ReplicaRecovered};
+use super::skip::{GroupSkip, SkipState};
+use super::slots::{KeyspaceCreateSpread, SlotMap, SlotMapRequest, SpreadCreated};
+use super::status::{Status, StatusRequest};
+use super::upgrade::{Upgrade, UpgradeRequest};
+use crate::error::WireError;
+use crate::frame::{AnyFrame, AnyKind, FrameKind};
+use margay_types::GroupId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// A request of this module, with the kind of its frame and the type of its answer.
+pub trait Request: Serialize + DeserializeOwned {
+    /// The kind of frame that carries the request. For an added kind, a use of it does not build.
+    const KIND: FrameKind;
+    /// The same, for all requests.
+    const ANY_KIND: AnyKind = Self::KIND.any();
+    /// The type of the answer.
+    type Answer: Serialize + DeserializeOwned;
+}
+
+/// Whom a request is for.
+#[derive(PartialEq, Eq)]
+enum Scope {
+    /// The node or the cluster.
+    Cluster,
+    /// The group in its field `group`.
+    Group,
+}
+
+macro_rules! group_of {
+    (Cluster, $request:ident) => {
+        GroupId::SYSTEM
+    };
+    (Group, $request:ident) => {
+        $request.group
+    };
+}
+
+macro_rules! requests {
+    ($(
+        $(#[cfg($only:meta)])?
+        $name:ident($request:ty) = $kind:ident -> $answer:ty, for $scope:ident;
+    )*) => {
+        $($(#[cfg($only)])? impl Request for $request {
+            const KIND: FrameKind =
+                FrameKind::from_number(Self::ANY_KIND.number()).expect("use `ANY_KIND`");
+            const ANY_KIND: AnyKind = AnyKind::$kind;
+            type Answer = $answer;
+        })*
+
+        /// A decoded frame of an operator.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum OperatorRequest {
+            /// Asks for a [`ClusterMap`](super::ClusterMap) with these fields, in a frame `Map`.
+            Map(MapFields),
+            $(
+                #[doc = concat!("In a frame `", stringify!($kind), "`.")]
+                #[doc = concat!("The answer is `", stringify!($answer), "`.")]
+                $(#[cfg($only)])?
+                $name($request),
+            )*
+        }
+
+        impl OperatorRequest {
+            /// Decodes a frame.
+            ///
+            /// # Errors
+            /// If the body is none of the requests of its kind, or operators do not send the kind.
+            pub fn decode(frame: &AnyFrame<'_>) -> Result<Self, WireError> {
+                if frame.kind == AnyKind::Map {
+                    return MapFields::read_request(frame.body).map(Self::Map);
+                }
+                let mut decoded = Err(frame.kind.unexpected());
+                $($(#[cfg($only)])? if frame.kind == AnyKind::$kind && decoded.is_err() {
+                    decoded = decode("operator request", frame.body).map(Self::$name);
+                })*
+                decoded
+            }
+
+            /// The group that it is for. Group 0 stands for the node and the cluster.
+            #[must_use]
+            pub const fn group(&self) -> GroupId {
+                match self {
+                    Self::Map(_) => GroupId::SYSTEM,
+                    $($(#[cfg($only)])? Self::$name(_request) => group_of!($scope, _request),)*
+                }
+            }
+
+            /// Whether the kind alone says that a frame is for group 0, whatever its body is.
+            #[must_use]
+            pub fn is_for_cluster(kind: AnyKind) -> bool {
+                let rows = [
+                    (AnyKind::Map, Scope::Cluster),
+                    $($(#[cfg($only)])? (AnyKind::$kind, Scope::$scope),)*
+                ];
+                rows.contains(&(kind, Scope::Cluster)) && !rows.contains(&(kind, Scope::Group))
+            }
+        }
+    };
+}
+
+requests! {
+    NodeInfo(NodeInfoRequest) = NodeInfo -> NodeInfo, for Cluster;
+    Claim(Claim) = Bootstrap -> Claimed, for Cluster;
+    Bootstrap(Bootstrap) = Bootstrap -> BootstrapAnswer, for Cluster;
+    KeyspaceCreateSpread(KeyspaceCreateSpread) = KeyspaceCreate -> SpreadCreated, for Cluster;
+    KeyspaceCreate(KeyspaceCreate) = KeyspaceCreate -> KeyspaceCreated, for Cluster;
+    KeyspaceDelete(KeyspaceDelete) = KeyspaceDelete -> KeyspaceDeleted, for Cluster;
+    KeyspaceDetails(KeyspaceDetailsRequest) = KeyspaceList -> Option<KeyspaceDetails>, for Cluster;
+    KeyspaceList(KeyspaceListRequest) = KeyspaceList -> KeyspaceList, for Cluster;
+    Status(StatusRequest) = Status -> Status, for Cluster;
+    Upgrade(UpgradeRequest) = Upgrade -> Upgrade, for Cluster;
+    NodeReplace(NodeReplace) = NodeReplace -> NodeReplaced, for Cluster;
+    Chain(ChainRequest) = Chain -> Chain, for Group;
+    ReplicaReplace(ReplicaReplace) = GroupMembers -> Replacement, for Group;
+    ReplicaRecover(ReplicaRecover) = ReplicaRecover -> ReplicaRecovered, for Group;
+    GroupSkip(GroupSkip) = GroupSkip -> SkipState, for Group;
+    #[cfg(test)]
+    Example(Example) = Example -> bool, for Group;
+}
+
+/// A server reads it as [`OperatorRequest::Map`] without fields.
+impl Request for MapRequest {
+    const KIND: FrameKind = FrameKind::Map;
+    type Answer = Map;
+}
+
+/// A server reads it as [`OperatorRequest::Map`] with the first field.
+impl Request for SlotMapRequest {
+    const KIND: FrameKind = FrameKind::Map;
+    type Answer = SlotMap;
+}
+
+/// Lets the tests of this crate take the way of an added request: it is shaped like a new step of a recovery.
+#[cfg(test)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+pub struct Example {
+    pub(crate) group: GroupId,
+    pub(crate) ballot: u64,
+}

@@ -1,0 +1,225 @@
+//! The kinds of frames, and who sends each.
+//!
+//! Programs match [`FrameKind`] without a wildcard, so it is closed. [`AnyKind`] has the same kinds and all that are
+//! added. Both come from one table, so a number that is given twice does not compile.
+
+use crate::error::WireError;
+
+/// Who sends the frames of a kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Sender {
+    /// A node, to another node: see `peer::PeerFrame`.
+    Peer,
+    /// A client: see `client::ClientRequest`.
+    Client,
+    /// An operator: see `admin::OperatorRequest`.
+    Operator,
+    /// An operator's request that clients may send, too.
+    ClientOrOperator,
+    /// A node, to a client or an operator.
+    Server,
+}
+
+macro_rules! kinds {
+    (
+        closed { $($(#[doc = $text:literal])* $name:ident = $number:literal, $sender:ident;)* }
+        added { $(
+            $(#[doc = $added_text:literal])* $(#[cfg($only:meta)])?
+            $added:ident = $added_number:literal, $added_sender:ident;
+        )* }
+    ) => {
+        /// The kind of a body. No kind is added here: see [`AnyKind`].
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[repr(u16)]
+        pub enum FrameKind {
+            $($(#[doc = $text])* $name = $number,)*
+        }
+
+        /// Any kind of body that this version knows: those of [`FrameKind`], and those that were added.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[repr(u16)]
+        #[non_exhaustive]
+        pub enum AnyKind {
+            $($(#[doc = $text])* $name = $number,)*
+            $($(#[doc = $added_text])* $(#[cfg($only)])? $added = $added_number,)*
+        }
+
+        impl FrameKind {
+            /// All kinds, in the order of their numbers.
+            pub const ALL: &'static [Self] = &[$(Self::$name),*];
+
+            /// The kind with this number, if it is one of these.
+            #[must_use]
+            pub const fn from_number(number: u16) -> Option<Self> {
+                match number {
+                    $($number => Some(Self::$name),)*
+                    _ => None,
+                }
+            }
+
+            /// The same kind in the type that grows.
+            #[must_use]
+            pub const fn any(self) -> AnyKind {
+                match self {
+                    $(Self::$name => AnyKind::$name,)*
+                }
+            }
+        }
+
+        impl AnyKind {
+            /// All kinds.
+            pub const ALL: &'static [Self] = &[$(Self::$name,)* $($(#[cfg($only)])? Self::$added,)*];
+
+            /// The kind with this number, if this version knows it.
+            #[must_use]
+            pub const fn from_number(number: u16) -> Option<Self> {
+                match number {
+                    $($number => Some(Self::$name),)*
+                    $($(#[cfg($only)])? $added_number => Some(Self::$added),)*
+                    _ => None,
+                }
+            }
+
+            /// Who may send it.
+            #[must_use]
+            pub const fn sender(self) -> Sender {
+                match self {
+                    $(Self::$name => Sender::$sender,)*
+                    $($(#[cfg($only)])? Self::$added => Sender::$added_sender,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    closed {
+        /// One append of one group, with its records (`peer`).
+        PeerAppend = 0x0101, Peer;
+        /// Many small messages of many groups (`peer`).
+        PeerMessages = 0x0102, Peer;
+        /// Effect chains of replicas (`peer`). Since protocol 2.
+        PeerChains = 0x0103, Peer;
+        /// Whether a shard's log has room (`peer`). Since protocol 2.
+        PeerRoom = 0x0104, Peer;
+        /// That a shard is there, and which groups rest (`peer`). Since protocol 2.
+        PeerRest = 0x0105, Peer;
+        /// Which groups a shard means by their numbers (`peer`). Since rules version 4.
+        PeerStamps = 0x0106, Peer;
+        /// Asks a node to give birth to a replica (`peer`). Since rules version 4.
+        PeerInvitation = 0x0108, Peer;
+        /// Asks for new replicas instead of damaged ones (`peer`). Since protocol 4.
+        PeerPleas = 0x010A, Peer;
+        /// A checkpoint on its way to a member (`peer`). Since protocol 4.
+        PeerStream = 0x0107, Peer;
+        /// Which nodes have other data directories than at first (`peer`). Since rules version 4.
+        PeerPlaces = 0x010B, Peer;
+        /// Entries that a damaged replica lacks (`peer`). Since rules version 4.
+        PeerMissing = 0x010C, Peer;
+
+        /// Opens a session (`client`).
+        Open = 0x0201, Client;
+        /// Binds a session to this connection (`client`).
+        Attach = 0x0202, Client;
+        /// A command of an attached session (`client`).
+        Command = 0x0203, Client;
+        /// A query, with or without a session (`client`).
+        Query = 0x0204, Client;
+        /// Keeps all sessions of a connection alive (`client`).
+        KeepAlive = 0x0205, Client;
+        /// Closes a session (`client`).
+        Close = 0x0206, Client;
+        /// Asks for the map (`client`, answered by `admin::Map`).
+        Map = 0x0207, ClientOrOperator;
+        /// A session wants its events on this connection, or has received some.
+        Listen = 0x0208, Client;
+        /// A command of level `None`, which has no session.
+        LooseCommand = 0x0209, Client;
+
+        /// The answer to one request of a client or an operator (`client`).
+        Response = 0x0301, Server;
+        /// An event of an attached session (`client`).
+        Event = 0x0302, Server;
+
+        /// Asks a node for its identity (`admin::NodeInfo`).
+        NodeInfo = 0x0401, ClientOrOperator;
+        /// Forms a cluster (`admin::Bootstrap`).
+        Bootstrap = 0x0402, Operator;
+        /// Creates a keyspace (`admin::KeyspaceCreate`).
+        KeyspaceCreate = 0x0403, Operator;
+        /// Lists keyspaces (`admin::KeyspaceList`).
+        KeyspaceList = 0x0404, Operator;
+        /// The state of a node and its replicas (`admin::StatusRequest`).
+        Status = 0x0405, Operator;
+        /// The effect chain of a replica (`admin::ChainRequest`).
+        Chain = 0x0406, Operator;
+        /// Versions, and how they are raised (`admin::UpgradeRequest`). Since protocol 2.
+        Upgrade = 0x0407, Operator;
+        /// Deletes a keyspace (`admin::KeyspaceDelete`). Since rules version 4.
+        KeyspaceDelete = 0x0408, Operator;
+        /// Replaces a replica of a group (`admin::ReplicaReplace`). Since rules version 4.
+        GroupMembers = 0x0409, Operator;
+        /// Puts a blank node in the place of a lost one (`admin::NodeReplace`). Since rules version 4.
+        NodeReplace = 0x040A, Operator;
+        /// Lets a group without a quorum continue (`admin::ReplicaRecover`). Since rules version 4.
+        ReplicaRecover = 0x040B, Operator;
+        /// Skips the callback that stopped the machine of a group.
+        GroupSkip = 0x040C, Operator;
+    }
+    added {
+        /// Lets the tests of this crate take the way of an added kind.
+        #[cfg(test)]
+        Example = 0x04FF, Operator;
+    }
+}
+
+impl FrameKind {
+    /// The number on the wire.
+    #[must_use]
+    pub const fn number(self) -> u16 {
+        self as u16
+    }
+}
+
+impl AnyKind {
+    /// The number on the wire.
+    #[must_use]
+    pub const fn number(self) -> u16 {
+        self as u16
+    }
+
+    /// The error of a decoder that is given the frame of another sender.
+    pub(crate) fn unexpected(self) -> WireError {
+        bad_number(self.number())
+    }
+}
+
+impl From<FrameKind> for AnyKind {
+    fn from(kind: FrameKind) -> Self {
+        kind.any()
+    }
+}
+
+impl TryFrom<u16> for FrameKind {
+    type Error = WireError;
+
+    fn try_from(number: u16) -> Result<Self, WireError> {
+        Self::from_number(number).ok_or_else(|| bad_number(number))
+    }
+}
+
+impl TryFrom<u16> for AnyKind {
+    type Error = WireError;
+
+    fn try_from(number: u16) -> Result<Self, WireError> {
+        Self::from_number(number).ok_or_else(|| bad_number(number))
+    }
+}
+
+fn bad_number(number: u16) -> WireError {
+    WireError::BadNumber {
+        what: "frame kind",
+        number: u64::from(number),
+    }
+}

@@ -1,7 +1,7 @@
 //! Invariants that hold between any two turns of a shard. Only tests and simulators check them, because the check
 //! visits every group.
 
-use crate::shard::group::hosted::Hosted;
+use crate::shard::group::Hosted;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 

@@ -26,17 +26,24 @@
 //!
 //! Not done: adding and removing nodes; reads by lease.
 
-mod care;
-mod creation;
+mod catch_up;
+mod checkpoint;
+mod context;
 mod disk;
+mod divergence;
+mod facts;
 mod group;
+mod health;
 mod input;
+mod inspection;
 mod invariants;
+mod leader_balance;
 mod links;
+mod membership;
 #[cfg(all(test, feature = "mutants"))]
 mod mutant_tests;
-mod node;
-mod reports;
+mod quiescence;
+mod repair;
 mod requests;
 mod schedule;
 #[expect(
@@ -44,13 +51,16 @@ mod schedule;
     reason = "the folder and its main type have the same name"
 )]
 mod shard;
-mod under_way;
-mod watch;
+mod space;
+mod upkeep;
+mod versions;
 
-pub use creation::recovered::refusal_of;
 pub use disk::boot::{BootError, BootPlace, Node, Process, RecoveredShard, boot, prepare};
 pub use disk::recovery::{DamagedGroup, RecoveredReplica, RecoveredReplicas, ReplicaError};
 pub use disk::{boot, recovery};
+pub use facts::NodeFacts;
+pub use health::News;
+pub use inspection::ReplicaView;
 pub use links::address::{ConnectionId, PeerAddress, PeerId};
 pub use links::clock::Clock;
 pub use links::message::SiblingMessage;
@@ -59,7 +69,5 @@ pub(crate) use links::message::Word;
 pub use links::outbox::Outbox;
 pub use links::seams::Seams;
 pub use links::{clock, message as siblings, outbox};
-pub use node::facts::NodeFacts;
-pub use reports::inspection::ReplicaView;
+pub use membership::refusal_of;
 pub use shard::{Shard, ShardError};
-pub use watch::news::News;

@@ -9,7 +9,7 @@ use margay_types::mutant::{self, Guard, Mutant};
 const BY_TEST: [(Mutant, &str); 6] = [
     (
         Mutant::ManifestBeforeSiblings,
-        "shard::under_way::sibling_births::tests::the_manifest_waits_for_the_records_on_all_shards",
+        "shard::membership::sibling_creation::tests::the_manifest_waits_for_the_records_on_all_shards",
     ),
     (
         Mutant::SpanningWriteEarly,

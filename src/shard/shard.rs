@@ -11,35 +11,27 @@
 //! ```
 
 use crate::limits::{GROUPS_AT_ONCE, STOP_TICKS};
+use crate::shard::context::Means;
 use crate::shard::disk::boot::RecoveredShard;
 use crate::shard::disk::recovery::DamagedGroup;
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::facts::NodeFacts;
+use crate::shard::group::Hosted;
+use crate::shard::health::{DiskWatch, Laggards, News, RoomLeft, Surveys};
+use crate::shard::input::hops::Siblings;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
-use crate::shard::node::facts::NodeFacts;
-use crate::shard::node::origins::Origins;
+use crate::shard::membership::{Births, Held, Origins};
+use crate::shard::repair::{Checks, Mendings};
 use crate::shard::requests::askers::Operators;
 use crate::shard::schedule::cold::ColdDone;
-use crate::shard::under_way::births::Births;
-use crate::shard::under_way::claim::Held;
-use crate::shard::under_way::hops::Siblings;
-use crate::shard::under_way::mendings::Mendings;
-use crate::shard::under_way::surveys::Surveys;
-use crate::shard::watch::checks::Checks;
-use crate::shard::watch::laggards::Laggards;
-use crate::shard::watch::news::News;
-use crate::shard::watch::room_left::RoomLeft;
-use crate::shard::watch::silent_disk::DiskWatch;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{GroupTable, StorageError, WriteToken};
 use margay_machine::Registry;
 use margay_raft::Options;
-use margay_types::{ClusterId, GroupId, Index, NodeId, ReplicaNumber};
-use margay_wire::admin::MapNode;
-use margay_wire::admin::system::{Directory, Placed};
+use margay_types::{GroupId, Index, ReplicaNumber};
+use margay_wire::admin::system::Placed;
 use margay_wire::genesis::Genesis;
 use margay_wire::refusal::Refusal;
 use std::io;
@@ -294,16 +286,6 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    fn on_manifest_written(&mut self, manifest: NodeManifest, result: Result<(), StorageError>) {
-        match result {
-            Ok(()) => {
-                self.follow_format();
-                self.on_births_recorded(manifest);
-            }
-            Err(error) => self.fail(error.into()),
-        }
-    }
-
     /// A write of the log has completed.
     pub fn on_written(&mut self, token: WriteToken, result: io::Result<usize>) {
         let durable = match self.means.log.on_written(token, result) {
@@ -460,38 +442,5 @@ impl<S: Seams> Shard<S> {
 
     pub(crate) fn fail(&mut self, error: ShardError) {
         self.failed.get_or_insert(error);
-    }
-
-    /// Shard 0 reads the nodes of the cluster from group 0. It sends them to the other shards, together with the
-    /// identity of this node.
-    pub(crate) fn update_peers(&mut self) {
-        let mut nodes = match self.ask_system(&Directory) {
-            Ok(directory) => directory.nodes,
-            Err(_) => match self.genesis_found() {
-                Some(genesis) => MapNode::all_of(&genesis),
-                None => return,
-            },
-        };
-        for placed in self.known_places() {
-            let mut known = nodes.iter_mut();
-            if let Some(node) = known.find(|node| node.node == placed.node.node) {
-                *node = placed.node;
-            }
-        }
-        let own = nodes.iter().find(|node| node.node == self.manifest.node);
-        if let Some(text) = own.and_then(|own| self.facts.listens_elsewhere(&own.address)) {
-            self.means.news.tell(News::of_other_address(text));
-        }
-        let manifest = self.manifest.clone();
-        self.tell_siblings(|| Word::Membership {
-            manifest: Box::new(manifest.clone()),
-            nodes: nodes.clone(),
-        });
-        self.set_nodes(nodes);
-    }
-
-    /// The cluster of this node and its number there, as sent in hellos.
-    pub fn membership(&self) -> Option<(ClusterId, NodeId)> {
-        (!self.manifest.cluster.is_zero()).then_some((self.manifest.cluster, self.manifest.node))
     }
 }

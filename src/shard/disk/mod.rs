@@ -1,7 +1,4 @@
-//! The layer between the disk and the replicas: a start reads logs and checkpoints; a checkpoint is encoded.
+//! From the disk to the replicas: a start reads the manifest, the logs and the checkpoints.
 
 pub mod boot;
-pub(crate) mod encoding;
 pub mod recovery;
-pub(crate) mod stream;
-pub(crate) mod thawing;

@@ -1,8 +1,8 @@
 //! Turns what storage recovered into what a shard starts with: reads the checkpoint and the last log time of every
 //! group.
 
-use crate::shard::disk::stream::Stream;
-use crate::shard::node::birth::Description;
+use crate::shard::checkpoint::Stream;
+use crate::shard::membership::Description;
 use crate::storage::payload::Created;
 use crate::storage::recovery::{FoundCheckpoint, GroupStatus, Peers, RecoveredGroup, Wound};
 use crate::storage::{Disk, Log, StorageError, record};

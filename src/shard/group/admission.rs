@@ -13,8 +13,8 @@
 use crate::limits::{
     NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX, PROPOSAL_MS_MAX, PROPOSALS_MAX,
 };
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::waiters::Waiters;
 use crate::storage::record;

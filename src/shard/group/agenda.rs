@@ -1,9 +1,93 @@
-//! Puts a group on the agenda of the turn, and takes it off.
+//! The work for the end of a turn: the groups that may send, and the groups whose machines may continue.
+//!
+//! ```text
+//!   input                                            sends   applies
+//!   a command is appended                              x
+//!   an acknowledgement, or a finished write                       when it commits something
+//!   an append of the leader                                       when it commits something
+//!   a role or a configuration changes                  x          x
+//!   entries arrive from disk, or a piece of a checkpoint          x
+//! ```
+//!
+//! Most heartbeats, acknowledgements and finished writes leave nothing to do. With a thousand groups, each visit to a
+//! group reads cold memory, so no group is visited without need: a single command of a group costs two visits at its
+//! leader and one at each follower. Prefetching the memory of the next group does not help in whole clusters; less
+//! memory per group does.
 
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::links::seams::Seams;
 use margay_raft::Effect;
+use margay_types::GroupId;
+
+/// The groups of a shard that have work to do. Each is at most once in a list, in the order in which it was added.
+#[derive(Debug, Default)]
+pub(crate) struct Agenda {
+    pub(crate) to_send: Vec<GroupId>,
+    pub(crate) to_apply: Vec<GroupId>,
+    /// The memory of the list that was finished last, for reuse.
+    spare: Vec<GroupId>,
+}
+
+/// The lists that contain a group.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OnAgenda {
+    pub(crate) sends: bool,
+    pub(crate) applies: bool,
+}
+
+impl OnAgenda {
+    /// Whether it is in the list of groups that may send.
+    pub(crate) const fn sends(self) -> bool {
+        self.sends
+    }
+
+    /// Whether it is in the list of groups whose machines may continue.
+    pub(crate) const fn applies(self) -> bool {
+        self.applies
+    }
+}
+
+impl Agenda {
+    /// Whether no group has work to do.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.to_send.is_empty() && self.to_apply.is_empty()
+    }
+
+    /// The number of groups that may send, and the number of groups whose machines may continue.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        (self.to_send.len(), self.to_apply.len())
+    }
+
+    /// Takes the groups that may send. The caller must call [`Hosted::take_send`] for each of them.
+    pub(crate) fn take_to_send(&mut self) -> Vec<GroupId> {
+        let next = std::mem::take(&mut self.spare);
+        std::mem::replace(&mut self.to_send, next)
+    }
+
+    /// Takes the groups whose machines may continue. The caller must call [`Hosted::take_apply`] for each of them.
+    pub(crate) fn take_to_apply(&mut self) -> Vec<GroupId> {
+        let next = std::mem::take(&mut self.spare);
+        std::mem::replace(&mut self.to_apply, next)
+    }
+
+    /// The replica of this group ended, and has no more work.
+    pub(crate) fn forget(&mut self, group: GroupId) {
+        self.to_send.retain(|listed| *listed != group);
+        self.to_apply.retain(|listed| *listed != group);
+    }
+
+    /// Returns a finished list, whose memory is reused.
+    pub(crate) fn give_back(&mut self, mut list: Vec<GroupId>) {
+        list.clear();
+        self.spare = list;
+    }
+
+    /// Puts groups that had no share in this turn first in the next one, before those that had a share and want more.
+    pub(crate) fn put_first(&mut self, left: &[GroupId]) {
+        self.to_apply.splice(..0, left.iter().copied());
+    }
+}
 
 impl Hosted {
     /// Puts the group on the agenda for both sending and applying.

@@ -1,7 +1,7 @@
 //! Translates the answers of a machine's host to the wire protocol.
 
 use crate::limits::OVERLOADED_RETRY_MS;
-use crate::shard::group::means::Means;
+use crate::shard::context::Means;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use margay_machine::{Code, HostAnswer};

@@ -7,19 +7,17 @@
 //! is.
 
 use crate::limits::APPLY_BYTES_PER_TURN;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::group::answers::{leaves_number_free, respond};
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::health::{BUDGET_NS, News, SLOW_APPLY_NS, SlowMachine};
 use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Purpose;
 use crate::shard::schedule::cold::{ColdDone, LoadFor, Loading};
-use crate::shard::watch::news::News;
-use crate::shard::watch::slow_machine::{BUDGET_NS, SLOW_APPLY_NS, SlowMachine};
 use crate::storage::record::{self, RecordView};
-use crate::storage::{Disk, Lent};
-use crate::storage::{Loaded, StorageError};
+use crate::storage::{Disk, Lent, Loaded, StorageError};
 use margay_machine::{Answers, Host, Input, Recipient, StopReason, Stopped};
 use margay_raft::{Applies, Configuration, EntryKind, Position};
 use margay_types::{Index, SequenceNumber, SessionId};

@@ -5,8 +5,8 @@
 //! own disk (thesis 10.2.1).
 
 use crate::limits::{APPEND_BYTES_MAX, GROUP_WINDOW_BYTES};
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::group::members::Members;
 use crate::shard::links::peers::Route;
 use crate::shard::links::seams::Seams;

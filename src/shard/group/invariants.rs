@@ -1,8 +1,8 @@
 //! Invariants of a replica that hold between two turns.
 
 use crate::limits::{WAITERS_MAX, WAITING_READS_MAX};
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::Loading;
 

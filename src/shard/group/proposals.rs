@@ -9,9 +9,9 @@
 //! A refusal uses no sequence number and leaves no state behind. The client sends the command again, in order.
 
 use crate::limits::{COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, WAITERS_MAX};
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::group::answers::refusal_of;
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Requester;

@@ -10,8 +10,8 @@
 //! so that the client can try another node.
 
 use crate::limits::{MAP_CONFIRMATION_MS, OVERLOADED_RETRY_MS, WAITING_READ_MS};
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::group::reads::Question;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;

@@ -1,8 +1,8 @@
 //! Queries to a machine that wait, and their answers.
 
 use crate::limits::{NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READS_MAX};
+use crate::shard::context::Means;
 use crate::shard::group::answers;
-use crate::shard::group::means::Means;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;

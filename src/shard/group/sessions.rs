@@ -4,13 +4,13 @@
 //! per quarter of the shortest timeout. An expiry is only proposed; whether the session expires is decided when the
 //! entry is applied.
 
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::leading::reign::Reign;
-use crate::shard::group::means::Means;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::group::leader::Reign;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Requester;
-use crate::shard::schedule::upkeep;
+use crate::shard::upkeep;
 use crate::storage::record;
 use margay_machine::{
     EXPIRIES_PER_ENTRY_MAX, Open, REFRESHES_PER_ENTRY_MAX, Refresh, SESSION_TIMEOUT_MS_MAX,
@@ -19,8 +19,7 @@ use margay_machine::{
 use margay_raft::EntryKind;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{LogTime, Overflow};
-use margay_types::{Rules, SequenceNumber, SessionId};
+use margay_types::{LogTime, Overflow, Rules, SequenceNumber, SessionId};
 use margay_wire::client::{Attach, Attached, Attachment as AttachmentNumber, KeepAliveItem};
 use margay_wire::code::Code;
 use margay_wire::refusal::Refusal;

@@ -1,7 +1,7 @@
 //! Frames from clients. Each is for one session or one group. A bad frame is refused at once.
 
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::askers::Asked;

@@ -3,8 +3,8 @@
 use crate::limits::HOP_ANSWER_BYTES_TOLD;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::question::{Part, Question};
-use crate::shard::node::birth::Birth;
-use crate::shard::node::versions::Versions;
+use crate::shard::membership::Birth;
+use crate::shard::versions::Versions;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::GroupId;
 use margay_wire::admin::{Census, MapNode};

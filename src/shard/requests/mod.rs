@@ -3,7 +3,6 @@
 pub(crate) mod askers;
 pub(crate) mod attachments;
 pub(crate) mod door;
-pub(crate) mod listeners;
 pub(crate) mod requester;
 pub(crate) mod responses;
 pub(crate) mod sequencing;

@@ -7,11 +7,10 @@
 //! wait in order. Some places are reserved for reads for the machines of this shard.
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
-use crate::shard::disk::encoding::Piece;
+use crate::shard::catch_up::FeedId;
+use crate::shard::checkpoint::{Arrived, NotRead, Piece};
 use crate::shard::disk::recovery::{RecoveredReplica, ReplicaError};
-use crate::shard::disk::thawing::{Arrived, NotRead};
 use crate::shard::links::address::PeerId;
-use crate::shard::schedule::feed_pace::FeedId;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, Loaded, SegmentName, StorageError};
@@ -230,6 +229,15 @@ impl<D: Disk> ColdInbox<D> {
     }
 }
 
+/// Whether a read of committed entries from disk is under way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Loading {
+    /// No: the next entries are in memory, or there is nothing to apply.
+    No,
+    /// Yes, or it waits for a place. Applying continues when the entries arrive.
+    UnderWay,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -253,13 +261,4 @@ mod tests {
         assert_eq!(for_followers.count(), LOADS_FOR_FOLLOWERS_MAX);
         assert!(loads.try_begin());
     }
-}
-
-/// Whether a read of committed entries from disk is under way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Loading {
-    /// No: the next entries are in memory, or there is nothing to apply.
-    No,
-    /// Yes, or it waits for a place. Applying continues when the entries arrive.
-    UnderWay,
 }

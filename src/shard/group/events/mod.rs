@@ -6,5 +6,6 @@
 //!                    └── dropped by a command or a refresh ───┘
 //! ```
 
+pub(crate) mod listeners;
 pub(crate) mod receipts;
 pub(crate) mod sending;

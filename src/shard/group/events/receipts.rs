@@ -2,11 +2,11 @@
 //! for that, and lets the log know.
 
 use crate::limits::WAITERS_MAX;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::group::answers::refusal_of;
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::group::events::listeners::Wait;
 use crate::shard::links::seams::Seams;
-use crate::shard::requests::listeners::Wait;
 use crate::shard::requests::requester::Requester;
 use margay_machine::Outcome;
 use margay_types::{LogTime, SequenceNumber, SessionId};

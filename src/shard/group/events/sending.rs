@@ -2,8 +2,8 @@
 //!
 //! Events leave right after their entry. If a connection is full they stay in the host, whose bounds then decide.
 
-use crate::shard::group::hosted::Hosted;
-use crate::shard::group::means::Means;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;

@@ -1,0 +1,229 @@
+//! Limits how fast followers that are far behind receive the entries that they lack, over all groups of a shard.
+//!
+//! Feeds use the same disks and cores as the commands of clients. So a feed gets its next turn only when the previous
+//! piece has used up its time at the current speed. Some feeds need no turn:
+//!
+//! * The log of the group grows meanwhile. For each new entry two are sent; otherwise the follower would fall further
+//!   behind.
+//! * Others wait for the follower, because nothing is committed without it or no room is made.
+//! * The log writes nothing, so there is no foreground work to protect. This applies to all feeds.
+
+use crate::limits::{FEED_LATE_NS, FEED_PATIENCE_NS, FEED_PIECE_BYTES};
+use crate::shard::catch_up::rate::FeedSpeed;
+use crate::storage::{Disk, Sequence};
+use margay_types::{GroupId, Index, ReplicaNumber, Term};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Identifies a waiting feed. A feed that was started in an earlier term is over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FeedId {
+    pub(crate) group: GroupId,
+    pub(crate) to: ReplicaNumber,
+    pub(crate) term: Term,
+}
+
+/// Why a piece may be sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Turn {
+    /// The feed has its turn, and the piece counts against the speed.
+    Paced,
+    /// The log grows, and the follower must not fall further behind.
+    Headway,
+    /// Others wait for the follower, or there is no foreground work to protect.
+    Free,
+}
+
+/// How the log has grown since the last turn of a feed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Growth {
+    /// The last entry that was counted.
+    last: Index,
+    /// The number of entries that may be sent without a turn. Negative if the last piece had more.
+    spare_entries: i64,
+    /// The commit index at the last look.
+    commit_index: Index,
+    /// Since when nothing was committed although entries wait for it.
+    stands_since_ns: u64,
+}
+
+impl Growth {
+    /// For a log that ends at `last`.
+    pub(crate) const fn new(last: Index, now_ns: u64) -> Self {
+        Self {
+            last,
+            spare_entries: -1,
+            commit_index: last,
+            stands_since_ns: now_ns,
+        }
+    }
+
+    /// Updates the counts. Returns why a piece may be sent without a turn, if it may.
+    pub(crate) fn look(&mut self, last: Index, commit_index: Index, now_ns: u64) -> Option<Turn> {
+        let had_to_commit = self.commit_index < self.last;
+        let grown = last.number().saturating_sub(self.last.number());
+        self.last = last;
+        self.spare_entries = self.spare_entries.saturating_add_unsigned(2 * grown);
+        if !had_to_commit || commit_index != self.commit_index {
+            self.commit_index = commit_index;
+            self.stands_since_ns = now_ns;
+        }
+        if now_ns - self.stands_since_ns > FEED_PATIENCE_NS {
+            Some(Turn::Free)
+        } else if self.spare_entries >= 0 {
+            Some(Turn::Headway)
+        } else {
+            None
+        }
+    }
+
+    /// This many entries were sent because the log grows.
+    pub(crate) fn on_sent(&mut self, entries: u64) {
+        self.spare_entries = self.spare_entries.saturating_sub_unsigned(entries);
+    }
+}
+
+/// The turns of all feeds of a shard.
+#[derive(Debug, Default)]
+pub(crate) struct FeedPace {
+    pub(crate) speed: FeedSpeed,
+    /// The newest batch that the log has written, and when that was seen.
+    written: Sequence,
+    written_ns: u64,
+    /// When the next piece may be sent.
+    due_ns: u64,
+    /// Feeds that wait for their turn.
+    pub(crate) waiting: VecDeque<FeedId>,
+    /// Whether a pause for them is under way.
+    pub(crate) is_timed: bool,
+}
+
+impl FeedPace {
+    /// The log has written everything up to this batch.
+    pub(crate) fn on_durable(&mut self, written: Sequence, now_ns: u64) {
+        if written != self.written {
+            self.written = written;
+            self.written_ns = now_ns;
+        }
+    }
+
+    /// Whether the log has written nothing for a while, so that there is no foreground work to protect.
+    pub(crate) const fn is_idle(&self, now_ns: u64) -> bool {
+        now_ns - self.written_ns > FEED_PATIENCE_NS
+    }
+
+    pub(crate) const fn is_due(&self, now_ns: u64) -> bool {
+        now_ns >= self.due_ns
+    }
+
+    /// Takes a turn if one is due. A full piece is charged before it is read; otherwise many would be read at once.
+    pub(crate) fn try_take(&mut self, now_ns: u64) -> bool {
+        let is_due = self.is_due(now_ns);
+        if is_due {
+            let begin_ns = self.due_ns.max(now_ns.saturating_sub(FEED_LATE_NS));
+            self.due_ns = begin_ns + self.speed.cost_ns(FEED_PIECE_BYTES);
+        }
+        is_due
+    }
+
+    /// The piece of a turn had this many bytes. Corrects the charge.
+    pub(crate) fn on_sent(&mut self, bytes: usize) {
+        let due_ns = self.due_ns + self.speed.cost_ns(bytes);
+        self.due_ns = due_ns.saturating_sub(self.speed.cost_ns(FEED_PIECE_BYTES));
+    }
+
+    /// Adds a feed that waits for its turn. Returns the pause to start, unless one is under way.
+    pub(crate) fn wait(&mut self, now_ns: u64, feed: FeedId) -> Option<Duration> {
+        self.waiting.push_back(feed);
+        self.pause(now_ns)
+    }
+
+    pub(crate) fn pause(&mut self, now_ns: u64) -> Option<Duration> {
+        let is_begun = !self.is_timed && !self.waiting.is_empty();
+        self.is_timed |= is_begun;
+        is_begun.then(|| Duration::from_nanos(self.due_ns.saturating_sub(now_ns)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::FEED_BYTES_PER_SECOND;
+
+    /// Sends as much as possible for one second, in turns that are `turn_ns` apart. Returns the bytes that were sent.
+    fn fed_in_a_second(turn_ns: usize, piece_bytes: usize) -> u64 {
+        let (mut pace, mut bytes) = (FeedPace::default(), 0);
+        for now_ns in (1_000_000_000..2_000_000_000).step_by(turn_ns) {
+            while pace.try_take(now_ns) {
+                pace.on_sent(piece_bytes);
+                bytes += piece_bytes as u64;
+            }
+        }
+        bytes
+    }
+
+    #[test]
+    fn feeds_keep_to_the_pace_however_late_turns_come() {
+        let few = 5 * FEED_PIECE_BYTES as u64;
+        for turn_ns in [100_000, 3_000_000, 9_000_000] {
+            for piece_bytes in [FEED_PIECE_BYTES, FEED_PIECE_BYTES / 9] {
+                let bytes = fed_in_a_second(turn_ns, piece_bytes);
+                assert!(bytes.abs_diff(FEED_BYTES_PER_SECOND) < few, "{bytes}");
+            }
+        }
+    }
+
+    #[test]
+    fn one_pause_is_under_way_for_all_that_wait() {
+        let mut pace = FeedPace::default();
+        assert!(pace.try_take(FEED_LATE_NS));
+        pace.on_sent(10 * FEED_PIECE_BYTES);
+        let feed = FeedId {
+            group: GroupId::new(1),
+            to: ReplicaNumber::new(2),
+            term: Term::new(1),
+        };
+        let pause = pace.wait(FEED_LATE_NS, feed);
+        assert_eq!(pause, Some(Duration::from_nanos(22_768_000)));
+        assert_eq!(pace.wait(FEED_LATE_NS, feed), None);
+    }
+
+    /// Looks at a log whose entries are all committed.
+    fn turn_at(growth: &mut Growth, last: u64) -> Option<Turn> {
+        growth.look(Index::new(last), Index::new(last), 0)
+    }
+
+    #[test]
+    fn two_entries_leave_for_each_new_one() {
+        let mut growth = Growth::new(Index::new(100), 0);
+        assert_eq!(turn_at(&mut growth, 100), None);
+        assert_eq!(turn_at(&mut growth, 101), Some(Turn::Headway));
+        growth.on_sent(10);
+        assert_eq!(turn_at(&mut growth, 105), None);
+        assert_eq!(turn_at(&mut growth, 106), Some(Turn::Headway));
+    }
+
+    #[test]
+    fn a_follower_without_which_nothing_is_committed_is_not_kept_waiting() {
+        let (last, committed) = (Index::new(100), Index::new(90));
+        let mut growth = Growth::new(last, 0);
+        assert_eq!(growth.look(last, committed, 0), None);
+        assert_eq!(growth.look(last, committed, FEED_PATIENCE_NS), None);
+        let later_ns = FEED_PATIENCE_NS + 1;
+        let turn = growth.look(last, committed, later_ns);
+        assert_eq!(turn, Some(Turn::Free));
+        let turn = growth.look(last, committed.next(), later_ns);
+        assert_eq!(turn, None);
+    }
+
+    /// This holds however long ago the last look was.
+    #[test]
+    fn a_log_with_nothing_to_commit_does_not_stand_still() {
+        let last = Index::new(100);
+        let mut growth = Growth::new(last, 0);
+        assert_eq!(growth.look(last, last, 1), None);
+        growth.on_sent(10);
+        let later_ns = 10 * FEED_PATIENCE_NS;
+        assert_eq!(growth.look(last.next(), last, later_ns), None);
+    }
+}

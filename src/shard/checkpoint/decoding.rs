@@ -1,0 +1,144 @@
+//! Reads a checkpoint that came from another replica, apart from the shard's loop.
+//!
+//! ```text
+//!   log ── chunks ──> a thread: opening, state ──> Arrived ──> the shard makes the machine of it, which is quick
+//! ```
+
+use crate::shard::checkpoint::format::Opening;
+use crate::shard::context::Means;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::ColdDone;
+use crate::storage::{ChunkReader, Disk};
+use crossbeam::channel::{self, TryRecvError, TrySendError};
+use margay_machine::{Registry, Stream, ThawedHost};
+use margay_types::Index;
+use std::fmt;
+use std::time::Duration;
+
+/// Chunks that wait for the thread that reads them. At the limit no more are taken from the disk.
+/// Test: `a_state_of_many_chunks_arrives_whole`.
+const CHUNKS_WAITING_MAX: usize = 4;
+
+/// The pause between two looks at the thread.
+const LOOK_PAUSE: Duration = Duration::from_millis(1);
+
+/// A state that was read, and only needs its machine.
+pub(crate) struct Arrived {
+    /// The birth of the group and the members in force.
+    pub(crate) opening: Opening,
+    /// The state.
+    pub(crate) host: ThawedHost,
+}
+
+impl Arrived {
+    /// Is this the state at `index`, with members from there or before?
+    pub(crate) fn is_at(&self, index: Index) -> bool {
+        self.host.index() == index && self.opening.configuration.0 <= index
+    }
+}
+
+impl fmt::Debug for Arrived {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "the state at {}", self.host.index())
+    }
+}
+
+/// Why a stream is not installed.
+#[derive(Debug)]
+pub(crate) enum NotRead {
+    /// The shard stops.
+    GivenUp,
+    /// The bytes cannot be read back, or this binary cannot run what they say.
+    Bad(String),
+}
+
+/// Reads the whole checkpoint.
+pub(crate) async fn read<D: Disk>(
+    disk: &D,
+    registry: Registry,
+    mut chunks: ChunkReader<D>,
+) -> Result<Arrived, NotRead> {
+    if !D::HAS_THREADS {
+        let mut all = Vec::new();
+        while let Some(chunk) = next(&mut chunks).await? {
+            all.push(chunk);
+        }
+        return decode(&registry, all.into_iter());
+    }
+    let (to_read, waiting) = channel::bounded(CHUNKS_WAITING_MAX);
+    let (done, result) = channel::bounded(1);
+    let work = Box::new(move || {
+        let arrived = decode(&registry, waiting.into_iter());
+        // The shard may have ended.
+        let _ = done.send(arrived);
+    });
+    disk.aside(work).await.map_err(|_| NotRead::GivenUp)?;
+    while let Some(chunk) = next(&mut chunks).await? {
+        let mut offered = to_read.try_send(chunk);
+        while let Err(TrySendError::Full(chunk)) = offered {
+            pause(disk).await?;
+            offered = to_read.try_send(chunk);
+        }
+        if offered.is_err() {
+            break;
+        }
+    }
+    drop(to_read);
+    loop {
+        match result.try_recv() {
+            Ok(arrived) => return arrived,
+            Err(TryRecvError::Empty) => pause(disk).await?,
+            Err(TryRecvError::Disconnected) => {
+                return Err(NotRead::Bad("its reader panicked".to_owned()));
+            }
+        }
+    }
+}
+
+async fn pause<D: Disk>(disk: &D) -> Result<(), NotRead> {
+    disk.pause(LOOK_PAUSE).await.map_err(|_| NotRead::GivenUp)
+}
+
+async fn next<D: Disk>(chunks: &mut ChunkReader<D>) -> Result<Option<Vec<u8>>, NotRead> {
+    let chunk = chunks.next().await.transpose();
+    chunk.map_err(|error| match error.is_given_up() {
+        true => NotRead::GivenUp,
+        false => NotRead::Bad(error.to_string()),
+    })
+}
+
+fn decode(
+    registry: &Registry,
+    mut chunks: impl Iterator<Item = Vec<u8>> + 'static,
+) -> Result<Arrived, NotRead> {
+    let opening = Opening::read(&mut chunks);
+    let (opening, head) =
+        opening.ok_or_else(|| NotRead::Bad("its beginning cannot be read".to_owned()))?;
+    let mut state = Stream::new(std::iter::once(head).chain(chunks));
+    let host = ThawedHost::read(registry, &mut state);
+    let host = host.map_err(|error| NotRead::Bad(error.to_string()))?;
+    Ok(Arrived { opening, host })
+}
+
+impl<S: Seams> Means<S> {
+    /// Reads a checkpoint apart from the loop. The result comes back as what `done` makes of it.
+    pub(crate) fn thaw(
+        &self,
+        chunks: ChunkReader<S::Disk>,
+        done: impl FnOnce(Result<Box<Arrived>, NotRead>) -> ColdDone<S::Disk> + 'static,
+    ) {
+        let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
+        let (registry, readers) = (self.registry.clone(), self.readers.clone());
+        self.log.disk().spawn(Box::pin(async move {
+            let result = match readers.begin(&disk).await {
+                Ok(()) => {
+                    let result = read(&disk, registry, chunks).await;
+                    readers.end();
+                    result
+                }
+                Err(_) => Err(NotRead::GivenUp),
+            };
+            inbox.push(done(result.map(Box::new)));
+        }));
+    }
+}

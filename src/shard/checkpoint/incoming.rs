@@ -1,0 +1,120 @@
+//! A checkpoint that arrives from the leader, as its receiver sees it.
+
+use crate::limits::{STREAM_CHUNKS_MAX, STREAM_REPEAT_NS};
+use crate::shard::checkpoint::decoding::Arrived;
+use crate::storage::Sequence;
+use margay_raft::Position;
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_wire::peer::StreamOffer;
+use xxhash_rust::xxh3::Xxh3;
+
+/// How far a stream has come.
+pub(crate) enum Stage {
+    /// Chunks are missing.
+    Receiving,
+    /// All chunks are in the log, the last one in this batch.
+    Stored(Sequence),
+    /// The chunks are being read back.
+    Reading,
+    /// The state was read, and can be installed.
+    Read(Box<Arrived>),
+}
+
+/// A stream that is being received. Its chunks are already in the log.
+pub(crate) struct Incoming {
+    pub(crate) at: Position,
+    pub(crate) offer: StreamOffer,
+    pub(crate) stage: Stage,
+    /// The next chunk to store.
+    pub(crate) next: u32,
+    /// The chunks before this one were asked for.
+    asked: u32,
+    /// Of the chunks so far.
+    hash: Xxh3,
+    /// When a chunk was last stored.
+    stored_ns: u64,
+    /// When chunks were last asked for again.
+    asked_ns: u64,
+    /// Since when there is no room for the next chunk.
+    pub(crate) without_room_ns: Option<u64>,
+}
+
+impl Incoming {
+    pub(crate) fn new(at: Position, offer: StreamOffer, now_ns: u64) -> Self {
+        Self {
+            at,
+            offer,
+            stage: Stage::Receiving,
+            next: 0,
+            asked: 0,
+            hash: Xxh3::new(),
+            stored_ns: now_ns,
+            asked_ns: now_ns,
+            without_room_ns: None,
+        }
+    }
+
+    /// Is this the same state, byte for byte?
+    pub(crate) fn is_of(&self, at: Position, offer: &StreamOffer) -> bool {
+        self.at == at && self.offer == *offer
+    }
+
+    /// The chunks to ask for now: the first one, and how many.
+    pub(crate) fn take_wanted(&mut self) -> Option<(u32, u32)> {
+        let Stage::Receiving = self.stage else {
+            return None;
+        };
+        let under_way = self.asked - self.next;
+        let end = self.offer.chunks.min(self.next + STREAM_CHUNKS_MAX);
+        let is_worth_it = under_way <= STREAM_CHUNKS_MAX / 2;
+        let first = self.asked;
+        if !is_worth_it || first >= end {
+            return None;
+        }
+        self.asked = end;
+        Some((first, end - first))
+    }
+
+    /// What was asked for and did not arrive is asked for again.
+    pub(crate) fn ask_again(&mut self, now_ns: u64) {
+        self.asked = self.next;
+        self.asked_ns = now_ns;
+    }
+
+    /// Was nothing stored for so long that what was asked for must be lost?
+    pub(crate) fn is_late(&self, now_ns: u64) -> bool {
+        let since_ns = self.stored_ns.max(self.asked_ns);
+        now_ns.saturating_sub(since_ns) > STREAM_REPEAT_NS
+    }
+
+    /// May another state take its place? Not when this one is complete, or still arrives.
+    pub(crate) fn is_replaceable(&self, now_ns: u64) -> bool {
+        let is_stuck = now_ns.saturating_sub(self.stored_ns) > STREAM_REPEAT_NS;
+        matches!(self.stage, Stage::Receiving) && (self.next == 0 || is_stuck)
+    }
+
+    /// The next chunk is in the log, in this batch. Returns `false` if it was the last, and they are not what was
+    /// offered.
+    pub(crate) fn on_stored(&mut self, chunk: &[u8], batch: Sequence, now_ns: u64) -> bool {
+        self.hash.update(chunk);
+        self.next += 1;
+        self.asked = self.asked.max(self.next);
+        self.stored_ns = now_ns;
+        self.without_room_ns = None;
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::StreamEndsEarly) && self.next + 1 == self.offer.chunks {
+            self.stage = Stage::Stored(batch);
+        }
+        #[cfg(feature = "mutants")]
+        let batch = match mutant::is(Mutant::ChunksNotAwaited) {
+            true => Sequence(0),
+            false => batch,
+        };
+        if self.next < self.offer.chunks {
+            return true;
+        }
+        self.stage = Stage::Stored(batch);
+        self.hash.digest128().to_le_bytes() == self.offer.hash
+    }
+}

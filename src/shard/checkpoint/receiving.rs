@@ -1,0 +1,250 @@
+//! A member receives a checkpoint: it asks for the chunks, and writes them into its log beside its present state.
+
+use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_USELESS_NS, STREAM_WITHOUT_ROOM_NS};
+use crate::shard::checkpoint::decoding::{Arrived, NotRead};
+use crate::shard::checkpoint::incoming::{Incoming, Stage};
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::health::News;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::ColdDone;
+use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
+use crate::storage::{Room, record};
+use margay_machine::StopReason;
+use margay_raft::{Position, Refill};
+use margay_types::{Index, ReplicaNumber, Rules};
+use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
+
+impl Hosted {
+    /// A word about a stream arrived.
+    pub(crate) fn on_stream<S: Seams>(&mut self, means: &mut Means<S>, word: &StreamWord<'_>) {
+        self.catch_up(means);
+        let (from, at) = (word.envelope.from, word.at);
+        if word.term != self.replica.term() {
+            return;
+        }
+        match word.says {
+            StreamSays::Offer(offer) => self.on_offer(means, (from, at), offer),
+            StreamSays::Ask { first, count } => {
+                self.on_chunks_wanted(means, (from, at), (first, count));
+            }
+            StreamSays::Chunk { number, bytes } => self.on_chunk(means, at, (number, bytes)),
+        }
+    }
+
+    /// Does the state at `at` help this replica? Yes if its log lacks that entry. A replica whose machine has stopped
+    /// needs a state that includes the entry that stopped it.
+    fn would_use(&self, at: Position) -> bool {
+        let stopped = self.stopped.as_deref();
+        let is_refused = stopped.is_some_and(|stopped| stopped.reason == StopReason::Refused);
+        // A new replica may wait for nothing but the state.
+        let is_refused = is_refused && !self.awaits_state();
+        match self.replica.refill_at(at) {
+            Some(Refill::Replaces) => !is_refused,
+            Some(Refill::Keeps) => {
+                let is_behind = stopped.is_some_and(|stopped| at.index >= stopped.index);
+                !is_refused && is_behind && at.index >= self.checkpoints.newest
+            }
+            None => false,
+        }
+    }
+
+    /// Was this replica born without what the first entries need?
+    fn awaits_state(&self) -> bool {
+        let own = self.replica.number();
+        let has_all = self.identity.description.is_enough_for(own);
+        self.host.applied_index() == Index::ZERO && !has_all
+    }
+
+    fn on_offer<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        (from, at): (ReplicaNumber, Position),
+        offer: StreamOffer,
+    ) {
+        // An older binary must not open a log with the state of another replica.
+        if !means.format.demand(Rules::HEALING) {
+            return;
+        }
+        let is_time = means.now_ns >= self.refill_after_ns;
+        if self.replica.leader() != Some(from) || offer.chunks == 0 || !is_time {
+            return;
+        }
+        self.replica.on_state_offered(at);
+        let stopped = self.stopped.as_ref();
+        let is_old =
+            stopped.is_some_and(|it| it.index > at.index && it.reason != StopReason::Refused);
+        self.needs_newer_state = is_old;
+        if !self.would_use(at) {
+            return;
+        }
+        let now_ns = means.now_ns;
+        match &mut self.incoming {
+            Some(incoming) if incoming.is_of(at, &offer) => incoming.ask_again(now_ns),
+            Some(incoming) if !incoming.is_replaceable(now_ns) => return,
+            // No chunk would find room, and a checkpoint of the present state may be about to free some.
+            None if means.log.room() >= Room::Hard => return,
+            Some(_) | None => {
+                self.drop_incoming(means);
+                if self.is_writing_checkpoint() {
+                    // The next offer finds the place free.
+                    return self.give_up_checkpoint(means);
+                }
+                self.incoming = Some(Box::new(Incoming::new(at, offer, now_ns)));
+            }
+        }
+        self.ask_for_chunks(means);
+        means.upkeep.add(self.group());
+    }
+
+    /// Discards what has arrived of a stream.
+    pub(crate) fn drop_incoming<S: Seams>(&mut self, means: &mut Means<S>) {
+        if self.incoming.take().is_some() {
+            means.log.drop_chunks(self.group());
+        }
+    }
+
+    fn ask_for_chunks<S: Seams>(&mut self, means: &mut Means<S>) {
+        let Some(leader) = self.replica.leader() else {
+            return;
+        };
+        if let Some(incoming) = &mut self.incoming
+            && let Some((first, count)) = incoming.take_wanted()
+        {
+            let at = incoming.at;
+            self.send_stream(means, leader, at, StreamSays::Ask { first, count });
+        }
+    }
+
+    /// A chunk arrived. Without room it is dropped, and asked for again later: the reserve is for what frees room.
+    fn on_chunk<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        at: Position,
+        (number, bytes): (u32, &[u8]),
+    ) {
+        let (group, now_ns) = (self.group(), means.now_ns);
+        let Some(incoming) = &mut self.incoming else {
+            return;
+        };
+        let is_next = incoming.at == at && incoming.next == number;
+        let is_expected = is_next && matches!(incoming.stage, Stage::Receiving);
+        if !is_expected || bytes.len() > CHECKPOINT_CHUNK_BYTES {
+            return;
+        }
+        let needed = record::record_bytes(CHUNK_HEADER_BYTES + bytes.len());
+        if means.log.room() >= Room::Hard || !means.log.make_room(needed) {
+            incoming.without_room_ns.get_or_insert(now_ns);
+            return;
+        }
+        let header = ChunkHeader {
+            stream_epoch: means.log.stream_epoch(group) + 1,
+            number,
+        };
+        let batch = match means.log.write_chunk(group, at.index, header, bytes) {
+            Ok(batch) => batch,
+            Err(error) => return means.note::<()>(Err(error)),
+        };
+        if incoming.on_stored(bytes, batch, now_ns) {
+            self.ask_for_chunks(means);
+        } else {
+            self.drop_incoming(means);
+        }
+    }
+
+    /// Goes on with a stream: asks again for what was lost, reads the whole back, installs it.
+    pub(crate) fn look_after_incoming<S: Seams>(&mut self, means: &mut Means<S>) {
+        let now_ns = means.now_ns;
+        let Some(incoming) = &mut self.incoming else {
+            return;
+        };
+        let at = incoming.at;
+        let without_room_ns = incoming.without_room_ns;
+        if without_room_ns.is_some_and(|since| now_ns - since > STREAM_WITHOUT_ROOM_NS) {
+            // A checkpoint of the present state may free room. It needs the place of the stream in the log.
+            self.refill_after_ns = now_ns + STREAM_WITHOUT_ROOM_NS;
+            return self.drop_incoming(means);
+        }
+        if !matches!(incoming.stage, Stage::Receiving) && incoming.is_late(now_ns) {
+            // The sender keeps the log behind the state as long as it hears of this one.
+            let first = incoming.offer.chunks;
+            incoming.ask_again(now_ns);
+            if let Some(leader) = self.replica.leader() {
+                self.send_stream(means, leader, at, StreamSays::Ask { first, count: 0 });
+            }
+        }
+        let Some(incoming) = &mut self.incoming else {
+            return;
+        };
+        match incoming.stage {
+            Stage::Receiving if incoming.is_late(now_ns) => {
+                incoming.ask_again(now_ns);
+                if self.would_use(at) {
+                    self.ask_for_chunks(means);
+                } else {
+                    self.drop_incoming(means);
+                }
+            }
+            Stage::Stored(batch) if batch <= means.log.durable() => {
+                incoming.stage = Stage::Reading;
+                let chunks = means.log.read_unfinished(self.group());
+                let (group, replica) = (self.group(), self.replica.number());
+                means.thaw(chunks, move |result| ColdDone::Arrived {
+                    group,
+                    replica,
+                    result,
+                });
+            }
+            Stage::Read(_) => self.try_install(means),
+            Stage::Receiving | Stage::Stored(_) | Stage::Reading => {}
+        }
+    }
+
+    /// The state was read back.
+    pub(crate) fn on_arrived<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        result: Result<Box<Arrived>, NotRead>,
+    ) {
+        let Some(incoming) = &mut self.incoming else {
+            return;
+        };
+        match result {
+            Ok(arrived) if arrived.is_at(incoming.at.index) => {
+                incoming.stage = Stage::Read(arrived);
+                self.try_install(means);
+            }
+            Ok(_) => self.drop_incoming(means),
+            Err(NotRead::Bad(reason)) => {
+                means
+                    .news
+                    .tell(News::of_useless_state(self.group(), &reason));
+                self.refill_after_ns = means.now_ns + STREAM_USELESS_NS;
+                self.drop_incoming(means);
+            }
+            // No thread was free, or the shard stops.
+            Err(NotRead::GivenUp) => self.drop_incoming(means),
+        }
+    }
+
+    /// Takes the state if it can be installed now. Drops it if it is of no use any more.
+    pub(crate) fn take_arrived<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+    ) -> Option<(Incoming, Arrived)> {
+        let at = self.incoming.as_ref()?.at;
+        if !self.would_use(at) {
+            self.drop_incoming(means);
+            return None;
+        }
+        let mut incoming = self.incoming.take()?;
+        match std::mem::replace(&mut incoming.stage, Stage::Reading) {
+            Stage::Read(arrived) => Some((*incoming, *arrived)),
+            stage @ (Stage::Receiving | Stage::Stored(_) | Stage::Reading) => {
+                incoming.stage = stage;
+                self.incoming = Some(incoming);
+                None
+            }
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Releases the entries that a checkpoint covers.
+//!
+//! Entries are kept until they are durable on every member, unless they take more space than the state: then members
+//! that lack them get the state as a stream.
+
+use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::links::seams::Seams;
+use crate::storage::Room;
+use margay_raft::Position;
+use margay_types::Rules;
+
+/// How much of a log is there only for members that lack it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lag {
+    /// Not more than the state takes that they could get instead.
+    Usual,
+    /// More. It is only kept for a member that just got the state.
+    Long,
+    /// So much that not even such a member keeps it.
+    TooLong,
+}
+
+impl Hosted {
+    /// Does the log still hold entries that a checkpoint covers?
+    pub(crate) fn holds_covered_entries(&self) -> bool {
+        self.checkpoints.newest > self.replica.log_floor().index
+    }
+
+    /// Releases the entries that a checkpoint covers and that no member needs any more.
+    pub(crate) fn release_entries<S: Seams>(&mut self, means: &mut Means<S>) {
+        let group = self.group();
+        let covered = means.log.checkpoint_covered(group);
+        let (stable, floor) = (self.replica.stable_index(), self.replica.log_floor());
+        if covered <= floor.index {
+            return;
+        }
+        let waited_for = match covered > stable && self.lets_go(means) {
+            true => covered,
+            false => stable,
+        };
+        // What is everywhere may still be missing on a member that is new, and receives the state.
+        let streamed = self.streamed_from().unwrap_or(covered);
+        let to = covered.min(waited_for).min(streamed);
+        let to = to.min(self.host.applied_index());
+        if to <= floor.index {
+            return;
+        }
+        let released = means.log.release(group, to);
+        if let Some(term) = self.replica.term_at(released) {
+            self.replica.on_log_floor(Position {
+                term,
+                index: released,
+            });
+        }
+    }
+
+    /// Does this replica no longer wait for members that lack old entries? The entries would take more room than the
+    /// state that such a member gets instead, or there is no room left.
+    fn lets_go<S: Seams>(&self, means: &Means<S>) -> bool {
+        if means.versions.rules < Rules::HEALING {
+            return false;
+        }
+        let held = means.log.segments_for_members(self.group());
+        let is_short = means.log.room() > Room::Free || means.log.segments_left() < 2 * held;
+        let is_needed = is_short || means.log.is_in_doubt(self.group());
+        self.lag_of(means, held) > Lag::Usual || (held > 0 && is_needed)
+    }
+
+    /// How much of the log is there only for members that lack it.
+    pub(crate) fn lag<S: Seams>(&self, means: &Means<S>) -> Lag {
+        self.lag_of(means, means.log.segments_for_members(self.group()))
+    }
+
+    fn lag_of<S: Seams>(&self, means: &Means<S>, held: usize) -> Lag {
+        let segment_bytes = means.log.segment_bytes();
+        let state = self.checkpoints.newest_bytes * LAG_CHECKPOINT_FACTOR / segment_bytes;
+        let usual = LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state).unwrap_or(usize::MAX));
+        match held {
+            _ if held <= usual => Lag::Usual,
+            _ if held <= usual.saturating_mul(LAG_STREAMED_FACTOR) => Lag::Long,
+            _ => Lag::TooLong,
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! A leader sends its checkpoint to the members that need it: those whose next entries it has released, and those whose
+//! machines have stopped.
+//!
+//! Chunks take turns with the entries for followers that are far behind, so that both leave the disk to others.
+
+use crate::limits::VOUCHERS_NS;
+use crate::shard::checkpoint::outgoing::Outgoing;
+use crate::shard::checkpoint::release::Lag;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::{ColdDone, LoadFor};
+use crate::storage::{Disk, Loaded, Room, StorageError};
+use margay_machine::StopReason;
+use margay_raft::{MemberProgress, Position, Way};
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, ReplicaNumber, Rules};
+use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
+
+impl Hosted {
+    /// Does a member need the state, as far as this leader knows?
+    pub(crate) fn is_state_needed_by(&self, member: ReplicaNumber) -> bool {
+        let mut members = self.replica.progress();
+        members.any(|it| it.number == member && needs_state(&it))
+    }
+
+    /// Must the log behind this index stay for a member that receives the state, or has just received it?
+    pub(crate) fn streamed_from(&self) -> Option<Index> {
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::StreamedLogReleased) {
+            return None;
+        }
+        let streams = self.reign.iter().flat_map(|reign| &reign.streams);
+        streams.map(Outgoing::needs_log_from).min()
+    }
+
+    /// Offers the state to the members that need it, and lets go of what nobody takes any more.
+    pub(crate) fn look_after_streams<S: Seams>(&mut self, means: &mut Means<S>) {
+        if self.reign.is_none() || means.versions.rules < Rules::HEALING {
+            return;
+        }
+        let stopped = self.stopped.as_deref();
+        if stopped
+            .is_some_and(|it| matches!(it.reason, StopReason::Diverged | StopReason::SkipCameLate))
+        {
+            // This state may be wrong.
+            return self.end_streams(means, |_, _| true);
+        }
+        let members: Vec<MemberProgress> = self.replica.progress().collect();
+        let (commit, newest) = (self.replica.commit_index(), self.checkpoints.newest);
+        let is_streaming = self.reign.as_ref().is_some_and(|it| !it.streams.is_empty());
+        let lag = if is_streaming {
+            self.lag(means)
+        } else {
+            Lag::Usual
+        };
+        let mut late = Vec::new();
+        self.end_streams(means, |stream, means| {
+            // What is kept for an older checkpoint takes room that others need.
+            let is_costly = stream.at.index < newest && means.log.room() > Room::Free;
+            let member = members.iter().find(|member| member.number == stream.to);
+            let is_over = member.is_none_or(|member| is_over(stream, (member, commit), means));
+            let is_stuck = lag > Lag::Usual && stream.is_stuck(means.now_ns);
+            let is_late = !is_over && (is_stuck || (lag > Lag::Long && stream.is_losing_ground()));
+            if is_late {
+                late.push(stream.to);
+            }
+            is_costly || is_over || is_late
+        });
+        if let Some(reign) = &mut self.reign {
+            for member in late {
+                reign.latecomers.add(member, means.now_ns);
+            }
+        }
+        for member in members.iter().filter(|member| needs_state(member)) {
+            self.offer(means, member.number);
+        }
+    }
+
+    /// Ends the streams for which `is_over` holds, and gives back what was kept for them.
+    pub(crate) fn end_streams<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        mut is_over: impl FnMut(&mut Outgoing, &mut Means<S>) -> bool,
+    ) {
+        let Some(reign) = &mut self.reign else { return };
+        for mut stream in std::mem::take(&mut reign.streams) {
+            if !is_over(&mut stream, means) {
+                reign.streams.push(stream);
+            } else if let Some(checkpoint) = stream.checkpoint.take() {
+                means.log.unpin_checkpoint(checkpoint);
+            }
+        }
+    }
+
+    /// Offers the checkpoint that is kept for a member, or the newest one.
+    fn offer<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) {
+        let (group, now_ns) = (self.group(), means.now_ns);
+        let newest = self.checkpoints.newest;
+        let mut begun_ns = now_ns;
+        self.end_streams(means, |stream, _| {
+            let is_old = stream.to == to && !stream.is_taken && stream.at.index < newest;
+            if is_old {
+                begun_ns = stream.begun_ns;
+            }
+            is_old
+        });
+        let Some(reign) = &mut self.reign else { return };
+        if reign.streams.iter().all(|stream| stream.to != to) {
+            if reign.latecomers.waits(to, now_ns) {
+                return;
+            }
+            match means.log.pin_checkpoint(group) {
+                Some(checkpoint) => {
+                    let mut stream = Outgoing::new(to, checkpoint, now_ns);
+                    stream.begun_ns = begun_ns;
+                    reign.streams.push(stream);
+                }
+                None => reign.asked_for_checkpoint = true,
+            }
+        }
+        let is_disputed = reign.heard.difference.is_some();
+        let mut streams = reign.streams.iter();
+        let stream = streams.find(|stream| stream.to == to);
+        let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
+            return;
+        };
+        let is_vouched_for = self.is_vouched_for(means, at) || now_ns - since_ns > VOUCHERS_NS;
+        if is_disputed || !is_vouched_for {
+            return;
+        }
+        let Some(stream) = self.stream_to(to) else {
+            return;
+        };
+        if !stream.take_offer(now_ns) {
+            return;
+        }
+        let Some(checkpoint) = &stream.checkpoint else {
+            return;
+        };
+        let pointer = &checkpoint.pointer;
+        let offer = StreamSays::Offer(StreamOffer {
+            chunks: pointer.chunks,
+            bytes: pointer.stream_bytes,
+            hash: pointer.stream_hash,
+            effect_chain: pointer.effect_chain,
+        });
+        let at = stream.at;
+        self.send_stream(means, to, at, offer);
+    }
+
+    /// Sends a member a word about a stream.
+    pub(crate) fn send_stream<S: Seams>(
+        &self,
+        means: &mut Means<S>,
+        to: ReplicaNumber,
+        at: Position,
+        says: StreamSays<'_>,
+    ) {
+        let word = StreamWord {
+            envelope: self.envelope(to),
+            term: self.replica.term(),
+            at,
+            says,
+        };
+        if let Some(node) = self.node_of(to) {
+            means.peers.send_stream(node, &word, &mut means.outbox);
+        }
+    }
+
+    /// A member asks for chunks of a checkpoint. If another one is kept for it, it is told of that.
+    pub(crate) fn on_chunks_wanted<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        (from, at): (ReplicaNumber, Position),
+        wanted: (u32, u32),
+    ) {
+        let now_ns = means.now_ns;
+        if let Some(stream) = self.stream_to(from).filter(|stream| stream.at == at) {
+            stream.ask(wanted, now_ns);
+            self.go_on_streaming(means, from);
+        } else if self.is_state_needed_by(from) {
+            means.upkeep.add(self.group());
+        }
+    }
+
+    fn stream_to(&mut self, to: ReplicaNumber) -> Option<&mut Outgoing> {
+        let reign = self.reign.as_mut()?;
+        reign.streams.iter_mut().find(|stream| stream.to == to)
+    }
+
+    /// A stream has got what it waited for: a turn, or a place to read.
+    pub(crate) fn on_stream_place<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) {
+        if let Some(stream) = self.stream_to(to) {
+            stream.is_waiting = false;
+            self.go_on_streaming(means, to);
+        }
+    }
+
+    /// Reads the next chunk that a member wants, when its turn has come.
+    pub(crate) fn go_on_streaming<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) {
+        let id = self.feed_id(to);
+        // A member that cannot be reached, or has much on its way already, asks again.
+        let is_reached = self.route_for_append(means, to).is_some();
+        let group = self.group();
+        // Behind the state, the log is kept and grows.
+        let is_hurried = means.log.room() > Room::Free || self.lag(means) > Lag::Usual;
+        let Some(stream) = self.stream_to(to).filter(|_| is_reached) else {
+            return;
+        };
+        let Some(number) = stream.next() else { return };
+        let Some(checkpoint) = &stream.checkpoint else {
+            return;
+        };
+        let now_ns = means.now_ns;
+        means.feed_pace.on_durable(means.log.durable(), now_ns);
+        let is_free = is_hurried || means.feed_pace.is_idle(now_ns);
+        stream.is_waiting = true;
+        stream.is_paced = !is_free;
+        if !is_free && !means.feed_pace.try_take(now_ns) {
+            means.wait_to_feed(id);
+            return;
+        }
+        if !means.loads.try_begin_for_follower() {
+            means.loads.wait_to_feed(id);
+            return;
+        }
+        let (load, last) = (means.log.load_pinned(checkpoint, number), stream.at.index);
+        let (inbox, replica) = (means.cold.clone(), self.replica.number());
+        means.log.disk().spawn(Box::pin(async move {
+            let result = load.await.map(|bytes| Loaded { bytes, last });
+            let purpose = LoadFor::Stream { to, number };
+            inbox.push(ColdDone::Loaded {
+                group,
+                replica,
+                purpose,
+                result,
+            });
+        }));
+    }
+
+    /// A chunk was read from disk. It is sent if the member still wants it.
+    pub(crate) fn on_chunk_loaded<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        (to, number): (ReplicaNumber, u32),
+        result: Result<Loaded, StorageError>,
+    ) {
+        let Some(stream) = self.stream_to(to) else {
+            return;
+        };
+        stream.is_waiting = false;
+        let (at, is_next) = (stream.at, stream.next() == Some(number));
+        let is_paced = stream.is_paced;
+        match result {
+            Ok(loaded) if loaded.last == at.index && is_next => {
+                stream.on_sent(number);
+                means.feed_pace.speed.on_fed();
+                if is_paced {
+                    means.feed_pace.on_sent(loaded.bytes.len());
+                }
+                let bytes = &loaded.bytes;
+                self.send_stream(means, to, at, StreamSays::Chunk { number, bytes });
+            }
+            Ok(_) => {}
+            // Only another replica can send it.
+            Err(error) if !error.is_given_up() => {
+                self.end_streams(means, |stream, _| stream.to == to);
+                return self.hand_over(means, |member| member.applies);
+            }
+            Err(_) => return,
+        }
+        self.go_on_streaming(means, to);
+    }
+}
+
+/// Does this member need the state instead of entries?
+fn needs_state(member: &MemberProgress) -> bool {
+    member.way == Way::Stream || (!member.applies && member.honoured.is_some())
+}
+
+/// Does a stream end here? Behind the checkpoint, the log is kept until the member has nearly all of it.
+fn is_over<S: Seams>(
+    stream: &mut Outgoing,
+    (member, commit): (&MemberProgress, Index),
+    means: &mut Means<S>,
+) -> bool {
+    let is_up_to_date = stream.look(member.match_index, commit, means.now_ns);
+    let has_state = member.match_index >= stream.at.index && !needs_state(member);
+    // It had the state, and needs another one.
+    let is_back = stream.checkpoint.is_none() && !has_state;
+    if has_state && let Some(checkpoint) = stream.checkpoint.take() {
+        means.log.unpin_checkpoint(checkpoint);
+    }
+    (has_state && is_up_to_date) || is_back || stream.is_given_up(means.now_ns)
+}

@@ -1,0 +1,405 @@
+//! Checkpoints: the state at an index is written as chunks into the log, so that earlier entries can be released.
+//!
+//! ```text
+//!   leader appends `Checkpoint` ─ applied at C ─> frozen ─> encoded ─> chunk 0 .. n-1, one per turn ─> pointer
+//!                                                 (see `encoding`)                                      │ covered
+//!                                entries up to min(C, stable index) leave the index <───────────────────┘
+//! ```
+//!
+//! The stream contains the birth of the group, the members in force at C, and the host part of the machine. All
+//! replicas take checkpoints at the same indexes, because the request is an entry in the log. A replica that still
+//! writes an earlier checkpoint skips the new one. There is one exception: a replica whose log accepts no more entries
+//! cannot wait for such an entry, so it takes a checkpoint by itself.
+//!
+//! **A large state** is written slowly, to leave the disk to other groups, but never more slowly than its own group
+//! appends. So it is complete before the next checkpoint is due.
+//!
+//! Entries are kept until they are durable on every member, unless they take more room than the state: then members
+//! that lack them get the state as a stream.
+
+use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_TRIGGER_BYTES};
+use crate::shard::checkpoint::encoders::CHUNK_PAUSE;
+use crate::shard::checkpoint::encoding::{Encoding, Piece};
+use crate::shard::checkpoint::{Flow, Writing, format};
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::{ColdDone, ColdInbox};
+use crate::storage::payload::{
+    CHUNK_HEADER_BYTES, CheckpointPointer, ChunkHeader, POINTER_BYTES, Tail,
+};
+use crate::storage::{Disk, Room, record};
+use crossbeam::channel::TryRecvError;
+use margay_machine::StopReason;
+use margay_raft::{EntryKind, Position};
+use margay_types::{GroupId, Index, ReplicaNumber, Rules};
+use std::collections::VecDeque;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+use xxhash_rust::xxh3::Xxh3;
+
+/// States up to this size are encoded on the shard's thread. That takes about a tenth of a millisecond.
+const ENCODED_HERE_BYTES_MAX: u64 = 64 << 10;
+
+/// The pause between two pieces of a checkpoint that must hurry.
+const HURRIED_PAUSE: Duration = Duration::from_millis(1);
+
+/// How long a checkpoint waits for room on a full disk before it is given up.
+const WITHOUT_ROOM_NS_MAX: u64 = 5_000_000_000;
+
+impl Hosted {
+    /// Is a checkpoint being written?
+    pub(crate) fn is_writing_checkpoint(&self) -> bool {
+        self.checkpoints.writing.is_some()
+    }
+
+    /// Can the group take a checkpoint of at most `bytes_max`? Not while it is writing a large one.
+    pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
+        let bytes = self.checkpoints.bytes();
+        let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
+        let is_busy = is_writing_much || self.incoming.is_some();
+        self.stopped.is_none() && bytes <= bytes_max && !is_busy
+    }
+
+    /// Would a restart begin with other versions than those in force: older ones, or those of the binary that runs
+    /// then? A new checkpoint prevents that.
+    pub(crate) fn replays_without_versions(&self) -> bool {
+        self.host.rules() > Rules::FIRST
+            && !self.checkpoints.is_versioned
+            && self.group() != GroupId::SYSTEM
+    }
+
+    /// Should a leader propose a checkpoint? Yes if the log has grown enough, or if this group prevents the log from
+    /// freeing room. In the second case it is useful even without new entries, because the old checkpoint may occupy
+    /// that room.
+    pub(crate) fn wants_checkpoint(&self, holds_room: bool) -> bool {
+        let trigger_bytes = self.checkpoints.trigger_bytes(self.host.session_count());
+        let is_due = self.bytes_since_checkpoint >= trigger_bytes
+            || self.checkpoints.is_due_after_skip
+            || self.replays_without_versions();
+        self.checkpoints.writing.is_none() && (holds_room || is_due)
+    }
+
+    /// Proposes a checkpoint, if this replica leads and has no other upkeep entry under way.
+    pub(crate) fn propose_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+        let applied = self.host.applied_index();
+        let is_free = self
+            .reign
+            .as_ref()
+            .is_some_and(|reign| reign.housekeeping <= applied);
+        if is_free && self.has_applied_own_term() && self.stopped.is_none() {
+            self.append_housekeeping(means, EntryKind::Checkpoint, &[]);
+        }
+    }
+
+    /// Asks the leader for a checkpoint if this group prevents the log of this follower from freeing room. The leader
+    /// cannot know that: its own log may belong to a different shard, or to a node with fewer groups, and have plenty
+    /// of room. A follower that is behind or has stopped does not ask for that: it has not taken earlier checkpoints,
+    /// so more would not help. But a stopped one may need the state from behind the entry that stopped it.
+    pub(crate) fn ask_for_checkpoint(&mut self, holds_room: bool) {
+        let is_current = self.host.applied_index() == self.replica.commit_index();
+        let would_take_it = is_current && self.stopped.is_none() && !self.is_writing_checkpoint();
+        let is_wanted = (holds_room && would_take_it) || self.needs_newer_state;
+        self.replica.set_wants_checkpoint(is_wanted);
+    }
+
+    /// Does a member with a running machine lack even the entry of the newest checkpoint? It cannot know that, and
+    /// another one would not reach it either.
+    pub(crate) fn lacks_last_checkpoint(&self, member: ReplicaNumber) -> bool {
+        let mut members = self.replica.progress();
+        members
+            .any(|it| it.number == member && it.applies && it.match_index < self.checkpoints.newest)
+    }
+
+    /// Takes a checkpoint without an entry that requests it. This is needed if the log accepts no more entries and this
+    /// group prevents it from freeing room: the request could not be stored either. The log has a reserve for this
+    /// case.
+    pub(crate) fn checkpoint_by_itself<S: Seams>(&mut self, means: &mut Means<S>) {
+        let applied = self.host.applied_index();
+        let reign = self.reign.as_ref();
+        let waits = reign
+            .is_some_and(|reign| reign.housekeeping > applied || self.replica.is_transferring());
+        let is_stuck =
+            means.log.room() >= Room::Hard || (waits && means.log.is_in_doubt(self.group()));
+        let has_applied = applied > Index::ZERO;
+        if is_stuck && has_applied && self.stopped.is_none() && !self.is_writing_checkpoint() {
+            let at = Position {
+                term: self.host.term(),
+                index: self.host.applied_index(),
+            };
+            self.begin_checkpoint(means, at);
+            self.touch(means);
+        }
+    }
+
+    /// Starts a checkpoint of the current state, unless one is being written. Normally called when the entry that
+    /// requests it was applied.
+    pub(crate) fn begin_checkpoint<S: Seams>(&mut self, means: &mut Means<S>, at: Position) {
+        if self.checkpoints.writing.is_some() || self.incoming.is_some() {
+            return;
+        }
+        self.bytes_since_checkpoint = 0;
+        self.checkpoints.is_due_after_skip = false;
+        self.checkpoints.delayed_since_ns = None;
+        let frozen = match self.host.freeze() {
+            Ok(frozen) => frozen,
+            Err(stopped) => return self.on_unkept(means, stopped.message),
+        };
+        let encoding = Encoding {
+            preamble: format::preamble(
+                self.host.rules(),
+                (&self.identity.created, &self.identity.description),
+                &self.applied_configuration,
+            ),
+            frozen,
+            registry: means.registry.clone(),
+        };
+        let flow = Rc::new(Flow::default());
+        let mut writing = Writing {
+            at,
+            effect_chain: self.host.chain(),
+            configuration: self.applied_configuration.0,
+            pieces: VecDeque::new(),
+            flow: Rc::clone(&flow),
+            stream_hash: Xxh3::new(),
+            stream_bytes: 0,
+            chunks_written: 0,
+            without_room_ns: None,
+            is_versioned: self.host.rules() > Rules::FIRST,
+        };
+        let encoded = match S::Disk::HAS_THREADS {
+            true if self.checkpoints.newest_bytes > ENCODED_HERE_BYTES_MAX => None,
+            true => encoding.run_here(ENCODED_HERE_BYTES_MAX),
+            false => encoding.run_here(u64::MAX),
+        };
+        match encoded {
+            Some(pieces) => writing.pieces = pieces.into(),
+            None => {
+                let id = (self.group(), self.replica.number());
+                let task = bring::<S>(means, id, encoding, flow);
+                means.log.disk().spawn(Box::pin(task));
+            }
+        }
+        self.checkpoints.writing = Some(Box::new(writing));
+    }
+
+    /// The machine's state cannot be written to a checkpoint. Its entries stay, so no answered command is lost. The
+    /// machine stops, so that an operator acts before there are too many entries.
+    fn on_unkept<S: Seams>(&mut self, means: &mut Means<S>, message: String) {
+        self.drop_checkpoint(means);
+        if self.stopped.is_none() {
+            let stopped = self.host.stop_by(StopReason::Unkept, message);
+            self.on_stopped(means, stopped);
+            self.touch(means);
+        }
+    }
+
+    /// The encoder has delivered the next piece.
+    pub(crate) fn on_piece<S: Seams>(&mut self, means: &mut Means<S>, piece: Piece) {
+        let Some(writing) = &mut self.checkpoints.writing else {
+            return;
+        };
+        if writing.flow.is_given_up.get() {
+            if !matches!(piece, Piece::Bytes(_)) {
+                self.drop_checkpoint(means);
+            }
+            return;
+        }
+        writing.pieces.push_back(piece);
+        self.will_apply(means);
+    }
+
+    /// Discards the checkpoint that is being written, with its chunks.
+    fn drop_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+        self.checkpoints.writing = None;
+        means.log.drop_chunks(self.group());
+    }
+
+    /// Tries again to write the next piece of a checkpoint, if one is waiting.
+    pub(crate) fn go_on_with_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+        let writing = self.checkpoints.writing.as_ref();
+        if writing.is_some_and(|writing| !writing.pieces.is_empty()) {
+            self.will_apply(means);
+        }
+    }
+
+    /// There is no room for the next piece. On a full disk, this may last until another group takes a checkpoint, and
+    /// the chunks of this one may occupy all the room there is. So it is given up after a while.
+    fn wait_for_room<S: Seams>(&mut self, means: &mut Means<S>) {
+        let Some(writing) = &mut self.checkpoints.writing else {
+            return;
+        };
+        let since_ns = *writing.without_room_ns.get_or_insert(means.now_ns);
+        let is_hopeless = means.now_ns.saturating_sub(since_ns) > WITHOUT_ROOM_NS_MAX;
+        if is_hopeless && means.log.room() > Room::Free {
+            self.checkpoints.outgrew_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
+            self.give_up_checkpoint(means);
+        }
+    }
+
+    /// The checkpoint that is being written is not needed. It ends when its encoder has ended.
+    pub(crate) fn give_up_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+        let Some(writing) = &mut self.checkpoints.writing else {
+            return;
+        };
+        writing.flow.is_given_up.set(true);
+        let is_over = matches!(writing.pieces.back(), Some(Piece::End(_) | Piece::GivenUp));
+        writing.pieces.clear();
+        if is_over {
+            self.drop_checkpoint(means);
+        }
+    }
+
+    /// Writes the next piece of the current checkpoint, if there is one and the log has room for it.
+    pub(crate) fn write_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+        let group = self.group();
+        let Some(writing) = &mut self.checkpoints.writing else {
+            return;
+        };
+        let piece_bytes = match writing.pieces.front() {
+            Some(Piece::Bytes(chunk)) => CHUNK_HEADER_BYTES + chunk.len(),
+            Some(Piece::End(_) | Piece::GivenUp) => POINTER_BYTES,
+            None => return,
+        };
+        if !means
+            .log
+            .make_room_for_upkeep(record::record_bytes(piece_bytes))
+        {
+            return self.wait_for_room(means);
+        }
+        let Some(piece) = writing.pieces.pop_front() else {
+            return;
+        };
+        writing.without_room_ns = None;
+        writing.flow.is_full.set(!writing.pieces.is_empty());
+        match piece {
+            Piece::Bytes(chunk) => {
+                let header = ChunkHeader {
+                    stream_epoch: means.log.stream_epoch(group),
+                    number: writing.chunks_written,
+                };
+                let at = writing.at.index;
+                let written = means.log.write_chunk(group, at, header, &chunk);
+                writing.stream_hash.update(&chunk);
+                writing.stream_bytes += chunk.len() as u64;
+                writing.chunks_written += 1;
+                let is_ahead = self.bytes_since_checkpoint * 2 > writing.stream_bytes;
+                let is_short = means.log.room() > Room::Free;
+                let is_hurried = is_ahead || is_short || means.encoders.is_waited_for();
+                writing.flow.is_hurried.set(is_hurried);
+                means.note(written);
+                self.go_on_with_checkpoint(means);
+            }
+            Piece::End(Ok(())) => {
+                // This must come before the new pointer: while the old pointer is the newest, it alone records the term
+                // at its index.
+                self.release_entries(means);
+                self.write_pointer(means);
+            }
+            Piece::End(Err(message)) => self.on_unkept(means, message),
+            Piece::GivenUp => self.drop_checkpoint(means),
+        }
+    }
+
+    /// Completes a checkpoint whose chunks are all in the log.
+    fn write_pointer<S: Seams>(&mut self, means: &mut Means<S>) {
+        let group = self.group();
+        let Some(writing) = self.checkpoints.writing.take() else {
+            return;
+        };
+        let pointer = CheckpointPointer {
+            at: writing.at,
+            floor: means.log.floor(group),
+            stream_epoch: means.log.stream_epoch(group),
+            first_origin: 0,
+            stream_bytes: writing.stream_bytes,
+            chunks: writing.chunks_written,
+            replica: self.identity.created.replica,
+            tail: Tail::Keep,
+            stream_hash: writing.stream_hash.digest128().to_le_bytes(),
+            live_hash: [0; 16],
+            effect_chain: writing.effect_chain,
+        };
+        let written = means
+            .log
+            .write_pointer(group, &pointer, writing.configuration);
+        means.note(written);
+        self.checkpoints.newest = writing.at.index;
+        self.checkpoints.newest_bytes = writing.stream_bytes;
+        self.checkpoints.outgrew_bytes = 0;
+        self.checkpoints.is_versioned = writing.is_versioned;
+    }
+}
+
+/// Encodes a state on a separate thread and delivers the pieces to the shard, one at a time.
+fn bring<S: Seams>(
+    means: &Means<S>,
+    id: (GroupId, ReplicaNumber),
+    encoding: Encoding,
+    flow: Rc<Flow>,
+) -> impl Future<Output = ()> + use<S> {
+    let (disk, inbox, encoders) = (
+        means.log.disk().clone(),
+        means.cold.clone(),
+        means.encoders.clone(),
+    );
+    async move {
+        // If the shard stops, nothing needs the checkpoint any more.
+        if encoders.begin(&disk).await.is_ok() {
+            let _ = bring_pieces(&disk, &inbox, id, (encoding, flow)).await;
+            encoders.end();
+        }
+    }
+}
+
+async fn bring_pieces<D: Disk>(
+    disk: &D,
+    inbox: &ColdInbox<D>,
+    (group, replica): (GroupId, ReplicaNumber),
+    (encoding, flow): (Encoding, Rc<Flow>),
+) -> io::Result<()> {
+    let (sender, receiver) = Encoding::queue();
+    let work = Box::new(move || encoding.run_aside(&sender));
+    if disk.aside(work).await.is_err() {
+        let piece = Piece::GivenUp;
+        inbox.push(ColdDone::Encoded {
+            group,
+            replica,
+            piece,
+        });
+        return Ok(());
+    }
+    loop {
+        let pause = match flow.is_hurried.get() {
+            true => HURRIED_PAUSE,
+            false => CHUNK_PAUSE,
+        };
+        let piece = if flow.is_given_up.get() {
+            Piece::GivenUp
+        } else if flow.is_full.get() {
+            disk.pause(pause).await?;
+            continue;
+        } else {
+            match receiver.try_recv() {
+                Ok(piece) => piece,
+                Err(TryRecvError::Empty) => {
+                    disk.pause(pause).await?;
+                    continue;
+                }
+                Err(TryRecvError::Disconnected) => Piece::GivenUp,
+            }
+        };
+        let is_over = !matches!(piece, Piece::Bytes(_));
+        flow.is_full.set(true);
+        inbox.push(ColdDone::Encoded {
+            group,
+            replica,
+            piece,
+        });
+        if is_over {
+            return Ok(());
+        }
+        disk.pause(pause).await?;
+    }
+}

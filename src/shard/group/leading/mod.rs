@@ -1,5 +1,0 @@
-//! State that only a leader has.
-
-pub(crate) mod committed;
-pub(crate) mod feed;
-pub(crate) mod reign;

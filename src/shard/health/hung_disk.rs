@@ -1,0 +1,42 @@
+//! Detects a disk that hangs. Only replicas that write would notice it by themselves. Leaders that write nothing are
+//! informed too; otherwise the first command would wait although the problem is already known.
+
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use crate::storage::Sequence;
+use margay_types::Ticks;
+
+/// The last durable batch, and the tick in which the disk was last idle or finished a write.
+#[derive(Debug, Default)]
+pub(crate) struct DiskWatch {
+    durable: Sequence,
+    tick: u64,
+}
+
+impl DiskWatch {
+    /// For how many ticks the disk has finished none of the writes under way.
+    pub(crate) fn look(&mut self, durable: Sequence, is_writing: bool, tick: u64) -> Ticks {
+        if !is_writing || durable != self.durable {
+            *self = Self { durable, tick };
+        }
+        Ticks::new(u32::try_from(tick - self.tick).unwrap_or(u32::MAX))
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// Checks whether the disk answers. Informs the leaders here when it has been silent for longer than an election
+    /// takes.
+    pub(crate) fn look_at_disk(&mut self) {
+        let log = &self.means.log;
+        let tick = self.means.alarms.tick();
+        let silent = self.disk_watch.look(log.durable(), log.is_writing(), tick);
+        if silent < self.raft_options.election_ticks_max {
+            return;
+        }
+        for hosted in self.groups.values_mut() {
+            if hosted.reign.is_some() {
+                hosted.on_silent_disk(&mut self.means, silent);
+            }
+        }
+    }
+}

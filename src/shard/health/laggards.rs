@@ -1,0 +1,130 @@
+//! Members that are connected but lack entries that were committed a while ago: a node that was away catches up, or a
+//! slow one falls behind. Their groups are less protected than they seem, so `health` reports what they lack, and for
+//! how long.
+
+use crate::codes::Code;
+use crate::shard::health::reason::{reason, seconds_at_pace, spoken};
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use margay_types::NodeId;
+use margay_wire::admin::HealthReason;
+use std::collections::BTreeMap;
+
+/// The interval between two checks of all groups, of which there may be thousands. A member that lacks entries from
+/// before the last check is really behind: newer ones may still be on their way.
+pub(crate) const PAUSE_NS: u64 = 1_000_000_000;
+
+/// The entries that one node lacks, over all groups that are led here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lacking {
+    pub(crate) entries: u64,
+    pub(crate) groups: usize,
+}
+
+/// The result of the last check.
+#[derive(Debug, Default)]
+pub(crate) struct Laggards {
+    pub(crate) looked_ns: Option<u64>,
+    pub(crate) lacking: BTreeMap<NodeId, Lacking>,
+}
+
+impl Laggards {
+    /// How many seconds a node needs to catch up at its pace since the last check. `None` if it does not gain on the
+    /// log.
+    pub(crate) fn seconds_left(&self, now_ns: u64, node: NodeId, lacking: Lacking) -> Option<u64> {
+        let watched_ns = now_ns.saturating_sub(self.looked_ns?);
+        let before = self.lacking.get(&node)?.entries;
+        let gained = before.checked_sub(lacking.entries)?;
+        seconds_at_pace(lacking.entries, gained, watched_ns)
+    }
+}
+
+/// A member that is silent for this long counts as away. Another reason reports that, and the entries that it has are
+/// unknown.
+const SILENT_TICKS: u32 = 200;
+
+impl<S: Seams> Shard<S> {
+    /// Checks at intervals how far the members of the groups led here have come.
+    pub(crate) fn look_at_laggards(&mut self) {
+        let now_ns = self.means.now_ns;
+        let looked_ns = self.laggards.looked_ns;
+        if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
+            return;
+        }
+        self.laggards = Laggards {
+            looked_ns: Some(now_ns),
+            lacking: self.lacking(),
+        };
+        for hosted in self.groups.values_mut() {
+            let commit = hosted.replica.commit_index();
+            if let Some(reign) = &mut hosted.reign {
+                reign.committed.look(commit);
+            }
+        }
+        let mut lasting: Vec<HealthReason> = self.room_left_reason().into_iter().collect();
+        if !self.laggards.lacking.is_empty() {
+            lasting.extend(self.laggard_reasons());
+        }
+        self.means.news.tell_lasting(&lasting);
+    }
+
+    /// The connected nodes that lack old entries.
+    fn lacking(&self) -> BTreeMap<NodeId, Lacking> {
+        let mut lacking: BTreeMap<NodeId, Lacking> = BTreeMap::new();
+        for (group, hosted) in self.groups.iter() {
+            let Some(reign) = &hosted.reign else { continue };
+            for member in hosted.replica.progress() {
+                let is_silent = member.silent.number() >= SILENT_TICKS;
+                if is_silent || !reign.committed.is_missed_by(member.match_index) {
+                    continue;
+                }
+                let node = hosted.node_of(member.number);
+                if let Some(node) = node.filter(|node| self.means.peers.is_up(*node, group)) {
+                    let commit = hosted.replica.commit_index();
+                    let lacks = lacking.entry(node).or_default();
+                    lacks.entries += commit.since(member.match_index);
+                    lacks.groups += 1;
+                }
+            }
+        }
+        lacking
+    }
+
+    /// The nodes that are behind, each with an estimate of how long it will take.
+    pub(crate) fn laggard_reasons(&self) -> Vec<HealthReason> {
+        let lacking = self.lacking().into_iter();
+        let reasons = lacking.map(|(node, lacks)| {
+            let Lacking { entries, groups } = lacks;
+            let left = self
+                .laggards
+                .seconds_left(self.means.now_ns, node, lacks)
+                .map_or_else(String::new, |seconds| {
+                    format!("; it will catch up in about {}", spoken(seconds))
+                });
+            let text = format!("node {node} is {entries} entries behind in {groups} groups{left}");
+            reason(self.facts.shard, Code::MemberBehind, None, text)
+        });
+        reasons.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_follows_from_what_was_gained() {
+        let node = NodeId::new(3);
+        let lacking = |entries| Lacking { entries, groups: 1 };
+        let seen = Laggards {
+            looked_ns: Some(0),
+            lacking: BTreeMap::from([(node, lacking(1_000))]),
+        };
+        let left = |entries| seen.seconds_left(2_000_000_000, node, lacking(entries));
+        assert_eq!(left(900), Some(18));
+        assert_eq!(left(1_000), None, "it gains nothing");
+        assert_eq!(left(1_100), None, "it falls behind");
+        let other = NodeId::new(2);
+        assert_eq!(seen.seconds_left(1, other, lacking(9)), None);
+    }
+}

@@ -1,0 +1,81 @@
+//! Detects a machine that takes long for an entry. Meanwhile its core serves no other group.
+//!
+//! The first slow entry causes a line in the log. If more follow, `health` reports it too: a single one may be caused
+//! by other work of the host. Entries that are only above their budget cause a line when they come again and again.
+
+use crate::shard::health::news::News;
+
+/// An entry that takes longer than this is above its budget.
+pub(crate) const BUDGET_NS: u64 = 1_000_000;
+
+/// An entry that takes longer than this is slow.
+pub(crate) const SLOW_APPLY_NS: u64 = 10_000_000;
+
+/// Slow entries within this period are counted together, and cause only one line in the log.
+const COUNTED_NS: u64 = 60_000_000_000;
+
+/// This many slow entries are a reason in `health`, until there was none for [`LASTS_NS`].
+const TIMES_MIN: u32 = 3;
+
+const LASTS_NS: u64 = 10_000_000_000;
+
+/// The recent slow entries of a machine.
+#[derive(Debug)]
+pub(crate) struct SlowMachine {
+    since_ns: u64,
+    last_ns: u64,
+    times: u32,
+    last: News,
+}
+
+impl SlowMachine {
+    /// Counts a slow entry. Returns whether it is the first for a while, which deserves a line in the log.
+    pub(crate) fn count(slow: &mut Option<Self>, last: &News, now_ns: u64) -> bool {
+        match slow {
+            Some(slow) if !slow.is_over(now_ns) => {
+                slow.times += 1;
+                slow.last = last.clone();
+                slow.last_ns = now_ns;
+                false
+            }
+            Some(_) | None => {
+                *slow = Some(Self {
+                    since_ns: now_ns,
+                    last_ns: now_ns,
+                    times: 1,
+                    last: last.clone(),
+                });
+                true
+            }
+        }
+    }
+
+    /// The reason for `health`, if the problem lasts.
+    pub(crate) fn reason(&self, now_ns: u64) -> Option<&News> {
+        let is_new = now_ns.saturating_sub(self.last_ns) <= LASTS_NS;
+        let is_lasting = self.times >= TIMES_MIN && is_new;
+        is_lasting.then_some(&self.last)
+    }
+
+    fn is_over(&self, now_ns: u64) -> bool {
+        now_ns.saturating_sub(self.since_ns) > COUNTED_NS
+    }
+}
+
+/// Entries above their budget in the present period.
+#[derive(Debug, Default)]
+pub(crate) struct Overruns {
+    since_ns: u64,
+    times: u32,
+}
+
+impl Overruns {
+    /// Counts one. Returns whether it deserves the period's line in the log.
+    pub(crate) fn count(&mut self, now_ns: u64) -> bool {
+        if now_ns.saturating_sub(self.since_ns) > COUNTED_NS {
+            (self.since_ns, self.times) = (now_ns, 0);
+        }
+        self.times += 1;
+        self.times == TIMES_MIN
+    }
+}

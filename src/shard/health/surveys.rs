@@ -1,0 +1,247 @@
+//! Shard 0 asks the other shards of its node, and answers an operator or a client for all of them.
+
+use crate::codes::Code;
+use crate::limits::{OVERLOADED_RETRY_MS, SURVEY_TICKS, SURVEYS_MAX};
+use crate::shard::health::reason::reason;
+use crate::shard::links::crossing::Crossing;
+use crate::shard::links::message::{SiblingMessage, Word};
+use crate::shard::links::question::{Part, Question};
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::requester::Requester;
+use crate::shard::shard::Shard;
+use margay_types::ShardId;
+use margay_wire::admin::{HealthReason, StatusRequest};
+use margay_wire::client::ResponseHead;
+use margay_wire::refusal::Refusal;
+use std::collections::BTreeMap;
+
+/// A question under way.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    pub(crate) to: Vec<Requester>,
+    pub(crate) question: Question,
+    pub(crate) parts: BTreeMap<ShardId, Part>,
+    pub(crate) until_ticks: u64,
+}
+
+impl Survey {
+    /// One health reason for each of these shards that has not answered.
+    pub(crate) fn silent(&self, siblings: impl Iterator<Item = ShardId>) -> Vec<HealthReason> {
+        let silent = siblings.filter(|shard| !self.parts.contains_key(shard));
+        silent
+            .map(|shard| reason(shard, Code::ShardSilent, None, SILENT.to_owned()))
+            .collect()
+    }
+}
+
+/// All questions under way.
+#[derive(Debug)]
+pub(crate) struct Surveys {
+    next: u64,
+    pub(crate) open: BTreeMap<u64, Survey>,
+    /// Questions that siblings have not answered, including those whose survey has ended.
+    pub(crate) asked: Crossing,
+}
+
+impl Default for Surveys {
+    fn default() -> Self {
+        Self {
+            next: 0,
+            open: BTreeMap::new(),
+            asked: Crossing::new(SURVEYS_MAX),
+        }
+    }
+}
+
+impl Surveys {
+    /// Starts a survey and returns its number.
+    pub(crate) fn begin(&mut self, survey: Survey) -> Result<u64, Refusal> {
+        if self.open.len() >= SURVEYS_MAX {
+            return Err(Refusal::Overloaded {
+                retry_after_ms: OVERLOADED_RETRY_MS,
+            });
+        }
+        let number = self.next;
+        self.next += 1;
+        self.open.insert(number, survey);
+        Ok(number)
+    }
+}
+
+/// The text of the health reason for a shard that does not answer.
+const SILENT: &str = "no answer for a second: it hangs, or is still recovering its log";
+
+impl<S: Seams> Shard<S> {
+    /// Starts a survey whose answer goes to `to`.
+    ///
+    /// # Errors
+    /// If too many surveys are under way.
+    pub(crate) fn survey(&mut self, to: Requester, question: Question) -> Result<(), Refusal> {
+        self.begin_survey(vec![to], question)
+    }
+
+    /// Starts one survey for many requesters. All of them are refused if too many surveys are under way.
+    pub(crate) fn survey_for(&mut self, to: Vec<Requester>, question: Question) {
+        let all = to.clone();
+        if let Err(refusal) = self.begin_survey(to, question) {
+            self.refuse_all(&all, &refusal);
+        }
+    }
+
+    fn refuse_all(&mut self, all: &[Requester], refusal: &Refusal) {
+        for to in all {
+            self.means.refuse(*to, ResponseHead::default(), refusal);
+        }
+    }
+
+    fn begin_survey(&mut self, to: Vec<Requester>, question: Question) -> Result<(), Refusal> {
+        let survey = self.surveys.begin(Survey {
+            to,
+            question,
+            parts: BTreeMap::new(),
+            until_ticks: self.means.alarms.tick() + SURVEY_TICKS,
+        })?;
+        for shard in self.siblings() {
+            if self.surveys.asked.try_cross(shard, 1) {
+                let word = Word::Asked { survey, question };
+                self.means.send_sibling(shard, SiblingMessage(word));
+            }
+        }
+        let own = self.part_of(&question);
+        self.on_part(survey, self.facts.shard, own);
+        Ok(())
+    }
+
+    /// This shard's answer to a question.
+    pub(crate) fn part_of(&mut self, question: &Question) -> Part {
+        match question {
+            Question::Status(asked) => Part::Status(self.status_part(asked)),
+            Question::Leaders => Part::Leaders(self.leader_hints()),
+            Question::Behind => Part::Behind(self.count_behind()),
+        }
+    }
+
+    /// A sibling answered.
+    pub(crate) fn on_told(&mut self, survey: u64, from: ShardId, part: Part) {
+        self.surveys.asked.on_taken(from, 1);
+        self.on_part(survey, from, part);
+    }
+
+    fn on_part(&mut self, survey: u64, from: ShardId, part: Part) {
+        if let Some(open) = self.surveys.open.get_mut(&survey) {
+            open.parts.insert(from, part);
+            self.end_if_complete(survey);
+        }
+    }
+
+    /// Ends the surveys whose time is up, with the answers that arrived.
+    pub(crate) fn end_late_surveys(&mut self) {
+        let now = self.means.alarms.tick();
+        let late = self.surveys.open.iter();
+        let late: Vec<u64> = late
+            .filter(|(_, survey)| survey.until_ticks <= now)
+            .map(|(number, _)| *number)
+            .collect();
+        late.into_iter().for_each(|number| self.end_survey(number));
+    }
+
+    fn end_if_complete(&mut self, number: u64) {
+        let count = usize::from(self.facts.shard_count);
+        let survey = self.surveys.open.get(&number);
+        if survey.is_some_and(|survey| survey.parts.len() == count) {
+            self.end_survey(number);
+        }
+    }
+
+    fn end_survey(&mut self, number: u64) {
+        let Some(survey) = self.surveys.open.remove(&number) else {
+            return;
+        };
+        let silent = survey.silent(self.siblings());
+        let to = survey.to[0];
+        let answered = match survey.question {
+            Question::Status(asked) => {
+                let parts = survey.parts.into_values().filter_map(|part| match part {
+                    Part::Status(part) => Some(part),
+                    Part::Leaders(_) | Part::Behind(_) => None,
+                });
+                let status = self.merge_status(&asked, parts.collect(), silent);
+                self.send_answer::<StatusRequest>(to, &status)
+            }
+            Question::Leaders => {
+                let parts = survey.parts.into_values().flat_map(|part| match part {
+                    Part::Leaders(hints) => hints,
+                    Part::Status(_) | Part::Behind(_) => Vec::new(),
+                });
+                let hints = parts.collect();
+                let map = self.map(&hints);
+                map.and_then(|map| self.send_maps(&survey.to, map))
+            }
+            Question::Behind => {
+                let parts = survey.parts.into_values().map(|part| match part {
+                    Part::Behind(count) => count,
+                    Part::Status(_) | Part::Leaders(_) => 0,
+                });
+                // A silent shard may still have replicas that are behind, so it counts as one.
+                let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
+                let behind = parts.fold(silent, u32::saturating_add);
+                self.tell_versions(to, behind, Vec::new())
+            }
+        };
+        if let Err(refusal) = answered {
+            self.refuse_all(&survey.to, &refusal);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::links::address::ConnectionId;
+    use crate::shard::requests::requester::Purpose;
+
+    fn survey() -> Survey {
+        let connection = ConnectionId {
+            shard: ShardId::FIRST,
+            number: 1,
+        };
+        Survey {
+            to: vec![Requester {
+                connection,
+                request: 1,
+                purpose: Purpose::Output,
+            }],
+            question: Question::Leaders,
+            parts: BTreeMap::new(),
+            until_ticks: 1,
+        }
+    }
+
+    #[test]
+    fn an_operator_who_asks_without_end_finds_an_end() {
+        let mut surveys = Surveys::default();
+        assert!((0..SURVEYS_MAX).all(|_| surveys.begin(survey()).is_ok()));
+        let refused = surveys.begin(survey());
+        assert!(matches!(refused, Err(Refusal::Overloaded { .. })));
+        surveys.open.pop_first();
+        assert!(surveys.begin(survey()).is_ok());
+    }
+
+    #[test]
+    fn a_shard_that_does_not_answer_is_a_reason() {
+        let mut asked = survey();
+        let [answers, hangs] = [1, 2].map(ShardId::new);
+        asked.parts.insert(answers, Part::Behind(0));
+        let silent = asked.silent([answers, hangs].into_iter());
+        let reasons: Vec<_> = silent.iter().map(|it| (it.code, it.shard)).collect();
+        assert_eq!(reasons, [(Code::ShardSilent.number(), Some(hangs))]);
+    }
+
+    #[test]
+    fn a_shard_that_hangs_is_not_asked_without_end() {
+        let mut surveys = Surveys::default();
+        let hung = ShardId::new(1);
+        assert!((0..SURVEYS_MAX).all(|_| surveys.asked.try_cross(hung, 1)));
+        assert!(!surveys.asked.try_cross(hung, 1));
+    }
+}

@@ -1,0 +1,229 @@
+//! Every group has a home: the member that should lead it. So the leaders of many groups spread evenly over the nodes.
+//!
+//! * The home depends only on the group's id and its voters, so all members agree on it.
+//! * In the first election of a group, the home campaigns first (`Replica::prefer`).
+//! * Any member can win later elections. A leader that is not the home hands over leadership once the group has been
+//!   stable for a while:
+//!
+//! ```text
+//!   reign begins, or home restarts        the wait is over        a shard sends one group home at a time
+//!        ├───────────── 30 s ──────────────────┤ · · · · · · · · · ├ transfer
+//!        └─ if leadership soon returns, the next wait is twice as long, and so on
+//! ```
+//!
+//! A transfer costs the group a new term and a short time without proposals. So there is none while the node stops,
+//! while members change, or if the home is behind, silent, full or does not apply.
+
+use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, HOMING_SILENCE_TICKS};
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use margay_raft::{Member, Way};
+use margay_types::{GroupId, ReplicaNumber};
+
+/// How long a replica has led away from home, and how long it waits before it hands over.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Stay {
+    since_tick: u64,
+    doublings: u32,
+    /// When it last handed over leadership.
+    given_tick: Option<u64>,
+}
+
+impl Stay {
+    /// This replica becomes leader. If leadership returns soon after it was handed over, the home could not keep it,
+    /// and the longer wait stays.
+    pub(crate) fn begin(&mut self, tick: u64, patience_ticks: u64) {
+        let soon = 2 * self.wait_ticks(patience_ticks);
+        if self.given_tick.is_none_or(|given| tick - given > soon) {
+            self.doublings = 0;
+        }
+        self.since_tick = tick;
+    }
+
+    /// The home was not fit to lead, so the wait starts again.
+    pub(crate) fn restart(&mut self, tick: u64) {
+        self.since_tick = tick;
+    }
+
+    /// Leadership is being handed over. The transfer may fail, or leadership may return soon, so the next wait is twice
+    /// as long.
+    pub(crate) fn give(&mut self, tick: u64) {
+        self.since_tick = tick;
+        self.given_tick = Some(tick);
+        self.doublings = (self.doublings + 1).min(HOMING_DOUBLINGS_MAX);
+    }
+
+    fn wait_ticks(&self, patience_ticks: u64) -> u64 {
+        patience_ticks << self.doublings
+    }
+
+    pub(crate) fn is_over(&self, tick: u64, patience_ticks: u64) -> bool {
+        tick - self.since_tick >= self.wait_ticks(patience_ticks)
+    }
+}
+
+/// The home of a group among its voters. It is chosen by the digit sum of the group's id, in a base equal to the number
+/// of voters. So homes are spread evenly even if the voters themselves were chosen by the id.
+fn home_among(group: GroupId, voters: &[Member]) -> Option<ReplicaNumber> {
+    let base = voters.len();
+    let mut rest = usize::try_from(group.number()).expect("32 bits fit");
+    let mut sum = 0;
+    while base > 1 && rest > 0 {
+        sum += rest % base;
+        rest /= base;
+    }
+    voters
+        .get(sum.checked_rem(base)?)
+        .map(|member| member.number)
+}
+
+impl Hosted {
+    /// The member that should lead. `None` if the replica does not know the voters yet.
+    pub(crate) fn home(&self) -> Option<ReplicaNumber> {
+        home_among(self.group(), &self.replica.configuration().voters)
+    }
+
+    /// Hands leadership to the group's home, if this replica has led long enough and the home is fit. Returns whether a
+    /// transfer has begun.
+    pub(crate) fn go_home<S: Seams>(&mut self, means: &mut Means<S>) -> bool {
+        let tick = means.alarms.tick();
+        let is_due = self.reign.is_some() && self.stay.is_over(tick, means.homing_ticks);
+        let Some(home) = self.home().filter(|home| *home != self.replica.number()) else {
+            return false;
+        };
+        if !is_due || !self.is_settled() {
+            return false;
+        }
+        self.catch_up(means);
+        let member = self.replica.progress().find(|member| member.number == home);
+        let Some(member) = member else { return false };
+        let is_full = self
+            .node_of(home)
+            .is_some_and(|node| means.peers.has_room(node, self.group()) == Some(false));
+        if member.silent.number() >= HOMING_SILENCE_TICKS
+            || !member.applies
+            || member.is_fenced
+            || is_full
+        {
+            self.stay.restart(tick);
+            return false;
+        }
+        let is_close =
+            member.way == Way::Replicate && member.match_index >= self.replica.commit_index();
+        if !is_close {
+            return false;
+        }
+        self.stay.give(tick);
+        let begun = self.ask_core(means, |core, effects| core.transfer(home, effects));
+        begun.is_ok()
+    }
+
+    /// Is there no other change of leader or members under way in this group?
+    pub(crate) fn is_settled(&self) -> bool {
+        self.has_applied_own_term()
+            && self.stopped.is_none()
+            && !self.replica.is_transferring()
+            && !self.replica.configuration().is_joint()
+            && self.replica.configuration_index() <= self.replica.commit_index()
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// Every [`HOMING_PAUSE_TICKS`], hands over one group that is led here but has its home on another node.
+    pub(crate) fn send_one_home(&mut self) {
+        if !self.means.alarms.tick().is_multiple_of(HOMING_PAUSE_TICKS) {
+            return;
+        }
+        let behind = self.groups.from(self.looked_at).map(|(group, _)| group);
+        let behind = behind.filter(|group| *group != self.looked_at);
+        let before = self
+            .groups
+            .keys()
+            .take_while(|group| *group <= self.looked_at);
+        let next: Vec<GroupId> = behind.chain(before).take(HOMING_LOOKS).collect();
+        for group in next {
+            self.looked_at = group;
+            if let Some(hosted) = self.groups.get_mut(&group)
+                && hosted.go_home(&mut self.means)
+            {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patience_doubles_each_time_that_leadership_comes_back_soon() {
+        let mut stay = Stay::default();
+        stay.begin(0, 100);
+        assert!(!stay.is_over(99, 100));
+        assert!(stay.is_over(100, 100));
+        stay.give(100);
+        stay.begin(150, 100);
+        assert!(!stay.is_over(349, 100));
+        assert!(stay.is_over(350, 100));
+        stay.give(350);
+        stay.begin(360, 100);
+        assert!(!stay.is_over(759, 100));
+        stay.give(760);
+        stay.begin(760 + 1_601, 100);
+        assert!(stay.is_over(760 + 1_701, 100), "it stayed away for long");
+    }
+
+    #[test]
+    fn a_transfer_that_is_not_taken_makes_patient_too() {
+        let mut stay = Stay::default();
+        stay.begin(0, 100);
+        for _ in 0..20 {
+            stay.give(0);
+        }
+        let longest = 100 << HOMING_DOUBLINGS_MAX;
+        assert!(!stay.is_over(longest - 1, 100));
+        assert!(stay.is_over(longest, 100));
+    }
+
+    use margay_types::NodeId;
+
+    fn voters(nodes: impl Iterator<Item = u16>) -> Vec<Member> {
+        let mut nodes: Vec<u16> = nodes.collect();
+        nodes.sort_unstable();
+        let member = |(number, node)| Member {
+            number: ReplicaNumber::new(number),
+            node: NodeId::new(node),
+        };
+        (1..).zip(nodes).map(member).collect()
+    }
+
+    /// Chooses members as group 0 does: consecutive nodes, starting with a different one for each group.
+    #[test]
+    fn homes_are_even_over_the_nodes() {
+        for (node_count, replicas) in [(3, 3), (4, 3), (5, 3), (5, 5), (6, 3), (9, 3), (2, 1)] {
+            let mut homes = vec![0_u32; node_count];
+            for group in 1..=1_000_u16 {
+                let count = u16::try_from(node_count).unwrap();
+                let members = voters((0..replicas).map(|place| (group + place) % count));
+                let home = home_among(GroupId::new(u32::from(group)), &members).unwrap();
+                let member = members.iter().find(|member| member.number == home).unwrap();
+                homes[usize::from(member.node.number())] += 1;
+            }
+            let (least, most) = (homes.iter().min().unwrap(), homes.iter().max().unwrap());
+            let is_everywhere = usize::from(replicas) == node_count;
+            let bound = if is_everywhere { 2 } else { most / 4 };
+            assert!(
+                most - least <= bound,
+                "{node_count} nodes, {replicas} replicas: {homes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_group_without_voters_has_no_home() {
+        assert_eq!(home_among(GroupId::new(7), &[]), None);
+    }
+}

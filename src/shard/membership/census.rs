@@ -1,0 +1,226 @@
+//! Compares the replicas of this node with the groups that group 0 created and deleted.
+//!
+//! ```text
+//!   group 0 ─> census ─> each shard: is there a group with this number and stamp?
+//!                          it exists     the replica goes on
+//!                          deleted       the log says that it is removed, and it is gone
+//!                          unknown       the replica is set aside: it takes part in nothing, and is not deleted
+//! ```
+
+use crate::codes::Code;
+use crate::shard::health::News;
+use crate::shard::links::message::Word;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use crate::storage::{Sequence, record};
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, Rules, Stamp};
+use margay_wire::admin::{Census, CensusRequest, Standing};
+use margay_wire::refusal::Refusal;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What a shard knows about the groups that group 0 created and deleted.
+#[derive(Debug, Default)]
+pub(crate) struct Origins {
+    /// `None` until group 0 has applied what it had applied in earlier lives, and under rules without stamps.
+    pub(crate) census: Option<Arc<Census>>,
+    /// Replicas that were born or found on the disk, and that no peer was told about.
+    pub(crate) adopted: Vec<GroupId>,
+    /// Deleted replicas whose removal is not durable yet.
+    pub(crate) removing: BTreeMap<GroupId, Sequence>,
+    /// The log had no room to remove a replica, so all are compared again later.
+    pub(crate) is_behind: bool,
+    /// Replicas that were deleted since the log of the process last said so.
+    pub(crate) deleted: usize,
+    /// Why this node creates no groups: an entry of group 0 that it has carried out is another one now.
+    pub(crate) barred: Option<String>,
+}
+
+impl Origins {
+    /// What became of a group. `None` if that is not known.
+    pub(crate) fn standing_of(
+        &self,
+        group: GroupId,
+        (created, stamp): (Index, Stamp),
+    ) -> Option<Standing> {
+        let census = self.census.as_ref()?;
+        (group != GroupId::SYSTEM && created <= census.taken)
+            .then(|| census.standing_of(group, stamp))
+    }
+
+    /// The stamp of a group that exists.
+    pub(crate) fn stamp_of(&self, group: GroupId) -> Stamp {
+        let census = self.census.as_ref();
+        census
+            .and_then(|census| census.stamp_of(group))
+            .unwrap_or_default()
+    }
+
+    /// The stamp of the groups that this entry of group 0 created.
+    pub(crate) fn stamp_at(&self, created: Index) -> Stamp {
+        let census = self.census.as_ref();
+        census.map_or(Stamp::new(0), |census| census.stamp_at(created))
+    }
+
+    /// The answer to requests for a group that has no replica here. That it was deleted is said only when a restart
+    /// cannot bring it back.
+    pub(crate) fn refusal_of(&self, group: GroupId) -> Refusal {
+        if self.removing.contains_key(&group) {
+            return Refusal::NotReady {
+                retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
+            };
+        }
+        let census = self.census.as_ref();
+        match census.is_some_and(|census| census.is_deleted(group)) {
+            true => Refusal::NotFound,
+            false => Refusal::UnknownGroup,
+        }
+    }
+
+    /// Everything up to this batch is durable.
+    pub(crate) fn on_durable(&mut self, durable: Sequence) {
+        self.removing.retain(|_, removed| *removed > durable);
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// Group 0 applied an entry, which may have created or deleted groups. After a restart, group 0 first goes through
+    /// states that the replicas here are already past. These say nothing.
+    pub(crate) fn learn_census(&mut self) {
+        let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
+            return;
+        };
+        let is_early = system.host.applied_index() < self.manifest.created_up_to;
+        if is_early || system.host.rules() < Rules::HEALING {
+            return;
+        }
+        let known = self.origins.census.as_ref();
+        let known = known.map(|census| census.changed);
+        let Ok(Some(census)) = self.ask_system(&CensusRequest { known }) else {
+            return;
+        };
+        self.compare_history(&census);
+        let census = Arc::new(census);
+        self.tell_siblings(|| Word::Census(Arc::clone(&census)));
+        self.follow_census(census);
+    }
+
+    /// Does the entry of group 0 up to which creations are done still have the groups that this node created?
+    fn compare_history(&mut self, census: &Census) {
+        let (created, stamp) = (self.manifest.created_up_to, self.manifest.created_stamp);
+        if census.fits(created, stamp) {
+            self.origins.barred = None;
+            return;
+        }
+        let text = format!("entry {created} is another one than when this node carried it out");
+        if self.origins.barred.is_none() {
+            self.means.news.tell(News::of_other_history(text.clone()));
+        }
+        self.origins.barred = Some(text);
+    }
+
+    /// Compares all replicas of this shard with a newer census.
+    pub(crate) fn follow_census(&mut self, census: Arc<Census>) {
+        self.origins.census = Some(census);
+        self.compare_all();
+    }
+
+    /// Compares all replicas of this shard with the census.
+    pub(crate) fn compare_all(&mut self) {
+        self.origins.is_behind = false;
+        for group in self.groups.keys().collect::<Vec<_>>() {
+            self.compare(group);
+        }
+        let damaged = self.damaged.iter();
+        let damaged = damaged.filter_map(|damaged| Some((damaged.group, damaged.origin?)));
+        let unused: Vec<_> = self.births.interrupted().chain(damaged).collect();
+        for (group, origin) in unused {
+            if self.origins.standing_of(group, origin) == Some(Standing::Deleted) {
+                self.remove_replica(group);
+            }
+        }
+        // If its birth cannot be read, the number says enough: none is used twice.
+        let is_deleted = |group| {
+            let census = self.origins.census.as_ref();
+            census.is_some_and(|census| census.is_deleted(group))
+        };
+        let nameless = self.damaged.iter().filter(|it| it.origin.is_none());
+        let nameless = nameless.map(|it| it.group).filter(|it| is_deleted(*it));
+        for group in nameless.collect::<Vec<_>>() {
+            self.remove_replica(group);
+        }
+        self.tell_deleted();
+    }
+
+    fn tell_deleted(&mut self) {
+        let deleted = std::mem::take(&mut self.origins.deleted);
+        if deleted > 0 {
+            self.means.news.tell(News {
+                code: Code::GroupsDeleted,
+                group: None,
+                text: format!("replicas of deleted keyspaces that were removed here: {deleted}"),
+            });
+        }
+    }
+
+    /// Replicas were born or found on the disk: compares them with the census, and tells the peers of their groups
+    /// before any other message does.
+    pub(crate) fn greet_adopted(&mut self) {
+        if self.origins.adopted.is_empty() {
+            return;
+        }
+        let adopted = std::mem::take(&mut self.origins.adopted);
+        for group in &adopted {
+            self.compare(*group);
+        }
+        self.tell_deleted();
+        self.ask_for_stamps(&adopted);
+    }
+
+    fn compare(&mut self, group: GroupId) {
+        let Some(hosted) = self.groups.get_mut(&group) else {
+            return;
+        };
+        let origin = hosted.identity.description.origin();
+        match self.origins.standing_of(group, origin) {
+            Some(Standing::Living) | None => {}
+            Some(Standing::Deleted) => self.remove_replica(group),
+            Some(Standing::Unknown) if hosted.kin.is_aside() => {}
+            Some(Standing::Unknown) => {
+                hosted.set_aside(&mut self.means);
+                self.means.news.tell(News::of_aside(group));
+            }
+        }
+    }
+
+    /// Removes the replica of a deleted group. The record of that must be in the log before anybody is told.
+    fn remove_replica(&mut self, group: GroupId) {
+        if !self.means.log.make_room_for_upkeep(record::record_bytes(0)) {
+            self.origins.is_behind = true;
+            return;
+        }
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::DeletionUnrecorded) {
+            return self.drop_replica(group);
+        }
+        match self.means.log.remove_group(group) {
+            Ok(removed) => {
+                self.origins.removing.insert(group, removed);
+                self.drop_replica(group);
+            }
+            Err(error) => self.fail(error.into()),
+        }
+    }
+
+    fn drop_replica(&mut self, group: GroupId) {
+        self.births.forget_interrupted(group);
+        self.damaged.retain(|damaged| damaged.group != group);
+        self.mendings.forget(group);
+        if let Some(hosted) = self.groups.remove(&group) {
+            hosted.end(&mut self.means);
+        }
+        self.origins.deleted += 1;
+    }
+}

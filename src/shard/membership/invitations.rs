@@ -1,0 +1,111 @@
+//! Gives birth to replicas that the leader of their group asks for.
+//!
+//! ```text
+//!   invitation ──> greater than the number here? ──> old replica ends ──> `created` record durable ──> first message
+//!                   no: ignored                       └── one batch has both ──┘
+//! ```
+//!
+//! No number is born twice. The log never has less than one replica of the group, and only a greater number takes its
+//! place. So an invitation that is repeated, late, or from a leader that was deposed long ago changes nothing.
+
+use crate::shard::links::address::PeerId;
+use crate::shard::links::seams::Seams;
+use crate::shard::membership::identity::Birth;
+use crate::shard::shard::Shard;
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, ReplicaNumber, Rules, Stamp};
+use margay_wire::admin::Standing;
+use margay_wire::peer::invitation;
+
+impl<S: Seams> Shard<S> {
+    /// A leader asks for a replica on this node. If that is not possible now, it asks again.
+    pub(crate) fn on_invitation(&mut self, peer: PeerId, body: &[u8]) {
+        let Ok(invitation) = invitation(body) else {
+            return;
+        };
+        let group = invitation.envelope.group;
+        let is_its_way = self.means.peers.peer_of(peer.node, group) == peer;
+        if !is_its_way {
+            return;
+        }
+        // Leaders invite under later rules only. A node that has just joined does not know them yet.
+        if !self.means.format.demand(Rules::HEALING) {
+            return;
+        }
+        let birth = Birth::of_invitation(&invitation, self.facts.incarnation);
+        let birth = birth.filter(|birth| self.is_replaced_by(birth));
+        let Some(birth) = birth.filter(|birth| self.make_room_for(birth)) else {
+            return;
+        };
+        self.damaged.retain(|damaged| damaged.group != group);
+        self.mendings.forget(group);
+        self.mendings.outdated.remove(&group);
+        if let Some(ended) = self.groups.remove(&group) {
+            ended.end(&mut self.means);
+        }
+        match self.means.log.replace_group(group, &birth.created) {
+            Ok(sequence) => self.births.on_invited(sequence, birth),
+            Err(error) => self.fail(error.into()),
+        }
+    }
+
+    /// May this replica take the place of the one that this node has, or had? Not while one is being born.
+    fn is_replaced_by(&self, birth: &Birth) -> bool {
+        let (group, number) = (birth.group, birth.created.replica);
+        if self.births.has(group) || self.births.is_interrupted(group) {
+            return false;
+        }
+        let mut damaged = self.damaged.iter();
+        let damaged = damaged.find(|damaged| damaged.group == group);
+        let whole = self.groups.get(&group);
+        // A replica of another group by this number may have the only copy of its data.
+        let origin = birth.description.origin();
+        let known = whole.map(|hosted| hosted.identity.description.origin());
+        let known = known.or_else(|| damaged?.origin);
+        if known.is_some_and(|known| known != origin) {
+            return false;
+        }
+        // A late invitation must not end a voter that the replacement of another one counts on.
+        if let Some(hosted) = whole
+            && hosted.is_overtaken(number)
+        {
+            return false;
+        }
+        // If the number of the last one is lost, any may follow: only learners are invited, and what a learner promised
+        // counts for nothing.
+        let known = match (whole, damaged) {
+            (Some(hosted), _) => hosted.replica.number(),
+            (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
+            // Group 0 has not created the first replica yet, and would do it later.
+            (None, None) if birth.description.created > self.manifest.created_up_to => {
+                return false;
+            }
+            // An old leader may ask for a replica of a deleted group.
+            (None, None) if !self.is_living(group, origin) => return false,
+            (None, None) => ReplicaNumber::default(),
+        };
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::BornTwice) {
+            return number >= known;
+        }
+        number > known
+    }
+
+    fn is_living(&self, group: GroupId, origin: (Index, Stamp)) -> bool {
+        group == GroupId::SYSTEM
+            || self.origins.standing_of(group, origin) == Some(Standing::Living)
+    }
+
+    /// The records of invited replicas are durable, so they may act.
+    pub(crate) fn bear_invited(&mut self) {
+        for birth in self.births.take_invited(self.means.log.durable()) {
+            if let Err(error) = self.bear(&birth) {
+                self.fail(error);
+            }
+        }
+        if self.damaged.is_empty() && !self.births.has_invited() {
+            self.means.log.let_go_of_damage();
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The node's manifest: its cluster, its number, its peers, and how far it has carried out the creations of group 0.
+
+use crate::shard::health::News;
+use crate::shard::links::message::Word;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::ColdDone;
+use crate::shard::shard::Shard;
+use crate::storage::node_manifest::{self, NodeManifest};
+use crate::storage::{Disk, StorageError};
+use margay_types::{ClusterId, GroupId, NodeId, Rules};
+use margay_wire::admin::MapNode;
+use margay_wire::admin::system::Directory;
+use margay_wire::genesis::Genesis;
+
+impl<S: Seams> Shard<S> {
+    /// Writes the manifest as cold work.
+    pub(crate) fn write_manifest(
+        &mut self,
+        mut files: crate::storage::manifest::ManifestFiles<S::Disk>,
+        mut manifest: NodeManifest,
+    ) {
+        if files.format() >= node_manifest::format_of(Rules::HEALING)
+            && manifest.genesis.is_empty()
+            && let Some(genesis) = self.genesis_known()
+        {
+            manifest.genesis = genesis;
+        }
+        if let Some(places) = self.places_to_keep.take() {
+            manifest.places = places;
+        }
+        let inbox = self.means.cold.clone();
+        self.means.log.disk().clone().spawn(Box::pin(async move {
+            let result = files.replace(manifest.encode()).await;
+            inbox.push(ColdDone::Recorded {
+                files,
+                manifest,
+                result,
+            });
+        }));
+    }
+
+    pub(crate) fn on_manifest_written(
+        &mut self,
+        manifest: NodeManifest,
+        result: Result<(), StorageError>,
+    ) {
+        match result {
+            Ok(()) => {
+                self.follow_format();
+                self.on_births_recorded(manifest);
+            }
+            Err(error) => self.fail(error.into()),
+        }
+    }
+
+    /// Writes the manifest if it lacks something that the node needs to find its peers without group 0.
+    pub(crate) fn keep_nodes(&mut self) {
+        let lacks_genesis = || self.manifest.genesis.is_empty() && self.genesis_known().is_some();
+        if self.means.format.knows(Rules::HEALING)
+            && (self.places_to_keep.is_some() || lacks_genesis())
+            && let Some(files) = self.manifest_files.take()
+        {
+            self.write_manifest(files, self.manifest.clone());
+        }
+    }
+
+    /// The genesis that group 0 was born with. It still names the nodes when group 0 is damaged or stopped, so the
+    /// other groups need not wait for its repair.
+    pub(crate) fn genesis_found(&self) -> Option<Genesis> {
+        let mut damaged = self.damaged.iter();
+        let damaged = damaged.find(|damaged| damaged.group == GroupId::SYSTEM);
+        let genesis = match self.groups.get(&GroupId::SYSTEM) {
+            Some(stopped) => &stopped.identity.description.options,
+            None => {
+                let found = damaged.and_then(|damaged| damaged.genesis.as_ref());
+                found.unwrap_or(&self.manifest.genesis)
+            }
+        };
+        Genesis::decode(genesis).ok()
+    }
+
+    /// The genesis, for the manifest.
+    fn genesis_known(&self) -> Option<Vec<u8>> {
+        let system = self.groups.get(&GroupId::SYSTEM);
+        let born = system.map(|system| system.identity.description.options.clone());
+        let genesis = born.or_else(|| self.founding.as_ref().map(Genesis::encode));
+        genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
+    }
+
+    /// Shard 0 reads the nodes of the cluster from group 0. It sends them to the other shards, together with the
+    /// identity of this node.
+    pub(crate) fn update_peers(&mut self) {
+        let mut nodes = match self.ask_system(&Directory) {
+            Ok(directory) => directory.nodes,
+            Err(_) => match self.genesis_found() {
+                Some(genesis) => MapNode::all_of(&genesis),
+                None => return,
+            },
+        };
+        for placed in self.known_places() {
+            let mut known = nodes.iter_mut();
+            if let Some(node) = known.find(|node| node.node == placed.node.node) {
+                *node = placed.node;
+            }
+        }
+        let own = nodes.iter().find(|node| node.node == self.manifest.node);
+        if let Some(text) = own.and_then(|own| self.facts.listens_elsewhere(&own.address)) {
+            self.means.news.tell(News::of_other_address(text));
+        }
+        let manifest = self.manifest.clone();
+        self.tell_siblings(|| Word::Membership {
+            manifest: Box::new(manifest.clone()),
+            nodes: nodes.clone(),
+        });
+        self.set_nodes(nodes);
+    }
+
+    /// The cluster of this node and its number there, as sent in hellos.
+    pub fn membership(&self) -> Option<(ClusterId, NodeId)> {
+        (!self.manifest.cluster.is_zero()).then_some((self.manifest.cluster, self.manifest.node))
+    }
+}

@@ -1,0 +1,456 @@
+//! Replaces a replica that is damaged, has stopped or is lost by a new one on the same node.
+//!
+//! ```text
+//!   operator ─> leader: the new one is a learner ── invitation ─> its node: the old one ends, the new one is born
+//!                         ├─ sends it the log, or the state and the log from there ─> stores, acknowledges
+//!                         └─ once it has everything: one joint step. The new one votes, and the old one does not.
+//! ```
+//!
+//! The configuration itself says what is wanted: a learner on the node of a voter takes the place of that voter. So any
+//! leader continues where the last one ended, whether or not the operator still waits. Otherwise a group could stay
+//! with a dead voter because somebody closed a terminal.
+//!
+//! A new replica gets the greatest number in the configuration plus one. That number is new, because the greatest one
+//! leaves the configuration only when a greater one takes its place. No node gives birth to a replica before the entry
+//! that names it is committed.
+
+use crate::limits::{INVITATION_PAUSE_NS, NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS};
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::links::seams::Seams;
+use margay_raft::{ChangeError, Configuration, Member, MemberProgress, Target, Way};
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, NodeId, ReplicaNumber, Rules};
+use margay_wire::admin::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
+use margay_wire::peer::Invitation;
+use margay_wire::refusal::Refusal;
+
+const NOT_READY: Refusal = Refusal::NotReady {
+    retry_after_ms: NOT_READY_RETRY_MS,
+};
+
+/// A new replica, and the voter on the same node whose place it takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Exchange {
+    /// `None` if an operator let the group continue without it.
+    old: Option<Member>,
+    new: Member,
+}
+
+impl Exchange {
+    /// The exchanges that a configuration contains. There is only one at a time, unless a second voter was lost
+    /// meanwhile, or an operator let the group continue with one replica.
+    fn all_of(configuration: &Configuration) -> Vec<Self> {
+        let (from, to) = if configuration.is_joint() {
+            (&configuration.outgoing_voters, &configuration.voters)
+        } else {
+            (&configuration.voters, &configuration.learners)
+        };
+        let new = to.iter().filter(|new| !from.contains(new)).copied();
+        let exchanges = new.map(|new| Self {
+            old: from.iter().find(|old| old.node == new.node).copied(),
+            new,
+        });
+        exchanges.collect()
+    }
+
+    /// The one that concerns a node.
+    fn at(configuration: &Configuration, node: NodeId) -> Option<Self> {
+        let all = Self::all_of(configuration);
+        all.into_iter().find(|exchange| exchange.new.node == node)
+    }
+
+    fn old_number(&self) -> ReplicaNumber {
+        self.old.map_or(ReplicaNumber::default(), |old| old.number)
+    }
+}
+
+/// These members, with `new`, and without the one whose place it takes.
+fn exchanged(members: &[Member], Exchange { old, new }: Exchange) -> Vec<Member> {
+    let others = members.iter().filter(|member| Some(**member) != old);
+    let mut members: Vec<Member> = others.copied().chain([new]).collect();
+    members.sort_by_key(|member| member.number);
+    members
+}
+
+impl Hosted {
+    /// Does a new replica wait for the place of another one?
+    pub(crate) fn is_replacing(&self) -> bool {
+        !self.replica.configuration().learners.is_empty()
+    }
+
+    /// Must this learner wait for a newer one before it may end the voter on its node?
+    pub(crate) fn is_overtaken(&self, learner: ReplicaNumber) -> bool {
+        let all = Exchange::all_of(self.replica.configuration());
+        let is_it = |it: &Exchange| it.new.number == learner && it.old.is_some();
+        all.iter().any(is_it) && all.iter().any(|it| it.new.number > learner)
+    }
+
+    /// Does it wait for a newer one, although its own voter is lost by now? Then it needs the newest number.
+    fn must_go_first(&self, exchange: &Exchange) -> bool {
+        let is_lost = |old: Member| !self.is_counted(&old, Index::ZERO);
+        self.is_overtaken(exchange.new.number)
+            && self.step_of(*exchange) == ReplaceStep::Birth
+            && exchange.old.is_some_and(is_lost)
+    }
+
+    /// An operator wants the replica on a node replaced, or asks how far that is.
+    pub(crate) fn replace<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        asked: &ReplicaReplace,
+    ) -> Result<Replacement, Refusal> {
+        if self.reign.is_none() {
+            return Err(self.not_leader());
+        }
+        let configuration = self.replica.configuration().clone();
+        let exchange = Exchange::at(&configuration, asked.node);
+        // The new one may need to be replaced, too.
+        let is_meant = |exchange: &Exchange| match asked.replica {
+            Some(replica) => replica < exchange.new.number,
+            None => !self.must_go_first(exchange),
+        };
+        if let Some(exchange) = exchange.filter(is_meant) {
+            return Ok(self.progress_of(exchange));
+        }
+        let last = exchange.map(|exchange| exchange.new);
+        let voter = || configuration.voters.iter().find(|it| it.node == asked.node);
+        let old = last.or_else(|| voter().copied());
+        let old = match old.map(|old| (old, asked.replica.unwrap_or(old.number))) {
+            Some((old, wanted)) if wanted == old.number => old,
+            Some((old, wanted)) if wanted < old.number => {
+                let replica = old.number;
+                return Ok(Replacement::Done { replica });
+            }
+            Some(_) | None => return Ok(Replacement::Refused(ReplaceRefusal::NoReplica)),
+        };
+        if let Err(refusal) = self.check_replaceable(means, asked.node)? {
+            return Ok(Replacement::Refused(refusal));
+        }
+        let greatest = configuration.members().map(|member| member.number).max();
+        let next = greatest.and_then(|greatest| greatest.number().checked_add(1));
+        let Some(number) = next.map(ReplicaNumber::new) else {
+            return Ok(Replacement::Refused(ReplaceRefusal::TooManyMembers));
+        };
+        let new = Member {
+            number,
+            node: old.node,
+        };
+        if asked.intent == Intent::Plan {
+            let (old, new) = (old.number, number);
+            return Ok(Replacement::Possible { old, new });
+        }
+        let old = Some(old);
+        self.begin_replacing(means, Exchange { old, new })
+    }
+
+    /// A node says that its replica of this group is damaged. If this replica leads and does not hear from that one, it
+    /// begins to replace it. Refusals do not matter: the node asks again.
+    pub(crate) fn replace_damaged<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        node: NodeId,
+        replica: Option<ReplicaNumber>,
+    ) {
+        if self.reign.is_some() && self.is_silent_at(node) {
+            // The number in a damaged log may be out of date. Only a learner has the same one from birth to death.
+            let learners = &self.replica.configuration().learners;
+            let replica = replica.filter(|it| learners.iter().any(|learner| learner.number == *it));
+            let asked = ReplicaReplace {
+                group: self.group(),
+                node,
+                replica,
+                intent: Intent::Begin,
+            };
+            let _ = self.replace(means, &asked);
+        }
+    }
+
+    fn is_silent_at(&self, node: NodeId) -> bool {
+        self.replica.progress().any(|member| {
+            let is_there = self.node_of(member.number) == Some(node);
+            is_there && member.silent.number() >= TRANSFER_SILENCE_TICKS
+        })
+    }
+
+    /// A leader cannot replace itself. If its machine has stopped, any other member leads as well as it does.
+    fn make_way<S: Seams>(&mut self, means: &mut Means<S>) {
+        let is_stopped = self.stopped.is_some();
+        self.hand_over(means, |member| member.applies);
+        self.hand_over(means, |_| is_stopped);
+    }
+
+    fn begin_replacing<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        exchange: Exchange,
+    ) -> Result<Replacement, Refusal> {
+        if exchange.old_number() == self.replica.number() {
+            self.make_way(means);
+            return Err(NOT_READY);
+        }
+        let configuration = self.replica.configuration();
+        let target = Target {
+            learners: exchanged(&configuration.learners, exchange),
+            voters: configuration.voters.clone(),
+        };
+        match self.change_to(means, target) {
+            Ok(()) => Ok(self.progress_of(exchange)),
+            Err(ChangeError::Invalid(_)) => {
+                Ok(Replacement::Refused(ReplaceRefusal::TooManyMembers))
+            }
+            Err(_) => Err(NOT_READY),
+        }
+    }
+
+    /// Checks that the group can do without the voter on this node until a new one has its place.
+    fn check_replaceable<S: Seams>(
+        &self,
+        means: &Means<S>,
+        node: NodeId,
+    ) -> Result<Result<(), ReplaceRefusal>, Refusal> {
+        let configuration = self.replica.configuration();
+        if means.versions.rules < Rules::HEALING {
+            return Ok(Err(ReplaceRefusal::RulesNeeded(Rules::HEALING)));
+        }
+        // A voter that still answers cannot be replaced while another one is lost. So the lost one goes first.
+        let can_wait = |learner: &Member| {
+            let mut voters = configuration.voters.iter();
+            self.is_silent_at(node)
+                && voters.any(|it| it.node == learner.node && self.is_counted(it, Index::ZERO))
+        };
+        let mut others = configuration.learners.iter().filter(|it| it.node != node);
+        if !others.all(can_wait) || configuration.is_joint() {
+            return Ok(Err(ReplaceRefusal::ChangeUnderWay));
+        }
+        // A leader that has just been elected does not know yet who answers.
+        let is_unheard = |member: MemberProgress| {
+            member.honoured.is_none() && member.silent.number() < TRANSFER_SILENCE_TICKS
+        };
+        if self.replica.progress().any(is_unheard) {
+            return Err(NOT_READY);
+        }
+        let (others, needed) = self.voters_without(node, Index::ZERO);
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::ReplacedWithoutQuorum) {
+            return Ok(Ok(()));
+        }
+        if others < needed {
+            return Ok(Err(ReplaceRefusal::QuorumLost { others, needed }));
+        }
+        Ok(Ok(()))
+    }
+
+    /// Does this voter answer, is it up to date, and has it the entry at `index`?
+    fn is_counted(&self, voter: &Member, index: Index) -> bool {
+        let mut progress = self.replica.progress();
+        let found = progress.find(|it| it.number == voter.number && !it.is_fenced);
+        voter.number == self.replica.number()
+            || found.is_some_and(|it| it.match_index >= index && self.is_up_to_date(&it))
+    }
+
+    /// The number of such voters without the one on this node, and the number that the group needs.
+    fn voters_without(&self, node: NodeId, index: Index) -> (u16, u16) {
+        let voters = &self.replica.configuration().voters;
+        let others = voters.iter().filter(|voter| voter.node != node);
+        let count = |count: usize| u16::try_from(count).expect("a group has few voters");
+        (
+            count(others.filter(|it| self.is_counted(it, index)).count()),
+            count(voters.len() / 2 + 1),
+        )
+    }
+
+    /// Does this member answer, and has it everything but the newest entries?
+    fn is_up_to_date(&self, member: &MemberProgress) -> bool {
+        let committed = self.reign.as_ref().map(|reign| reign.committed);
+        member.honoured.is_some()
+            && member.silent.number() < TRANSFER_SILENCE_TICKS
+            && member.way == Way::Replicate
+            && committed.is_some_and(|committed| !committed.is_missed_by(member.match_index))
+    }
+
+    fn progress_of(&self, exchange: Exchange) -> Replacement {
+        let mut progress = self.replica.progress();
+        let found = progress.find(|member| member.number == exchange.new.number);
+        Replacement::UnderWay {
+            old: exchange.old_number(),
+            new: exchange.new.number,
+            step: self.step_of(exchange),
+            match_index: found.map_or(Index::ZERO, |member| member.match_index),
+            commit: self.replica.commit_index(),
+        }
+    }
+
+    /// How far a replacement is, if this replica leads.
+    pub(crate) fn replacement_in_words(&self) -> Option<String> {
+        self.reign.as_ref()?;
+        let all = Exchange::all_of(self.replica.configuration());
+        let exchange = *all.first()?;
+        let Exchange { old, new } = exchange;
+        let how = match self.step_of(exchange) {
+            ReplaceStep::Birth => "its node has not created it yet",
+            ReplaceStep::Filling => "it receives the log",
+            ReplaceStep::Voters => "it has the log, and is about to vote",
+        };
+        let whose = match old {
+            Some(old) => format!("takes the place of replica {}", old.number),
+            None => "joins the group".to_owned(),
+        };
+        Some(format!(
+            "replica {} on node {} {whose}: {how}",
+            new.number, new.node
+        ))
+    }
+
+    fn step_of(&self, exchange: Exchange) -> ReplaceStep {
+        let mut progress = self.replica.progress();
+        let found = progress.find(|member| member.number == exchange.new.number);
+        let is_there = |member: &MemberProgress| {
+            member.honoured.is_some() && member.silent.number() < TRANSFER_SILENCE_TICKS
+        };
+        let has_entry =
+            |member: &MemberProgress| member.match_index >= self.replica.configuration_index();
+        match found {
+            _ if self.replica.configuration().is_joint() => ReplaceStep::Voters,
+            Some(member) if !is_there(&member) => ReplaceStep::Birth,
+            Some(member) if has_entry(&member) && self.is_up_to_date(&member) => {
+                ReplaceStep::Voters
+            }
+            Some(_) | None => ReplaceStep::Filling,
+        }
+    }
+
+    /// Takes the next step of a replacement, if this replica leads and the last step is committed.
+    pub(crate) fn go_on_replacing<S: Seams>(&mut self, means: &mut Means<S>) {
+        let configuration = self.replica.configuration();
+        let all = Exchange::all_of(configuration);
+        let is_settled = !configuration.is_joint()
+            && self.replica.configuration_index() <= self.replica.commit_index();
+        if self.reign.is_none() || !is_settled || all.is_empty() {
+            return;
+        }
+        let is_own = |exchange: &Exchange| exchange.old_number() == self.replica.number();
+        if all.last().is_some_and(is_own) {
+            return self.make_way(means);
+        }
+        let mut ready = all.iter();
+        let ready = ready.find(|exchange| self.step_of(**exchange) == ReplaceStep::Voters);
+        let Some(exchange) = ready else {
+            return self.invite_all(means, &all);
+        };
+        let mut learners = configuration.learners.clone();
+        learners.retain(|learner| *learner != exchange.new);
+        let target = Target {
+            voters: exchanged(&configuration.voters, *exchange),
+            learners,
+        };
+        // If the change cannot begin now, the next look tries again.
+        let _ = self.change_to(means, target);
+    }
+
+    fn change_to<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        target: Target,
+    ) -> Result<(), ChangeError> {
+        let expected = self.replica.configuration_index();
+        let changed = self.ask_core(means, |core, effects| {
+            core.change_members(expected, target, effects)
+        });
+        changed.map(|_| ())
+    }
+
+    /// Asks nodes for the births of new replicas that do not answer yet.
+    fn invite_all<S: Seams>(&mut self, means: &mut Means<S>, all: &[Exchange]) {
+        // Only one voter ends at a time.
+        let unborn = all
+            .iter()
+            .filter(|it| !self.is_overtaken(it.new.number))
+            .filter(|it| self.step_of(**it) == ReplaceStep::Birth);
+        let unborn: Vec<Exchange> = unborn.copied().collect();
+        let invited_ns = self.reign.as_ref().and_then(|reign| reign.invited_ns);
+        let is_early = |invited_ns: u64| means.now_ns < invited_ns + INVITATION_PAUSE_NS;
+        if unborn.is_empty() || invited_ns.is_some_and(is_early) {
+            return;
+        }
+        if let Some(reign) = &mut self.reign {
+            reign.invited_ns = Some(means.now_ns);
+        }
+        for exchange in unborn {
+            self.invite(means, exchange);
+        }
+    }
+
+    /// Asks the node for the birth of the new replica. That ends the old one, so the others must be a quorum.
+    fn invite<S: Seams>(&self, means: &mut Means<S>, exchange: Exchange) {
+        let node = exchange.new.node;
+        // The old one may have helped to commit the change, just after another voter died.
+        let (others, needed) = self.voters_without(node, self.replica.configuration_index());
+        if others < needed {
+            return;
+        }
+        let created = &self.identity.created;
+        let invitation = Invitation {
+            envelope: self.envelope(exchange.new.number),
+            recovery_number: created.recovery_number,
+            configuration: self.replica.configuration_index(),
+            machine: &created.machine,
+            description: &created.description,
+        };
+        means.peers.invite(node, &invitation, &mut means.outbox);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn members(members: &[(u16, u16)]) -> Vec<Member> {
+        let member = |(number, node): &(u16, u16)| Member {
+            number: ReplicaNumber::new(*number),
+            node: NodeId::new(*node),
+        };
+        members.iter().map(member).collect()
+    }
+
+    /// A new leader knows nothing else.
+    #[test]
+    fn the_configuration_says_which_replica_takes_whose_place() {
+        let voters = members(&[(1, 1), (2, 2), (3, 3)]);
+        let learners = members(&[(4, 3)]);
+        let exchange = Exchange {
+            old: Some(voters[2]),
+            new: learners[0],
+        };
+        let mut configuration = Configuration {
+            voters: voters.clone(),
+            ..Configuration::default()
+        };
+        assert_eq!(Exchange::all_of(&configuration), []);
+        configuration.learners = learners;
+        assert_eq!(Exchange::all_of(&configuration), [exchange]);
+        let joint = Configuration {
+            voters: exchanged(&voters, exchange),
+            outgoing_voters: voters,
+            learners: Vec::new(),
+        };
+        assert_eq!(Exchange::all_of(&joint), [exchange]);
+        assert_eq!(Exchange::all_of(&joint.without_outgoing()), []);
+    }
+
+    #[test]
+    fn after_a_recovery_new_replicas_join_one_after_the_other() {
+        let mut configuration = Configuration {
+            voters: members(&[(1, 1)]),
+            learners: members(&[(4, 2), (5, 3)]),
+            ..Configuration::default()
+        };
+        let first = Exchange::at(&configuration, NodeId::new(2)).unwrap();
+        assert_eq!(first.old, None);
+        configuration.voters = exchanged(&configuration.voters, first);
+        configuration.learners.remove(0);
+        assert_eq!(configuration.voters, members(&[(1, 1), (4, 2)]));
+        assert_eq!(Exchange::all_of(&configuration).len(), 1);
+    }
+}

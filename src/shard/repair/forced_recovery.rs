@@ -1,0 +1,268 @@
+//! An operator lets a group continue with the replica of this node, or without it, because its quorum is lost.
+//!
+//! A damaged replica can be kept, too. Its log then ends before the first gap.
+
+use crate::limits::NOT_READY_RETRY_MS;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::health::News;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use crate::storage::record;
+use crate::storage::recovery::{GroupStatus, Wound};
+use margay_raft::{Member, Standing};
+use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
+use margay_wire::admin::{
+    LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered,
+};
+use margay_wire::refusal::Refusal;
+
+impl<S: Seams> Shard<S> {
+    /// What the node has of a group, or does about it.
+    ///
+    /// # Errors
+    /// If the replica is being read, or what it did is not durable yet. Ask again.
+    pub(crate) fn recover_replica(
+        &mut self,
+        asked: ReplicaRecover,
+    ) -> Result<ReplicaRecovered, Refusal> {
+        let answer = self.take_recover_step(asked)?;
+        let stands_aside = matches!(asked.step, RecoverStep::StandAside { .. });
+        // The kept replica takes over after this answer. No crash may bring the vote back then.
+        if stands_aside && answer == ReplicaRecovered::Done {
+            let (newest, durable) = (self.means.log.newest(), self.means.log.durable());
+            if !self
+                .mendings
+                .on_standing_aside(asked.group, newest, durable)
+            {
+                return Err(not_ready());
+            }
+        }
+        Ok(answer)
+    }
+
+    fn take_recover_step(&mut self, asked: ReplicaRecover) -> Result<ReplicaRecovered, Refusal> {
+        let ReplicaRecover { group, step } = asked;
+        if self.manifest.cluster.is_zero() {
+            return Err(Refusal::NotFormed);
+        }
+        if !self.means.format.knows(Rules::HEALING) {
+            return Ok(ReplicaRecovered::RulesNeeded(Rules::HEALING));
+        }
+        if let Some(hosted) = self.groups.get_mut(&group) {
+            if hosted.kin.is_aside() {
+                return Ok(ReplicaRecovered::NoReplica);
+            }
+            let is_taking_over = matches!(step, RecoverStep::TakeOver { .. });
+            let record = record::record_bytes(0);
+            if is_taking_over && !self.means.log.make_room_for_upkeep(record) {
+                return Err(not_ready());
+            }
+            hosted.catch_up(&mut self.means);
+            return Ok(hosted.recover(&mut self.means, step));
+        }
+        let Some(remains) = self.remains_of_damaged(group) else {
+            return Ok(ReplicaRecovered::NoReplica);
+        };
+        match step {
+            RecoverStep::Look => Ok(ReplicaRecovered::Found(remains)),
+            RecoverStep::StandAside { .. } => {
+                if self.mendings.is_reading(group) || !self.means.log.make_room_for_upkeep(0) {
+                    return Err(not_ready());
+                }
+                self.set_damaged_aside(group);
+                Ok(ReplicaRecovered::Done)
+            }
+            RecoverStep::TakeOver { .. } if self.mendings.taken_over(group).is_some() => {
+                Err(not_ready())
+            }
+            RecoverStep::TakeOver { last, .. } if last != remains.last => {
+                Ok(ReplicaRecovered::Changed(remains))
+            }
+            RecoverStep::TakeOver { greatest, .. } => self.take_over_damaged(group, greatest),
+        }
+    }
+
+    /// Makes sure that a damaged replica does not vote, even if others repair it.
+    fn set_damaged_aside(&mut self, group: GroupId) {
+        if let Some(mut wound) = self.take_wound(group) {
+            let written = wound.stand_aside(&mut self.means.log);
+            self.means.note(written);
+            let mut damaged = self.damaged.iter_mut();
+            if let Some(damaged) = damaged.find(|damaged| damaged.group == group) {
+                damaged.wound = Some(wound);
+            }
+        }
+    }
+
+    fn take_over_damaged(
+        &mut self,
+        group: GroupId,
+        greatest: ReplicaNumber,
+    ) -> Result<ReplicaRecovered, Refusal> {
+        if !self.means.log.make_room_for_upkeep(0) {
+            return Err(not_ready());
+        }
+        let Some(wound) = self.take_wound(group) else {
+            return Ok(ReplicaRecovered::TooDamaged);
+        };
+        match wound.keep(&mut self.means.log) {
+            Ok(found) if found.status == GroupStatus::Serves => {
+                self.mendings.on_taking_over(group, greatest);
+                self.read_mended(&found);
+                Err(not_ready())
+            }
+            Ok(_) => Ok(ReplicaRecovered::TooDamaged),
+            Err(error) => {
+                self.means.note::<()>(Err(error));
+                Err(not_ready())
+            }
+        }
+    }
+
+    fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
+        let mut damaged = self.damaged.iter_mut();
+        let damaged = damaged.find(|damaged| damaged.group == group)?;
+        damaged
+            .wound
+            .take()
+            .or_else(|| self.mendings.take_wound(group))
+    }
+
+    fn remains_of_damaged(&self, group: GroupId) -> Option<Remains> {
+        let mut damaged = self.damaged.iter();
+        let damaged = damaged.find(|damaged| damaged.group == group)?;
+        let mended = self.mendings.find(group).map(|mending| &mending.wound);
+        let wound = damaged.wound.as_ref().or(mended);
+        let end = wound.map(|wound| wound.end()).unwrap_or_default();
+        let members = damaged.members.as_ref();
+        let voters = members.iter().flat_map(|members| &members.voters);
+        let outgoing = members.iter().flat_map(|members| &members.outgoing_voters);
+        let known = members.iter().flat_map(|members| members.members());
+        let known = known.map(|member| member.number).chain(damaged.replica);
+        Some(Remains {
+            node: self.means.node,
+            replica: damaged.replica,
+            state: RemainsState::Damaged,
+            last: LogEnd {
+                term: end.term,
+                index: end.index,
+            },
+            committed: wound.map(|wound| wound.committed()).unwrap_or_default(),
+            leader: None,
+            voters: voters.map(|voter| (voter.number, voter.node)).collect(),
+            outgoing: outgoing.map(|voter| (voter.number, voter.node)).collect(),
+            greatest: known.max().unwrap_or_default(),
+            reason: Some(damaged.reason.clone()),
+        })
+    }
+}
+
+const fn not_ready() -> Refusal {
+    Refusal::NotReady {
+        retry_after_ms: NOT_READY_RETRY_MS,
+    }
+}
+
+impl Hosted {
+    /// Does what the operator says, unless the group has a leader.
+    pub(crate) fn recover<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        step: RecoverStep,
+    ) -> ReplicaRecovered {
+        let remains = self.remains(means);
+        let own = self.replica.number();
+        let is_alone = remains.voters == [(own, means.node)] && remains.outgoing.is_empty();
+        let is_done = is_alone && remains.state == RemainsState::Whole;
+        match step {
+            RecoverStep::Look => ReplicaRecovered::Found(remains),
+            // It took over already, and may still be about to lead.
+            RecoverStep::TakeOver { .. } if is_done => ReplicaRecovered::Done,
+            RecoverStep::StandAside { .. } | RecoverStep::TakeOver { .. }
+                if remains.leader.is_some() =>
+            {
+                ReplicaRecovered::Led
+            }
+            RecoverStep::StandAside { kept } => {
+                self.step(means, |core, effects| core.stand_aside(kept, effects));
+                ReplicaRecovered::Done
+            }
+            RecoverStep::TakeOver { .. } if !self.has_vote() => ReplicaRecovered::NoVote,
+            RecoverStep::TakeOver { last, .. } if last != remains.last => {
+                ReplicaRecovered::Changed(remains)
+            }
+            RecoverStep::TakeOver { greatest, .. } => {
+                self.take_over(means, greatest);
+                ReplicaRecovered::Done
+            }
+        }
+    }
+
+    /// Is this replica a voter? A new one may lack anything.
+    pub(crate) fn has_vote(&self) -> bool {
+        let configuration = self.replica.configuration();
+        configuration.is_voter(self.replica.number())
+    }
+
+    /// Continues the group alone, with new replicas in the places of all others. Its sessions end: others may have had
+    /// commands of theirs that were answered.
+    pub(crate) fn take_over<S: Seams>(&mut self, means: &mut Means<S>, greatest: ReplicaNumber) {
+        let number = self.recovery_number() + 1;
+        let written = means.log.recover_group(self.group(), number);
+        means.note(written);
+        self.identity.created.recovery_number = number;
+        means.attachments.on_replica_ended(self.group());
+        let learners = self.successors(means.node, greatest);
+        means.news.tell(News::of_taking_over(self.group()));
+        self.step(means, |core, effects| core.take_over(learners, effects));
+    }
+
+    /// A new replica for each other node that has one.
+    fn successors(&self, own: NodeId, greatest: ReplicaNumber) -> Vec<Member> {
+        let members: Vec<Member> = self.replica.configuration().members().collect();
+        let mut nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes.retain(|node| *node != own);
+        let known = members.iter().map(|member| member.number).max();
+        let free = greatest.max(known.unwrap_or_default()).number();
+        let free = free.saturating_add(1)..;
+        let new = free.zip(nodes).map(|(number, node)| Member {
+            number: ReplicaNumber::new(number),
+            node,
+        });
+        new.collect()
+    }
+
+    fn remains<S: Seams>(&self, means: &Means<S>) -> Remains {
+        let replica = &self.replica;
+        let voters = replica.configuration().voters.iter();
+        let outgoing = replica.configuration().outgoing_voters.iter();
+        // A new replica may lack the entry that names it.
+        let known = replica
+            .configuration()
+            .members()
+            .map(|member| member.number);
+        let last = replica.last_index();
+        Remains {
+            node: means.node,
+            replica: Some(replica.number()),
+            state: match replica.standing() {
+                Standing::Whole => RemainsState::Whole,
+                Standing::Fenced => RemainsState::Forgot,
+                Standing::Split => RemainsState::Split,
+            },
+            last: LogEnd {
+                term: replica.term_at(last).unwrap_or_default(),
+                index: last,
+            },
+            committed: replica.commit_index(),
+            leader: replica.leader(),
+            voters: voters.map(|voter| (voter.number, voter.node)).collect(),
+            outgoing: outgoing.map(|voter| (voter.number, voter.node)).collect(),
+            greatest: known.fold(replica.number(), Ord::max),
+            reason: News::of_standing(self.group(), replica, None).map(|news| news.text),
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! An operator skips a callback that stops the machine on every replica.
+//!
+//! ```text
+//!   leader          stopped at i ── group skip ──> appends the skip
+//!   each replica    stopped at i ── searches the committed log ── finds the skip ──> reads its own checkpoint,
+//!                   and applies the log again without that callback
+//! ```
+//!
+//! A replica that has carried out the callback stops at the skip, and goes the same way. If its checkpoint is too new
+//! for that, it gets the state of the others.
+
+use crate::limits::{APPLY_BYTES_PER_TURN, STREAM_USELESS_NS};
+use crate::shard::checkpoint::{Arrived, NotRead};
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::sequencing::Sequencing;
+use crate::shard::schedule::cold::{ColdDone, LoadFor, Loading};
+use crate::storage::{Lent, Loaded, StorageError, record};
+use margay_machine::{Callback, Host, Input, StopReason};
+use margay_raft::{Configuration, EntryKind};
+use margay_types::{Index, NodeId, Rules};
+use margay_wire::admin::{GroupSkip, Intent, SkipState};
+use margay_wire::refusal::Refusal;
+use std::collections::BTreeSet;
+use zerocopy::IntoBytes;
+
+/// The search for the skip of a callback that has failed.
+#[derive(Debug, Default)]
+pub(crate) struct Skips {
+    /// The callbacks that committed entries skip.
+    pub(crate) found: BTreeSet<Callback>,
+    /// The log was searched up to here.
+    pub(crate) searched: Index,
+    /// Whether entries or the checkpoint are being read.
+    pub(crate) is_reading: bool,
+    /// After a read has failed, no other one begins before this time.
+    pub(crate) again_ns: u64,
+}
+
+impl Hosted {
+    /// An operator wants a callback skipped, or asks which one has failed.
+    pub(crate) fn skip<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        asked: &GroupSkip,
+    ) -> Result<SkipState, Refusal> {
+        let Some(reign) = &self.reign else {
+            return Err(self.not_leader());
+        };
+        let Some(stopped) = self.stopped.as_deref() else {
+            return Ok(SkipState::Runs(self.host.applied_index()));
+        };
+        let Some(failed) = self.host.failed_callback() else {
+            return Ok(SkipState::Stopped(stopped.to_string()));
+        };
+        if self.host.rules() < Rules::EVENTS {
+            return Ok(SkipState::RulesNeeded(Rules::EVENTS));
+        }
+        let callback = (failed.index(), failed.number());
+        let state = SkipState::Panicked {
+            callback,
+            operation: stopped.operation.map(|it| it.number()),
+            message: stopped.message.clone(),
+            unsure: self.nodes_not_stopped_at(failed.index()),
+        };
+        if asked.intent == Intent::Begin
+            && asked.callback == callback
+            && reign.skipped != Some(failed)
+        {
+            self.admit_skip(means)?;
+            self.append(means, EntryKind::Skip, failed.as_bytes())?;
+            self.reign
+                .as_mut()
+                .expect("a replica that appends leads")
+                .skipped = Some(failed);
+        }
+        Ok(state)
+    }
+
+    fn nodes_not_stopped_at(&self, index: Index) -> Vec<NodeId> {
+        let others = self
+            .replica
+            .progress()
+            .filter(|it| it.number != self.replica.number());
+        let unsure = others.filter(|it| {
+            it.applies || it.honoured.is_none() || it.is_fenced || it.match_index < index
+        });
+        unsure.filter_map(|it| self.node_of(it.number)).collect()
+    }
+
+    /// Admits a skip regardless of the backlog, from the log's reserve if needed.
+    fn admit_skip<S: Seams>(&self, means: &mut Means<S>) -> Result<(), Refusal> {
+        let bytes = record::record_bytes(size_of::<Callback>());
+        match means.log.make_room(bytes) || means.log.make_room_for_upkeep(bytes) {
+            true => Ok(()),
+            false => Err(Refusal::NoSpace {
+                retry_after_ms: crate::limits::NO_SPACE_RETRY_MS,
+            }),
+        }
+    }
+
+    /// The first callback that this host has carried out, or has failed at, although a committed entry skips it.
+    fn missed_skip(&self) -> Option<Callback> {
+        let failed = self.stopped.as_ref().and(self.host.failed_callback())?;
+        let mut reached = self.skips.found.range(..=failed);
+        reached.find(|it| !self.host.has_skipped(**it)).copied()
+    }
+
+    /// Has a callback failed, and is there something to do about it?
+    pub(crate) fn awaits_skip(&self) -> bool {
+        if self.stopped.is_none() || self.host.failed_callback().is_none() {
+            return false;
+        }
+        match self.missed_skip() {
+            Some(missed) => self.checkpoints.newest < missed.index(),
+            None => self.skips.searched < self.replica.commit_index(),
+        }
+    }
+
+    /// Searches for the skip of the callback that has failed, and rebuilds the machine when it is found.
+    pub(crate) fn look_after_skips<S: Seams>(&mut self, means: &mut Means<S>) {
+        let (Some(failed), Some(stopped)) = (self.host.failed_callback(), &self.stopped) else {
+            return;
+        };
+        if stopped.reason == StopReason::SkipCameLate {
+            self.skips.found.insert(failed);
+        }
+        self.skips.searched = self.skips.searched.max(stopped.index);
+        if !self.awaits_skip() || self.skips.is_reading || means.now_ns < self.skips.again_ns {
+            return;
+        }
+        if self.missed_skip().is_none() {
+            self.search_skips(means);
+        } else if self.is_writing_checkpoint() {
+            // It may hold what the skipped callback did.
+            self.give_up_checkpoint(means);
+        } else if self.loading == Loading::No {
+            self.begin_rebuilding(means);
+        }
+    }
+
+    fn search_skips<S: Seams>(&mut self, means: &mut Means<S>) {
+        let (group, first, last) = (
+            self.group(),
+            self.skips.searched.next(),
+            self.replica.commit_index(),
+        );
+        match means.log.entries(group, first, last, APPLY_BYTES_PER_TURN) {
+            Lent::Memory(lent) => lent.pieces().for_each(|piece| self.note_skips(piece)),
+            Lent::OnDisk if means.loads.try_begin() => {
+                self.skips.is_reading = true;
+                self.load(means, (first, last), LoadFor::Skips);
+            }
+            Lent::OnDisk | Lent::Absent => {}
+        }
+    }
+
+    /// Entries for the search were read from disk.
+    pub(crate) fn on_skips_loaded<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        result: Result<Loaded, StorageError>,
+    ) {
+        self.skips.is_reading = false;
+        match result {
+            Ok(loaded) => self.note_skips(&loaded.bytes),
+            Err(_) => self.skips.again_ns = means.now_ns + STREAM_USELESS_NS,
+        }
+        self.look_after_skips(means);
+    }
+
+    fn note_skips(&mut self, records: &[u8]) {
+        let commit = self.replica.commit_index();
+        for record in record::lent_records(records).take_while(|it| it.index() <= commit) {
+            let entry = record.entry().expect("the log lends entries");
+            if let Ok(Input::SkipCallback(callback)) =
+                Input::decode(entry.kind.number(), entry.payload)
+            {
+                self.skips.found.insert(callback);
+            }
+            self.skips.searched = self.skips.searched.max(record.index());
+        }
+    }
+
+    fn begin_rebuilding<S: Seams>(&mut self, means: &mut Means<S>) {
+        let (group, replica) = (self.group(), self.replica.number());
+        if self.checkpoints.newest == Index::ZERO {
+            let birth = &self.identity.description;
+            let host = birth.host_of(&means.registry, &self.identity.created).ok();
+            let members = birth.configuration().map(|it| (Index::ZERO, it));
+            self.go_back_to(means, host.zip(members));
+        } else if let Some(chunks) = means.log.read_newest_checkpoint(group) {
+            self.skips.is_reading = true;
+            means.thaw(chunks, move |result| ColdDone::Rebuilt {
+                group,
+                replica,
+                result,
+            });
+        }
+    }
+
+    /// The replica's own checkpoint was read. The state of another replica may have come first.
+    pub(crate) fn on_rebuilt<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        result: Result<Box<Arrived>, NotRead>,
+    ) {
+        self.skips.is_reading = false;
+        if !self.awaits_skip() || self.loading != Loading::No {
+            return;
+        }
+        let arrived = result.ok().filter(|it| it.is_at(self.checkpoints.newest));
+        let base = arrived.and_then(|it| {
+            Some((
+                it.host.restore(&means.registry).ok()?,
+                it.opening.configuration,
+            ))
+        });
+        self.go_back_to(means, base);
+    }
+
+    /// Goes on with a host that has applied less than the one before. Without one, tries again later.
+    fn go_back_to<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        base: Option<(Host, (Index, Configuration))>,
+    ) {
+        let Some((host, configuration)) = base.filter(|(host, _)| host.stopped().is_none()) else {
+            self.skips.again_ns = means.now_ns + STREAM_USELESS_NS;
+            return;
+        };
+        let missed = self.missed_skip();
+        self.reads.end(self.head(), means);
+        self.replace_host(means, host, configuration);
+        if let Some(reign) = &mut self.reign {
+            reign.sequencing = Sequencing::waiting(self.stored_last);
+            reign.housekeeping = self.stored_last;
+            reign.tick = self.stored_last;
+            reign.skip_again = missed;
+        }
+        self.touch(means);
+    }
+}

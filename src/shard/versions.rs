@@ -1,0 +1,350 @@
+//! The versions in force, and how they are raised: first the rules of the cluster, by an entry of group 0; then each
+//! group, by its leader.
+//!
+//! ```text
+//!   operator ─> leader of group 0: does every node know them? ─> Settings entry ─> rules of the cluster
+//!                                                             └> MachinesRaise  ─> versions of machines
+//!                                                                                    │ sent to all shards
+//!   leader of each group: is it behind? ─> Settings entry ─> its rules, its version <┘
+//! ```
+//!
+//! Until versions are raised, no new kind of record is written, so a node can return to the previous binary. The first
+//! new record therefore waits until the manifests are in the newest format: from then on, older binaries refuse the
+//! directory with an error that says why. A follower that receives such a record earlier accepts no entries, as if its
+//! disk were full, and requests the new manifest format.
+
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::links::address::PeerId;
+use crate::shard::links::message::{SiblingMessage, Word};
+use crate::shard::links::question::Question;
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::requester::Requester;
+use crate::shard::shard::Shard;
+use crate::storage::node_manifest;
+use margay_raft::EntryKind;
+use margay_types::{GroupId, NodeId, Rules, ShardId};
+use margay_wire::admin::system::{Directory, MachineVersions, MachinesRaise};
+use margay_wire::admin::{MachineOffer, Raise, Upgrade, UpgradeRequest};
+use margay_wire::refusal::Refusal;
+use std::rc::Rc;
+
+/// The versions that groups should have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Versions {
+    /// The rules of the cluster.
+    pub(crate) rules: Rules,
+    /// Versions of machines, by name. Machines that were not raised since the first rules are absent.
+    pub(crate) machines: Vec<(String, u32)>,
+}
+
+impl Default for Versions {
+    fn default() -> Self {
+        Self {
+            rules: Rules::FIRST,
+            machines: Vec::new(),
+        }
+    }
+}
+
+impl Versions {
+    /// Were these versions in force before `later`? Versions are only raised.
+    pub(crate) fn are_before(&self, later: &Self) -> bool {
+        let is_lower = |(name, version): &(String, u32)| self.of(name) < Some(*version);
+        self.rules < later.rules || later.machines.iter().any(is_lower)
+    }
+
+    /// The version that groups with this machine should have.
+    pub(crate) fn of(&self, machine: &str) -> Option<u32> {
+        let mut machines = self.machines.iter();
+        let known = machines.find(|(name, _)| name == machine);
+        known.map(|(_, version)| *version)
+    }
+}
+
+/// The format of the manifest. Binaries that do not know it refuse the directory, so it says which records may be
+/// written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Format {
+    written: u16,
+    wanted: u16,
+}
+
+impl Default for Format {
+    fn default() -> Self {
+        Self {
+            written: node_manifest::format_of(Rules::FIRST),
+            wanted: 0,
+        }
+    }
+}
+
+impl Format {
+    /// Whether records of these rules may be written now. If not, they wait, and the format that they need is wanted.
+    pub(crate) fn demand(&mut self, rules: Rules) -> bool {
+        let needed = node_manifest::format_of(rules);
+        if self.written < needed {
+            self.wanted = self.wanted.max(needed);
+        }
+        self.written >= needed
+    }
+
+    /// Were these rules ever in force here? Group 0 says which are, but it may be damaged.
+    pub(crate) fn knows(self, rules: Rules) -> bool {
+        self.written >= node_manifest::format_of(rules)
+    }
+
+    /// The format that a record waits for. The shard asks for it once.
+    pub(crate) fn take_wanted(&mut self) -> Option<u16> {
+        let wanted = std::mem::take(&mut self.wanted);
+        (wanted > self.written).then_some(wanted)
+    }
+
+    /// Another shard waits for this format.
+    pub(crate) fn want(&mut self, format: u16) {
+        self.wanted = self.wanted.max(format);
+    }
+
+    /// The manifest is durable in this format. Returns whether it is a newer one.
+    pub(crate) fn on_written(&mut self, format: u16) -> bool {
+        let is_raised = format > self.written;
+        self.written = format;
+        is_raised
+    }
+
+    /// The format of the manifest.
+    pub(crate) fn written(self) -> u16 {
+        self.written
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// The rules in force in the cluster, as far as this shard knows.
+    pub fn rules(&self) -> Rules {
+        self.means.versions.rules
+    }
+
+    /// The newest rules that a peer knows. Called before the peer is up.
+    pub fn on_peer_offer(&mut self, peer: PeerId, newest: Rules) {
+        self.means.peers.on_offer(peer.node, newest);
+    }
+
+    /// Group 0 applied an entry, which may have raised versions.
+    pub(crate) fn learn_versions(&mut self) {
+        let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
+            return;
+        };
+        let rules = system.host.rules();
+        if rules == Rules::FIRST {
+            return;
+        }
+        let machines = self.ask_system(&MachineVersions).unwrap_or_default();
+        let versions = Versions { rules, machines };
+        // A new replica of group 0 begins with the versions of its birth.
+        if *self.means.versions != versions && !versions.are_before(&self.means.versions) {
+            self.tell_siblings(|| Word::Versions(versions.clone()));
+            self.follow_versions(versions);
+        }
+    }
+
+    /// Adopts the versions that groups should have, and schedules upkeep for the groups that are led here.
+    pub(crate) fn follow_versions(&mut self, versions: Versions) {
+        let is_raised = self.means.versions.rules < versions.rules;
+        self.means.versions = Rc::new(versions);
+        if is_raised {
+            self.tell_room(None);
+            self.tell_all_stamps();
+            for hosted in self.groups.values_mut() {
+                hosted.begin_healing(&mut self.means);
+            }
+        }
+        for (group, hosted) in self.groups.iter() {
+            if hosted.reign.is_some() {
+                self.means.upkeep.add(group);
+            }
+        }
+    }
+
+    /// A record waits for the newest manifest format. Shard 0 writes the manifest and tells the other shards.
+    pub(crate) fn raise_format(&mut self) {
+        let Some(wanted) = self.means.format.take_wanted() else {
+            return;
+        };
+        if self.facts.shard != ShardId::FIRST {
+            let word = SiblingMessage(Word::RaiseFormat(wanted));
+            self.means.send_sibling(ShardId::FIRST, word);
+            return;
+        }
+        match self.manifest_files.take() {
+            Some(mut files) => {
+                files.raise_format(wanted);
+                self.write_manifest(files, self.manifest.clone());
+            }
+            // Another change of the manifest is under way. A later turn checks again.
+            None => self.means.format.want(wanted),
+        }
+    }
+
+    /// The manifest is durable: records that waited for its format may be written.
+    pub(crate) fn follow_format(&mut self) {
+        let Some(written) = self.manifest_files.as_ref().map(|files| files.format()) else {
+            return;
+        };
+        if self.means.format.on_written(written) {
+            self.tell_siblings(|| Word::FormatRaised(written));
+            self.go_on_with_founding();
+        }
+    }
+
+    /// An operator asks for the versions, or wants them raised. The number of replicas that are behind comes from all
+    /// shards.
+    pub(crate) fn on_upgrade(
+        &mut self,
+        to: Requester,
+        asked: &UpgradeRequest,
+    ) -> Result<(), Refusal> {
+        let lacking = match &asked.raise {
+            Some(raise) => self.raise(raise)?,
+            None => Vec::new(),
+        };
+        if lacking.is_empty() {
+            return self.survey(to, Question::Behind);
+        }
+        self.tell_versions(to, 0, lacking)
+    }
+
+    /// The number of replicas on this shard whose versions are behind.
+    pub(crate) fn count_behind(&self) -> u32 {
+        let behind = self.groups.values();
+        let behind = behind.filter(|hosted| hosted.is_behind(&self.means.versions));
+        u32::try_from(behind.count()).unwrap_or(u32::MAX)
+    }
+
+    /// Answers with the versions of this node.
+    pub(crate) fn tell_versions(
+        &mut self,
+        to: Requester,
+        groups_behind: u32,
+        lacking: Vec<NodeId>,
+    ) -> Result<(), Refusal> {
+        let (Some(node), binary) = (
+            self.membership().map(|(_, node)| node),
+            self.facts.version.clone(),
+        ) else {
+            return Err(Refusal::NotFormed);
+        };
+        let machines = self.registry.names().filter_map(|name| {
+            let (oldest, newest) = self.registry.versions(name).ok()?;
+            Some(MachineOffer {
+                name: name.to_owned(),
+                oldest,
+                newest,
+                in_force: self.means.versions.of(name),
+            })
+        });
+        let machines = machines.collect();
+        let answer = Upgrade {
+            node,
+            binary,
+            rules_newest: Rules::NEWEST,
+            rules_in_force: self.rules(),
+            machines,
+            groups_behind,
+            lacking,
+        };
+        self.send_answer::<UpgradeRequest>(to, &answer)
+    }
+
+    /// Raises versions, one step per request. Returns the nodes that prevent it, because they do not know the rules or
+    /// are not connected.
+    fn raise(&mut self, raise: &Raise) -> Result<Vec<NodeId>, Refusal> {
+        self.demand_system_leader()?;
+        let nodes = self.ask_system(&Directory)?.nodes;
+        let own = self.means.node;
+        let lacking = nodes.iter().map(|node| node.node).filter(|node| {
+            *node != own
+                && !raise.without.contains(node)
+                && self.means.peers.offer_of(*node) < Some(raise.rules)
+        });
+        let lacking: Vec<NodeId> = lacking.collect();
+        if !lacking.is_empty() || raise.rules > Rules::NEWEST {
+            return Ok(lacking);
+        }
+        let has = |(name, version): &(String, u32)| {
+            let versions = self.registry.versions(name);
+            versions.is_ok_and(|(_, newest)| *version <= newest)
+        };
+        if !raise.machines.iter().all(has) {
+            return Err(Refusal::BadRequest);
+        }
+        let (hosted, means) = self.enter_system()?;
+        // The version of group 0's machine follows the rules.
+        let version = u32::from(raise.rules.number());
+        if let Some(settings) = hosted.host.raised_settings(raise.rules, version) {
+            if means.format.demand(raise.rules) {
+                let is_under_way = hosted.reign.as_ref();
+                let applied = hosted.host.applied_index();
+                if is_under_way.is_some_and(|reign| reign.housekeeping <= applied) {
+                    hosted.append_housekeeping(means, EntryKind::Settings, &settings);
+                }
+            }
+            return Ok(Vec::new());
+        }
+        let is_known = |(name, version): &(String, u32)| means.versions.of(name) >= Some(*version);
+        if !raise.machines.iter().all(is_known) {
+            let machines = raise.machines.clone();
+            self.propose_to_system(None, &MachinesRaise { machines })?;
+        }
+        Ok(Vec::new())
+    }
+}
+
+impl Hosted {
+    /// Does this replica have older versions than its group should have, or could a restart lose them? A stopped
+    /// replica is never behind, because it could not catch up by itself.
+    pub(crate) fn is_behind(&self, versions: &Versions) -> bool {
+        if self.stopped.is_some() || self.group() == GroupId::SYSTEM {
+            return false;
+        }
+        let (machine, version) = self.host.machine();
+        let wanted = versions.of(machine);
+        self.replays_without_versions()
+            || wanted.is_some_and(|wanted| self.host.rules() < versions.rules || version < wanted)
+    }
+
+    /// Appends the entry that raises the versions of the group, if it is behind.
+    pub(crate) fn raise_versions<S: Seams>(&mut self, means: &mut Means<S>) {
+        let versions = Rc::clone(&means.versions);
+        if self.reign.is_none() || !self.is_behind(&versions) || !self.may_keep_house() {
+            return;
+        }
+        if !means.format.demand(versions.rules) {
+            return;
+        }
+        let wanted = versions.of(self.host.machine().0);
+        let settings = wanted.and_then(|it| self.host.raised_settings(versions.rules, it));
+        if let Some(settings) = settings {
+            self.append_housekeeping(means, EntryKind::Settings, &settings);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Until the rules are raised, the binary before must be able to open the directory.
+    #[test]
+    fn a_record_wants_no_newer_format_than_its_rules_need() {
+        let mut format = Format::default();
+        assert!(!format.on_written(1));
+        assert!(format.demand(Rules::FIRST));
+        assert_eq!(format.take_wanted(), None);
+        assert!(!format.demand(Rules::SLOTS));
+        assert_eq!(format.take_wanted(), Some(2));
+        assert!(format.on_written(2));
+        assert!(format.demand(Rules::SLOTS));
+        assert!(!format.demand(Rules::HEALING));
+        assert_eq!(format.take_wanted(), Some(3));
+    }
+}

@@ -1,10 +1,11 @@
 //! What all groups of a shard share: the log, the outputs, the clock and reusable buffers.
 
-use crate::limits::{DROPPED_AT_ONCE_BYTES_MAX, SHARD_APPLY_BYTES_PER_TURN};
-use crate::shard::catch_up::{FeedId, FeedPace};
-use crate::shard::checkpoint::Encoders;
+use crate::shard::catch_up::FeedPace;
+use crate::shard::checkpoint::Workers;
 use crate::shard::facts::NodeFacts;
 use crate::shard::group::agenda::Agenda;
+use crate::shard::group::budget::Budget;
+use crate::shard::group::reads::Deferred;
 use crate::shard::health::Newsroom;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::clock::Clock;
@@ -17,41 +18,17 @@ use crate::shard::requests::attachments::{Attachment, Attachments, NotAttached};
 use crate::shard::requests::requester::Requester;
 use crate::shard::requests::responses::Responses;
 use crate::shard::schedule::alarms::Alarms;
-use crate::shard::schedule::cold::{ColdDone, ColdInbox, Loads};
+use crate::shard::schedule::cold::{ColdInbox, Loads};
 use crate::shard::schedule::log_clock::Observed;
 use crate::shard::upkeep::Upkeep;
 use crate::shard::versions::{Format, Versions};
-use crate::storage::record::{RecordKind, RecordView};
-use crate::storage::{Disk, Log, Room, StorageError};
-use margay_machine::{Answers, Host, LimitsLayout, Registry, Settings};
-use margay_raft::{Effect, EntryKind};
+use crate::storage::{Log, StorageError};
+use margay_machine::{Answers, Registry};
+use margay_raft::Effect;
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
 use std::rc::Rc;
-use std::time::Duration;
-
-impl<S: Seams> Means<S> {
-    /// A feed has to wait for its turn.
-    pub(crate) fn wait_to_feed(&mut self, feed: FeedId) {
-        let pause = self.feed_pace.wait(self.now_ns, feed);
-        self.begin_feed_pause(pause);
-    }
-
-    pub(crate) fn begin_feed_pause(&mut self, pause: Option<Duration>) {
-        let Some(pause) = pause else { return };
-        let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
-        self.log.disk().spawn(Box::pin(async move {
-            if disk.pause(pause).await.is_ok() {
-                inbox.push(ColdDone::FeedsDue);
-            }
-        }));
-    }
-}
-
-/// The machines of a shard may apply for this long in a turn. Heartbeats are sent every 60 ms and must be on time.
-/// Test: `a_turn_ends_in_time_however_long_commands_take`.
-const APPLY_NS_PER_TURN: u64 = 2_000_000;
 
 /// Shared by all groups of a shard, and lent to one group at a time.
 pub(crate) struct Means<S: Seams> {
@@ -83,10 +60,8 @@ pub(crate) struct Means<S: Seams> {
     pub(crate) cold: ColdInbox<S::Disk>,
     /// Reads of log entries that are under way.
     pub(crate) loads: Loads,
-    /// Encoders of large states that are running.
-    pub(crate) encoders: Encoders,
-    /// Threads that read states which arrived.
-    pub(crate) readers: Encoders,
+    /// The threads that encode and decode large states.
+    pub(crate) workers: Workers,
     /// The versions that groups should have.
     pub(crate) versions: Rc<Versions>,
     /// The log format that may be written.
@@ -101,18 +76,10 @@ pub(crate) struct Means<S: Seams> {
     pub(crate) answers: Option<Box<Answers>>,
     /// Groups that have work at the end of the turn.
     pub(crate) agenda: Agenda,
-    /// The time that machines may still apply in this turn, in nanoseconds.
-    pub(crate) apply_ns_left: u64,
-    /// How long the thread has waited for a processor in total, and when that was measured, both in nanoseconds.
-    pub(crate) waited: (u64, u64),
-    /// Bytes of entries that machines may still apply in this turn.
-    pub(crate) apply_bytes_left: usize,
-    /// Requests for the map that can be answered now.
-    pub(crate) maps_due: Vec<Requester>,
-    /// Is there a query that could be answered, but whose connection has no room for the answer?
-    pub(crate) waits_for_clients: bool,
-    /// Groups with such queries. They try again at the next tick.
-    pub(crate) unread: Vec<GroupId>,
+    /// What machines may still apply in this turn.
+    pub(crate) budget: Budget,
+    /// Queries whose answers leave later.
+    pub(crate) deferred: Deferred,
     /// Messages for the log file of the process.
     pub(crate) news: Newsroom,
     /// The first failure of the log in this turn. It ends the shard.
@@ -126,7 +93,7 @@ impl<S: Seams> Means<S> {
         (node, log): (NodeId, Log<S::Disk>),
         outbox: S::Outbox,
         clock: S::Clock,
-        registry: &Registry,
+        registry: Registry,
     ) -> Self {
         let now_ns = clock.now_ns();
         Self {
@@ -144,22 +111,17 @@ impl<S: Seams> Means<S> {
             responses: Responses::default(),
             cold: ColdInbox::default(),
             loads: Loads::default(),
-            encoders: Encoders::default(),
-            readers: Encoders::default(),
-            registry: registry.clone(),
+            workers: Workers::default(),
+            registry,
             versions: Rc::default(),
             format: Format::default(),
             feed_pace: FeedPace::default(),
             effects: Vec::new(),
             answers: None,
-            maps_due: Vec::new(),
-            waits_for_clients: false,
-            unread: Vec::new(),
+            deferred: Deferred::default(),
             news: Newsroom::default(),
             agenda: Agenda::default(),
-            apply_ns_left: 0,
-            waited: (0, 0),
-            apply_bytes_left: SHARD_APPLY_BYTES_PER_TURN,
+            budget: Budget::default(),
             failure: None,
         }
     }
@@ -214,21 +176,6 @@ impl<S: Seams> Means<S> {
         }
     }
 
-    /// Drops a state. What was frozen shares it, so a large one can be dropped on another thread.
-    pub(crate) fn drop_apart(&mut self, host: Host, bytes: u64) {
-        if bytes < DROPPED_AT_ONCE_BYTES_MAX {
-            return;
-        }
-        if let Ok(frozen) = host.freeze() {
-            drop(host);
-            let disk = self.log.disk().clone();
-            self.log.disk().spawn(Box::pin(async move {
-                // Without a thread it is dropped here.
-                let _ = disk.aside(Box::new(move || drop(frozen))).await;
-            }));
-        }
-    }
-
     /// Writes down what a replica remembers of the other members. This must not cost the room that others need, and
     /// earlier binaries must not find it. Returns whether it was possible.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
@@ -240,50 +187,8 @@ impl<S: Seams> Means<S> {
         can
     }
 
-    /// Makes room for entries from a leader. Returns whether they may be accepted. At the hard mark, the rest of the
-    /// log is reserved for the writes that free room. Those of group 0 may do that: they delete keyspaces.
-    pub(crate) fn make_room_for_append(
-        &mut self,
-        group: GroupId,
-        records: &[RecordView<'_>],
-    ) -> bool {
-        let bytes = records.iter().map(|record| record.bytes().len()).sum();
-        let log = &mut self.log;
-        let has_room = records.is_empty()
-            || (log.room() < Room::Hard && log.make_room(bytes))
-            || (group == GroupId::SYSTEM && log.make_room_for_upkeep(bytes));
-        has_room && self.knows_format_of(records)
-    }
-
-    /// Resets the limits in bytes and time that machines may apply.
-    pub(crate) fn begin_applying(&mut self) {
-        self.apply_bytes_left = SHARD_APPLY_BYTES_PER_TURN;
-        self.apply_ns_left = APPLY_NS_PER_TURN;
-    }
-
-    /// How long the thread has waited for a processor since the last call, in nanoseconds.
-    pub(crate) fn take_waited_ns(&mut self) -> u64 {
-        let (before_ns, _) = self.waited;
-        let waited_ns = self.clock.waited_ns();
-        // The thread often loses its processor in that very call. The next entry must not be charged for it.
-        self.waited = (waited_ns, self.clock.now_ns());
-        waited_ns.saturating_sub(before_ns)
-    }
-
     /// Hands the collected messages for peers to the outbox.
     pub(crate) fn flush_peers(&mut self) {
         self.peers.flush(&mut self.outbox);
-    }
-
-    /// Does the log format allow these entries of a leader?
-    pub(crate) fn knows_format_of(&mut self, records: &[RecordView<'_>]) -> bool {
-        // Entries of the first rules have only limits.
-        let settings = records.iter().filter_map(|record| {
-            let is_settings = record.kind() == RecordKind::Entry(EntryKind::Settings);
-            let payload = record.entry().filter(|_| is_settings)?.payload;
-            (payload.len() != size_of::<LimitsLayout>()).then_some(payload)
-        });
-        let rules = settings.map(|it| Settings::decode(it).map_or(Rules::NEWEST, |it| it.rules));
-        rules.max().is_none_or(|rules| self.format.demand(rules))
     }
 }

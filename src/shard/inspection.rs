@@ -1,5 +1,6 @@
 //! Read-only views for simulators and assertions: replicas and machines as they are between two turns.
 
+use crate::shard::group::leader::Reign;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::storage::{Lent, Room, Slice};
@@ -35,24 +36,21 @@ impl<S: Seams> Shard<S> {
         self.groups.values().map(|hosted| ReplicaView {
             group: hosted.group(),
             replica: &hosted.replica,
-            host: &hosted.host,
-            stopped: hosted.stopped.as_deref(),
-            waiters_count: hosted
-                .reign
-                .as_ref()
-                .map_or(0, |reign| reign.waiters.count()),
+            host: &hosted.machine.host,
+            stopped: hosted.machine.stopped.as_deref(),
+            waiters_count: hosted.leader_state().map_or(0, Reign::waiters_count),
             refills: self.means.log.stream_epoch(hosted.group()),
         })
     }
 
     /// Groups whose replicas here are damaged, and take no part.
     pub fn damaged_groups(&self) -> impl Iterator<Item = GroupId> {
-        self.damaged.iter().map(|damaged| damaged.group)
+        self.repairs.damaged().iter().map(|damaged| damaged.group)
     }
 
     /// May this shard repair its replicas? Not before all nodes know how.
     pub fn repairs(&self) -> bool {
-        self.means.format.knows(Rules::HEALING) && self.means.versions.rules >= Rules::HEALING
+        self.means.format.knows(Rules::HEALING) && self.means.versions.rules() >= Rules::HEALING
     }
 
     /// The records of these entries that are in memory, starting with the first.

@@ -25,8 +25,8 @@ impl<S: Seams> Shard<S> {
         let (sends, applies) = self.means.agenda.counts();
         let flagged = |is: fn(&Hosted) -> bool| hosted().filter(|hosted| is(hosted)).count();
         assert!(
-            sends == flagged(|hosted| hosted.on_agenda.sends())
-                && applies == flagged(|hosted| hosted.on_agenda.applies()),
+            sends == flagged(|hosted| hosted.on_agenda().sends())
+                && applies == flagged(|hosted| hosted.on_agenda().applies()),
             "{sends} groups are to send and {applies} to apply, and others believe they are"
         );
         for hosted in hosted() {
@@ -38,7 +38,7 @@ impl<S: Seams> Shard<S> {
     /// Every attached session is open: a session that ends leaves no attachment.
     fn check_attachments(&self) {
         for (group, session) in self.means.attachments.sessions() {
-            let host = self.groups.get(&group).map(|hosted| &hosted.host);
+            let host = self.groups.get(&group).map(|hosted| &hosted.machine.host);
             assert!(
                 host.is_some_and(|host| host.stopped().is_some() || host.session(session).is_some()),
                 "session {session} of group {group} is attached, and not open"

@@ -49,7 +49,7 @@ impl Stay {
 
     /// Leadership is being handed over. The transfer may fail, or leadership may return soon, so the next wait is twice
     /// as long.
-    pub(crate) fn give(&mut self, tick: u64) {
+    fn give(&mut self, tick: u64) {
         self.since_tick = tick;
         self.given_tick = Some(tick);
         self.doublings = (self.doublings + 1).min(HOMING_DOUBLINGS_MAX);
@@ -87,9 +87,9 @@ impl Hosted {
 
     /// Hands leadership to the group's home, if this replica has led long enough and the home is fit. Returns whether a
     /// transfer has begun.
-    pub(crate) fn go_home<S: Seams>(&mut self, means: &mut Means<S>) -> bool {
+    fn go_home<S: Seams>(&mut self, means: &mut Means<S>) -> bool {
         let tick = means.alarms.tick();
-        let is_due = self.reign.is_some() && self.stay.is_over(tick, means.homing_ticks);
+        let is_due = self.is_leading() && self.stay.is_over(tick, means.homing_ticks);
         let Some(home) = self.home().filter(|home| *home != self.replica.number()) else {
             return false;
         };
@@ -100,6 +100,7 @@ impl Hosted {
         let member = self.replica.progress().find(|member| member.number == home);
         let Some(member) = member else { return false };
         let is_full = self
+            .routing()
             .node_of(home)
             .is_some_and(|node| means.peers.has_room(node, self.group()) == Some(false));
         if member.silent.number() >= HOMING_SILENCE_TICKS
@@ -119,14 +120,20 @@ impl Hosted {
         let begun = self.ask_core(means, |core, effects| core.transfer(home, effects));
         begun.is_ok()
     }
+}
 
-    /// Is there no other change of leader or members under way in this group?
-    pub(crate) fn is_settled(&self) -> bool {
-        self.has_applied_own_term()
-            && self.stopped.is_none()
-            && !self.replica.is_transferring()
-            && !self.replica.configuration().is_joint()
-            && self.replica.configuration_index() <= self.replica.commit_index()
+/// Goes round the groups of a shard, and looks for one that is led here and should not be.
+#[derive(Debug)]
+pub(crate) struct Balancer {
+    /// The last group that was considered.
+    last: GroupId,
+}
+
+impl Default for Balancer {
+    fn default() -> Self {
+        Self {
+            last: GroupId::SYSTEM,
+        }
     }
 }
 
@@ -136,15 +143,15 @@ impl<S: Seams> Shard<S> {
         if !self.means.alarms.tick().is_multiple_of(HOMING_PAUSE_TICKS) {
             return;
         }
-        let behind = self.groups.from(self.looked_at).map(|(group, _)| group);
-        let behind = behind.filter(|group| *group != self.looked_at);
+        let behind = self.groups.from(self.balancer.last).map(|(group, _)| group);
+        let behind = behind.filter(|group| *group != self.balancer.last);
         let before = self
             .groups
             .keys()
-            .take_while(|group| *group <= self.looked_at);
+            .take_while(|group| *group <= self.balancer.last);
         let next: Vec<GroupId> = behind.chain(before).take(HOMING_LOOKS).collect();
         for group in next {
-            self.looked_at = group;
+            self.balancer.last = group;
             if let Some(hosted) = self.groups.get_mut(&group)
                 && hosted.go_home(&mut self.means)
             {

@@ -28,6 +28,7 @@
 
 mod catch_up;
 mod checkpoint;
+mod cluster_map;
 mod context;
 mod disk;
 mod divergence;
@@ -37,6 +38,7 @@ mod health;
 mod input;
 mod inspection;
 mod invariants;
+mod keyspaces;
 mod leader_balance;
 mod links;
 mod membership;
@@ -52,6 +54,7 @@ mod schedule;
 )]
 mod shard;
 mod space;
+mod system_group;
 mod upkeep;
 mod versions;
 

@@ -21,9 +21,15 @@ use margay_wire::peer::{RestSays, RestWord, rest};
 /// Whether a replica rests, and since when it has been idle.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Rest {
-    pub(crate) is_resting: bool,
+    is_resting: bool,
     /// The last entry, and the tick in which it was first seen as the last.
-    pub(crate) calm: (Index, u64),
+    calm: (Index, u64),
+}
+
+impl Rest {
+    pub(crate) fn is_resting(&self) -> bool {
+        self.is_resting
+    }
 }
 
 impl Hosted {
@@ -34,11 +40,11 @@ impl Hosted {
             self.rest.calm = (last, tick);
         }
         let is_long_calm = tick - self.rest.calm.1 >= REST_AFTER_TICKS;
-        if !is_long_calm || means.versions.rules == Rules::FIRST || !self.replica.may_rest() {
+        if !is_long_calm || means.versions.rules() == Rules::FIRST || !self.replica.may_rest() {
             return false;
         }
         let nodes: Vec<NodeId> = self.relied_on().map(|(_, node)| node).collect();
-        let is_due = self.is_settled() && !self.is_busy();
+        let is_due = self.is_settled() && !self.is_busy(means);
         let group = self.group();
         if !is_due || !means.peers.rely_on(&nodes, group, tick) {
             return false;
@@ -49,13 +55,13 @@ impl Hosted {
     }
 
     /// Does the shard have work for this group that no message triggers?
-    fn is_busy(&self) -> bool {
-        self.wants_a_look() || self.on_agenda.sends() || self.on_agenda.applies()
+    fn is_busy<S: Seams>(&self, means: &Means<S>) -> bool {
+        self.needs_upkeep(means) || self.on_agenda().sends() || self.on_agenda().applies()
     }
 
     /// The members whose beats replace their messages. A leader relies on all other members, and a follower on its
     /// leader.
-    pub(crate) fn relied_on(&self) -> impl Iterator<Item = (ReplicaNumber, NodeId)> {
+    fn relied_on(&self) -> impl Iterator<Item = (ReplicaNumber, NodeId)> {
         let (own, leader) = (self.replica.number(), self.replica.leader());
         let members = self.replica.configuration().members();
         let others = members.filter(move |member| {
@@ -67,7 +73,7 @@ impl Hosted {
     fn tell_rest<S: Seams>(&self, means: &mut Means<S>, says: RestSays) {
         for (to, node) in self.relied_on() {
             let word = RestWord {
-                envelope: self.envelope(to),
+                envelope: self.routing().envelope(to),
                 term: self.replica.term(),
                 last: self.replica.last_index(),
                 says,
@@ -82,7 +88,8 @@ impl Hosted {
         let (tick, group) = (means.alarms.tick(), self.group());
         let heard = self.relied_on();
         let heard = heard.filter_map(|(_, node)| means.peers.beat_of(node, group));
-        self.counted_tick = heard.min().unwrap_or(tick).max(self.counted_tick);
+        let heard_tick = heard.min().unwrap_or(tick);
+        self.count_ticks_from(heard_tick);
         self.rest = Rest {
             is_resting: false,
             calm: (self.replica.last_index(), tick),
@@ -94,12 +101,7 @@ impl Hosted {
     }
 
     /// Another member sent a message about resting.
-    pub(crate) fn on_rest_word<S: Seams>(
-        &mut self,
-        means: &mut Means<S>,
-        word: RestWord,
-        node: NodeId,
-    ) {
+    fn on_rest_word<S: Seams>(&mut self, means: &mut Means<S>, word: RestWord, node: NodeId) {
         let (tick, group) = (means.alarms.tick(), self.group());
         if word.says == RestSays::Wake {
             return self.catch_up(means);
@@ -110,9 +112,9 @@ impl Hosted {
         self.catch_up(means);
         let from = word.envelope.from;
         let is_same_here = self.replica.may_rest_under(from, word.term, word.last);
-        if is_same_here && !self.is_busy() && means.peers.rely_on(&[node], group, tick) {
+        if is_same_here && !self.is_busy(means) && means.peers.rely_on(&[node], group, tick) {
             self.rest.is_resting = true;
-            self.alarm_tick = u64::MAX;
+            self.clear_alarm();
         } else {
             self.tell_rest(means, RestSays::Wake);
         }
@@ -122,11 +124,11 @@ impl Hosted {
 impl<S: Seams> Shard<S> {
     /// Sends a beat to all peers, and wakes the groups that rely on a peer that has gone silent.
     pub(crate) fn beat(&mut self) {
-        if !self.means.alarms.is_beat() || self.means.versions.rules == Rules::FIRST {
+        if !self.means.alarms.is_beat() || self.means.versions.rules() == Rules::FIRST {
             return;
         }
         let means = &mut self.means;
-        means.peers.beat(self.has_room, &mut means.outbox);
+        means.peers.beat(self.space.has_room(), &mut means.outbox);
         let tick = means.alarms.tick();
         for peer in means
             .peers

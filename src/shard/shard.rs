@@ -13,29 +13,25 @@
 use crate::limits::{GROUPS_AT_ONCE, STOP_TICKS};
 use crate::shard::context::Means;
 use crate::shard::disk::boot::RecoveredShard;
-use crate::shard::disk::recovery::DamagedGroup;
 use crate::shard::facts::NodeFacts;
 use crate::shard::group::Hosted;
-use crate::shard::health::{DiskWatch, Laggards, News, RoomLeft, Surveys};
+use crate::shard::health::{Health, News};
 use crate::shard::input::hops::Siblings;
+use crate::shard::leader_balance::Balancer;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::{Births, Held, Origins};
-use crate::shard::repair::{Checks, Mendings};
+use crate::shard::membership::Membership;
+use crate::shard::repair::Repairs;
 use crate::shard::requests::askers::Operators;
 use crate::shard::schedule::cold::ColdDone;
-use crate::storage::manifest::ManifestFiles;
-use crate::storage::node_manifest::NodeManifest;
+use crate::shard::space::Space;
 use crate::storage::{GroupTable, StorageError, WriteToken};
 use margay_machine::Registry;
 use margay_raft::Options;
-use margay_types::{GroupId, Index, ReplicaNumber};
-use margay_wire::admin::system::Placed;
-use margay_wire::genesis::Genesis;
+use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::refusal::Refusal;
 use std::io;
-use std::rc::Rc;
 use std::sync::Arc;
 
 /// Why a shard cannot continue. The process ends.
@@ -56,51 +52,29 @@ pub enum ShardError {
 }
 
 /// All replicas of one core.
+//
+// A field whose type belongs to a subject is that subject's state, and only it can look inside.
 pub struct Shard<S: Seams> {
     pub(crate) facts: NodeFacts,
     /// Timeouts and windows, shared by all replicas.
     pub(crate) raft_options: Arc<Options>,
-    pub(crate) registry: Registry,
-    pub(crate) manifest: NodeManifest,
-    pub(crate) manifest_files: Option<ManifestFiles<S::Disk>>,
     /// Boxed, so that a lookup among thousands of groups touches few cache lines.
     pub(crate) groups: GroupTable<Box<Hosted>>,
-    /// Replicas that must be repaired first. They take part in nothing.
-    pub(crate) damaged: Vec<DamagedGroup>,
-    pub(crate) mendings: Mendings,
-    pub(crate) checks: Checks,
     pub(crate) means: Means<S>,
+    pub(crate) membership: Membership<S::Disk>,
+    pub(crate) repairs: Repairs,
+    pub(crate) health: Health,
+    pub(crate) balancer: Balancer,
+    pub(crate) space: Space,
     pub(crate) operators: Operators,
-    pub(crate) births: Births,
-    pub(crate) origins: Origins,
     pub(crate) siblings: Siblings,
-    pub(crate) surveys: Surveys,
-    /// The genesis of the cluster that is being formed.
-    pub(crate) founding: Option<Genesis>,
-    /// The attempt to form a cluster that this blank node is reserved for.
-    pub(crate) claimed: Option<Held>,
-    pub(crate) started_ns: u64,
     pub(crate) turns: u64,
     pub(crate) requests: u64,
-    /// The last group that was considered for a move of its leadership to its home.
-    pub(crate) looked_at: GroupId,
-    /// Measures how long the disk has completed no write.
-    pub(crate) disk_watch: DiskWatch,
-    pub(crate) room_left: RoomLeft,
-    pub(crate) laggards: Laggards,
-    /// The groups of this node according to group 0, with the index of that state.
-    pub(crate) created_here: (Index, Rc<[(GroupId, Index)]>),
-    /// The nodes with another data directory than at first, from group 0 and from peers that know more of it.
-    pub(crate) places: Vec<Placed>,
-    /// Places that the manifest does not have yet, encoded.
-    pub(crate) places_to_keep: Option<Vec<u8>>,
     /// Ticks of this turn that the groups have not received yet.
     pub(crate) ticks_to_tell: u64,
     /// Group 0 has applied entries in this turn and may have created groups.
     is_system_served: bool,
-    /// Did the log accept commands at the last check?
-    pub(crate) has_room: bool,
-    pub(crate) stop_by_ticks: Option<u64>,
+    stop_by_ticks: Option<u64>,
     failed: Option<ShardError>,
 }
 
@@ -119,57 +93,32 @@ impl<S: Seams> Shard<S> {
             (recovered.manifest.node, recovered.log),
             outbox,
             clock,
-            &registry,
+            registry,
         );
-        let started_ns = means.now_ns;
-        let mut damaged = recovered.found.damaged;
-        let created_up_to = recovered.manifest.created_up_to;
         let mut shard = Self {
             raft_options: Arc::new(facts.raft),
             facts,
-            registry,
-            manifest: recovered.manifest,
-            manifest_files: recovered.manifest_files,
             groups: GroupTable::default(),
-            mendings: Mendings::of(&mut damaged),
-            checks: Checks::default(),
-            damaged,
+            membership: Membership::new(recovered.manifest, recovered.manifest_files),
+            repairs: Repairs::new(recovered.found.damaged),
+            health: Health::new(means.now_ns),
             means,
+            balancer: Balancer::default(),
+            space: Space::default(),
             operators: Operators::default(),
-            births: Births::after(created_up_to),
-            origins: Origins::default(),
             siblings: Siblings::default(),
-            surveys: Surveys::default(),
-            founding: None,
-            claimed: None,
-            started_ns,
             turns: 0,
             requests: 0,
-            looked_at: GroupId::SYSTEM,
-            disk_watch: DiskWatch::default(),
-            room_left: RoomLeft::default(),
-            laggards: Laggards::default(),
-            created_here: Default::default(),
-            places: Vec::new(),
-            places_to_keep: None,
             ticks_to_tell: 0,
             // The first turn learns the versions and continues births. The log writes nothing before that.
             is_system_served: true,
-            has_room: true,
             stop_by_ticks: None,
             failed: None,
         };
-        for damaged in &shard.damaged {
+        for damaged in shard.repairs.damaged() {
             shard.means.news.tell(News::of_damaged(damaged));
         }
-        for group in recovered.found.whole {
-            shard.add_recovered(group);
-        }
-        let has_system =
-            shard.groups.contains_key(&GroupId::SYSTEM) || shard.is_damaged(GroupId::SYSTEM);
-        if shard.manifest_files.is_some() && shard.membership().is_some() && !has_system {
-            shard.means.news.tell(News::of_lost_system());
-        }
+        shard.restart_replicas(recovered.found.whole);
         shard.tell_siblings(|| Word::Ready);
         shard.follow_format();
         shard.adopt_founding();
@@ -184,19 +133,14 @@ impl<S: Seams> Shard<S> {
         &mut self,
         group: GroupId,
     ) -> Result<(&mut Hosted, &mut Means<S>), Refusal> {
-        if self.manifest.cluster.is_zero() {
+        if self.membership.cluster().is_zero() {
             return Err(Refusal::NotFormed);
         }
         let hosted = self.groups.get_mut(&group);
         let hosted = hosted.filter(|hosted| !hosted.kin.is_aside());
-        let hosted = hosted.ok_or_else(|| self.origins.refusal_of(group))?;
+        let hosted = hosted.ok_or_else(|| self.membership.refusal_of(group))?;
         hosted.catch_up(&mut self.means);
         Ok((&mut **hosted, &mut self.means))
-    }
-
-    /// Like [`Shard::enter`], for group 0.
-    pub(crate) fn enter_system(&mut self) -> Result<(&mut Hosted, &mut Means<S>), Refusal> {
-        self.enter(GroupId::SYSTEM)
     }
 
     /// Begins a turn. All its events have the same time.
@@ -204,14 +148,14 @@ impl<S: Seams> Shard<S> {
         self.turns += 1;
         self.means.now_ns = self.means.clock.now_ns().max(self.means.now_ns);
         self.means.observed.observe(self.means.now_ns);
-        self.means.begin_applying();
-        while self.means.apply_bytes_left > 0
+        self.means.budget.renew();
+        while !self.means.budget.is_spent()
             && let Some(done) = self.means.cold.take()
         {
             self.on_cold_done(done);
         }
         // Entries from disk have a limit of their own. Otherwise they would starve the entries in memory.
-        self.means.begin_applying();
+        self.means.budget.renew();
     }
 
     fn on_cold_done(&mut self, done: ColdDone<S::Disk>) {
@@ -222,7 +166,7 @@ impl<S: Seams> Shard<S> {
                 purpose,
                 result,
             } => {
-                self.give_load_place();
+                self.give_load_places();
                 if let Err(error) = &result {
                     self.on_unread(error);
                 }
@@ -266,11 +210,18 @@ impl<S: Seams> Shard<S> {
                 files,
                 manifest,
                 result,
-            } => {
-                self.manifest_files = Some(files);
-                self.on_manifest_written(manifest, result);
+            } => self.on_manifest_written(files, manifest, result),
+        }
+    }
+
+    /// A read of entries ended: the machines that wait for a place get their turn, and then the followers.
+    fn give_load_places(&mut self) {
+        for group in self.means.loads.end() {
+            if let Some(hosted) = self.groups.get_mut(&group) {
+                hosted.on_load_place(&mut self.means);
             }
         }
+        self.give_places_to_followers();
     }
 
     /// Hands a result to the replica that asked for it, unless that was replaced or deleted meanwhile.
@@ -302,10 +253,8 @@ impl<S: Seams> Shard<S> {
             }
         }
         let (log_durable, now_ns) = (self.means.log.durable(), self.means.now_ns);
-        self.means.feed_pace.speed.on_durable(log_durable, now_ns);
-        self.births.on_durable(log_durable);
-        self.origins.on_durable(log_durable);
-        self.record_births();
+        self.means.feed_pace.on_write_completed(log_durable, now_ns);
+        self.on_records_durable(log_durable);
         self.take_up_mended();
         self.bear_invited();
     }
@@ -327,9 +276,7 @@ impl<S: Seams> Shard<S> {
         self.apply_groups();
         if std::mem::take(&mut self.is_system_served) {
             self.learn_versions();
-            self.learn_census();
-            self.learn_places();
-            self.carry_out_creations();
+            self.follow_system();
         }
         self.answer_maps();
         self.raise_format();
@@ -350,7 +297,7 @@ impl<S: Seams> Shard<S> {
             self.flush_groups();
         }
         if to_apply >= GROUPS_AT_ONCE
-            && self.means.apply_bytes_left > 0
+            && !self.means.budget.is_spent()
             && self.means.failure.is_none()
         {
             self.apply_groups();
@@ -363,7 +310,7 @@ impl<S: Seams> Shard<S> {
         let to_apply = self.means.agenda.take_to_apply();
         let mut served = 0;
         for group in &to_apply {
-            if self.means.apply_bytes_left == 0 {
+            if self.means.budget.is_spent() {
                 break;
             }
             served += 1;
@@ -385,7 +332,7 @@ impl<S: Seams> Shard<S> {
         self.means.note(submitted);
         if let Some(newest) = self.means.log.newest_submitted() {
             let now_ns = self.means.now_ns;
-            self.means.feed_pace.speed.on_submitted(newest, now_ns);
+            self.means.feed_pace.on_write_submitted(newest, now_ns);
         }
     }
 
@@ -415,6 +362,18 @@ impl<S: Seams> Shard<S> {
         let until = self.means.alarms.tick() + STOP_TICKS;
         self.stop_by_ticks.get_or_insert(until);
         self.hand_over_all();
+    }
+
+    /// Was the process asked to end?
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop_by_ticks.is_some()
+    }
+
+    /// Hands over all leaderships of this shard, as far as other members can take them.
+    pub(crate) fn hand_over_all(&mut self) {
+        for hosted in self.groups.values_mut() {
+            hosted.hand_over(&mut self.means, |_| true);
+        }
     }
 
     /// Has the shard handed over all leaderships, or has the time for that passed?

@@ -1,15 +1,112 @@
-//! The groups that need regular attention. Groups without such work are not visited, so idle ones cost nothing.
+//! Periodic work that no message triggers. Groups without such work are not visited, so idle ones cost nothing.
 //!
 //! * **By time**: the sessions of a group that is led here must be refreshed, or expire. Each such group is listed with
 //!   the time at which the first of this is due.
-//! * **At intervals**: a read may wait too long, a stopped machine must not lead, a checkpoint may be due or under way,
-//!   or entries can be released. Such groups are visited every `HOUSE_TICKS` until no such work is left.
+//! * **At intervals**: a group with a [`Task`] that is due is visited every [`HOUSE_TICKS`], until none is.
 //!
 //! The end of a turn adds a group after it has visited the group's machine, because this work changes with the applied
 //! entries.
+//!
+//! To add periodic work for a group, implement [`Task`] on the subject's state and name it in `tasks!`. Work for the
+//! whole shard goes into [`Shard::run_upkeep`].
 
+use crate::limits::HOUSE_TICKS;
+use crate::shard::checkpoint::Checkpoints;
+use crate::shard::context::Means;
+use crate::shard::divergence::OwnChain;
+use crate::shard::group::Hosted;
+use crate::shard::group::events::listeners::Listeners;
+use crate::shard::group::machine::MachineInstance;
+use crate::shard::group::reads::Reads;
+use crate::shard::links::seams::Seams;
+use crate::shard::membership::Invitations;
+use crate::shard::repair::Skips;
+use crate::shard::shard::Shard;
+use crate::shard::versions::Versions;
 use margay_types::GroupId;
 use std::collections::BTreeSet;
+
+/// The periodic work of one subject for one group.
+pub(crate) trait Task {
+    /// Must an idle group stay awake while this is due?
+    const PREVENTS_QUIESCENCE: bool = true;
+
+    /// Is there work? Asked after each visit of the group's machine, so it must be cheap.
+    fn is_due<S: Seams>(hosted: &Hosted, means: &Means<S>) -> bool;
+
+    /// Does the work. Called at every visit, also when only another task is due.
+    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>);
+}
+
+/// Derives the questions and the visit from one list, so that they cannot disagree. The calls stay direct.
+macro_rules! tasks {
+    ($($task:ty),+ $(,)?) => {
+        impl Hosted {
+            /// Must the group be visited?
+            pub(crate) fn has_due_task<S: Seams>(&self, means: &Means<S>) -> bool {
+                $(<$task>::is_due(self, means))||+
+            }
+
+            /// Is a task due for which the group must stay awake?
+            pub(crate) fn needs_upkeep<S: Seams>(&self, means: &Means<S>) -> bool {
+                $((<$task>::PREVENTS_QUIESCENCE && <$task>::is_due(self, means)))||+
+            }
+
+            fn run_tasks<S: Seams>(&mut self, means: &mut Means<S>) {
+                $(<$task>::run(self, means);)+
+            }
+        }
+    };
+}
+
+// In the order in which they run.
+tasks![
+    Reads,
+    Listeners,
+    Skips,
+    MachineInstance,
+    Checkpoints,
+    Versions,
+    Invitations,
+    OwnChain
+];
+
+impl<S: Seams> Shard<S> {
+    /// Does the periodic work of the shard and of its groups, if it is time. Each subject decides what of it is due.
+    pub(crate) fn run_upkeep(&mut self) {
+        if !self.means.alarms.tick().is_multiple_of(HOUSE_TICKS) {
+            return;
+        }
+        if self.is_stopping() {
+            self.hand_over_all();
+        }
+        self.look_at_room();
+        self.watch_health();
+        self.plead();
+        self.keep_nodes();
+        self.look_at_segments();
+        self.visit_groups();
+        self.retry_removals();
+        self.means.log.tend();
+        self.retry_creations();
+        self.end_late_surveys();
+        self.end_if_outvoted();
+    }
+
+    /// Visits the groups that have a due task, and those that keep the log from freeing a segment.
+    fn visit_groups(&mut self) {
+        let holders = self.mark_holders();
+        let mut ids = self.means.upkeep.take_all();
+        ids.extend(holders);
+        for id in &ids {
+            if let Some(hosted) = self.groups.get_mut(id) {
+                hosted.catch_up(&mut self.means);
+                hosted.run_tasks(&mut self.means);
+                hosted.arrange_upkeep(&mut self.means);
+            }
+        }
+    }
+}
 
 /// The time of a group for which nothing is due.
 pub(crate) const NEVER: u64 = u64::MAX;

@@ -21,7 +21,10 @@ use crate::shard::links::question::Question;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
+use crate::shard::upkeep::Task;
 use crate::storage::node_manifest;
+use crate::storage::record::{RecordKind, RecordView};
+use margay_machine::{LimitsLayout, Settings};
 use margay_raft::EntryKind;
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::system::{Directory, MachineVersions, MachinesRaise};
@@ -33,9 +36,9 @@ use std::rc::Rc;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
     /// The rules of the cluster.
-    pub(crate) rules: Rules,
+    rules: Rules,
     /// Versions of machines, by name. Machines that were not raised since the first rules are absent.
-    pub(crate) machines: Vec<(String, u32)>,
+    machines: Vec<(String, u32)>,
 }
 
 impl Default for Versions {
@@ -48,8 +51,13 @@ impl Default for Versions {
 }
 
 impl Versions {
+    /// The rules of the cluster.
+    pub(crate) fn rules(&self) -> Rules {
+        self.rules
+    }
+
     /// Were these versions in force before `later`? Versions are only raised.
-    pub(crate) fn are_before(&self, later: &Self) -> bool {
+    fn are_before(&self, later: &Self) -> bool {
         let is_lower = |(name, version): &(String, u32)| self.of(name) < Some(*version);
         self.rules < later.rules || later.machines.iter().any(is_lower)
     }
@@ -101,7 +109,7 @@ impl Format {
     }
 
     /// Another shard waits for this format.
-    pub(crate) fn want(&mut self, format: u16) {
+    fn want(&mut self, format: u16) {
         self.wanted = self.wanted.max(format);
     }
 
@@ -113,7 +121,7 @@ impl Format {
     }
 
     /// The format of the manifest.
-    pub(crate) fn written(self) -> u16 {
+    fn written(self) -> u16 {
         self.written
     }
 }
@@ -134,7 +142,7 @@ impl<S: Seams> Shard<S> {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
         };
-        let rules = system.host.rules();
+        let rules = system.machine.host.rules();
         if rules == Rules::FIRST {
             return;
         }
@@ -159,7 +167,7 @@ impl<S: Seams> Shard<S> {
             }
         }
         for (group, hosted) in self.groups.iter() {
-            if hosted.reign.is_some() {
+            if hosted.is_leading() {
                 self.means.upkeep.add(group);
             }
         }
@@ -175,19 +183,24 @@ impl<S: Seams> Shard<S> {
             self.means.send_sibling(ShardId::FIRST, word);
             return;
         }
-        match self.manifest_files.take() {
-            Some(mut files) => {
-                files.raise_format(wanted);
-                self.write_manifest(files, self.manifest.clone());
-            }
-            // Another change of the manifest is under way. A later turn checks again.
-            None => self.means.format.want(wanted),
+        if !self.try_raise_format(wanted) {
+            // A later turn checks again.
+            self.means.format.want(wanted);
         }
+    }
+
+    /// Another shard waits for this format of the manifest.
+    pub(crate) fn on_format_wanted(&mut self, wanted: u16) {
+        let written = self.means.format.written();
+        if written >= wanted {
+            self.tell_siblings(|| Word::FormatRaised(written));
+        }
+        self.means.format.want(wanted);
     }
 
     /// The manifest is durable: records that waited for its format may be written.
     pub(crate) fn follow_format(&mut self) {
-        let Some(written) = self.manifest_files.as_ref().map(|files| files.format()) else {
+        let Some(written) = self.membership.manifest_format() else {
             return;
         };
         if self.means.format.on_written(written) {
@@ -233,8 +246,8 @@ impl<S: Seams> Shard<S> {
         ) else {
             return Err(Refusal::NotFormed);
         };
-        let machines = self.registry.names().filter_map(|name| {
-            let (oldest, newest) = self.registry.versions(name).ok()?;
+        let machines = self.means.registry.names().filter_map(|name| {
+            let (oldest, newest) = self.means.registry.versions(name).ok()?;
             Some(MachineOffer {
                 name: name.to_owned(),
                 oldest,
@@ -271,7 +284,7 @@ impl<S: Seams> Shard<S> {
             return Ok(lacking);
         }
         let has = |(name, version): &(String, u32)| {
-            let versions = self.registry.versions(name);
+            let versions = self.means.registry.versions(name);
             versions.is_ok_and(|(_, newest)| *version <= newest)
         };
         if !raise.machines.iter().all(has) {
@@ -280,13 +293,12 @@ impl<S: Seams> Shard<S> {
         let (hosted, means) = self.enter_system()?;
         // The version of group 0's machine follows the rules.
         let version = u32::from(raise.rules.number());
-        if let Some(settings) = hosted.host.raised_settings(raise.rules, version) {
-            if means.format.demand(raise.rules) {
-                let is_under_way = hosted.reign.as_ref();
-                let applied = hosted.host.applied_index();
-                if is_under_way.is_some_and(|reign| reign.housekeeping <= applied) {
-                    hosted.append_housekeeping(means, EntryKind::Settings, &settings);
-                }
+        if let Some(settings) = hosted.machine.host.raised_settings(raise.rules, version) {
+            if means.format.demand(raise.rules)
+                && let Some(mut leader) = hosted.as_leader()
+                && !leader.is_housekeeping()
+            {
+                leader.append_housekeeping(means, EntryKind::Settings, &settings);
             }
             return Ok(Vec::new());
         }
@@ -299,33 +311,57 @@ impl<S: Seams> Shard<S> {
     }
 }
 
+/// A leader appends the entry that raises the versions of its group, once the cluster has put newer ones in force.
+impl Task for Versions {
+    const PREVENTS_QUIESCENCE: bool = false;
+
+    fn is_due<S: Seams>(hosted: &Hosted, means: &Means<S>) -> bool {
+        hosted.is_behind(&means.versions)
+    }
+
+    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
+        let rules = means.versions.rules;
+        if !Self::is_due(hosted, means) || !hosted.may_keep_house() || !means.format.demand(rules) {
+            return;
+        }
+        let Some(mut leader) = hosted.as_leader() else {
+            return;
+        };
+        let host = &leader.machine.host;
+        let wanted = means.versions.of(host.machine().0);
+        if let Some(settings) = wanted.and_then(|it| host.raised_settings(rules, it)) {
+            leader.append_housekeeping(means, EntryKind::Settings, &settings);
+        }
+    }
+}
+
 impl Hosted {
     /// Does this replica have older versions than its group should have, or could a restart lose them? A stopped
     /// replica is never behind, because it could not catch up by itself.
     pub(crate) fn is_behind(&self, versions: &Versions) -> bool {
-        if self.stopped.is_some() || self.group() == GroupId::SYSTEM {
+        if self.machine.stopped.is_some() || self.group() == GroupId::SYSTEM {
             return false;
         }
-        let (machine, version) = self.host.machine();
+        let (machine, version) = self.machine.host.machine();
         let wanted = versions.of(machine);
         self.replays_without_versions()
-            || wanted.is_some_and(|wanted| self.host.rules() < versions.rules || version < wanted)
+            || wanted.is_some_and(|wanted| {
+                self.machine.host.rules() < versions.rules || version < wanted
+            })
     }
+}
 
-    /// Appends the entry that raises the versions of the group, if it is behind.
-    pub(crate) fn raise_versions<S: Seams>(&mut self, means: &mut Means<S>) {
-        let versions = Rc::clone(&means.versions);
-        if self.reign.is_none() || !self.is_behind(&versions) || !self.may_keep_house() {
-            return;
-        }
-        if !means.format.demand(versions.rules) {
-            return;
-        }
-        let wanted = versions.of(self.host.machine().0);
-        let settings = wanted.and_then(|it| self.host.raised_settings(versions.rules, it));
-        if let Some(settings) = settings {
-            self.append_housekeeping(means, EntryKind::Settings, &settings);
-        }
+impl<S: Seams> Means<S> {
+    /// Does the log format allow these entries of a leader?
+    pub(crate) fn knows_format_of(&mut self, records: &[RecordView<'_>]) -> bool {
+        // Entries of the first rules have only limits.
+        let settings = records.iter().filter_map(|record| {
+            let is_settings = record.kind() == RecordKind::Entry(EntryKind::Settings);
+            let payload = record.entry().filter(|_| is_settings)?.payload;
+            (payload.len() != size_of::<LimitsLayout>()).then_some(payload)
+        });
+        let rules = settings.map(|it| Settings::decode(it).map_or(Rules::NEWEST, |it| it.rules));
+        rules.max().is_none_or(|rules| self.format.demand(rules))
     }
 }
 

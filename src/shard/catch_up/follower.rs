@@ -8,10 +8,10 @@ use std::collections::VecDeque;
 
 /// The entries for one follower that is far behind.
 #[derive(Debug)]
-pub(crate) struct Feed {
-    pub(crate) to: ReplicaNumber,
+pub(super) struct Feed {
+    pub(super) to: ReplicaNumber,
     /// The entries still to be sent: those after `previous`, up to `last`.
-    pub(crate) rest: AppendEntries,
+    pub(super) rest: AppendEntries,
     /// The index after which the newest request begins.
     asked: Index,
     /// The core knows the sizes of the entries that it requested up to here, and counts them as in flight. It requests
@@ -20,10 +20,10 @@ pub(crate) struct Feed {
     /// The last entry of each piece that was sent beyond `asked` and `counted`.
     ahead: VecDeque<Index>,
     /// Is a piece being read, or does the feed wait for its turn or for a place to read?
-    pub(crate) is_waiting: bool,
+    pub(super) is_waiting: bool,
     /// The reason why the next piece may be sent, if it may.
-    pub(crate) turn: Option<Turn>,
-    pub(crate) growth: Growth,
+    pub(super) turn: Option<Turn>,
+    pub(super) growth: Growth,
 }
 
 impl Feed {
@@ -41,7 +41,7 @@ impl Feed {
     }
 
     /// Can only the feed send this request in order?
-    pub(crate) fn concerns(&self, append: &AppendEntries) -> bool {
+    pub(super) fn concerns(&self, append: &AppendEntries) -> bool {
         self.is_waiting || append.previous.index < self.rest.previous.index
     }
 

@@ -18,16 +18,28 @@ mod rate;
 use crate::limits::{FEED_ENTRIES_LEFT, FEED_ENTRIES_MIN, FEED_PIECE_BYTES};
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
+use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
-use crate::shard::schedule::cold::{ColdDone, LoadFor, Loading};
+use crate::shard::schedule::cold::{ColdDone, LoadFor};
 use crate::shard::shard::Shard;
 use crate::storage::{Disk, Lent, Loaded, Room};
+use follower::Feed;
 use margay_raft::{AppendEntries, Position};
 use margay_types::{Index, ReplicaNumber};
 use pacer::{Growth, Turn};
 
-pub(crate) use follower::Feed;
 pub(crate) use pacer::{FeedId, FeedPace};
+
+/// The followers of one leader that are far behind.
+#[derive(Debug, Default)]
+pub(crate) struct Feeds(Vec<Feed>);
+
+impl Feeds {
+    /// Ends the feed. The follower needs none while the entries that it lacks are in memory.
+    pub(crate) fn end(&mut self, to: ReplicaNumber) {
+        self.0.retain(|feed| feed.to != to);
+    }
+}
 
 impl Hosted {
     /// Should a feed send this request? Yes if only the feed can send it in order, or if the follower lacks many
@@ -35,15 +47,51 @@ impl Hosted {
     pub(crate) fn is_fed(&self, to: ReplicaNumber, append: &AppendEntries) -> bool {
         let (begin, committed) = (append.previous.index, self.replica.commit_index());
         let lacking = committed.number().saturating_sub(begin.number());
-        let feeds = self.reign.iter().flat_map(|reign| &reign.feeds);
-        match feeds.into_iter().find(|feed| feed.to == to) {
+        let mut feeds = self
+            .leader_state()
+            .into_iter()
+            .flat_map(|state| &state.feeds.0);
+        match feeds.find(|feed| feed.to == to) {
             Some(feed) => lacking > FEED_ENTRIES_LEFT || feed.concerns(append),
             None => lacking > FEED_ENTRIES_MIN,
         }
     }
 
-    /// Adds a request to the feed of a follower, which sends the entries when its turn comes.
+    /// Leaves a request of the core to the feed of a follower. It is dropped if this replica no longer leads.
     pub(crate) fn feed<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        to: ReplicaNumber,
+        append: AppendEntries,
+    ) {
+        if let Some(mut leader) = self.as_leader() {
+            leader.add_request(means, to, append);
+        }
+    }
+
+    /// The log holds entries that a follower needs, but cannot read them. Only another leader can send them, so this
+    /// one hands over leadership if possible.
+    pub(crate) fn on_piece_unreadable<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        to: ReplicaNumber,
+        append: &AppendEntries,
+    ) {
+        if self.replica.term() != append.term {
+            return;
+        }
+        if let Some(leader) = self.as_leader() {
+            leader.state.feeds.end(to);
+        }
+        if append.previous.index >= self.replica.log_floor().index {
+            self.hand_over(means, |member| member.applies);
+        }
+    }
+}
+
+impl Leader<'_> {
+    /// Adds a request to the feed of a follower, which sends the entries when its turn comes.
+    fn add_request<S: Seams>(
         &mut self,
         means: &mut Means<S>,
         to: ReplicaNumber,
@@ -54,22 +102,14 @@ impl Hosted {
             feed.ask(append);
             // While the feed waits in a long queue, nothing else would notice that commits wait for this follower.
             let _ = self.look_at_growth(means.now_ns, to);
-        } else if let Some(reign) = &mut self.reign {
-            reign.feeds.push(Feed::new(to, append, growth));
+        } else {
+            self.state.feeds.0.push(Feed::new(to, append, growth));
         }
         self.go_on_feeding(means, to);
     }
 
     fn feed_to(&mut self, to: ReplicaNumber) -> Option<&mut Feed> {
-        let reign = self.reign.as_mut()?;
-        reign.feeds.iter_mut().find(|feed| feed.to == to)
-    }
-
-    /// Ends the feed. The follower needs none while the entries that it lacks are in memory.
-    pub(crate) fn end_feed(&mut self, to: ReplicaNumber) {
-        if let Some(reign) = &mut self.reign {
-            reign.feeds.retain(|feed| feed.to != to);
-        }
+        self.state.feeds.0.iter_mut().find(|feed| feed.to == to)
     }
 
     /// Sends the entries that are in memory, and reads the first piece that is not. If nothing can be sent to the
@@ -78,10 +118,10 @@ impl Hosted {
         while let Some(append) = self.feed_to(to).and_then(|feed| feed.next()) {
             let first = append.previous.index.next();
             if first <= self.replica.log_floor().index {
-                self.end_feed(to);
+                self.state.feeds.end(to);
                 return;
             }
-            let Some(route) = self.route_for_append(means, to) else {
+            let Some(route) = self.routing().route_for_append(means, to) else {
                 return;
             };
             if !self.take_feed_turn(means, to) {
@@ -147,7 +187,7 @@ impl Hosted {
         last: Index,
         bytes: usize,
     ) {
-        means.feed_pace.speed.on_fed();
+        means.feed_pace.on_fed();
         match (self.replica.term_at(last), self.feed_to(to)) {
             (Some(term), Some(feed)) => {
                 let entries = last.number() - feed.rest.previous.index.number();
@@ -160,7 +200,7 @@ impl Hosted {
             }
             // The entry was released while it was read. The follower is refilled, or requests entries that the log
             // still holds.
-            (None, _) | (_, None) => self.end_feed(to),
+            (None, _) | (_, None) => self.state.feeds.end(to),
         }
     }
 
@@ -201,7 +241,7 @@ impl Hosted {
     }
 
     /// A feed has got what it waited for: a turn, or a place to read.
-    pub(crate) fn on_feed_place<S: Seams>(&mut self, means: &mut Means<S>, id: FeedId) {
+    fn on_feed_place<S: Seams>(&mut self, means: &mut Means<S>, id: FeedId) {
         if self.replica.term() != id.term {
             return;
         }
@@ -216,7 +256,7 @@ impl Hosted {
     /// hurry.
     pub(crate) fn on_followers_back(&mut self, numbers: &[ReplicaNumber], now_ns: u64) {
         let growth = Growth::new(self.replica.last_index(), now_ns);
-        let feeds = self.reign.iter_mut().flat_map(|reign| &mut reign.feeds);
+        let feeds = self.state.feeds.0.iter_mut();
         for feed in feeds.filter(|feed| numbers.contains(&feed.to)) {
             feed.growth = growth;
         }
@@ -237,7 +277,7 @@ impl Hosted {
         let Some(feed) = self.feed_to(to) else { return };
         feed.is_waiting = false;
         if feed.rest.previous == append.previous {
-            let Some(route) = self.route_for_append(means, to) else {
+            let Some(route) = self.routing().route_for_append(means, to) else {
                 return;
             };
             means
@@ -247,38 +287,20 @@ impl Hosted {
         }
         self.go_on_feeding(means, to);
     }
-
-    /// The log holds entries that a follower needs, but cannot read them. Only another leader can send them, so this
-    /// one hands over leadership if possible.
-    pub(crate) fn on_piece_unreadable<S: Seams>(
-        &mut self,
-        means: &mut Means<S>,
-        to: ReplicaNumber,
-        append: &AppendEntries,
-    ) {
-        if self.replica.term() != append.term {
-            return;
-        }
-        self.end_feed(to);
-        if append.previous.index >= self.replica.log_floor().index {
-            self.hand_over(means, |member| member.applies);
-        }
-    }
 }
 
 impl<S: Seams> Shard<S> {
-    /// A read of entries ended: the groups that wait for a place get their turn.
-    pub(crate) fn give_load_place(&mut self) {
-        for group in self.means.loads.end() {
-            if let Some(hosted) = self.groups.get_mut(&group) {
-                hosted.loading = Loading::No;
-                hosted.touch(&mut self.means);
-            }
+    fn resume_feed(&mut self, feed: FeedId) {
+        let hosted = self.groups.get_mut(&feed.group);
+        if let Some(mut leader) = hosted.and_then(|hosted| hosted.as_leader()) {
+            leader.on_feed_place(&mut self.means, feed);
         }
+    }
+
+    /// A read of entries ended: the followers that wait for a place get their turn.
+    pub(crate) fn give_places_to_followers(&mut self) {
         while let Some(feed) = self.means.loads.next_to_feed() {
-            if let Some(hosted) = self.groups.get_mut(&feed.group) {
-                hosted.on_feed_place(&mut self.means, feed);
-            }
+            self.resume_feed(feed);
         }
     }
 
@@ -289,9 +311,7 @@ impl<S: Seams> Shard<S> {
         while self.means.feed_pace.is_due(now_ns)
             && let Some(feed) = self.means.feed_pace.waiting.pop_front()
         {
-            if let Some(hosted) = self.groups.get_mut(&feed.group) {
-                hosted.on_feed_place(&mut self.means, feed);
-            }
+            self.resume_feed(feed);
         }
         let pause = self.means.feed_pace.pause(now_ns);
         self.means.begin_feed_pause(pause);

@@ -10,6 +10,9 @@
 
 use crate::limits::{FEED_LATE_NS, FEED_PATIENCE_NS, FEED_PIECE_BYTES};
 use crate::shard::catch_up::rate::FeedSpeed;
+use crate::shard::context::Means;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::ColdDone;
 use crate::storage::{Disk, Sequence};
 use margay_types::{GroupId, Index, ReplicaNumber, Term};
 use std::collections::VecDeque;
@@ -18,14 +21,14 @@ use std::time::Duration;
 /// Identifies a waiting feed. A feed that was started in an earlier term is over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FeedId {
-    pub(crate) group: GroupId,
-    pub(crate) to: ReplicaNumber,
-    pub(crate) term: Term,
+    pub(super) group: GroupId,
+    pub(super) to: ReplicaNumber,
+    pub(super) term: Term,
 }
 
 /// Why a piece may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(super) enum Turn {
     /// The feed has its turn, and the piece counts against the speed.
     Paced,
     /// The log grows, and the follower must not fall further behind.
@@ -36,7 +39,7 @@ pub(crate) enum Turn {
 
 /// How the log has grown since the last turn of a feed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Growth {
+pub(super) struct Growth {
     /// The last entry that was counted.
     last: Index,
     /// The number of entries that may be sent without a turn. Negative if the last piece had more.
@@ -86,19 +89,34 @@ impl Growth {
 /// The turns of all feeds of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct FeedPace {
-    pub(crate) speed: FeedSpeed,
+    speed: FeedSpeed,
     /// The newest batch that the log has written, and when that was seen.
     written: Sequence,
     written_ns: u64,
     /// When the next piece may be sent.
     due_ns: u64,
     /// Feeds that wait for their turn.
-    pub(crate) waiting: VecDeque<FeedId>,
+    pub(super) waiting: VecDeque<FeedId>,
     /// Whether a pause for them is under way.
-    pub(crate) is_timed: bool,
+    pub(super) is_timed: bool,
 }
 
 impl FeedPace {
+    /// Everything up to this batch is on its way to the disk. The speed follows from how long that takes.
+    pub(crate) fn on_write_submitted(&mut self, newest: Sequence, now_ns: u64) {
+        self.speed.on_submitted(newest, now_ns);
+    }
+
+    /// A write has completed, and everything up to this batch is durable.
+    pub(crate) fn on_write_completed(&mut self, durable: Sequence, now_ns: u64) {
+        self.speed.on_durable(durable, now_ns);
+    }
+
+    /// Old entries, or a chunk of a checkpoint, are sent to a follower.
+    pub(crate) fn on_fed(&mut self) {
+        self.speed.on_fed();
+    }
+
     /// The log has written everything up to this batch.
     pub(crate) fn on_durable(&mut self, written: Sequence, now_ns: u64) {
         if written != self.written {
@@ -142,6 +160,24 @@ impl FeedPace {
         let is_begun = !self.is_timed && !self.waiting.is_empty();
         self.is_timed |= is_begun;
         is_begun.then(|| Duration::from_nanos(self.due_ns.saturating_sub(now_ns)))
+    }
+}
+
+impl<S: Seams> Means<S> {
+    /// A feed has to wait for its turn.
+    pub(crate) fn wait_to_feed(&mut self, feed: FeedId) {
+        let pause = self.feed_pace.wait(self.now_ns, feed);
+        self.begin_feed_pause(pause);
+    }
+
+    pub(super) fn begin_feed_pause(&mut self, pause: Option<Duration>) {
+        let Some(pause) = pause else { return };
+        let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
+        self.log.disk().spawn(Box::pin(async move {
+            if disk.pause(pause).await.is_ok() {
+                inbox.push(ColdDone::FeedsDue);
+            }
+        }));
     }
 }
 

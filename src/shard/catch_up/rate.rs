@@ -28,7 +28,7 @@ struct Look {
 
 /// The common speed of all feeds of a shard.
 #[derive(Debug)]
-pub(crate) struct FeedSpeed {
+pub(super) struct FeedSpeed {
     bytes_per_second: u64,
     /// The mean duration of a write while no follower is fed.
     calm_ns: Option<u64>,
@@ -50,7 +50,7 @@ impl Default for FeedSpeed {
 
 impl FeedSpeed {
     /// How long this many bytes take at the current speed.
-    pub(crate) const fn cost_ns(&self, bytes: usize) -> u64 {
+    pub(super) const fn cost_ns(&self, bytes: usize) -> u64 {
         bytes as u64 * 1_000_000_000 / self.bytes_per_second
     }
 
@@ -60,7 +60,7 @@ impl FeedSpeed {
     }
 
     /// Everything up to this batch is on its way to the disk.
-    pub(crate) fn on_submitted(&mut self, newest: Sequence, now_ns: u64) {
+    pub(super) fn on_submitted(&mut self, newest: Sequence, now_ns: u64) {
         self.timed.get_or_insert((newest, now_ns));
     }
 

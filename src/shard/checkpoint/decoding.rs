@@ -10,7 +10,8 @@ use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::ColdDone;
 use crate::storage::{ChunkReader, Disk};
 use crossbeam::channel::{self, TryRecvError, TrySendError};
-use margay_machine::{Registry, Stream, ThawedHost};
+use margay_machine::{Host, HostError, Registry, Stream, ThawedHost};
+use margay_raft::Configuration;
 use margay_types::Index;
 use std::fmt;
 use std::time::Duration;
@@ -25,15 +26,23 @@ const LOOK_PAUSE: Duration = Duration::from_millis(1);
 /// A state that was read, and only needs its machine.
 pub(crate) struct Arrived {
     /// The birth of the group and the members in force.
-    pub(crate) opening: Opening,
+    pub(super) opening: Opening,
     /// The state.
-    pub(crate) host: ThawedHost,
+    pub(super) host: ThawedHost,
 }
 
 impl Arrived {
     /// Is this the state at `index`, with members from there or before?
     pub(crate) fn is_at(&self, index: Index) -> bool {
         self.host.index() == index && self.opening.configuration.0 <= index
+    }
+
+    /// Makes the machine. Returns it with the members in force, and the index of their configuration.
+    pub(crate) fn restore(
+        self,
+        registry: &Registry,
+    ) -> Result<(Host, (Index, Configuration)), HostError> {
+        Ok((self.host.restore(registry)?, self.opening.configuration))
     }
 }
 
@@ -128,7 +137,7 @@ impl<S: Seams> Means<S> {
         done: impl FnOnce(Result<Box<Arrived>, NotRead>) -> ColdDone<S::Disk> + 'static,
     ) {
         let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
-        let (registry, readers) = (self.registry.clone(), self.readers.clone());
+        let (registry, readers) = (self.registry.clone(), self.workers.decoders.clone());
         self.log.disk().spawn(Box::pin(async move {
             let result = match readers.begin(&disk).await {
                 Ok(()) => {

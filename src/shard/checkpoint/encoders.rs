@@ -8,14 +8,14 @@ use std::time::Duration;
 
 /// The pause between two checks of an encoder, and between two chunks that are not urgent: 40 MB/s leave the foreground
 /// alone.
-pub(crate) const CHUNK_PAUSE: Duration = Duration::from_millis(6);
+pub(super) const CHUNK_PAUSE: Duration = Duration::from_millis(6);
 
 /// The number of large states that a shard encodes at a time. Each occupies a processor for seconds. The others wait.
 const ENCODERS_MAX: usize = 1;
 
 /// The number of encoders at work, and the number that wait for one to end.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Encoders(Rc<Cell<(usize, usize)>>);
+pub(super) struct Encoders(Rc<Cell<(usize, usize)>>);
 
 impl Encoders {
     /// Waits for a turn.
@@ -38,7 +38,7 @@ impl Encoders {
         self.0.set((at_work - 1, waiting));
     }
 
-    pub(crate) fn is_waited_for(&self) -> bool {
+    pub(super) fn is_waited_for(&self) -> bool {
         self.0.get().1 > 0
     }
 }

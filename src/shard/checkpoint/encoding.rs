@@ -16,10 +16,33 @@
 //! as a whole: the encoder waits until the log has taken its pieces.
 
 use crate::limits::CHECKPOINT_CHUNK_BYTES;
+use crate::shard::checkpoint::encoders::CHUNK_PAUSE;
+use crate::shard::context::Means;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::{ColdDone, ColdInbox};
 use crate::storage::Disk;
-use crossbeam::channel::{self, Receiver, Sender};
+use crossbeam::channel::{self, Receiver, Sender, TryRecvError};
 use margay_machine::{DecodeError, FrozenHost, Host, HostError, Registry, Sink, Stream, guard};
-use std::{fmt, thread};
+use margay_types::{GroupId, ReplicaNumber};
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+use std::{fmt, io, thread};
+
+/// The pause between two pieces of a checkpoint that must hurry.
+const HURRIED_PAUSE: Duration = Duration::from_millis(1);
+
+/// Shared by a checkpoint and the task that delivers its pieces.
+#[derive(Debug, Default)]
+pub(super) struct Flow {
+    /// Is the latest piece not in the log yet? Then the task delivers no more.
+    pub(super) is_full: Cell<bool>,
+    /// Must pieces come faster, because the group appends quickly, room is short or another group waits for the
+    /// encoder?
+    pub(super) is_hurried: Cell<bool>,
+    /// Has the checkpoint been given up?
+    pub(super) is_given_up: Cell<bool>,
+}
 
 /// The limit of pieces that wait for the log, and of pieces that wait for the trial. At either limit the encoder waits.
 /// Test: `an_encoder_whose_pieces_nobody_takes_ends`.
@@ -37,13 +60,13 @@ pub(crate) enum Piece {
 }
 
 /// A frozen state that is to be encoded.
-pub(crate) struct Encoding {
+pub(super) struct Encoding {
     /// The bytes before the machine's host part.
-    pub(crate) preamble: Vec<u8>,
+    pub(super) preamble: Vec<u8>,
     /// The host at the moment of the checkpoint.
-    pub(crate) frozen: FrozenHost,
+    pub(super) frozen: FrozenHost,
     /// The machines of this binary, needed to read the stream back.
-    pub(crate) registry: Registry,
+    pub(super) registry: Registry,
 }
 
 /// The payload with which a given-up encoder unwinds.
@@ -78,7 +101,7 @@ fn restore(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
 
 impl Encoding {
     /// Encodes on the calling thread. `None` if the stream exceeds `bytes_max`.
-    pub(crate) fn run_here(&self, bytes_max: u64) -> Option<Vec<Piece>> {
+    pub(super) fn run_here(&self, bytes_max: u64) -> Option<Vec<Piece>> {
         let mut small = Small {
             bytes: self.preamble.clone(),
             bytes_max,
@@ -104,7 +127,7 @@ impl Encoding {
     }
 
     /// A queue for the pieces of an encoder that runs on its own thread.
-    pub(crate) fn queue() -> (Sender<Piece>, Receiver<Piece>) {
+    fn queue() -> (Sender<Piece>, Receiver<Piece>) {
         channel::bounded(PIECES_WAITING_MAX)
     }
 
@@ -112,7 +135,7 @@ impl Encoding {
     ///
     /// The first trial needs no second copy of the state in memory, but it may refuse a good checkpoint. In that case
     /// the state is encoded once more and restored in full.
-    pub(crate) fn run_aside(self, pieces: &Sender<Piece>) {
+    fn run_aside(self, pieces: &Sender<Piece>) {
         let ended = match self.encode(Some(pieces), Host::try_checkpoint) {
             Err(Fault::Unread(_)) => self.encode(None, restore),
             ended => ended,
@@ -222,6 +245,78 @@ impl Sink for Chunks<'_> {
                 self.hand_over();
             }
         }
+    }
+}
+
+/// Encodes a state on a separate thread and delivers the pieces to the shard, one at a time.
+pub(super) fn bring<S: Seams>(
+    means: &Means<S>,
+    id: (GroupId, ReplicaNumber),
+    encoding: Encoding,
+    flow: Rc<Flow>,
+) -> impl Future<Output = ()> + use<S> {
+    let (disk, inbox, encoders) = (
+        means.log.disk().clone(),
+        means.cold.clone(),
+        means.workers.encoders.clone(),
+    );
+    async move {
+        // If the shard stops, nothing needs the checkpoint any more.
+        if encoders.begin(&disk).await.is_ok() {
+            let _ = bring_pieces(&disk, &inbox, id, (encoding, flow)).await;
+            encoders.end();
+        }
+    }
+}
+
+async fn bring_pieces<D: Disk>(
+    disk: &D,
+    inbox: &ColdInbox<D>,
+    (group, replica): (GroupId, ReplicaNumber),
+    (encoding, flow): (Encoding, Rc<Flow>),
+) -> io::Result<()> {
+    let (sender, receiver) = Encoding::queue();
+    let work = Box::new(move || encoding.run_aside(&sender));
+    if disk.aside(work).await.is_err() {
+        let piece = Piece::GivenUp;
+        inbox.push(ColdDone::Encoded {
+            group,
+            replica,
+            piece,
+        });
+        return Ok(());
+    }
+    loop {
+        let pause = match flow.is_hurried.get() {
+            true => HURRIED_PAUSE,
+            false => CHUNK_PAUSE,
+        };
+        let piece = if flow.is_given_up.get() {
+            Piece::GivenUp
+        } else if flow.is_full.get() {
+            disk.pause(pause).await?;
+            continue;
+        } else {
+            match receiver.try_recv() {
+                Ok(piece) => piece,
+                Err(TryRecvError::Empty) => {
+                    disk.pause(pause).await?;
+                    continue;
+                }
+                Err(TryRecvError::Disconnected) => Piece::GivenUp,
+            }
+        };
+        let is_over = !matches!(piece, Piece::Bytes(_));
+        flow.is_full.set(true);
+        inbox.push(ColdDone::Encoded {
+            group,
+            replica,
+            piece,
+        });
+        if is_over {
+            return Ok(());
+        }
+        disk.pause(pause).await?;
     }
 }
 

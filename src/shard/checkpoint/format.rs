@@ -38,7 +38,9 @@ impl Preamble {
         match preamble.format {
             FORMAT => Some(Some((preamble, behind))),
             FORMAT_WITH_STAMP => Some(behind.split_first_chunk().map(|(stamp, behind)| {
-                preamble.description.stamp = Stamp::new(u64::from_le_bytes(*stamp));
+                preamble
+                    .description
+                    .restore_stamp(Stamp::new(u64::from_le_bytes(*stamp)));
                 (preamble, behind)
             })),
             _ => None,
@@ -48,7 +50,7 @@ impl Preamble {
 
 /// Encodes the part before the machine's host part: the birth of the replica, and the members in force. Since
 /// [`Rules::HEALING`] it names no replica, so that all have the same bytes and a member can go on with another sender.
-pub(crate) fn preamble(
+pub(super) fn preamble(
     rules: Rules,
     (created, description): (&Created, &Description),
     (configuration_index, configuration): &(Index, Configuration),
@@ -59,7 +61,7 @@ pub(crate) fn preamble(
         true => (created.incarnation, created.replica),
         false => (Incarnation::ZERO, ReplicaNumber::new(0)),
     };
-    let stamp = description.stamp;
+    let (_, stamp) = description.origin();
     let is_stamped = stamp != Stamp::new(0);
     let preamble = Preamble {
         format: if is_stamped {

@@ -10,7 +10,7 @@ use margay_wire::peer::StreamOffer;
 use xxhash_rust::xxh3::Xxh3;
 
 /// How far a stream has come.
-pub(crate) enum Stage {
+pub(super) enum Stage {
     /// Chunks are missing.
     Receiving,
     /// All chunks are in the log, the last one in this batch.
@@ -22,12 +22,12 @@ pub(crate) enum Stage {
 }
 
 /// A stream that is being received. Its chunks are already in the log.
-pub(crate) struct Incoming {
-    pub(crate) at: Position,
-    pub(crate) offer: StreamOffer,
-    pub(crate) stage: Stage,
+pub(super) struct Incoming {
+    pub(super) at: Position,
+    pub(super) offer: StreamOffer,
+    pub(super) stage: Stage,
     /// The next chunk to store.
-    pub(crate) next: u32,
+    pub(super) next: u32,
     /// The chunks before this one were asked for.
     asked: u32,
     /// Of the chunks so far.
@@ -37,7 +37,7 @@ pub(crate) struct Incoming {
     /// When chunks were last asked for again.
     asked_ns: u64,
     /// Since when there is no room for the next chunk.
-    pub(crate) without_room_ns: Option<u64>,
+    pub(super) without_room_ns: Option<u64>,
 }
 
 impl Incoming {
@@ -56,7 +56,7 @@ impl Incoming {
     }
 
     /// Is this the same state, byte for byte?
-    pub(crate) fn is_of(&self, at: Position, offer: &StreamOffer) -> bool {
+    pub(super) fn is_of(&self, at: Position, offer: &StreamOffer) -> bool {
         self.at == at && self.offer == *offer
     }
 
@@ -77,26 +77,26 @@ impl Incoming {
     }
 
     /// What was asked for and did not arrive is asked for again.
-    pub(crate) fn ask_again(&mut self, now_ns: u64) {
+    pub(super) fn ask_again(&mut self, now_ns: u64) {
         self.asked = self.next;
         self.asked_ns = now_ns;
     }
 
     /// Was nothing stored for so long that what was asked for must be lost?
-    pub(crate) fn is_late(&self, now_ns: u64) -> bool {
+    pub(super) fn is_late(&self, now_ns: u64) -> bool {
         let since_ns = self.stored_ns.max(self.asked_ns);
         now_ns.saturating_sub(since_ns) > STREAM_REPEAT_NS
     }
 
     /// May another state take its place? Not when this one is complete, or still arrives.
-    pub(crate) fn is_replaceable(&self, now_ns: u64) -> bool {
+    pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let is_stuck = now_ns.saturating_sub(self.stored_ns) > STREAM_REPEAT_NS;
         matches!(self.stage, Stage::Receiving) && (self.next == 0 || is_stuck)
     }
 
     /// The next chunk is in the log, in this batch. Returns `false` if it was the last, and they are not what was
     /// offered.
-    pub(crate) fn on_stored(&mut self, chunk: &[u8], batch: Sequence, now_ns: u64) -> bool {
+    pub(super) fn on_stored(&mut self, chunk: &[u8], batch: Sequence, now_ns: u64) -> bool {
         self.hash.update(chunk);
         self.next += 1;
         self.asked = self.asked.max(self.next);

@@ -1,4 +1,16 @@
-//! The newest checkpoint of a replica, and the one that is being written.
+//! Checkpoints: the state of a group at an index, as bytes in the log. They let the log forget the entries before them,
+//! and they refill a member that needs entries which the others have released.
+//!
+//! ```text
+//!   own      writing ─ encoding ──> chunks and a pointer in the log ──> release of the entries that it covers
+//!
+//!   stream   leader: sending, outgoing ── Offer ─────────────────────> member: receiving, incoming
+//!            (pins checkpoint and log)  <── Ask, some chunks at a time ──  (chunks go into its log)
+//!                                       ── Chunk ──> ...                   all there: decoding, installing
+//! ```
+//!
+//! The member writes the chunks beside its present state, and switches with one record. It asks for what it lacks, so a
+//! stream goes on after a lost connection, and with another leader that has the same checkpoint.
 
 mod decoding;
 mod encoders;
@@ -15,64 +27,117 @@ mod writing;
 use crate::limits::{
     CHECKPOINT_TRIGGER_BYTES, CHECKPOINT_TRIGGER_BYTES_PER_SESSION, CHECKPOINT_TRIGGER_FACTOR,
 };
-use margay_raft::Position;
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
+use crate::shard::group::leader::Leader;
+use crate::shard::links::seams::Seams;
+use crate::shard::upkeep::Task;
+use encoders::Encoders;
+use incoming::Incoming;
 use margay_types::Index;
-use std::cell::Cell;
-use std::collections::VecDeque;
-use std::rc::Rc;
-use xxhash_rust::xxh3::Xxh3;
+use outgoing::{Latecomers, Outgoing};
+use writing::Writing;
 
 pub(crate) use decoding::{Arrived, NotRead};
-pub(crate) use encoders::Encoders;
 pub(crate) use encoding::Piece;
 pub(crate) use format::Stream;
-pub(crate) use incoming::Incoming;
-pub(crate) use outgoing::{Latecomers, Outgoing};
-
-/// Shared by a checkpoint and the task that delivers its pieces.
-#[derive(Debug, Default)]
-pub(crate) struct Flow {
-    /// Is the latest piece not in the log yet? Then the task delivers no more.
-    pub(crate) is_full: Cell<bool>,
-    /// Must pieces come faster, because the group appends quickly, room is short or another group waits for the
-    /// encoder?
-    pub(crate) is_hurried: Cell<bool>,
-    /// Has the checkpoint been given up?
-    pub(crate) is_given_up: Cell<bool>,
-}
-
-/// A checkpoint that is being written to the log.
-pub(crate) struct Writing {
-    pub(crate) at: Position,
-    pub(crate) effect_chain: [u8; 16],
-    pub(crate) configuration: Index,
-    pub(crate) pieces: VecDeque<Piece>,
-    pub(crate) flow: Rc<Flow>,
-    pub(crate) stream_hash: Xxh3,
-    pub(crate) stream_bytes: u64,
-    pub(crate) chunks_written: u32,
-    /// The time since which there is no room for the next piece.
-    pub(crate) without_room_ns: Option<u64>,
-    /// See [`Checkpoints::is_versioned`].
-    pub(crate) is_versioned: bool,
-}
 
 /// The checkpoints of one replica.
 #[derive(Default)]
 pub(crate) struct Checkpoints {
-    pub(crate) writing: Option<Box<Writing>>,
+    writing: Option<Box<Writing>>,
     /// The index of the newest complete checkpoint. `newest_bytes` is its size.
-    pub(crate) newest: Index,
-    pub(crate) newest_bytes: u64,
+    newest: Index,
+    newest_bytes: u64,
     /// The size at which a checkpoint was given up for lack of room. The next one needs more than this.
-    pub(crate) outgrew_bytes: u64,
+    outgrew_bytes: u64,
     /// Does the checkpoint or birth that a start begins with record the versions that are in force? Under the first
     /// rules it records none.
-    pub(crate) is_versioned: bool,
-    /// Was a skip applied since the last checkpoint began?
-    pub(crate) is_due_after_skip: bool,
+    is_versioned: bool,
+    /// Do entries of this group prevent the log from freeing a segment? Holds for one visit.
+    holds_room: bool,
     /// Since when a checkpoint waits for a backlog of timers.
-    pub(crate) delayed_since_ns: Option<u64>,
+    delayed_since_ns: Option<u64>,
+    /// The state that this replica receives, if its log lacks what the others have released.
+    incoming: Option<Box<Incoming>>,
+    /// No state is received before this time, because the last one found no room.
+    refill_after_ns: u64,
+}
+
+/// What asks for the next checkpoint of one instance of a machine.
+#[derive(Debug, Default)]
+pub(crate) struct Triggers {
+    /// Bytes of records appended to the log since the last checkpoint.
+    appended_bytes: u64,
+    /// Was a skip applied since the last checkpoint began?
+    has_skip: bool,
+    /// Was the last state that the leader offered from before the entry that stopped the machine?
+    needs_newer_state: bool,
+}
+
+impl Triggers {
+    /// A record of the group went into the log.
+    pub(crate) fn on_appended(&mut self, record_bytes: usize) {
+        self.appended_bytes += record_bytes as u64;
+    }
+
+    /// A skip was applied.
+    pub(crate) fn on_skip(&mut self) {
+        self.has_skip = true;
+    }
+}
+
+/// What a leader sends to members that need its state.
+#[derive(Debug, Default)]
+pub(crate) struct Streams {
+    outgoing: Vec<Outgoing>,
+    /// Members that wait for the next state.
+    latecomers: Latecomers,
+    /// Does a member need a checkpoint: one to receive, or one that frees room in its log?
+    is_checkpoint_wanted: bool,
+}
+
+/// The threads of a shard for large states.
+#[derive(Debug, Default)]
+pub(crate) struct Workers {
+    encoders: Encoders,
+    decoders: Encoders,
+}
+
+/// Streams go on, covered entries are released, and the next checkpoint is continued, taken, proposed or asked for.
+impl Task for Checkpoints {
+    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
+        hosted.is_writing_checkpoint()
+            || hosted.holds_covered_entries()
+            || hosted.replica.wants_checkpoint()
+            || hosted.replays_without_versions()
+            || hosted.checkpoints.incoming.is_some()
+            || hosted.streamed_from().is_some()
+            || (hosted.is_leading() && hosted.wants_checkpoint(false))
+    }
+
+    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
+        if let Some(mut leader) = hosted.as_leader() {
+            leader.look_after_streams(means);
+        }
+        hosted.look_after_incoming(means);
+        hosted.release_entries(means);
+        hosted.go_on_with_checkpoint(means);
+        let holds_room =
+            std::mem::take(&mut hosted.checkpoints.holds_room) && !hosted.delay_checkpoint(means);
+        if holds_room {
+            hosted.checkpoint_by_itself(means);
+        }
+        let take_wish =
+            |leader: Leader<'_>| std::mem::take(&mut leader.state.streams.is_checkpoint_wanted);
+        let is_asked = hosted.as_leader().is_some_and(take_wish);
+        if hosted.wants_checkpoint(holds_room || is_asked)
+            && let Some(mut leader) = hosted.as_leader()
+        {
+            leader.propose_checkpoint(means);
+        }
+        hosted.ask_for_checkpoint(holds_room || hosted.replays_without_versions());
+    }
 }
 
 impl Checkpoints {
@@ -108,11 +173,31 @@ impl Checkpoints {
         self.newest_bytes = bytes;
     }
 
+    /// The replica ends, so the encoder of its checkpoint need not go on.
+    pub(crate) fn stop_encoder(&self) {
+        if let Some(writing) = &self.writing {
+            writing.flow.is_given_up.set(true);
+        }
+    }
+
     /// When this many bytes of entries were appended, a checkpoint is due.
-    pub(crate) fn trigger_bytes(&self, session_count: usize) -> u64 {
+    fn trigger_bytes(&self, session_count: usize) -> u64 {
         CHECKPOINT_TRIGGER_BYTES
             .max(self.newest_bytes * CHECKPOINT_TRIGGER_FACTOR)
             .max(session_count as u64 * CHECKPOINT_TRIGGER_BYTES_PER_SESSION)
+    }
+}
+
+impl Hosted {
+    /// How much the state has, or may have by now.
+    pub(crate) fn state_bytes(&self) -> u64 {
+        self.checkpoints.newest_bytes + self.machine.triggers.appended_bytes
+    }
+
+    /// The replica is set aside. It forgets the checkpoints that it was receiving and writing.
+    pub(crate) fn drop_checkpoint_work<S: Seams>(&mut self, means: &mut Means<S>) {
+        self.drop_incoming(means);
+        self.checkpoints.writing = None;
     }
 }
 

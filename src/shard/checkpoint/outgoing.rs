@@ -10,27 +10,27 @@ use margay_types::{Index, ReplicaNumber};
 
 /// A checkpoint that is kept for one member, with the log behind it.
 #[derive(Debug)]
-pub(crate) struct Outgoing {
-    pub(crate) to: ReplicaNumber,
+pub(super) struct Outgoing {
+    pub(super) to: ReplicaNumber,
     /// The position of the checkpoint. The entries behind it stay in the log until the member has them.
-    pub(crate) at: Position,
+    pub(super) at: Position,
     /// `None` once the member has it.
-    pub(crate) checkpoint: Option<PinnedCheckpoint>,
+    pub(super) checkpoint: Option<PinnedCheckpoint>,
     /// The next chunk to send, and the one behind the last that the member wants.
     next: u32,
     end: u32,
     /// Is a chunk being read, or does the stream wait for its turn or for a place to read?
-    pub(crate) is_waiting: bool,
+    pub(super) is_waiting: bool,
     /// Does the chunk that is being read count against the speed of feeds?
-    pub(crate) is_paced: bool,
+    pub(super) is_paced: bool,
     /// Has the member asked for a chunk?
-    pub(crate) is_taken: bool,
+    pub(super) is_taken: bool,
     /// Since when the checkpoint is kept.
-    pub(crate) begun_ns: u64,
+    pub(super) begun_ns: u64,
     /// When the checkpoint was last offered.
     offered_ns: Option<u64>,
     /// When the member last asked for chunks, or said that it is at work on them.
-    pub(crate) asked_ns: u64,
+    pub(super) asked_ns: u64,
     /// The chunk behind the furthest one that the member has asked for.
     furthest: u32,
     /// When it last asked for a further one, or said that it is at work on all of them.
@@ -91,7 +91,7 @@ impl Outgoing {
     }
 
     /// Is it time to offer the checkpoint, for the first time or again?
-    pub(crate) fn take_offer(&mut self, now_ns: u64) -> bool {
+    pub(super) fn take_offer(&mut self, now_ns: u64) -> bool {
         let is_recent = |at_ns: u64| now_ns - at_ns < STREAM_REPEAT_NS;
         let is_asking = self.is_taken && is_recent(self.asked_ns);
         let is_due = !is_asking && !self.offered_ns.is_some_and(is_recent);
@@ -142,12 +142,12 @@ impl Outgoing {
     }
 
     /// Does the member begin again and again, as on a disk without room for the state?
-    pub(crate) fn is_stuck(&self, now_ns: u64) -> bool {
+    pub(super) fn is_stuck(&self, now_ns: u64) -> bool {
         self.checkpoint.is_some() && now_ns - self.advanced_ns > STREAM_PATIENCE_NS
     }
 
     /// Has the member the state, and falls behind all the same? It does not if it only was away.
-    pub(crate) fn is_losing_ground(&self) -> bool {
+    pub(super) fn is_losing_ground(&self) -> bool {
         self.checkpoint.is_none() && self.ground.is_lost
     }
 
@@ -161,7 +161,7 @@ impl Outgoing {
     }
 
     /// The log behind this index must stay for the member.
-    pub(crate) fn needs_log_from(&self) -> Index {
+    pub(super) fn needs_log_from(&self) -> Index {
         match self.checkpoint {
             Some(_) => self.at.index,
             None => self.at.index.max(self.proven),
@@ -172,7 +172,7 @@ impl Outgoing {
 /// Members that had the state, and then did not keep up with the log. Each waits for the next state, and the next time
 /// twice as long: otherwise it would cost the others all of it again and again.
 #[derive(Debug, Default)]
-pub(crate) struct Latecomers(Vec<Latecomer>);
+pub(super) struct Latecomers(Vec<Latecomer>);
 
 #[derive(Debug)]
 struct Latecomer {
@@ -196,7 +196,7 @@ impl Latecomers {
     }
 
     /// Must this member wait for the next state?
-    pub(crate) fn waits(&self, member: ReplicaNumber, now_ns: u64) -> bool {
+    pub(super) fn waits(&self, member: ReplicaNumber, now_ns: u64) -> bool {
         let mut known = self.0.iter();
         known.any(|known| known.member == member && now_ns < known.until_ns)
     }

@@ -26,7 +26,9 @@ impl Hosted {
         match word.says {
             StreamSays::Offer(offer) => self.on_offer(means, (from, at), offer),
             StreamSays::Ask { first, count } => {
-                self.on_chunks_wanted(means, (from, at), (first, count));
+                if let Some(mut leader) = self.as_leader() {
+                    leader.on_chunks_wanted(means, (from, at), (first, count));
+                }
             }
             StreamSays::Chunk { number, bytes } => self.on_chunk(means, at, (number, bytes)),
         }
@@ -35,7 +37,7 @@ impl Hosted {
     /// Does the state at `at` help this replica? Yes if its log lacks that entry. A replica whose machine has stopped
     /// needs a state that includes the entry that stopped it.
     fn would_use(&self, at: Position) -> bool {
-        let stopped = self.stopped.as_deref();
+        let stopped = self.machine.stopped.as_deref();
         let is_refused = stopped.is_some_and(|stopped| stopped.reason == StopReason::Refused);
         // A new replica may wait for nothing but the state.
         let is_refused = is_refused && !self.awaits_state();
@@ -52,8 +54,8 @@ impl Hosted {
     /// Was this replica born without what the first entries need?
     fn awaits_state(&self) -> bool {
         let own = self.replica.number();
-        let has_all = self.identity.description.is_enough_for(own);
-        self.host.applied_index() == Index::ZERO && !has_all
+        let has_all = self.identity.description().is_enough_for(own);
+        self.machine.host.applied_index() == Index::ZERO && !has_all
     }
 
     fn on_offer<S: Seams>(
@@ -66,20 +68,20 @@ impl Hosted {
         if !means.format.demand(Rules::HEALING) {
             return;
         }
-        let is_time = means.now_ns >= self.refill_after_ns;
+        let is_time = means.now_ns >= self.checkpoints.refill_after_ns;
         if self.replica.leader() != Some(from) || offer.chunks == 0 || !is_time {
             return;
         }
         self.replica.on_state_offered(at);
-        let stopped = self.stopped.as_ref();
+        let stopped = self.machine.stopped.as_ref();
         let is_old =
             stopped.is_some_and(|it| it.index > at.index && it.reason != StopReason::Refused);
-        self.needs_newer_state = is_old;
+        self.machine.triggers.needs_newer_state = is_old;
         if !self.would_use(at) {
             return;
         }
         let now_ns = means.now_ns;
-        match &mut self.incoming {
+        match &mut self.checkpoints.incoming {
             Some(incoming) if incoming.is_of(at, &offer) => incoming.ask_again(now_ns),
             Some(incoming) if !incoming.is_replaceable(now_ns) => return,
             // No chunk would find room, and a checkpoint of the present state may be about to free some.
@@ -90,7 +92,7 @@ impl Hosted {
                     // The next offer finds the place free.
                     return self.give_up_checkpoint(means);
                 }
-                self.incoming = Some(Box::new(Incoming::new(at, offer, now_ns)));
+                self.checkpoints.incoming = Some(Box::new(Incoming::new(at, offer, now_ns)));
             }
         }
         self.ask_for_chunks(means);
@@ -98,8 +100,8 @@ impl Hosted {
     }
 
     /// Discards what has arrived of a stream.
-    pub(crate) fn drop_incoming<S: Seams>(&mut self, means: &mut Means<S>) {
-        if self.incoming.take().is_some() {
+    pub(super) fn drop_incoming<S: Seams>(&mut self, means: &mut Means<S>) {
+        if self.checkpoints.incoming.take().is_some() {
             means.log.drop_chunks(self.group());
         }
     }
@@ -108,11 +110,12 @@ impl Hosted {
         let Some(leader) = self.replica.leader() else {
             return;
         };
-        if let Some(incoming) = &mut self.incoming
+        if let Some(incoming) = &mut self.checkpoints.incoming
             && let Some((first, count)) = incoming.take_wanted()
         {
             let at = incoming.at;
-            self.send_stream(means, leader, at, StreamSays::Ask { first, count });
+            self.routing()
+                .send_stream(means, leader, at, StreamSays::Ask { first, count });
         }
     }
 
@@ -124,7 +127,7 @@ impl Hosted {
         (number, bytes): (u32, &[u8]),
     ) {
         let (group, now_ns) = (self.group(), means.now_ns);
-        let Some(incoming) = &mut self.incoming else {
+        let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
         let is_next = incoming.at == at && incoming.next == number;
@@ -153,16 +156,16 @@ impl Hosted {
     }
 
     /// Goes on with a stream: asks again for what was lost, reads the whole back, installs it.
-    pub(crate) fn look_after_incoming<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn look_after_incoming<S: Seams>(&mut self, means: &mut Means<S>) {
         let now_ns = means.now_ns;
-        let Some(incoming) = &mut self.incoming else {
+        let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
         let at = incoming.at;
         let without_room_ns = incoming.without_room_ns;
         if without_room_ns.is_some_and(|since| now_ns - since > STREAM_WITHOUT_ROOM_NS) {
             // A checkpoint of the present state may free room. It needs the place of the stream in the log.
-            self.refill_after_ns = now_ns + STREAM_WITHOUT_ROOM_NS;
+            self.checkpoints.refill_after_ns = now_ns + STREAM_WITHOUT_ROOM_NS;
             return self.drop_incoming(means);
         }
         if !matches!(incoming.stage, Stage::Receiving) && incoming.is_late(now_ns) {
@@ -170,10 +173,11 @@ impl Hosted {
             let first = incoming.offer.chunks;
             incoming.ask_again(now_ns);
             if let Some(leader) = self.replica.leader() {
-                self.send_stream(means, leader, at, StreamSays::Ask { first, count: 0 });
+                self.routing()
+                    .send_stream(means, leader, at, StreamSays::Ask { first, count: 0 });
             }
         }
-        let Some(incoming) = &mut self.incoming else {
+        let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
         match incoming.stage {
@@ -206,7 +210,7 @@ impl Hosted {
         means: &mut Means<S>,
         result: Result<Box<Arrived>, NotRead>,
     ) {
-        let Some(incoming) = &mut self.incoming else {
+        let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
         match result {
@@ -219,7 +223,7 @@ impl Hosted {
                 means
                     .news
                     .tell(News::of_useless_state(self.group(), &reason));
-                self.refill_after_ns = means.now_ns + STREAM_USELESS_NS;
+                self.checkpoints.refill_after_ns = means.now_ns + STREAM_USELESS_NS;
                 self.drop_incoming(means);
             }
             // No thread was free, or the shard stops.
@@ -228,21 +232,21 @@ impl Hosted {
     }
 
     /// Takes the state if it can be installed now. Drops it if it is of no use any more.
-    pub(crate) fn take_arrived<S: Seams>(
+    pub(super) fn take_arrived<S: Seams>(
         &mut self,
         means: &mut Means<S>,
     ) -> Option<(Incoming, Arrived)> {
-        let at = self.incoming.as_ref()?.at;
+        let at = self.checkpoints.incoming.as_ref()?.at;
         if !self.would_use(at) {
             self.drop_incoming(means);
             return None;
         }
-        let mut incoming = self.incoming.take()?;
+        let mut incoming = self.checkpoints.incoming.take()?;
         match std::mem::replace(&mut incoming.stage, Stage::Reading) {
             Stage::Read(arrived) => Some((*incoming, *arrived)),
             stage @ (Stage::Receiving | Stage::Stored(_) | Stage::Reading) => {
                 incoming.stage = stage;
-                self.incoming = Some(incoming);
+                self.checkpoints.incoming = Some(incoming);
                 None
             }
         }

@@ -4,16 +4,19 @@
 //! that lack them get the state as a stream.
 
 use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
+use crate::shard::checkpoint::Checkpoints;
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
+use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
 use crate::storage::Room;
 use margay_raft::Position;
-use margay_types::Rules;
+use margay_types::{GroupId, Index, Rules};
 
 /// How much of a log is there only for members that lack it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Lag {
+pub(super) enum Lag {
     /// Not more than the state takes that they could get instead.
     Usual,
     /// More. It is only kept for a member that just got the state.
@@ -24,12 +27,12 @@ pub(crate) enum Lag {
 
 impl Hosted {
     /// Does the log still hold entries that a checkpoint covers?
-    pub(crate) fn holds_covered_entries(&self) -> bool {
+    pub(super) fn holds_covered_entries(&self) -> bool {
         self.checkpoints.newest > self.replica.log_floor().index
     }
 
     /// Releases the entries that a checkpoint covers and that no member needs any more.
-    pub(crate) fn release_entries<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn release_entries<S: Seams>(&mut self, means: &mut Means<S>) {
         let group = self.group();
         let covered = means.log.checkpoint_covered(group);
         let (stable, floor) = (self.replica.stable_index(), self.replica.log_floor());
@@ -43,7 +46,7 @@ impl Hosted {
         // What is everywhere may still be missing on a member that is new, and receives the state.
         let streamed = self.streamed_from().unwrap_or(covered);
         let to = covered.min(waited_for).min(streamed);
-        let to = to.min(self.host.applied_index());
+        let to = to.min(self.machine.host.applied_index());
         if to <= floor.index {
             return;
         }
@@ -59,23 +62,63 @@ impl Hosted {
     /// Does this replica no longer wait for members that lack old entries? The entries would take more room than the
     /// state that such a member gets instead, or there is no room left.
     fn lets_go<S: Seams>(&self, means: &Means<S>) -> bool {
-        if means.versions.rules < Rules::HEALING {
+        if means.versions.rules() < Rules::HEALING {
             return false;
         }
         let held = means.log.segments_for_members(self.group());
         let is_short = means.log.room() > Room::Free || means.log.segments_left() < 2 * held;
         let is_needed = is_short || means.log.is_in_doubt(self.group());
-        self.lag_of(means, held) > Lag::Usual || (held > 0 && is_needed)
+        self.checkpoints.lag_of(means, held) > Lag::Usual || (held > 0 && is_needed)
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// Tells the groups that keep the log from freeing a segment, and returns them. Their next visit acts on it.
+    pub(crate) fn mark_holders(&mut self) -> Vec<GroupId> {
+        let holders = self.holders();
+        for id in &holders {
+            if let Some(hosted) = self.groups.get_mut(id) {
+                hosted.checkpoints.holds_room = true;
+            }
+        }
+        holders
     }
 
+    /// The groups that prevent segments from being freed and should take a checkpoint, ordered by id. While the log has
+    /// room, a checkpoint must not be larger than the entries in the log. Otherwise it must fit into the room that is
+    /// left.
+    fn holders(&self) -> Vec<GroupId> {
+        let log = &self.means.log;
+        let bytes_max = match self.space.has_room() {
+            true => log.entry_bytes(),
+            false => log.upkeep_bytes_left(),
+        };
+        log.oldest_holders_for_checkpoint(|group| match self.groups.get(&group) {
+            Some(hosted)
+                if hosted.can_take_checkpoint(match log.is_in_doubt(group) {
+                    true => log.upkeep_bytes_left(),
+                    false => bytes_max,
+                }) =>
+            {
+                hosted.machine.host.applied_index()
+            }
+            Some(_) | None => Index::ZERO,
+        })
+    }
+}
+
+impl Leader<'_> {
     /// How much of the log is there only for members that lack it.
-    pub(crate) fn lag<S: Seams>(&self, means: &Means<S>) -> Lag {
-        self.lag_of(means, means.log.segments_for_members(self.group()))
+    pub(super) fn lag<S: Seams>(&self, means: &Means<S>) -> Lag {
+        self.checkpoints
+            .lag_of(means, means.log.segments_for_members(self.group()))
     }
+}
 
+impl Checkpoints {
     fn lag_of<S: Seams>(&self, means: &Means<S>, held: usize) -> Lag {
         let segment_bytes = means.log.segment_bytes();
-        let state = self.checkpoints.newest_bytes * LAG_CHECKPOINT_FACTOR / segment_bytes;
+        let state = self.newest_bytes * LAG_CHECKPOINT_FACTOR / segment_bytes;
         let usual = LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state).unwrap_or(usize::MAX));
         match held {
             _ if held <= usual => Lag::Usual,

@@ -8,6 +8,8 @@ use crate::shard::checkpoint::outgoing::Outgoing;
 use crate::shard::checkpoint::release::Lag;
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
+use crate::shard::group::leader::Leader;
+use crate::shard::group::members::Routing;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
 use crate::storage::{Disk, Loaded, Room, StorageError};
@@ -19,37 +21,72 @@ use margay_types::{Index, ReplicaNumber, Rules};
 use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
 impl Hosted {
-    /// Does a member need the state, as far as this leader knows?
-    pub(crate) fn is_state_needed_by(&self, member: ReplicaNumber) -> bool {
-        let mut members = self.replica.progress();
-        members.any(|it| it.number == member && needs_state(&it))
-    }
-
     /// Must the log behind this index stay for a member that receives the state, or has just received it?
-    pub(crate) fn streamed_from(&self) -> Option<Index> {
+    pub(super) fn streamed_from(&self) -> Option<Index> {
         #[cfg(feature = "mutants")]
         if mutant::is(Mutant::StreamedLogReleased) {
             return None;
         }
-        let streams = self.reign.iter().flat_map(|reign| &reign.streams);
+        let streams = self.leader_state()?.streams.outgoing.iter();
         streams.map(Outgoing::needs_log_from).min()
     }
 
+    /// A chunk was read from disk for a member. If that failed, only another replica can send it.
+    pub(crate) fn on_chunk_loaded<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        (to, number): (ReplicaNumber, u32),
+        result: Result<Loaded, StorageError>,
+    ) {
+        let Some(mut leader) = self.as_leader() else {
+            return;
+        };
+        let Some(stream) = leader.stream_to(to) else {
+            return;
+        };
+        stream.is_waiting = false;
+        match result {
+            Ok(loaded) => leader.send_chunk(means, (to, number), &loaded),
+            Err(error) if error.is_given_up() => {}
+            Err(_) => {
+                leader.end_streams(means, |stream, _| stream.to == to);
+                self.hand_over(means, |member| member.applies);
+            }
+        }
+    }
+}
+
+impl Leader<'_> {
+    /// Has the group visited if this member needs the state, as far as this leader knows.
+    pub(crate) fn check_need_of_state<S: Seams>(
+        &self,
+        means: &mut Means<S>,
+        member: ReplicaNumber,
+    ) {
+        if self
+            .replica
+            .progress()
+            .any(|it| it.number == member && needs_state(&it))
+        {
+            means.upkeep.add(self.group());
+        }
+    }
+
     /// Offers the state to the members that need it, and lets go of what nobody takes any more.
-    pub(crate) fn look_after_streams<S: Seams>(&mut self, means: &mut Means<S>) {
-        if self.reign.is_none() || means.versions.rules < Rules::HEALING {
+    pub(super) fn look_after_streams<S: Seams>(&mut self, means: &mut Means<S>) {
+        if means.versions.rules() < Rules::HEALING {
             return;
         }
-        let stopped = self.stopped.as_deref();
+        let stopped = self.machine.stopped.as_deref();
         if stopped
             .is_some_and(|it| matches!(it.reason, StopReason::Diverged | StopReason::SkipCameLate))
         {
             // This state may be wrong.
-            return self.end_streams(means, |_, _| true);
+            return self.end_all_streams(means);
         }
         let members: Vec<MemberProgress> = self.replica.progress().collect();
         let (commit, newest) = (self.replica.commit_index(), self.checkpoints.newest);
-        let is_streaming = self.reign.as_ref().is_some_and(|it| !it.streams.is_empty());
+        let is_streaming = !self.state.streams.outgoing.is_empty();
         let lag = if is_streaming {
             self.lag(means)
         } else {
@@ -68,26 +105,28 @@ impl Hosted {
             }
             is_costly || is_over || is_late
         });
-        if let Some(reign) = &mut self.reign {
-            for member in late {
-                reign.latecomers.add(member, means.now_ns);
-            }
+        for member in late {
+            self.state.streams.latecomers.add(member, means.now_ns);
         }
         for member in members.iter().filter(|member| needs_state(member)) {
             self.offer(means, member.number);
         }
     }
 
+    /// Ends all streams, and gives back what was kept for them.
+    pub(crate) fn end_all_streams<S: Seams>(&mut self, means: &mut Means<S>) {
+        self.end_streams(means, |_, _| true);
+    }
+
     /// Ends the streams for which `is_over` holds, and gives back what was kept for them.
-    pub(crate) fn end_streams<S: Seams>(
+    fn end_streams<S: Seams>(
         &mut self,
         means: &mut Means<S>,
         mut is_over: impl FnMut(&mut Outgoing, &mut Means<S>) -> bool,
     ) {
-        let Some(reign) = &mut self.reign else { return };
-        for mut stream in std::mem::take(&mut reign.streams) {
+        for mut stream in std::mem::take(&mut self.state.streams.outgoing) {
             if !is_over(&mut stream, means) {
-                reign.streams.push(stream);
+                self.state.streams.outgoing.push(stream);
             } else if let Some(checkpoint) = stream.checkpoint.take() {
                 means.log.unpin_checkpoint(checkpoint);
             }
@@ -106,22 +145,28 @@ impl Hosted {
             }
             is_old
         });
-        let Some(reign) = &mut self.reign else { return };
-        if reign.streams.iter().all(|stream| stream.to != to) {
-            if reign.latecomers.waits(to, now_ns) {
+
+        if self
+            .state
+            .streams
+            .outgoing
+            .iter()
+            .all(|stream| stream.to != to)
+        {
+            if self.state.streams.latecomers.waits(to, now_ns) {
                 return;
             }
             match means.log.pin_checkpoint(group) {
                 Some(checkpoint) => {
                     let mut stream = Outgoing::new(to, checkpoint, now_ns);
                     stream.begun_ns = begun_ns;
-                    reign.streams.push(stream);
+                    self.state.streams.outgoing.push(stream);
                 }
-                None => reign.asked_for_checkpoint = true,
+                None => self.state.streams.is_checkpoint_wanted = true,
             }
         }
-        let is_disputed = reign.heard.difference.is_some();
-        let mut streams = reign.streams.iter();
+        let is_disputed = self.state.heard.is_disputed();
+        let mut streams = self.state.streams.outgoing.iter();
         let stream = streams.find(|stream| stream.to == to);
         let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
             return;
@@ -147,30 +192,11 @@ impl Hosted {
             effect_chain: pointer.effect_chain,
         });
         let at = stream.at;
-        self.send_stream(means, to, at, offer);
-    }
-
-    /// Sends a member a word about a stream.
-    pub(crate) fn send_stream<S: Seams>(
-        &self,
-        means: &mut Means<S>,
-        to: ReplicaNumber,
-        at: Position,
-        says: StreamSays<'_>,
-    ) {
-        let word = StreamWord {
-            envelope: self.envelope(to),
-            term: self.replica.term(),
-            at,
-            says,
-        };
-        if let Some(node) = self.node_of(to) {
-            means.peers.send_stream(node, &word, &mut means.outbox);
-        }
+        self.routing().send_stream(means, to, at, offer);
     }
 
     /// A member asks for chunks of a checkpoint. If another one is kept for it, it is told of that.
-    pub(crate) fn on_chunks_wanted<S: Seams>(
+    pub(super) fn on_chunks_wanted<S: Seams>(
         &mut self,
         means: &mut Means<S>,
         (from, at): (ReplicaNumber, Position),
@@ -180,14 +206,17 @@ impl Hosted {
         if let Some(stream) = self.stream_to(from).filter(|stream| stream.at == at) {
             stream.ask(wanted, now_ns);
             self.go_on_streaming(means, from);
-        } else if self.is_state_needed_by(from) {
-            means.upkeep.add(self.group());
+        } else {
+            self.check_need_of_state(means, from);
         }
     }
 
     fn stream_to(&mut self, to: ReplicaNumber) -> Option<&mut Outgoing> {
-        let reign = self.reign.as_mut()?;
-        reign.streams.iter_mut().find(|stream| stream.to == to)
+        self.state
+            .streams
+            .outgoing
+            .iter_mut()
+            .find(|stream| stream.to == to)
     }
 
     /// A stream has got what it waited for: a turn, or a place to read.
@@ -199,10 +228,10 @@ impl Hosted {
     }
 
     /// Reads the next chunk that a member wants, when its turn has come.
-    pub(crate) fn go_on_streaming<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) {
+    fn go_on_streaming<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) {
         let id = self.feed_id(to);
         // A member that cannot be reached, or has much on its way already, asks again.
-        let is_reached = self.route_for_append(means, to).is_some();
+        let is_reached = self.routing().route_for_append(means, to).is_some();
         let group = self.group();
         // Behind the state, the log is kept and grows.
         let is_hurried = means.log.room() > Room::Free || self.lag(means) > Lag::Usual;
@@ -240,36 +269,26 @@ impl Hosted {
         }));
     }
 
-    /// A chunk was read from disk. It is sent if the member still wants it.
-    pub(crate) fn on_chunk_loaded<S: Seams>(
+    /// Sends a chunk that was read from disk, if the member still wants it, and goes on with the next one.
+    fn send_chunk<S: Seams>(
         &mut self,
         means: &mut Means<S>,
         (to, number): (ReplicaNumber, u32),
-        result: Result<Loaded, StorageError>,
+        loaded: &Loaded,
     ) {
         let Some(stream) = self.stream_to(to) else {
             return;
         };
-        stream.is_waiting = false;
-        let (at, is_next) = (stream.at, stream.next() == Some(number));
-        let is_paced = stream.is_paced;
-        match result {
-            Ok(loaded) if loaded.last == at.index && is_next => {
-                stream.on_sent(number);
-                means.feed_pace.speed.on_fed();
-                if is_paced {
-                    means.feed_pace.on_sent(loaded.bytes.len());
-                }
-                let bytes = &loaded.bytes;
-                self.send_stream(means, to, at, StreamSays::Chunk { number, bytes });
+        let at = stream.at;
+        if loaded.last == at.index && stream.next() == Some(number) {
+            stream.on_sent(number);
+            means.feed_pace.on_fed();
+            if stream.is_paced {
+                means.feed_pace.on_sent(loaded.bytes.len());
             }
-            Ok(_) => {}
-            // Only another replica can send it.
-            Err(error) if !error.is_given_up() => {
-                self.end_streams(means, |stream, _| stream.to == to);
-                return self.hand_over(means, |member| member.applies);
-            }
-            Err(_) => return,
+            let bytes = &loaded.bytes;
+            self.routing()
+                .send_stream(means, to, at, StreamSays::Chunk { number, bytes });
         }
         self.go_on_streaming(means, to);
     }
@@ -294,4 +313,25 @@ fn is_over<S: Seams>(
         means.log.unpin_checkpoint(checkpoint);
     }
     (has_state && is_up_to_date) || is_back || stream.is_given_up(means.now_ns)
+}
+
+impl Routing<'_> {
+    /// Sends a member a word about a stream.
+    pub(super) fn send_stream<S: Seams>(
+        &self,
+        means: &mut Means<S>,
+        to: ReplicaNumber,
+        at: Position,
+        says: StreamSays<'_>,
+    ) {
+        let word = StreamWord {
+            envelope: self.envelope(to),
+            term: self.term(),
+            at,
+            says,
+        };
+        if let Some(node) = self.node_of(to) {
+            means.peers.send_stream(node, &word, &mut means.outbox);
+        }
+    }
 }

@@ -13,40 +13,49 @@
 //!
 //! **A large state** is written slowly, to leave the disk to other groups, but never more slowly than its own group
 //! appends. So it is complete before the next checkpoint is due.
-//!
-//! Entries are kept until they are durable on every member, unless they take more room than the state: then members
-//! that lack them get the state as a stream.
 
-use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_TRIGGER_BYTES};
-use crate::shard::checkpoint::encoders::CHUNK_PAUSE;
-use crate::shard::checkpoint::encoding::{Encoding, Piece};
-use crate::shard::checkpoint::{Flow, Writing, format};
+use crate::limits::{
+    CHECKPOINT_CHUNK_BYTES, CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX,
+    CHECKPOINT_TRIGGER_BYTES,
+};
+use crate::shard::checkpoint::encoding::{Encoding, Flow, Piece, bring};
+use crate::shard::checkpoint::format;
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
+use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
-use crate::shard::schedule::cold::{ColdDone, ColdInbox};
 use crate::storage::payload::{
     CHUNK_HEADER_BYTES, CheckpointPointer, ChunkHeader, POINTER_BYTES, Tail,
 };
 use crate::storage::{Disk, Room, record};
-use crossbeam::channel::TryRecvError;
 use margay_machine::StopReason;
-use margay_raft::{EntryKind, Position};
+use margay_raft::{EntryKind, MemberProgress, Position};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 use std::collections::VecDeque;
-use std::io;
 use std::rc::Rc;
-use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
 /// States up to this size are encoded on the shard's thread. That takes about a tenth of a millisecond.
 const ENCODED_HERE_BYTES_MAX: u64 = 64 << 10;
 
-/// The pause between two pieces of a checkpoint that must hurry.
-const HURRIED_PAUSE: Duration = Duration::from_millis(1);
-
 /// How long a checkpoint waits for room on a full disk before it is given up.
 const WITHOUT_ROOM_NS_MAX: u64 = 5_000_000_000;
+
+/// A checkpoint that is being written to the log.
+pub(super) struct Writing {
+    pub(super) at: Position,
+    pub(super) effect_chain: [u8; 16],
+    pub(super) configuration: Index,
+    pub(super) pieces: VecDeque<Piece>,
+    pub(super) flow: Rc<Flow>,
+    pub(super) stream_hash: Xxh3,
+    pub(super) stream_bytes: u64,
+    chunks_written: u32,
+    /// The time since which there is no room for the next piece.
+    pub(super) without_room_ns: Option<u64>,
+    /// See [`Checkpoints::is_versioned`].
+    pub(super) is_versioned: bool,
+}
 
 impl Hosted {
     /// Is a checkpoint being written?
@@ -55,17 +64,17 @@ impl Hosted {
     }
 
     /// Can the group take a checkpoint of at most `bytes_max`? Not while it is writing a large one.
-    pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
+    pub(super) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
         let bytes = self.checkpoints.bytes();
         let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
-        let is_busy = is_writing_much || self.incoming.is_some();
-        self.stopped.is_none() && bytes <= bytes_max && !is_busy
+        let is_busy = is_writing_much || self.checkpoints.incoming.is_some();
+        self.machine.stopped.is_none() && bytes <= bytes_max && !is_busy
     }
 
     /// Would a restart begin with other versions than those in force: older ones, or those of the binary that runs
     /// then? A new checkpoint prevents that.
     pub(crate) fn replays_without_versions(&self) -> bool {
-        self.host.rules() > Rules::FIRST
+        self.machine.host.rules() > Rules::FIRST
             && !self.checkpoints.is_versioned
             && self.group() != GroupId::SYSTEM
     }
@@ -74,59 +83,46 @@ impl Hosted {
     /// freeing room. In the second case it is useful even without new entries, because the old checkpoint may occupy
     /// that room.
     pub(crate) fn wants_checkpoint(&self, holds_room: bool) -> bool {
-        let trigger_bytes = self.checkpoints.trigger_bytes(self.host.session_count());
-        let is_due = self.bytes_since_checkpoint >= trigger_bytes
-            || self.checkpoints.is_due_after_skip
+        let trigger_bytes = self
+            .checkpoints
+            .trigger_bytes(self.machine.host.session_count());
+        let is_due = self.machine.triggers.appended_bytes >= trigger_bytes
+            || self.machine.triggers.has_skip
             || self.replays_without_versions();
         self.checkpoints.writing.is_none() && (holds_room || is_due)
-    }
-
-    /// Proposes a checkpoint, if this replica leads and has no other upkeep entry under way.
-    pub(crate) fn propose_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
-        let applied = self.host.applied_index();
-        let is_free = self
-            .reign
-            .as_ref()
-            .is_some_and(|reign| reign.housekeeping <= applied);
-        if is_free && self.has_applied_own_term() && self.stopped.is_none() {
-            self.append_housekeeping(means, EntryKind::Checkpoint, &[]);
-        }
     }
 
     /// Asks the leader for a checkpoint if this group prevents the log of this follower from freeing room. The leader
     /// cannot know that: its own log may belong to a different shard, or to a node with fewer groups, and have plenty
     /// of room. A follower that is behind or has stopped does not ask for that: it has not taken earlier checkpoints,
     /// so more would not help. But a stopped one may need the state from behind the entry that stopped it.
-    pub(crate) fn ask_for_checkpoint(&mut self, holds_room: bool) {
-        let is_current = self.host.applied_index() == self.replica.commit_index();
-        let would_take_it = is_current && self.stopped.is_none() && !self.is_writing_checkpoint();
-        let is_wanted = (holds_room && would_take_it) || self.needs_newer_state;
+    pub(super) fn ask_for_checkpoint(&mut self, holds_room: bool) {
+        let is_current = self.machine.host.applied_index() == self.replica.commit_index();
+        let would_take_it =
+            is_current && self.machine.stopped.is_none() && !self.is_writing_checkpoint();
+        let is_wanted = (holds_room && would_take_it) || self.machine.triggers.needs_newer_state;
         self.replica.set_wants_checkpoint(is_wanted);
-    }
-
-    /// Does a member with a running machine lack even the entry of the newest checkpoint? It cannot know that, and
-    /// another one would not reach it either.
-    pub(crate) fn lacks_last_checkpoint(&self, member: ReplicaNumber) -> bool {
-        let mut members = self.replica.progress();
-        members
-            .any(|it| it.number == member && it.applies && it.match_index < self.checkpoints.newest)
     }
 
     /// Takes a checkpoint without an entry that requests it. This is needed if the log accepts no more entries and this
     /// group prevents it from freeing room: the request could not be stored either. The log has a reserve for this
     /// case.
-    pub(crate) fn checkpoint_by_itself<S: Seams>(&mut self, means: &mut Means<S>) {
-        let applied = self.host.applied_index();
-        let reign = self.reign.as_ref();
-        let waits = reign
-            .is_some_and(|reign| reign.housekeeping > applied || self.replica.is_transferring());
+    pub(super) fn checkpoint_by_itself<S: Seams>(&mut self, means: &mut Means<S>) {
+        let applied = self.machine.host.applied_index();
+        let waits = self
+            .as_leader()
+            .is_some_and(|leader| leader.is_housekeeping() || leader.replica.is_transferring());
         let is_stuck =
             means.log.room() >= Room::Hard || (waits && means.log.is_in_doubt(self.group()));
         let has_applied = applied > Index::ZERO;
-        if is_stuck && has_applied && self.stopped.is_none() && !self.is_writing_checkpoint() {
+        if is_stuck
+            && has_applied
+            && self.machine.stopped.is_none()
+            && !self.is_writing_checkpoint()
+        {
             let at = Position {
-                term: self.host.term(),
-                index: self.host.applied_index(),
+                term: self.machine.host.term(),
+                index: self.machine.host.applied_index(),
             };
             self.begin_checkpoint(means, at);
             self.touch(means);
@@ -136,21 +132,21 @@ impl Hosted {
     /// Starts a checkpoint of the current state, unless one is being written. Normally called when the entry that
     /// requests it was applied.
     pub(crate) fn begin_checkpoint<S: Seams>(&mut self, means: &mut Means<S>, at: Position) {
-        if self.checkpoints.writing.is_some() || self.incoming.is_some() {
+        if self.checkpoints.writing.is_some() || self.checkpoints.incoming.is_some() {
             return;
         }
-        self.bytes_since_checkpoint = 0;
-        self.checkpoints.is_due_after_skip = false;
+        self.machine.triggers.appended_bytes = 0;
+        self.machine.triggers.has_skip = false;
         self.checkpoints.delayed_since_ns = None;
-        let frozen = match self.host.freeze() {
+        let frozen = match self.machine.host.freeze() {
             Ok(frozen) => frozen,
             Err(stopped) => return self.on_unkept(means, stopped.message),
         };
         let encoding = Encoding {
             preamble: format::preamble(
-                self.host.rules(),
-                (&self.identity.created, &self.identity.description),
-                &self.applied_configuration,
+                self.machine.host.rules(),
+                (self.identity.created(), self.identity.description()),
+                &self.machine.applied_configuration,
             ),
             frozen,
             registry: means.registry.clone(),
@@ -158,15 +154,15 @@ impl Hosted {
         let flow = Rc::new(Flow::default());
         let mut writing = Writing {
             at,
-            effect_chain: self.host.chain(),
-            configuration: self.applied_configuration.0,
+            effect_chain: self.machine.host.chain(),
+            configuration: self.machine.applied_configuration.0,
             pieces: VecDeque::new(),
             flow: Rc::clone(&flow),
             stream_hash: Xxh3::new(),
             stream_bytes: 0,
             chunks_written: 0,
             without_room_ns: None,
-            is_versioned: self.host.rules() > Rules::FIRST,
+            is_versioned: self.machine.host.rules() > Rules::FIRST,
         };
         let encoded = match S::Disk::HAS_THREADS {
             true if self.checkpoints.newest_bytes > ENCODED_HERE_BYTES_MAX => None,
@@ -188,8 +184,8 @@ impl Hosted {
     /// machine stops, so that an operator acts before there are too many entries.
     fn on_unkept<S: Seams>(&mut self, means: &mut Means<S>, message: String) {
         self.drop_checkpoint(means);
-        if self.stopped.is_none() {
-            let stopped = self.host.stop_by(StopReason::Unkept, message);
+        if self.machine.stopped.is_none() {
+            let stopped = self.machine.host.stop_by(StopReason::Unkept, message);
             self.on_stopped(means, stopped);
             self.touch(means);
         }
@@ -217,7 +213,7 @@ impl Hosted {
     }
 
     /// Tries again to write the next piece of a checkpoint, if one is waiting.
-    pub(crate) fn go_on_with_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn go_on_with_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
         let writing = self.checkpoints.writing.as_ref();
         if writing.is_some_and(|writing| !writing.pieces.is_empty()) {
             self.will_apply(means);
@@ -284,9 +280,9 @@ impl Hosted {
                 writing.stream_hash.update(&chunk);
                 writing.stream_bytes += chunk.len() as u64;
                 writing.chunks_written += 1;
-                let is_ahead = self.bytes_since_checkpoint * 2 > writing.stream_bytes;
+                let is_ahead = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
                 let is_short = means.log.room() > Room::Free;
-                let is_hurried = is_ahead || is_short || means.encoders.is_waited_for();
+                let is_hurried = is_ahead || is_short || means.workers.encoders.is_waited_for();
                 writing.flow.is_hurried.set(is_hurried);
                 means.note(written);
                 self.go_on_with_checkpoint(means);
@@ -315,7 +311,7 @@ impl Hosted {
             first_origin: 0,
             stream_bytes: writing.stream_bytes,
             chunks: writing.chunks_written,
-            replica: self.identity.created.replica,
+            replica: self.identity.created().replica,
             tail: Tail::Keep,
             stream_hash: writing.stream_hash.digest128().to_le_bytes(),
             live_hash: [0; 16],
@@ -330,76 +326,49 @@ impl Hosted {
         self.checkpoints.outgrew_bytes = 0;
         self.checkpoints.is_versioned = writing.is_versioned;
     }
-}
 
-/// Encodes a state on a separate thread and delivers the pieces to the shard, one at a time.
-fn bring<S: Seams>(
-    means: &Means<S>,
-    id: (GroupId, ReplicaNumber),
-    encoding: Encoding,
-    flow: Rc<Flow>,
-) -> impl Future<Output = ()> + use<S> {
-    let (disk, inbox, encoders) = (
-        means.log.disk().clone(),
-        means.cold.clone(),
-        means.encoders.clone(),
-    );
-    async move {
-        // If the shard stops, nothing needs the checkpoint any more.
-        if encoders.begin(&disk).await.is_ok() {
-            let _ = bring_pieces(&disk, &inbox, id, (encoding, flow)).await;
-            encoders.end();
+    /// Lets a checkpoint that would only free room wait for a backlog of timers, and returns whether it does. It would
+    /// write what is about to go, and make each timer copy its part of the state, when the core is busiest.
+    pub(super) fn delay_checkpoint<S: Seams>(&mut self, means: &Means<S>) -> bool {
+        let now = self.machine.host.log_time();
+        let has_backlog = self.machine.host.tick_due().is_some_and(|due| due <= now);
+        let log = &means.log;
+        let may_grow = log.room() == Room::Free
+            && log.entry_bytes() < CHECKPOINT_DELAY_BYTES_MAX
+            && log.used_segments() < log.segments_left();
+        if !has_backlog || !may_grow || log.is_in_doubt(self.group()) {
+            return false;
         }
+        let since_ns = self
+            .checkpoints
+            .delayed_since_ns
+            .get_or_insert(means.now_ns);
+        means.now_ns - *since_ns < CHECKPOINT_DELAY_NS_MAX
     }
 }
 
-async fn bring_pieces<D: Disk>(
-    disk: &D,
-    inbox: &ColdInbox<D>,
-    (group, replica): (GroupId, ReplicaNumber),
-    (encoding, flow): (Encoding, Rc<Flow>),
-) -> io::Result<()> {
-    let (sender, receiver) = Encoding::queue();
-    let work = Box::new(move || encoding.run_aside(&sender));
-    if disk.aside(work).await.is_err() {
-        let piece = Piece::GivenUp;
-        inbox.push(ColdDone::Encoded {
-            group,
-            replica,
-            piece,
-        });
-        return Ok(());
-    }
-    loop {
-        let pause = match flow.is_hurried.get() {
-            true => HURRIED_PAUSE,
-            false => CHUNK_PAUSE,
-        };
-        let piece = if flow.is_given_up.get() {
-            Piece::GivenUp
-        } else if flow.is_full.get() {
-            disk.pause(pause).await?;
-            continue;
-        } else {
-            match receiver.try_recv() {
-                Ok(piece) => piece,
-                Err(TryRecvError::Empty) => {
-                    disk.pause(pause).await?;
-                    continue;
-                }
-                Err(TryRecvError::Disconnected) => Piece::GivenUp,
-            }
-        };
-        let is_over = !matches!(piece, Piece::Bytes(_));
-        flow.is_full.set(true);
-        inbox.push(ColdDone::Encoded {
-            group,
-            replica,
-            piece,
-        });
-        if is_over {
-            return Ok(());
+impl Leader<'_> {
+    /// Proposes a checkpoint, unless another entry of the leader's upkeep is under way.
+    pub(super) fn propose_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+        if !self.is_housekeeping() && self.has_applied_own_term() && self.machine.stopped.is_none()
+        {
+            self.append_housekeeping(means, EntryKind::Checkpoint, &[]);
         }
-        disk.pause(pause).await?;
+    }
+
+    /// A member asks for a checkpoint. One with a running machine may lack even the entry of the newest checkpoint. It
+    /// cannot know that, and another one would not reach it either.
+    pub(crate) fn on_checkpoint_wanted<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        member: ReplicaNumber,
+    ) {
+        let newest = self.checkpoints.newest;
+        let lacks_newest =
+            |it: MemberProgress| it.number == member && it.applies && it.match_index < newest;
+        if !self.replica.progress().any(lacks_newest) {
+            self.state.streams.is_checkpoint_wanted = true;
+            means.upkeep.add(self.group());
+        }
     }
 }

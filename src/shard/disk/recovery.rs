@@ -158,7 +158,7 @@ impl RecoveredReplicas {
                 // It names the nodes; without it the other groups here could not find their members.
                 genesis: description
                     .filter(|_| group.group == GroupId::SYSTEM)
-                    .map(|description| description.options),
+                    .map(|description| description.options().to_vec()),
                 members,
                 wound: group.wound.take(),
             });

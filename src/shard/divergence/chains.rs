@@ -8,36 +8,28 @@ const PATIENCE_NS: u64 = 10_000_000_000;
 /// A hash over everything that applying produced.
 pub(crate) type Chain = [u8; 16];
 
-/// What a follower has reported to its leader.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Told {
-    pub(crate) up_to: Index,
-    /// The applied index at the last check. If it is the same at the next check, the group is at rest.
-    pub(crate) looked_at: Index,
-}
-
 /// What a leader has received from other members.
 #[derive(Debug, Default)]
 pub(crate) struct Heard {
     /// Chains at entries that are not applied here yet. Only the newest of each member is kept.
-    pub(crate) early: Vec<(ReplicaNumber, Index, Chain)>,
+    pub(super) early: Vec<(ReplicaNumber, Index, Chain)>,
     /// The last index at which a member's chain was equal to this replica's.
     equal: Vec<(ReplicaNumber, Index)>,
-    pub(crate) difference: Option<Difference>,
+    pub(super) difference: Option<Difference>,
 }
 
 /// A difference between replicas that is not decided yet.
 #[derive(Debug)]
-pub(crate) struct Difference {
-    pub(crate) index: Index,
-    pub(crate) own: Chain,
+pub(super) struct Difference {
+    pub(super) index: Index,
+    pub(super) own: Chain,
     since_ns: u64,
-    pub(crate) others: Vec<(ReplicaNumber, Chain)>,
+    pub(super) others: Vec<(ReplicaNumber, Chain)>,
 }
 
 /// The decision about the chains at one index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(super) enum Verdict {
     /// Too few chains are known.
     Wait,
     /// A majority has this chain. Replicas with another one must stop.
@@ -53,6 +45,11 @@ fn set<T>(words: &mut Vec<(ReplicaNumber, T)>, from: ReplicaNumber, word: T) {
 }
 
 impl Heard {
+    /// Is a difference not decided yet?
+    pub(crate) fn is_disputed(&self) -> bool {
+        self.difference.is_some()
+    }
+
     /// Compares a member's `chain` with this replica's `own` at the same index.
     pub(crate) fn compare(
         &mut self,
@@ -88,13 +85,13 @@ impl Heard {
     }
 
     /// Had this member the same results up to an index?
-    pub(crate) fn is_equal(&self, voter: ReplicaNumber, up_to: Index) -> bool {
+    pub(super) fn is_equal(&self, voter: ReplicaNumber, up_to: Index) -> bool {
         let mut equal = self.equal.iter();
         equal.any(|(member, index)| *member == voter && *index >= up_to)
     }
 
     /// Decides which chain is right, by a majority of the voters.
-    pub(crate) fn judge(
+    pub(super) fn judge(
         &self,
         own: ReplicaNumber,
         voters: &[ReplicaNumber],

@@ -18,110 +18,103 @@ mod chains;
 
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
+use crate::shard::group::leader::Leader;
+use crate::shard::group::members::Routing;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::{Shard, ShardError};
-use chains::{Chain, Verdict};
-use margay_machine::StopReason;
+use crate::shard::upkeep::Task;
+use chains::{Chain, Difference, Verdict};
+use margay_machine::{Host, StopReason};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::peer::{ChainSays, ChainWord, chains};
 
-pub(crate) use chains::{Heard, Told};
+pub(crate) use chains::Heard;
 
-impl Hosted {
-    /// The chain of this replica at an index, if it is still remembered.
-    fn chain_at<S: Seams>(&self, means: &Means<S>, index: Index) -> Option<Chain> {
-        if index == self.host.applied_index() {
-            return Some(self.host.chain());
-        }
-        if let Some(chain) = means.log.chain_of_checkpoint(self.group(), index) {
-            return Some(chain);
-        }
-        let mut history = self.host.chain_history();
-        history.find(|(at, _)| *at == index).map(|(_, chain)| chain)
+/// What a replica knows about the effect chain of its machine.
+#[derive(Debug, Default)]
+pub(crate) struct OwnChain {
+    /// The last index whose chain was reported to the leader.
+    reported: Index,
+    /// The applied index at the last check. If it is the same at the next check, the group is idle.
+    checked: Index,
+    /// Did the machine stop because most replicas have a different chain?
+    is_outvoted: bool,
+}
+
+/// A follower reports its chain, and a leader decides about the differences that it has heard of.
+impl Task for OwnChain {
+    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
+        hosted.owes_chain() || hosted.has_divergence()
     }
 
+    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
+        hosted.tell_chain(means);
+        hosted.settle_divergence(means);
+    }
+}
+
+impl Hosted {
     /// Has this follower applied entries that it has not reported to its leader?
-    pub(crate) fn owes_chain(&self) -> bool {
-        self.reign.is_none()
-            && self.stopped.is_none()
-            && self.host.rules() > Rules::FIRST
-            && self.host.applied_index() > self.told.up_to
+    fn owes_chain(&self) -> bool {
+        !self.is_leading()
+            && self.machine.stopped.is_none()
+            && self.machine.host.rules() > Rules::FIRST
+            && self.machine.host.applied_index() > self.machine.chain.reported
     }
 
     /// Reports the chain to the leader: at the newest multiple in the history, and at the very last entry once the
     /// group is at rest. Entries in between are not reported, because the leader moves on and would not remember its
     /// own chain there.
-    pub(crate) fn tell_chain<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn tell_chain<S: Seams>(&mut self, means: &mut Means<S>) {
         if !self.owes_chain() {
             return;
         }
-        let applied = self.host.applied_index();
-        let is_at_rest = applied == self.replica.commit_index() && applied == self.told.looked_at;
-        self.told.looked_at = applied;
-        let newest = self.host.chain_history().last();
-        let (index, chain) = match newest.filter(|(at, _)| *at > self.told.up_to) {
-            _ if is_at_rest => (applied, self.host.chain()),
+        let applied = self.machine.host.applied_index();
+        let is_at_rest =
+            applied == self.replica.commit_index() && applied == self.machine.chain.checked;
+        self.machine.chain.checked = applied;
+        let newest = self.machine.host.chain_history().last();
+        let (index, chain) = match newest.filter(|(at, _)| *at > self.machine.chain.reported) {
+            _ if is_at_rest => (applied, self.machine.host.chain()),
             Some(sample) => sample,
             None => return,
         };
         let leader = self.replica.leader();
-        if leader.is_some_and(|to| self.say(means, to, index, (chain, ChainSays::Mine))) {
-            self.told.up_to = index;
+        if leader.is_some_and(|to| {
+            self.routing()
+                .say(means, to, index, (chain, ChainSays::Mine))
+        }) {
+            self.machine.chain.reported = index;
         }
     }
 
     /// The connection to a node is new. If the leader is there, the last report may be lost, so it is sent again.
     pub(crate) fn tell_chain_again<S: Seams>(&mut self, means: &mut Means<S>, node: NodeId) {
-        if self.leader_node() == Some(node) {
-            self.told = Told::default();
+        if self.routing().leader_node() == Some(node) {
+            (self.machine.chain.reported, self.machine.chain.checked) = (Index::ZERO, Index::ZERO);
             self.arrange_upkeep(means);
         }
     }
 
-    /// Sends a message about a chain to another member. Returns whether that was possible.
-    fn say<S: Seams>(
-        &self,
-        means: &mut Means<S>,
-        to: ReplicaNumber,
-        index: Index,
-        (chain, says): (Chain, ChainSays),
-    ) -> bool {
-        let word = ChainWord {
-            envelope: self.envelope(to),
-            index,
-            chain,
-            says,
-        };
-        let node = self.node_of(to);
-        node.is_some_and(|node| means.peers.send_chain(node, word, &mut means.outbox))
-    }
-
     /// Another member sent a message about its chain, or about this replica's.
-    pub(crate) fn on_chain<S: Seams>(&mut self, means: &mut Means<S>, word: &ChainWord) {
+    fn on_chain<S: Seams>(&mut self, means: &mut Means<S>, word: &ChainWord) {
         let from = word.envelope.from;
-        let own = self.chain_at(means, word.index);
+        let own = chain_at(means, self.group(), &self.machine.host, word.index);
         match word.says {
             ChainSays::Mine => {
-                let is_early = word.index > self.host.applied_index();
-                let Some(reign) = &mut self.reign else {
+                let Some(mut leader) = self.as_leader() else {
                     return;
                 };
-                if let Some(own) = own {
-                    let said = (word.index, word.chain);
-                    reign.heard.compare(from, said, own, means.now_ns);
-                } else if is_early {
-                    let early = &mut reign.heard.early;
-                    early.retain(|(member, ..)| *member != from);
-                    early.push((from, word.index, word.chain));
-                }
+                leader.on_report(word, own, means.now_ns);
                 self.settle_divergence(means);
             }
             ChainSays::WhatIsYours => {
-                let newest = || self.host.chain_history().last();
+                let newest = || self.machine.host.chain_history().last();
                 let known = own.map(|own| (word.index, own)).or_else(newest);
-                if let Some((index, chain)) = known.filter(|_| self.stopped.is_none()) {
-                    self.say(means, from, index, (chain, ChainSays::Mine));
+                if let Some((index, chain)) = known.filter(|_| self.machine.stopped.is_none()) {
+                    self.routing()
+                        .say(means, from, index, (chain, ChainSays::Mine));
                 }
             }
             ChainSays::NotYours => {
@@ -136,98 +129,29 @@ impl Hosted {
     }
 
     /// Are there chains to compare, or is a difference not decided yet?
-    pub(crate) fn has_divergence(&self) -> bool {
-        let reign = self.reign.as_ref();
-        reign.is_some_and(|reign| !reign.heard.early.is_empty() || reign.heard.difference.is_some())
+    fn has_divergence(&self) -> bool {
+        let state = self.leader_state();
+        state.is_some_and(|state| !state.heard.early.is_empty() || state.heard.is_disputed())
     }
 
     /// Decides which replicas must stop, once enough is known.
-    pub(crate) fn settle_divergence<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn settle_divergence<S: Seams>(&mut self, means: &mut Means<S>) {
         if !self.has_divergence() {
             return;
         }
-        self.compare_early(means);
-        let Some(reign) = &mut self.reign else {
-            return;
-        };
-        let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
-        let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
-        let verdict = reign.heard.judge(own, &voters, means.now_ns);
-        let Some(known) = reign.heard.difference.take_if(|_| verdict != Verdict::Wait) else {
-            if let Some(known) = &reign.heard.difference {
-                let (index, chain) = (known.index, known.own);
-                let silent = voters.into_iter().filter(|voter| !known.has(*voter));
-                let silent: Vec<ReplicaNumber> = silent.filter(|voter| *voter != own).collect();
-                for voter in silent {
-                    self.say(means, voter, index, (chain, ChainSays::WhatIsYours));
-                }
-            }
+        let Some((verdict, known)) = self.as_leader().and_then(|mut it| it.judge(means)) else {
             return;
         };
         match verdict {
-            Verdict::Wait => {}
-            Verdict::Most(right) => {
-                for (member, _) in known.others.iter().filter(|(_, chain)| *chain != right) {
-                    let said = (right, ChainSays::NotYours);
-                    self.say(means, *member, known.index, said);
-                }
-                if right != known.own {
-                    self.stop_outvoted(means, known.index);
-                }
-            }
-            Verdict::Nobody => {
-                for voter in voters.into_iter().filter(|voter| *voter != own) {
-                    let said = (known.own, ChainSays::Nobodys);
-                    self.say(means, voter, known.index, said);
-                }
-                self.stop_with_others(means, known.index);
-            }
+            Verdict::Most(right) if right != known.own => self.stop_outvoted(means, known.index),
+            Verdict::Nobody => self.stop_with_others(means, known.index),
+            Verdict::Most(_) | Verdict::Wait => {}
         }
         self.hand_over_if_stopped(means);
     }
 
-    /// Compares the chains that arrived before their entry was applied here.
-    fn compare_early<S: Seams>(&mut self, means: &Means<S>) {
-        let applied = self.host.applied_index();
-        let Some(reign) = &mut self.reign else {
-            return;
-        };
-        let due: Vec<_> = reign
-            .heard
-            .early
-            .extract_if(.., |(_, index, _)| *index <= applied)
-            .collect();
-        for (from, index, chain) in due {
-            let own = self.chain_at(means, index);
-            if let (Some(own), Some(reign)) = (own, &mut self.reign) {
-                reign.heard.compare(from, (index, chain), own, means.now_ns);
-            }
-        }
-    }
-
-    /// Do most voters have the results that led to this checkpoint? Asks them. A state must not be sent before: if this
-    /// machine is wrong, it would soon have a majority.
-    pub(crate) fn is_vouched_for<S: Seams>(&self, means: &mut Means<S>, at: Index) -> bool {
-        let Some(reign) = self.reign.as_ref() else {
-            return false;
-        };
-        let own = self.replica.number();
-        let voters = &self.replica.configuration().voters;
-        let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
-        let is_equal = |voter: &ReplicaNumber| *voter == own || reign.heard.is_equal(*voter, at);
-        let equal = voters.iter().filter(|voter| is_equal(voter)).count();
-        let chain = means.log.chain_of_checkpoint(self.group(), at);
-        if let Some(chain) = chain.filter(|_| equal <= voters.len() / 2) {
-            for voter in voters.into_iter().filter(|voter| !is_equal(voter)) {
-                self.say(means, voter, at, (chain, ChainSays::WhatIsYours));
-            }
-            return false;
-        }
-        true
-    }
-
     fn stop_outvoted<S: Seams>(&mut self, means: &mut Means<S>, index: Index) {
-        self.is_outvoted = true;
+        self.machine.chain.is_outvoted = true;
         let message = format!("its results up to entry {index} differ from those of most replicas");
         self.stop_diverged(means, message);
     }
@@ -241,10 +165,10 @@ impl Hosted {
     }
 
     fn stop_diverged<S: Seams>(&mut self, means: &mut Means<S>, message: String) {
-        if self.stopped.is_some() {
+        if self.machine.stopped.is_some() {
             return;
         }
-        let stopped = self.host.stop_by(StopReason::Diverged, message);
+        let stopped = self.machine.host.stop_by(StopReason::Diverged, message);
         self.on_stopped(means, stopped);
         self.touch(means);
     }
@@ -270,8 +194,123 @@ impl<S: Seams> Shard<S> {
     /// majority, nothing here can be relied on.
     pub(crate) fn end_if_outvoted(&mut self) {
         let system = self.groups.get(&GroupId::SYSTEM);
-        if system.is_some_and(|system| system.is_outvoted) {
+        if system.is_some_and(|system| system.machine.chain.is_outvoted) {
             self.fail(ShardError::Diverged);
         }
     }
+}
+
+impl Leader<'_> {
+    /// A member reported its chain. `own` is the chain here at the same index, if it is known.
+    fn on_report(&mut self, word: &ChainWord, own: Option<Chain>, now_ns: u64) {
+        let (from, heard) = (word.envelope.from, &mut self.state.heard);
+        if let Some(own) = own {
+            heard.compare(from, (word.index, word.chain), own, now_ns);
+        } else if word.index > self.machine.host.applied_index() {
+            heard.early.retain(|(member, ..)| *member != from);
+            heard.early.push((from, word.index, word.chain));
+        }
+    }
+
+    /// Decides about a difference, and tells the members that must stop. If too few chains are known, it asks for the
+    /// others and returns `None`.
+    fn judge<S: Seams>(&mut self, means: &mut Means<S>) -> Option<(Verdict, Difference)> {
+        self.compare_early(means);
+        let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
+        let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
+        let verdict = self.state.heard.judge(own, &voters, means.now_ns);
+        let known = self.state.heard.difference.as_ref()?;
+        let others = voters.into_iter().filter(|voter| *voter != own);
+        let mut say = |to, said| {
+            self.routing().say(means, to, known.index, said);
+        };
+        match verdict {
+            Verdict::Wait => {
+                for voter in others.filter(|voter| !known.has(*voter)) {
+                    say(voter, (known.own, ChainSays::WhatIsYours));
+                }
+                return None;
+            }
+            Verdict::Most(right) => {
+                for (member, _) in known.others.iter().filter(|(_, chain)| *chain != right) {
+                    say(*member, (right, ChainSays::NotYours));
+                }
+            }
+            Verdict::Nobody => others.for_each(|voter| say(voter, (known.own, ChainSays::Nobodys))),
+        }
+        Some((verdict, self.state.heard.difference.take()?))
+    }
+
+    /// Compares the chains that arrived before their entry was applied here.
+    fn compare_early<S: Seams>(&mut self, means: &Means<S>) {
+        let applied = self.machine.host.applied_index();
+        let early = &mut self.state.heard.early;
+        let due: Vec<_> = early
+            .extract_if(.., |(_, index, _)| *index <= applied)
+            .collect();
+        for (from, index, chain) in due {
+            if let Some(own) = chain_at(means, self.group(), &self.machine.host, index) {
+                self.state
+                    .heard
+                    .compare(from, (index, chain), own, means.now_ns);
+            }
+        }
+    }
+
+    /// Do most voters have the results that led to this checkpoint? Asks them. A state must not be sent before: if this
+    /// machine is wrong, it would soon have a majority.
+    pub(crate) fn is_vouched_for<S: Seams>(&self, means: &mut Means<S>, at: Index) -> bool {
+        let own = self.replica.number();
+        let voters = &self.replica.configuration().voters;
+        let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
+        let is_equal =
+            |voter: &ReplicaNumber| *voter == own || self.state.heard.is_equal(*voter, at);
+        let equal = voters.iter().filter(|voter| is_equal(voter)).count();
+        let chain = means.log.chain_of_checkpoint(self.group(), at);
+        if let Some(chain) = chain.filter(|_| equal <= voters.len() / 2) {
+            for voter in voters.into_iter().filter(|voter| !is_equal(voter)) {
+                self.routing()
+                    .say(means, voter, at, (chain, ChainSays::WhatIsYours));
+            }
+            return false;
+        }
+        true
+    }
+}
+
+impl Routing<'_> {
+    /// Sends a message about a chain to another member. Returns whether that was possible.
+    fn say<S: Seams>(
+        &self,
+        means: &mut Means<S>,
+        to: ReplicaNumber,
+        index: Index,
+        (chain, says): (Chain, ChainSays),
+    ) -> bool {
+        let word = ChainWord {
+            envelope: self.envelope(to),
+            index,
+            chain,
+            says,
+        };
+        let node = self.node_of(to);
+        node.is_some_and(|node| means.peers.send_chain(node, word, &mut means.outbox))
+    }
+}
+
+/// The chain of a replica at an index, if it is still remembered.
+fn chain_at<S: Seams>(
+    means: &Means<S>,
+    group: GroupId,
+    host: &Host,
+    index: Index,
+) -> Option<Chain> {
+    if index == host.applied_index() {
+        return Some(host.chain());
+    }
+    if let Some(chain) = means.log.chain_of_checkpoint(group, index) {
+        return Some(chain);
+    }
+    let mut history = host.chain_history();
+    history.find(|(at, _)| *at == index).map(|(_, chain)| chain)
 }

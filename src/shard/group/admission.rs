@@ -14,7 +14,7 @@ use crate::limits::{
     NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX, PROPOSAL_MS_MAX, PROPOSALS_MAX,
 };
 use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::waiters::Waiters;
 use crate::storage::record;
@@ -32,7 +32,7 @@ fn is_behind(under_way: &Waiters, payload_bytes: usize, now_ns: u64) -> bool {
 /// A session counts as small if it uses at most 1/64 of its cache limit.
 const SMALL_CACHE_SHARE: u64 = 64;
 
-impl Hosted {
+impl Leader<'_> {
     /// Is there room for one more command from a client?
     pub(crate) fn admit<S: Seams>(
         &mut self,
@@ -44,8 +44,7 @@ impl Hosted {
                 retry_after_ms: NO_SPACE_RETRY_MS,
             });
         }
-        let reign = self.reign.as_ref();
-        if reign.is_some_and(|reign| is_behind(&reign.waiters, payload_bytes, means.now_ns)) {
+        if is_behind(&self.state.waiters, payload_bytes, means.now_ns) {
             return Err(self.overloaded(means.now_ns));
         }
         self.admit_upkeep(means, payload_bytes)
@@ -54,7 +53,7 @@ impl Hosted {
 
     /// Is there room for one more entry about sessions, or of the leader's own upkeep? Ordinary commands are refused
     /// earlier, so that these entries have room.
-    pub(crate) fn admit_upkeep<S: Seams>(
+    pub(super) fn admit_upkeep<S: Seams>(
         &self,
         means: &mut Means<S>,
         payload_bytes: usize,
@@ -75,7 +74,7 @@ impl Hosted {
     }
 
     fn admit_if(&self, has_room: bool) -> Result<(), Refusal> {
-        let unapplied = self.stored_last.since(self.host.applied_index());
+        let unapplied = self.tail.last.since(self.machine.host.applied_index());
         if has_room && unapplied < PROPOSALS_MAX as u64 {
             return Ok(());
         }
@@ -86,31 +85,37 @@ impl Hosted {
 
     /// Does the command's output fit into the caches of its session and of the group, whatever the commands under way
     /// produce? If it did not fit when applied, the command would have been written, sent and applied for nothing.
-    pub(crate) fn admit_output(
+    pub(super) fn admit_output(
         &mut self,
         session: SessionId,
         command: &CheckedCommand,
         now_ns: u64,
     ) -> Result<(), Refusal> {
-        let limits = self.host.limits();
-        let (Some(view), Some(reign)) = (self.host.session(session), &mut self.reign) else {
+        let limits = self.machine.host.limits();
+        let Some(view) = self.machine.host.session(session) else {
             // The entry that opens the session is not applied yet, so no outputs are cached for it.
             return Ok(());
         };
         // The command itself may release cached outputs. They are only counted if the limit is exceeded.
-        let freed =
-            || view.cached_bytes - self.host.kept_bytes(session, command.acknowledged_below);
+        let freed = || {
+            view.cached_bytes
+                - self
+                    .machine
+                    .host
+                    .kept_bytes(session, command.acknowledged_below)
+        };
         let fits = |bytes: u64, bytes_max| bytes <= bytes_max || bytes - freed() <= bytes_max;
-        let promised = reign.sequencing.promised_bytes(session, view.applied);
+        let promised = self.state.sequencing.promised_bytes(session, view.applied);
         let held_bytes = view.cached_bytes + promised;
         let session_bytes = held_bytes.saturating_add(command.cached_bytes_max);
         if !fits(session_bytes, limits.session_cache_bytes_max) {
             return Err(Refusal::WindowFull);
         }
-        let promised = reign
+        let promised = self
+            .state
             .sequencing
-            .promised_bytes_of_all(self.host.applied_index(), self.stored_last);
-        let group_bytes = self.host.cached_bytes() + promised + command.cached_bytes_max;
+            .promised_bytes_of_all(self.machine.host.applied_index(), self.tail.last);
+        let group_bytes = self.machine.host.cached_bytes() + promised + command.cached_bytes_max;
         // Outputs that are kept for clients that are gone must not block sessions that use hardly any cache.
         let is_small = fits(
             held_bytes,
@@ -128,10 +133,7 @@ impl Hosted {
 
     /// The refusal of an overloaded leader, with the delay after which the client should retry.
     fn overloaded(&mut self, now_ns: u64) -> Refusal {
-        let retry_after_ms = self
-            .reign
-            .as_mut()
-            .map_or(OVERLOADED_RETRY_MS, |reign| reign.door.on_refused(now_ns));
+        let retry_after_ms = self.state.door.on_refused(now_ns);
         Refusal::Overloaded { retry_after_ms }
     }
 }

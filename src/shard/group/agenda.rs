@@ -23,8 +23,8 @@ use margay_types::GroupId;
 /// The groups of a shard that have work to do. Each is at most once in a list, in the order in which it was added.
 #[derive(Debug, Default)]
 pub(crate) struct Agenda {
-    pub(crate) to_send: Vec<GroupId>,
-    pub(crate) to_apply: Vec<GroupId>,
+    to_send: Vec<GroupId>,
+    to_apply: Vec<GroupId>,
     /// The memory of the list that was finished last, for reuse.
     spare: Vec<GroupId>,
 }
@@ -32,11 +32,19 @@ pub(crate) struct Agenda {
 /// The lists that contain a group.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct OnAgenda {
-    pub(crate) sends: bool,
-    pub(crate) applies: bool,
+    sends: bool,
+    applies: bool,
 }
 
 impl OnAgenda {
+    /// Enters the list of groups that may send.
+    pub(super) fn will_send(&mut self, group: GroupId, agenda: &mut Agenda) {
+        if !self.sends {
+            self.sends = true;
+            agenda.to_send.push(group);
+        }
+    }
+
     /// Whether it is in the list of groups that may send.
     pub(crate) const fn sends(self) -> bool {
         self.sends
@@ -90,6 +98,11 @@ impl Agenda {
 }
 
 impl Hosted {
+    /// The lists that contain this group.
+    pub(crate) fn on_agenda(&self) -> OnAgenda {
+        self.on_agenda
+    }
+
     /// Puts the group on the agenda for both sending and applying.
     pub(crate) fn touch<S: Seams>(&mut self, means: &mut Means<S>) {
         self.will_send(means);
@@ -98,10 +111,7 @@ impl Hosted {
 
     /// Puts the group on the agenda for sending, because its core may have messages to send.
     pub(crate) fn will_send<S: Seams>(&mut self, means: &mut Means<S>) {
-        if !self.on_agenda.sends {
-            self.on_agenda.sends = true;
-            means.agenda.to_send.push(self.group());
-        }
+        self.on_agenda.will_send(self.id, &mut means.agenda);
     }
 
     /// Puts the group on the agenda for applying. This includes answering queries and continuing a checkpoint.
@@ -123,7 +133,7 @@ impl Hosted {
     }
 
     /// Puts the group on the agenda that the effects of an input require. Returns whether they require sending.
-    pub(crate) fn enter_agenda<S: Seams>(
+    pub(super) fn enter_agenda<S: Seams>(
         &mut self,
         means: &mut Means<S>,
         effects: &[Effect],

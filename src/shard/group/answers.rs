@@ -11,7 +11,7 @@ use margay_wire::refusal::Refusal;
 
 /// Was the command not applied when its turn came, so that its sequence number must be sent again? Then the numbers
 /// that were counted when it and the later commands were appended are wrong.
-pub(crate) fn leaves_number_free(code: Code) -> bool {
+pub(super) fn leaves_number_free(code: Code) -> bool {
     match code {
         Code::NotNext | Code::WindowFull | Code::CacheFull => true,
         Code::Output
@@ -29,7 +29,7 @@ pub(crate) fn leaves_number_free(code: Code) -> bool {
 }
 
 /// Sends one answer of the machine's host.
-pub(crate) fn respond<S: Seams>(
+pub(super) fn respond<S: Seams>(
     means: &mut Means<S>,
     to: Requester,
     head: ResponseHead,

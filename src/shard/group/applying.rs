@@ -10,26 +10,36 @@ use crate::limits::APPLY_BYTES_PER_TURN;
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
 use crate::shard::group::answers::{leaves_number_free, respond};
-use crate::shard::health::{BUDGET_NS, News, SLOW_APPLY_NS, SlowMachine};
+use crate::shard::group::leader::Leader;
+use crate::shard::health::{BUDGET_NS, SLOW_APPLY_NS};
 use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Purpose;
-use crate::shard::schedule::cold::{ColdDone, LoadFor, Loading};
+use crate::shard::schedule::cold::{ColdDone, LoadFor};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Disk, Lent, Loaded, StorageError};
-use margay_machine::{Answers, Host, Input, Recipient, StopReason, Stopped};
-use margay_raft::{Applies, Configuration, EntryKind, Position};
+use margay_machine::{Answers, Host, Input, Recipient};
+use margay_raft::{Configuration, EntryKind, Position};
 use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
 
+/// Whether a read of committed entries from disk is under way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loading {
+    /// No: the next entries are in memory, or there is nothing to apply.
+    No,
+    /// Yes, or it waits for a place. Applying continues when the entries arrive.
+    UnderWay,
+}
+
 impl Hosted {
     /// Are there committed entries that the machine has not applied, and can it apply them now?
-    pub(crate) fn can_apply(&self) -> bool {
-        self.stopped.is_none()
+    pub(super) fn can_apply(&self) -> bool {
+        self.machine.stopped.is_none()
             && self.loading == Loading::No
-            && self.host.applied_index() < self.replica.commit_index()
+            && self.machine.host.applied_index() < self.replica.commit_index()
     }
 
     /// Applies committed entries, as far as this turn allows, and answers the queries that waited for them.
@@ -37,26 +47,24 @@ impl Hosted {
         if self.can_apply() {
             self.apply_some(means);
             // Timers that did not fit into these entries get the next one at once.
-            if self.has_house_changed && !self.can_apply() {
+            if self.machine.has_house_changed && !self.can_apply() {
                 self.append_due_tick(means);
             }
         }
         let term = self.replica.term();
-        let are_answered = self.reads.answer_ready(&self.host, term, means);
-        if std::mem::take(&mut means.waits_for_clients) {
-            means.unread.push(self.group());
-        }
+        let are_answered = self.reads.answer_ready(&self.machine.host, term, means);
+        means.deferred.note_blocked(self.id);
         if self.can_apply() || !are_answered {
             self.will_apply(means);
         }
     }
 
     fn apply_some<S: Seams>(&mut self, means: &mut Means<S>) {
-        if let Some(loaded) = self.loaded.take() {
+        if let Some(loaded) = self.machine.loaded.take() {
             return self.apply_loaded(means, loaded);
         }
         let (first, last) = (
-            self.host.applied_index().next(),
+            self.machine.host.applied_index().next(),
             self.replica.commit_index(),
         );
         match means
@@ -82,6 +90,12 @@ impl Hosted {
             return;
         }
         self.load(means, (first, last), LoadFor::Apply);
+    }
+
+    /// A place for a read may be free now, so the machine tries again.
+    pub(crate) fn on_load_place<S: Seams>(&mut self, means: &mut Means<S>) {
+        self.loading = Loading::No;
+        self.touch(means);
     }
 
     /// Reads some of these entries from disk. The caller has taken a place among the loads.
@@ -120,7 +134,9 @@ impl Hosted {
                 self.on_committed_loaded(means, records.bytes);
             }
             (LoadFor::Append { to, append }, Ok(records)) => {
-                self.on_piece_loaded(means, to, append, &records);
+                if let Some(mut leader) = self.as_leader() {
+                    leader.on_piece_loaded(means, to, append, &records);
+                }
             }
             (LoadFor::Stream { to, number }, result) => {
                 self.on_chunk_loaded(means, (to, number), result);
@@ -133,7 +149,7 @@ impl Hosted {
     }
 
     /// Committed entries have been read from disk.
-    pub(crate) fn on_committed_loaded<S: Seams>(&mut self, means: &mut Means<S>, records: Vec<u8>) {
+    fn on_committed_loaded<S: Seams>(&mut self, means: &mut Means<S>, records: Vec<u8>) {
         self.loading = Loading::No;
         self.apply_loaded(means, (records, 0));
         self.touch(means);
@@ -143,8 +159,8 @@ impl Hosted {
     /// them, the rest is kept for the next turn.
     fn apply_loaded<S: Seams>(&mut self, means: &mut Means<S>, (records, from): (Vec<u8>, usize)) {
         let applied = self.apply_records(means, &records[from..]);
-        if from + applied < records.len() && self.stopped.is_none() {
-            self.loaded = Some((records, from + applied));
+        if from + applied < records.len() && self.machine.stopped.is_none() {
+            self.machine.loaded = Some((records, from + applied));
         }
     }
 
@@ -154,34 +170,34 @@ impl Hosted {
         let mut answers = means.answers.take().unwrap_or_default();
         let (mut applied_bytes, mut since_ns) = (0, means.clock.now_ns());
         // Waiting for a processor long ago must not excuse a slow entry now.
-        if since_ns - means.waited.1 >= SLOW_APPLY_NS {
-            means.take_waited_ns();
-            since_ns = means.waited.1;
+        if since_ns - means.budget.measured_ns >= SLOW_APPLY_NS {
+            means.budget.take_waited_ns(&means.clock);
+            since_ns = means.budget.measured_ns;
         }
         for entry in record::lent_records(bytes) {
             if entry.index() > self.replica.commit_index()
-                || self.stopped.is_some()
-                || means.apply_bytes_left == 0
+                || self.machine.stopped.is_some()
+                || means.budget.is_spent()
             {
                 break;
             }
-            if entry.index() > self.host.applied_index() {
+            if entry.index() > self.machine.host.applied_index() {
                 answers.clear();
                 self.apply_one(means, &entry, &mut answers);
                 let now_ns = means.clock.now_ns();
                 let took_ns = now_ns.saturating_sub(since_ns);
                 since_ns = now_ns;
-                means.apply_ns_left = means.apply_ns_left.saturating_sub(took_ns);
+                means.budget.ns_left = means.budget.ns_left.saturating_sub(took_ns);
                 if took_ns >= BUDGET_NS {
                     self.on_applied_in(means, &entry, took_ns);
-                    since_ns = means.waited.1;
+                    since_ns = means.budget.measured_ns;
                 }
             }
             let entry_bytes = entry.bytes().len();
             applied_bytes += entry_bytes;
-            means.apply_bytes_left = means.apply_bytes_left.saturating_sub(entry_bytes);
-            if means.apply_ns_left == 0 {
-                means.apply_bytes_left = 0;
+            means.budget.bytes_left = means.budget.bytes_left.saturating_sub(entry_bytes);
+            if means.budget.ns_left == 0 {
+                means.budget.bytes_left = 0;
             }
         }
         means.answers = Some(answers);
@@ -198,36 +214,25 @@ impl Hosted {
         let log_time = entry.log_time().expect("an entry has a log time");
         let (index, term) = (entry.index(), entry.term());
         let applied = match Input::decode(view.kind.number(), view.payload) {
-            Ok(input) => self.host.apply(index, log_time, term, input, answers),
-            Err(_) => Err(self.host.stop_unfit(index)),
+            Ok(input) => self
+                .machine
+                .host
+                .apply(index, log_time, term, input, answers),
+            Err(_) => Err(self.machine.host.stop_unfit(index)),
         };
         match applied {
             Ok(()) => {
-                self.route_answers(means, index, answers);
+                if let Some(mut leader) = self.as_leader() {
+                    leader.route_answers(means, index, answers);
+                }
                 self.end_attachments(means, answers);
                 for (session, _) in answers.events() {
                     self.send_events(means, *session);
                 }
-                self.has_house_changed |= answers.has_changed_timers();
+                self.machine.has_house_changed |= answers.has_changed_timers();
                 self.after_apply(means, entry.position(), (view.kind, view.payload));
             }
             Err(stopped) => self.on_stopped(means, stopped),
-        }
-    }
-
-    /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
-    /// on other replicas; the next leader of the group knows the outcome.
-    pub(crate) fn on_stopped<S: Seams>(&mut self, means: &mut Means<S>, stopped: Stopped) {
-        means.news.tell(News::of_stopped(self.group(), &stopped));
-        if stopped.reason == StopReason::SkipCameLate {
-            self.give_up_checkpoint(means);
-        }
-        self.stopped = Some(Box::new(stopped));
-        self.replica.set_applies(Applies::Stopped);
-        self.refuse_waits(means);
-        let Some(reign) = &mut self.reign else { return };
-        for requester in reign.waiters.take_all() {
-            means.refuse(requester, self.head(), &Refusal::StoppedMachine);
         }
     }
 
@@ -243,13 +248,17 @@ impl Hosted {
             EntryKind::Configuration => {
                 let configuration = Configuration::decode(payload);
                 let configuration = configuration.expect("the core took it into force");
-                self.applied_configuration = (at.index, configuration);
+                self.machine.applied_configuration = (at.index, configuration);
             }
             // A corrected binary would carry out the skipped callback, if it had to apply that entry again.
-            EntryKind::Skip => self.checkpoints.is_due_after_skip = true,
+            EntryKind::Skip => self.machine.triggers.on_skip(),
             // Commands only postpone the expiry of their session, so they never make the upkeep due earlier.
             EntryKind::CommandPlain | EntryKind::CommandKeeping => return,
-            EntryKind::NoOp => self.on_term_applied(means),
+            EntryKind::NoOp => {
+                if let Some(mut leader) = self.as_leader() {
+                    leader.on_term_applied(means);
+                }
+            }
             EntryKind::Open
             | EntryKind::Close
             | EntryKind::Expire
@@ -257,7 +266,7 @@ impl Hosted {
             | EntryKind::Tick => {}
             EntryKind::Settings => self.checkpoints.on_raised(),
         }
-        self.has_house_changed = true;
+        self.machine.has_house_changed = true;
     }
 
     /// Detaches ended sessions from the connections of this node, whether or not it leads: a client may have attached
@@ -266,21 +275,36 @@ impl Hosted {
         for answer in answers.iter() {
             if let Recipient::Ended { session } = answer.recipient {
                 means.attachments.on_ended(self.group(), session);
-                self.listeners.sessions.remove(&session);
-                self.end_waits_for(means, session, u64::MAX);
+                self.listeners.forget(session);
+                if let Some(mut leader) = self.as_leader() {
+                    leader.end_waits_for(means, session, u64::MAX);
+                }
             }
         }
     }
+}
 
+/// What a client receives when an entry has opened its session. The attachment number is set later, when the session is
+/// attached to the connection.
+fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
+    let applied = host.session(session).map(|view| view.applied);
+    Attached {
+        session,
+        next: applied.unwrap_or(SequenceNumber::new(0)).next(),
+        attachment: AttachmentNumber::NONE,
+        incarnation,
+        window: u32::from(host.limits().window),
+    }
+}
+
+impl Leader<'_> {
     /// Sends the answers of the entry at `index` to the requests that wait for them here.
     fn route_answers<S: Seams>(&mut self, means: &mut Means<S>, index: Index, answers: &Answers) {
         let term = self.replica.term();
-        let Some(reign) = &mut self.reign else { return };
-        let mut requester = reign.waiters.take_appended(index, |_| {
+        let mut requester = self.state.waiters.take_appended(index, |_| {
             unreachable!("every appended entry that somebody waits for is applied in order")
         });
         for answer in answers.iter() {
-            let Some(reign) = &mut self.reign else { return };
             let head = ResponseHead {
                 term,
                 index: answer.index,
@@ -289,8 +313,8 @@ impl Hosted {
             match answer.recipient {
                 Recipient::Command { session, sequence } => {
                     let may_wait = !answers.events().is_empty() || answer.index != index;
-                    let waits = may_wait && self.host.awaited(session, sequence).is_some();
-                    let attached = reign.waiters.take_attached((session, sequence));
+                    let waits = may_wait && self.machine.host.awaited(session, sequence).is_some();
+                    let attached = self.state.waiters.take_attached((session, sequence));
                     for to in requester.into_iter().chain(attached) {
                         match waits {
                             true => self.answer_when_received(means, to, (session, sequence)),
@@ -315,17 +339,17 @@ impl Hosted {
                         continue;
                     };
                     let attachment = Attachment {
-                        group: self.identity.group,
+                        group: self.group(),
                         session,
                         client,
                     };
-                    let incarnation = self.identity.created.recovery_number;
-                    let attached = opened(&self.host, session, incarnation);
+                    let incarnation = self.identity.created().recovery_number;
+                    let attached = opened(&self.machine.host, session, incarnation);
                     means.attach(to, head, attachment, attached);
                 }
                 Recipient::Ended { session } => {
-                    reign.sequencing.forget(session);
-                    for to in reign.waiters.take_attached_of(session) {
+                    self.state.sequencing.forget(session);
+                    for to in self.state.waiters.take_attached_of(session) {
                         respond(means, to, head, &answer);
                     }
                     if let Some(to) = requester.take_if(|to| to.purpose == Purpose::Close) {
@@ -344,55 +368,11 @@ impl Hosted {
         session: SessionId,
         head: ResponseHead,
     ) {
-        let Some(reign) = &mut self.reign else { return };
-        reign.sequencing.forget(session);
-        let applied = self.host.session(session).map(|view| view.applied);
+        self.state.sequencing.forget(session);
+        let applied = self.machine.host.session(session).map(|view| view.applied);
         let next = applied.unwrap_or(SequenceNumber::new(0)).next();
-        for to in reign.waiters.take_attached_of(session) {
+        for to in self.state.waiters.take_attached_of(session) {
             means.refuse(to, head, &Refusal::NextIs { sequence: next });
         }
-    }
-
-    /// Records how long an entry took, if that is too long. The time in which the thread waited for a processor is
-    /// subtracted, because it is not the machine's fault.
-    pub(crate) fn on_applied_in<S: Seams>(
-        &mut self,
-        means: &mut Means<S>,
-        entry: &RecordView<'_>,
-        took_ns: u64,
-    ) {
-        let took_ns = took_ns.saturating_sub(means.take_waited_ns());
-        let is_slow = took_ns >= SLOW_APPLY_NS;
-        if !is_slow && (took_ns < BUDGET_NS || !self.overruns.count(means.now_ns)) {
-            return;
-        }
-        let (machine, _) = self.host.machine();
-        let last = News::of_slow_machine(self.group(), machine, &name_of(entry), took_ns);
-        if !is_slow || SlowMachine::count(&mut self.slow, &last, means.now_ns) {
-            means.news.tell(last);
-        }
-    }
-}
-
-/// What a client receives when an entry has opened its session. The attachment number is set later, when the session is
-/// attached to the connection.
-fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
-    let applied = host.session(session).map(|view| view.applied);
-    Attached {
-        session,
-        next: applied.unwrap_or(SequenceNumber::new(0)).next(),
-        attachment: AttachmentNumber::NONE,
-        incarnation,
-        window: u32::from(host.limits().window),
-    }
-}
-
-/// The index of an entry, and what it does.
-fn name_of(entry: &RecordView<'_>) -> String {
-    let (index, view) = (entry.index(), entry.entry().expect("the log lends entries"));
-    match Input::decode(view.kind.number(), view.payload) {
-        Ok(Input::Command(command)) => format!("{index} (command {})", command.operation),
-        Ok(Input::Tick) => format!("{index} (timers)"),
-        _ => format!("{index} ({:?})", view.kind).to_lowercase(),
     }
 }

@@ -7,15 +7,14 @@
 use crate::limits::{APPEND_BYTES_MAX, GROUP_WINDOW_BYTES};
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
-use crate::shard::group::members::Members;
-use crate::shard::links::peers::Route;
+use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Entries, Lent, NewEntry};
 use margay_raft::{
     AppendEntries, Effect, EntryKind, EntryView, Message, Proposed, Replica, WriteId,
 };
-use margay_types::{Index, ReplicaNumber, Rules, Ticks};
+use margay_types::{Index, NodeId, ProcessLife, ReplicaNumber, Rules, Ticks};
 use smallvec::SmallVec;
 
 /// Entries that the log lent for a request to one member. The next member gets the same ones if it needs the same
@@ -35,7 +34,7 @@ impl Hosted {
             self.counted_tick = tick;
             return;
         }
-        if self.rest.is_resting {
+        if self.rest.is_resting() {
             self.wake(means);
         }
         let behind = tick - self.counted_tick;
@@ -120,7 +119,7 @@ impl Hosted {
 
     /// The next tick at which the core must do more than count, or at which all leaders send heartbeats.
     fn due_tick<S: Seams>(&self, means: &Means<S>) -> u64 {
-        if self.rest.is_resting || self.kin.is_aside() {
+        if self.rest.is_resting() || self.kin.is_aside() {
             return u64::MAX;
         }
         let due = self.counted_tick + u64::from(self.replica.ticks_until_due());
@@ -131,8 +130,42 @@ impl Hosted {
         }
     }
 
+    /// The core has been told nothing since this tick, and need not count the ticks before it.
+    pub(crate) fn count_ticks_from(&mut self, tick: u64) {
+        self.counted_tick = self.counted_tick.max(tick);
+    }
+
+    /// No alarm rings for this group until the next one is set.
+    pub(crate) fn clear_alarm(&mut self) {
+        self.alarm_tick = u64::MAX;
+    }
+
+    /// There is a new connection to the shard that has this group on another node.
+    pub(crate) fn on_peer_up<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        node: NodeId,
+        life: ProcessLife,
+    ) {
+        self.kin.forget(node);
+        let members = self.replica.configuration().members();
+        let there = members.filter(|member| member.node == node);
+        let numbers: Vec<_> = there.map(|member| member.number).collect();
+        if let Some(mut leader) = self.as_leader() {
+            leader.on_followers_back(&numbers, means.now_ns);
+        }
+        self.tell_chain_again(means, node);
+        let is_new_life = self.peer_lives.insert(node, life) != Some(life);
+        for number in numbers {
+            if is_new_life {
+                self.on_new_life(means, number);
+            }
+            self.on_connected(means, number);
+        }
+    }
+
     /// The process of that member's node was restarted.
-    pub(crate) fn on_new_life<S: Seams>(&mut self, means: &mut Means<S>, member: ReplicaNumber) {
+    fn on_new_life<S: Seams>(&mut self, means: &mut Means<S>, member: ReplicaNumber) {
         self.catch_up(means);
         self.replica.on_new_life(member);
         if self.home() == Some(member) {
@@ -150,7 +183,7 @@ impl Hosted {
 
     /// All nodes know how to find out who forgot something. They do from now on.
     pub(crate) fn begin_healing<S: Seams>(&mut self, means: &mut Means<S>) {
-        if means.versions.rules >= Rules::HEALING {
+        if means.versions.rules() >= Rules::HEALING {
             self.step(means, Replica::begin_healing);
         }
     }
@@ -166,15 +199,11 @@ impl Hosted {
             matches!(&message, Message::HeartbeatResponse(answer) if answer.wants_checkpoint);
         let is_heard = matches!(&message, Message::HeartbeatResponse(_));
         self.step(means, |core, effects| core.step(from, message, effects));
-        if is_heard && self.is_state_needed_by(from) {
-            means.upkeep.add(self.group());
-        }
-        if wants_checkpoint
-            && !self.lacks_last_checkpoint(from)
-            && let Some(reign) = &mut self.reign
-        {
-            reign.asked_for_checkpoint = true;
-            means.upkeep.add(self.group());
+        if is_heard && let Some(mut leader) = self.as_leader() {
+            leader.check_need_of_state(means, from);
+            if wants_checkpoint {
+                leader.on_checkpoint_wanted(means, from);
+            }
         }
     }
 
@@ -261,7 +290,7 @@ impl Hosted {
         };
         if effects.iter().any(is_change) {
             self.follow_role(means);
-            self.members = Members::of(self.replica.configuration());
+            self.members.follow(self.replica.configuration());
         }
         let mut lent = None;
         for effect in &effects {
@@ -292,7 +321,7 @@ impl Hosted {
             Effect::Truncate { write, from } => {
                 let written = means.log.truncate(group, from, write);
                 means.note(written);
-                self.stored_last = self.stored_last.min(from.previous());
+                self.tail.last = self.tail.last.min(from.previous());
             }
             Effect::Store { write, first, last } => {
                 self.store_received(means, write, (first, last), received);
@@ -303,11 +332,12 @@ impl Hosted {
                 kind,
                 ref payload,
             } => {
-                self.store(means, Proposed { position, write }, kind, &[payload]);
+                let mut leader = self.as_leader().expect("only a leader makes entries");
+                leader.store(means, Proposed { position, write }, kind, &[payload]);
             }
             Effect::Send { to, ref message } => {
-                if let Some(node) = self.node_of(to) {
-                    means.peers.send(node, self.envelope(to), message);
+                if let Some(node) = self.routing().node_of(to) {
+                    means.peers.send(node, self.routing().envelope(to), message);
                 }
             }
             Effect::SendAppend { to, append } => self.send_append(means, to, append, lent),
@@ -324,36 +354,6 @@ impl Hosted {
         }
     }
 
-    /// Appends an entry of this leader to the log.
-    pub(crate) fn store<S: Seams>(
-        &mut self,
-        means: &mut Means<S>,
-        proposed: Proposed,
-        kind: EntryKind,
-        payload: &[&[u8]],
-    ) {
-        let Proposed { position, write } = proposed;
-        assert!(
-            position.index == self.stored_last.next(),
-            "entry {} follows {} in the log",
-            position.index,
-            self.stored_last
-        );
-        let log_time = self.stamp(means.observed);
-        let entry = NewEntry {
-            group: self.group(),
-            position,
-            kind,
-            log_time,
-            payload,
-        };
-        let written = means.log.append_entry(&entry, write);
-        means.note(written);
-        self.stored_last = position.index;
-        let payload_bytes = payload.iter().map(|piece| piece.len()).sum();
-        self.bytes_since_checkpoint += record::record_bytes(payload_bytes) as u64;
-    }
-
     fn store_received<S: Seams>(
         &mut self,
         means: &mut Means<S>,
@@ -367,16 +367,16 @@ impl Hosted {
             }
             let written = means.log.append_received(record, write);
             means.note(written);
-            self.stored_last = record.index();
-            self.bytes_since_checkpoint += record.bytes().len() as u64;
+            self.tail.last = record.index();
+            self.machine.triggers.on_appended(record.bytes().len());
             if let Some(log_time) = record.log_time() {
-                self.log_time_max = self.log_time_max.max(log_time);
+                self.tail.time_max = self.tail.time_max.max(log_time);
             }
         }
         assert!(
-            self.stored_last == last,
+            self.tail.last == last,
             "stored up to {}, not {last}",
-            self.stored_last
+            self.tail.last
         );
     }
 
@@ -388,7 +388,7 @@ impl Hosted {
         append: AppendEntries,
         lent: &mut Option<LentEntries>,
     ) {
-        let Some(route) = self.route_for_append(means, to) else {
+        let Some(route) = self.routing().route_for_append(means, to) else {
             return;
         };
         let first = append.previous.index.next();
@@ -422,16 +422,42 @@ impl Hosted {
         means
             .peers
             .append(route, append, entries, &mut means.outbox);
-        self.end_feed(to);
+        if let Some(state) = &mut self.leader {
+            state.feeds.end(to);
+        }
     }
+}
 
-    /// The route for an append to a member, if one can leave now.
-    pub(crate) fn route_for_append<S: Seams>(
-        &self,
-        means: &Means<S>,
-        to: ReplicaNumber,
-    ) -> Option<Route> {
-        let (node, envelope) = (self.node_of(to)?, self.envelope(to));
-        means.peers.route(node, envelope, &means.outbox)
+impl Leader<'_> {
+    /// Appends an entry of this leader to the log.
+    pub(crate) fn store<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        proposed: Proposed,
+        kind: EntryKind,
+        payload: &[&[u8]],
+    ) {
+        let Proposed { position, write } = proposed;
+        assert!(
+            position.index == self.tail.last.next(),
+            "entry {} follows {} in the log",
+            position.index,
+            self.tail.last
+        );
+        let log_time = self.stamp(means.observed);
+        let entry = NewEntry {
+            group: self.group(),
+            position,
+            kind,
+            log_time,
+            payload,
+        };
+        let written = means.log.append_entry(&entry, write);
+        means.note(written);
+        self.tail.last = position.index;
+        let payload_bytes = payload.iter().map(|piece| piece.len()).sum();
+        self.machine
+            .triggers
+            .on_appended(record::record_bytes(payload_bytes));
     }
 }

@@ -3,15 +3,15 @@
 use crate::limits::{WAITERS_MAX, WAITING_READS_MAX};
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
+use crate::shard::group::applying::Loading;
 use crate::shard::links::seams::Seams;
-use crate::shard::schedule::cold::Loading;
 
 impl Hosted {
     pub(crate) fn check<S: Seams>(&self, means: &Means<S>) {
         self.replica.check();
-        self.host.check();
+        self.machine.host.check();
         self.check_indexes();
-        self.check_reign();
+        self.check_leader();
         self.check_agenda(means);
         self.check_alarm(means);
         self.check_upkeep(means);
@@ -25,26 +25,29 @@ impl Hosted {
 
     fn check_indexes(&self) {
         let group = self.group();
-        let (applied, commit) = (self.host.applied_index(), self.replica.commit_index());
+        let (applied, commit) = (
+            self.machine.host.applied_index(),
+            self.replica.commit_index(),
+        );
         assert!(
             applied <= commit,
             "group {group} applied {applied}, and {commit} is committed"
         );
         assert!(
-            self.stored_last == self.replica.last_index(),
+            self.tail.last == self.replica.last_index(),
             "the log of group {group} ends at {}, and its core says {}",
-            self.stored_last,
+            self.tail.last,
             self.replica.last_index()
         );
         assert!(
-            self.host.log_time() <= self.log_time_max,
+            self.machine.host.log_time() <= self.tail.time_max,
             "the machine of group {group} is at {}, behind all entries",
-            self.host.log_time()
+            self.machine.host.log_time()
         );
         assert!(
-            self.applied_configuration.0 <= applied,
+            self.machine.applied_configuration.0 <= applied,
             "the configuration at {} of group {group} is not applied",
-            self.applied_configuration.0
+            self.machine.applied_configuration.0
         );
         assert!(
             self.replica.log_floor().index <= applied,
@@ -52,41 +55,41 @@ impl Hosted {
         );
     }
 
-    fn check_reign(&self) {
+    fn check_leader(&self) {
         let group = self.group();
         let led = self.replica.is_leader().then(|| self.replica.term());
         assert!(
-            self.reign.as_ref().map(|reign| reign.term) == led,
-            "group {group} is led in {led:?}, and nobody reigns"
+            self.leader_state().map(|state| state.term) == led,
+            "group {group} is led in {led:?}, and has no state of a leader"
         );
-        let Some(reign) = &self.reign else { return };
+        let Some(state) = &self.leader else { return };
         assert!(
-            reign.waiters.count() <= WAITERS_MAX,
+            state.waiters.count() <= WAITERS_MAX,
             "{} requests wait for entries of group {group}",
-            reign.waiters.count()
+            state.waiters.count()
         );
-        if self.stopped.is_none() {
-            let mut sessions = reign.waiters.sessions();
-            let ended = sessions.find(|session| self.host.session(*session).is_none());
+        if self.machine.stopped.is_none() {
+            let mut sessions = state.waiters.sessions();
+            let ended = sessions.find(|session| self.machine.host.session(*session).is_none());
             assert!(
                 ended.is_none(),
                 "somebody waits for a command of session {ended:?} of group {group}, which has ended"
             );
         }
         assert!(
-            reign.housekeeping <= self.stored_last,
+            state.housekeeping <= self.tail.last,
             "the housekeeping of group {group} is at {}, behind its log",
-            reign.housekeeping
+            state.housekeeping
         );
-        let (Some(first), Some(last)) = (reign.waiters.first(), reign.waiters.last()) else {
+        let (Some(first), Some(last)) = (state.waiters.first(), state.waiters.last()) else {
             return;
         };
         assert!(
-            last <= self.stored_last,
+            last <= self.tail.last,
             "somebody waits for entry {last} of group {group}, which is not there"
         );
         assert!(
-            first > self.host.applied_index(),
+            first > self.machine.host.applied_index(),
             "entry {first} of group {group} was applied, and somebody waits for it"
         );
     }
@@ -110,7 +113,7 @@ impl Hosted {
             return;
         }
         let (group, now) = (self.group(), means.alarms.tick());
-        if self.rest.is_resting {
+        if self.rest.is_resting() {
             let is_calm = self.replica.last_index() == self.replica.commit_index();
             assert!(is_calm, "group {group} rests, and has entries to commit");
             return;
@@ -130,7 +133,7 @@ impl Hosted {
 
     /// Upkeep that is due is scheduled.
     fn check_upkeep<S: Seams>(&self, means: &Means<S>) {
-        if self.on_agenda.applies() || self.host.applied_index() < self.stored_last {
+        if self.on_agenda.applies() || self.machine.host.applied_index() < self.tail.last {
             return;
         }
         let group = self.group();
@@ -141,7 +144,7 @@ impl Hosted {
             self.upkeep_ns
         );
         assert!(
-            !self.wants_a_look() || means.upkeep.contains(group),
+            !self.needs_upkeep(means) || means.upkeep.contains(group),
             "group {group} has something to keep, and nobody looks after it"
         );
     }

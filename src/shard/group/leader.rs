@@ -1,14 +1,55 @@
-//! The state of a leader. It begins and ends with the term in which this replica leads.
+//! What only a leader has and may do.
+//!
+//! ```text
+//!   Hosted ── as_leader ──> None, or a Leader
+//!         ── leading ────> the refusal that names the leader, or a Leader
+//!         ── serving ────> the same, and a refusal if the machine has stopped
+//! ```
+//!
+//! Code that a follower must not reach is a method of [`Leader`]. The view has no way to step the core, so a replica
+//! cannot lose its leadership while one exists. After a step, ask again.
 
-use crate::shard::catch_up::Feed;
-use crate::shard::checkpoint::{Latecomers, Outgoing};
+use crate::limits::{NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS};
+use crate::shard::catch_up::Feeds;
+use crate::shard::checkpoint::{Checkpoints, Streams};
+use crate::shard::context::Means;
 use crate::shard::divergence::Heard;
+use crate::shard::group::agenda::OnAgenda;
+use crate::shard::group::events::listeners::Listeners;
+use crate::shard::group::machine::MachineInstance;
+use crate::shard::group::members::{Members, Routing};
+use crate::shard::group::{Hosted, LogTail};
+use crate::shard::links::seams::Seams;
+use crate::shard::membership::{Identity, Invitations, Kin};
+use crate::shard::repair::AppendedSkips;
 use crate::shard::requests::door::Door;
+use crate::shard::requests::requester::Requester;
 use crate::shard::requests::sequencing::Sequencing;
 use crate::shard::requests::waiters::Waiters;
 use crate::shard::schedule::log_clock::{LogClock, Observed};
-use margay_machine::{Callback, KeepAlives};
-use margay_types::{Index, LogTime, Term};
+use crate::storage::{Lent, record};
+use margay_machine::{CommandView, KeepAlives};
+use margay_raft::{MemberProgress, Replica};
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, LogTime, NodeId, SequenceNumber, SessionId, Term};
+use margay_wire::client::ResponseHead;
+use margay_wire::refusal::Refusal;
+
+/// A replica that leads, borrowed from its [`Hosted`].
+pub(crate) struct Leader<'a> {
+    id: GroupId,
+    pub(crate) state: &'a mut Reign,
+    pub(crate) replica: &'a mut Replica,
+    pub(crate) machine: &'a mut MachineInstance,
+    pub(crate) checkpoints: &'a Checkpoints,
+    pub(crate) identity: &'a Identity,
+    members: &'a Members,
+    kin: &'a Kin,
+    pub(super) tail: &'a mut LogTail,
+    pub(super) listeners: &'a mut Listeners,
+    pub(super) on_agenda: &'a mut OnAgenda,
+}
 
 /// The state of a leader in one term.
 ///
@@ -17,49 +58,275 @@ use margay_types::{Index, LogTime, Term};
 #[repr(C)]
 pub(crate) struct Reign {
     /// The term in which this replica leads.
-    pub(crate) term: Term,
+    pub(super) term: Term,
     /// Provides the log time of new entries.
-    pub(crate) clock: LogClock,
+    pub(super) clock: LogClock,
     /// Requests that wait for outputs.
-    pub(crate) waiters: Waiters,
+    pub(super) waiters: Waiters,
     /// Counts accepted and refused commands, and decides when refused clients should retry.
-    pub(crate) door: Door,
+    pub(super) door: Door,
     /// The next sequence number of every session.
-    pub(crate) sequencing: Sequencing,
+    pub(super) sequencing: Sequencing,
     /// Keep-alives of idle sessions since the last refresh entry.
-    pub(crate) keep_alives: KeepAlives,
+    pub(super) keep_alives: KeepAlives,
     /// The last upkeep entry (expiry, checkpoint, settings) that this leader appended. The next one waits until this
     /// one is applied.
-    pub(crate) housekeeping: Index,
+    pub(super) housekeeping: Index,
     /// The last tick. It has its own place, so that busy timers hold up no checkpoint.
-    pub(crate) tick: Index,
+    pub(super) tick: Index,
     /// The last refresh entry, for the same reason.
-    pub(crate) refresh: Index,
-    /// The last callback whose skip this leader appended.
-    pub(crate) skipped: Option<Callback>,
-    /// A skip to repeat when the machine is rebuilt. It refreshes all sessions, which could not be heard meanwhile.
-    pub(crate) skip_again: Option<Callback>,
+    pub(super) refresh: Index,
     /// When this leader began to hear sessions, if that was long after its first entry. Their timeouts count from here.
-    pub(crate) hears_since: Option<LogTime>,
-    /// Did a member ask for a checkpoint because its log is short of room?
-    pub(crate) asked_for_checkpoint: bool,
-    /// Entries on their way to followers that are far behind.
-    pub(crate) feeds: Vec<Feed>,
-    /// Checkpoints on their way to members that need entries which were released.
-    pub(crate) streams: Vec<Outgoing>,
-    /// Members that wait for the next one.
-    pub(crate) latecomers: Latecomers,
-    /// The effect chains that other members reported.
-    pub(crate) heard: Heard,
+    pub(super) hears_since: Option<LogTime>,
     /// An earlier commit index, to find members that are behind.
-    pub(crate) committed: Committed,
-    /// When the node of a new replica was last asked to give birth to it.
-    pub(crate) invited_ns: Option<u64>,
+    committed: Committed,
+    pub(crate) feeds: Feeds,
+    pub(crate) streams: Streams,
+    pub(crate) heard: Heard,
+    pub(crate) skips: AppendedSkips,
+    pub(crate) invitations: Invitations,
+}
+
+impl Hosted {
+    /// The view of a leader. Otherwise the refusal that sends a client to the leader.
+    pub(crate) fn leading(&mut self) -> Result<Leader<'_>, Refusal> {
+        match self.leader {
+            Some(ref mut state) => Ok(Leader {
+                id: self.id,
+                state,
+                replica: &mut self.replica,
+                machine: &mut self.machine,
+                checkpoints: &self.checkpoints,
+                identity: &self.identity,
+                members: &self.members,
+                kin: &self.kin,
+                tail: &mut self.tail,
+                listeners: &mut self.listeners,
+                on_agenda: &mut self.on_agenda,
+            }),
+            None => Err(self.routing().not_leader()),
+        }
+    }
+
+    /// The view of a leader that can serve commands: its machine applies.
+    pub(crate) fn serving(&mut self) -> Result<Leader<'_>, Refusal> {
+        let leader = self.leading()?;
+        match leader.machine.stopped {
+            None => Ok(leader),
+            Some(_) => Err(Refusal::StoppedMachine),
+        }
+    }
+
+    /// The view of a leader, if this replica is one.
+    pub(crate) fn as_leader(&mut self) -> Option<Leader<'_>> {
+        self.is_leading().then(|| self.leading().ok())?
+    }
+
+    /// The state of a leader, for questions that change nothing.
+    pub(crate) fn leader_state(&self) -> Option<&Reign> {
+        self.leader.as_ref()
+    }
+
+    pub(crate) fn is_leading(&self) -> bool {
+        self.leader.is_some()
+    }
+
+    /// Does this replica lead, and has it applied an entry of its own term? See [`Leader::has_applied_own_term`].
+    pub(crate) fn has_applied_own_term(&self) -> bool {
+        let state = self.leader_state();
+        state.is_some_and(|state| self.machine.host.term() == state.term)
+    }
+
+    /// Is there no other change of leader or members under way in this group?
+    pub(crate) fn is_settled(&self) -> bool {
+        self.has_applied_own_term()
+            && self.machine.stopped.is_none()
+            && !self.replica.is_transferring()
+            && !self.replica.configuration().is_joint()
+            && self.replica.configuration_index() <= self.replica.commit_index()
+    }
+
+    /// Makes the leader's state match the role. It must exist before the first effect of the term is executed, because
+    /// it stamps entries. It ends as soon as this replica no longer leads.
+    pub(super) fn follow_role<S: Seams>(&mut self, means: &mut Means<S>) {
+        let led = self.replica.is_leader().then(|| self.replica.term());
+        if self.leader_state().map(|state| state.term) == led {
+            return;
+        }
+        self.end_leadership(means, self.routing().leader_node());
+        if let Some(term) = led {
+            self.stay.begin(means.alarms.tick(), means.homing_ticks);
+            let sequencing = self.sequencing_of_tail(means);
+            let commit = self.replica.commit_index();
+            self.leader = Some(Reign::new(
+                term,
+                self.tail.time_max,
+                means.observed,
+                sequencing,
+                commit,
+            ));
+        }
+    }
+
+    /// Drops the leader's state, if there is one. Everybody who waits here is sent to `successor`.
+    pub(super) fn end_leadership<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        successor: Option<NodeId>,
+    ) {
+        let Some(mut leader) = self.as_leader() else {
+            return;
+        };
+        let refusal = Refusal::LeadershipLost {
+            leader: successor,
+            term: leader.replica.term(),
+        };
+        leader.end_all_streams(means);
+        leader.refuse_all(means, &refusal);
+        self.leader = None;
+    }
+
+    /// Counts the commands in the unapplied part of the log.
+    fn sequencing_of_tail<S: Seams>(&self, means: &Means<S>) -> Sequencing {
+        let (applied, last) = (self.machine.host.applied_index(), self.tail.last);
+        #[cfg(feature = "mutants")]
+        let applied = if mutant::is(Mutant::NextFromTableAlone) {
+            last
+        } else {
+            applied
+        };
+        if applied >= last {
+            return Sequencing::from_tail(std::iter::empty());
+        }
+        let Lent::Memory(lent) = means
+            .log
+            .entries(self.group(), applied.next(), last, usize::MAX)
+        else {
+            return Sequencing::waiting(last);
+        };
+        if lent.last < last {
+            return Sequencing::waiting(last);
+        }
+        let mut commands: Vec<(SessionId, SequenceNumber)> = Vec::new();
+        for piece in lent.pieces() {
+            for entry in record::lent_records(piece) {
+                let Some(view) = entry.entry() else { continue };
+                if !view.kind.is_command() {
+                    continue;
+                }
+                if let Ok(command) = CommandView::decode(view.payload)
+                    && let Some(session) = command.session
+                {
+                    commands.push((session, command.sequence));
+                }
+            }
+        }
+        Sequencing::from_tail(commands.into_iter())
+    }
+
+    /// If this replica leads, transfers leadership to another voter. Candidates are voters that answered recently and
+    /// satisfy `is_fit`; the one with the longest matching log is chosen.
+    pub(crate) fn hand_over<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        is_fit: impl Fn(&MemberProgress) -> bool,
+    ) {
+        self.catch_up(means);
+        if self.replica.is_transferring() {
+            return;
+        }
+        let configuration = self.replica.configuration();
+        let best = self
+            .replica
+            .progress()
+            .filter(|member| configuration.is_voter(member.number))
+            .filter(|member| member.number != self.replica.number() && !member.is_fenced)
+            .filter(|member| member.silent.number() < TRANSFER_SILENCE_TICKS && is_fit(member))
+            .max_by_key(|member| member.match_index);
+        let Some(to) = best.map(|member| member.number) else {
+            return;
+        };
+        // The result does not matter: it fails only if a transfer is already under way or leadership is lost.
+        let _ = self.ask_core(means, |core, effects| core.transfer(to, effects));
+    }
+}
+
+impl Leader<'_> {
+    /// The id of the group.
+    pub(crate) fn group(&self) -> GroupId {
+        self.id
+    }
+
+    /// Addresses the other members.
+    pub(crate) fn routing(&self) -> Routing<'_> {
+        Routing {
+            group: self.id,
+            replica: self.replica,
+            members: self.members,
+            kin: self.kin,
+        }
+    }
+
+    /// The head of a response from this group.
+    pub(super) fn head(&self) -> ResponseHead {
+        self.machine.head(self.replica.term())
+    }
+
+    /// May this leader answer that something does *not* exist, such as a session or an output? Only after it has
+    /// applied an entry of its own term. Until then, an unapplied entry of an earlier term may still create it.
+    pub(crate) fn has_applied_own_term(&self) -> bool {
+        self.machine.host.term() == self.state.term
+    }
+
+    /// Is an entry of the leader's own upkeep not applied yet? The next one waits for it.
+    pub(crate) fn is_housekeeping(&self) -> bool {
+        self.state.housekeeping > self.machine.host.applied_index()
+    }
+
+    /// The log time for the entries of this turn.
+    pub(super) fn stamp(&mut self, observed: Observed) -> LogTime {
+        let stamped = self.state.clock.now(observed);
+        assert!(
+            stamped >= self.tail.time_max,
+            "log time goes back from {} to {stamped}",
+            self.tail.time_max
+        );
+        self.tail.time_max = stamped;
+        stamped
+    }
+
+    /// Remembers the commit index. Members that lack it at the call after the next one count as behind.
+    pub(crate) fn note_commit(&mut self) {
+        self.state.committed.look(self.replica.commit_index());
+    }
+
+    /// The machine went back to an earlier state. Nothing is decided until it has applied the whole log again.
+    pub(crate) fn wait_for_replay(&mut self) {
+        self.state.sequencing = Sequencing::waiting(self.tail.last);
+        self.state.housekeeping = self.tail.last;
+        self.state.tick = self.tail.last;
+    }
+
+    /// Refuses a request that cannot be answered yet.
+    pub(super) fn refuse_not_ready<S: Seams>(&self, means: &mut Means<S>, to: Requester) {
+        let refusal = Refusal::NotReady {
+            retry_after_ms: NOT_READY_RETRY_MS,
+        };
+        means.refuse(to, self.head(), &refusal);
+    }
+
+    /// Refuses the requests that wait for their entries. Those that wait for receipts are sent to the next leader.
+    pub(super) fn refuse_all<S: Seams>(&mut self, means: &mut Means<S>, refusal: &Refusal) {
+        self.refuse_waits(means);
+        for requester in self.state.waiters.take_all() {
+            means.refuse(requester, self.head(), refusal);
+        }
+    }
 }
 
 impl Reign {
-    /// Starts a reign. `inherited` is the highest log time in the log.
-    pub(crate) fn new(
+    /// The state at the start of a term. `inherited` is the highest log time in the log.
+    fn new(
         term: Term,
         inherited: LogTime,
         observed: Observed,
@@ -76,23 +343,30 @@ impl Reign {
             housekeeping: Index::ZERO,
             tick: Index::ZERO,
             refresh: Index::ZERO,
-            skipped: None,
-            skip_again: None,
             hears_since: None,
-            asked_for_checkpoint: false,
-            feeds: Vec::new(),
-            streams: Vec::new(),
-            latecomers: Latecomers::default(),
-            heard: Heard::default(),
             committed: Committed::new(commit),
-            invited_ns: None,
+            feeds: Feeds::default(),
+            streams: Streams::default(),
+            heard: Heard::default(),
+            skips: AppendedSkips::default(),
+            invitations: Invitations::default(),
         }
+    }
+
+    /// Does a member lack entries that were committed a while ago? `proved` is the last entry that it is known to have.
+    pub(crate) fn is_behind(&self, proved: Index) -> bool {
+        self.committed.is_missed_by(proved)
+    }
+
+    /// The number of requests that wait for an entry.
+    pub(crate) fn waiters_count(&self) -> usize {
+        self.waiters.count()
     }
 }
 
 /// The commit index at the last two checks.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Committed {
+struct Committed {
     before: Index,
     last: Index,
     has_looked: bool,
@@ -100,7 +374,7 @@ pub(crate) struct Committed {
 
 impl Committed {
     /// The state when a leader begins.
-    pub(crate) const fn new(commit: Index) -> Self {
+    const fn new(commit: Index) -> Self {
         let (before, last) = (commit, commit);
         let has_looked = false;
         Self {
@@ -110,13 +384,12 @@ impl Committed {
         }
     }
 
-    /// Does a member lack entries that were committed a while ago? `proved` is the last entry that it is known to have.
     /// Before the first check, 0 does not count: a new leader does not know yet what the others have.
-    pub(crate) fn is_missed_by(&self, proved: Index) -> bool {
+    fn is_missed_by(&self, proved: Index) -> bool {
         proved < self.before && (proved > Index::ZERO || self.has_looked)
     }
 
-    pub(crate) const fn look(&mut self, commit: Index) {
+    const fn look(&mut self, commit: Index) {
         self.before = self.last;
         self.last = commit;
         self.has_looked = true;

@@ -11,7 +11,7 @@
 use crate::limits::{COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, WAITERS_MAX};
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
-use crate::shard::group::answers::refusal_of;
+use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Requester;
@@ -46,26 +46,28 @@ impl Hosted {
         attachment: &Attachment,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        self.check_serving()?;
+        let mut leader = self.serving()?;
         let header = header_of(payload)?;
         if header.session != Some(attachment.session) {
             return Err(Refusal::BadRequest);
         }
         let (session, sequence) = (attachment.session, header.sequence);
-        match self.place_of(session, sequence)? {
+        match leader.place_of(session, sequence)? {
             #[cfg(feature = "mutants")]
             Place::Earlier if mutant::is(Mutant::DuplicateExecuted) => {
-                self.append_command(means, to, (session, &header), payload)
+                leader.append_command(means, to, (session, &header), payload)
             }
-            Place::Next => self.append_command(means, to, (session, &header), payload),
+            Place::Next => leader.append_command(means, to, (session, &header), payload),
             Place::Earlier => {
                 self.on_heard(means, session);
-                self.on_duplicate(means, to, session, sequence)
+                self.serving()?.on_duplicate(means, to, session, sequence)
             }
             Place::Gap { next } => Err(Refusal::NextIs { sequence: next }),
         }
     }
+}
 
+impl Leader<'_> {
     /// A command of level `None`. It is appended as often as it arrives.
     pub(crate) fn try_loose_command<S: Seams>(
         &mut self,
@@ -73,64 +75,40 @@ impl Hosted {
         to: Requester,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        self.check_serving()?;
         let header = header_of(payload)?;
         if header.session.is_some() {
             return Err(Refusal::BadRequest);
         }
         self.admit(means, payload.len())?;
-        if !self.host.takes_loose_commands() || self.host.check_decoded(&header).is_err() {
+        if !self.machine.host.takes_loose_commands()
+            || self.machine.host.check_decoded(&header).is_err()
+        {
             return Err(Refusal::BadOperation);
         }
-        let index = self.append(means, EntryKind::CommandPlain, payload)?;
-        let reign = self.reign.as_mut().expect("a replica that appends leads");
-        reign.door.on_taken();
-        reign.waiters.push(index, to, payload.len(), means.now_ns);
-        Ok(())
-    }
+        self.append_for(means, to, EntryKind::CommandPlain, payload)?;
+        self.state.door.on_taken();
 
-    /// Checks that this replica can serve commands: it leads, and its machine applies.
-    pub(crate) fn check_serving(&self) -> Result<(), Refusal> {
-        if self.reign.is_none() {
-            return Err(self.not_leader());
-        }
-        if self.stopped.is_some() {
-            return Err(Refusal::StoppedMachine);
-        }
         Ok(())
     }
 
     fn place_of(&mut self, session: SessionId, sequence: SequenceNumber) -> Result<Place, Refusal> {
         let has_applied_own_term = self.has_applied_own_term();
-        let applied = self.host.applied_index();
-        let host = &self.host;
-        let reign = self
-            .reign
-            .as_mut()
-            .expect("a replica that serves commands leads");
+        let applied = self.machine.host.applied_index();
+        let host = &self.machine.host;
+
         let not_ready = Refusal::NotReady {
             retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
         };
-        if !reign.sequencing.is_ready(applied) {
+        if !self.state.sequencing.is_ready(applied) {
             return Err(not_ready);
         }
-        let place = reign.sequencing.place(session, sequence, || {
+        let place = self.state.sequencing.place(session, sequence, || {
             host.session(session).map(|view| view.applied)
         });
         match place {
             Some(place) => Ok(place),
-            None if has_applied_own_term => Err(self.why_missing(session)),
+            None if has_applied_own_term => Err(self.machine.why_missing(session)),
             None => Err(not_ready),
-        }
-    }
-
-    /// The refusal that says why a session does not exist.
-    pub(crate) fn why_missing(&self, session: SessionId) -> Refusal {
-        match self.host.outcome(session, SequenceNumber::new(0)) {
-            Outcome::NoSession(code) => {
-                refusal_of(code, &[]).expect("a code that says why a session is missing")
-            }
-            Outcome::Decided { .. } | Outcome::Gone | Outcome::NotYet => Refusal::UnknownSession,
         }
     }
 
@@ -149,22 +127,37 @@ impl Hosted {
             self.admit(means, payload.len())?;
         }
         let command = self
+            .machine
             .host
             .check_decoded(header)
             .map_err(|_| Refusal::BadOperation)?;
-        let limits = self.host.limits();
+        let limits = self.machine.host.limits();
         if !limits.is_in_window(command.sequence, command.acknowledged_below) {
             return Err(Refusal::WindowFull);
         }
         self.admit_output(session, &command, means.now_ns)?;
-        let index = self.append(means, EntryKind::CommandPlain, payload)?;
-        let reign = self.reign.as_mut().expect("a replica that appends leads");
+        self.append_for(means, to, EntryKind::CommandPlain, payload)?;
         let output_bytes_max = command.cached_bytes_max;
-        reign
+        self.state
             .sequencing
             .count(session, command.sequence, output_bytes_max);
-        reign.door.on_taken();
-        reign.waiters.push(index, to, payload.len(), means.now_ns);
+        self.state.door.on_taken();
+
+        Ok(())
+    }
+
+    /// Appends an entry, and answers the request when it is applied.
+    pub(crate) fn append_for<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        to: Requester,
+        kind: EntryKind,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        let index = self.append(means, kind, payload)?;
+        self.state
+            .waiters
+            .push(index, to, payload.len(), means.now_ns);
         Ok(())
     }
 
@@ -181,13 +174,14 @@ impl Hosted {
             .replica
             .propose(kind, size_bytes)
             .map_err(|error| match error {
-                ProposeError::NotLeader { .. } => self.not_leader(),
+                ProposeError::NotLeader { .. } => self.routing().not_leader(),
                 ProposeError::Transferring => Refusal::NotReady {
                     retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
                 },
             })?;
         self.store(means, proposed, kind, &[payload]);
-        self.will_send(means);
+        let group = self.group();
+        self.on_agenda.will_send(group, &mut means.agenda);
         Ok(proposed.position.index)
     }
 
@@ -201,26 +195,22 @@ impl Hosted {
         sequence: SequenceNumber,
     ) -> Result<(), Refusal> {
         let has_applied_own_term = self.has_applied_own_term();
-        match self.host.outcome(session, sequence) {
+        match self.machine.host.outcome(session, sequence) {
             Outcome::Decided { .. } => {
                 self.answer_when_received(means, to, (session, sequence));
                 Ok(())
             }
             Outcome::Gone if has_applied_own_term => Err(Refusal::OutputGone),
             Outcome::NotYet => {
-                let reign = self
-                    .reign
-                    .as_mut()
-                    .expect("a replica that serves commands leads");
-                if reign.waiters.count() >= WAITERS_MAX {
+                if self.state.waiters.count() >= WAITERS_MAX {
                     return Err(Refusal::Overloaded {
                         retry_after_ms: OVERLOADED_RETRY_MS,
                     });
                 }
-                reign.waiters.attach((session, sequence), to);
+                self.state.waiters.attach((session, sequence), to);
                 Ok(())
             }
-            Outcome::NoSession(_) if has_applied_own_term => Err(self.why_missing(session)),
+            Outcome::NoSession(_) if has_applied_own_term => Err(self.machine.why_missing(session)),
             Outcome::Gone | Outcome::NoSession(_) => {
                 self.refuse_not_ready(means, to);
                 Ok(())

@@ -40,7 +40,7 @@ impl Hosted {
         }
         if self.replica.standing() != Standing::Whole {
             // What this replica has applied may be older than what was answered here before.
-            let refusal = self.not_leader();
+            let refusal = self.routing().not_leader();
             means.refuse(to, self.head(), &refusal);
             return;
         }
@@ -84,7 +84,7 @@ impl Hosted {
     /// the leader does not answer, the map is answered from the state here.
     pub(crate) fn confirm_map<S: Seams>(&mut self, means: &mut Means<S>, to: Requester) {
         if !self.reads.has_room(0) {
-            means.maps_due.push(to);
+            means.deferred.maps.push(to);
             return;
         }
         let question = Question {
@@ -108,14 +108,14 @@ impl Hosted {
 
     /// Asks again for the maps that found no leader. A node that has just started knows no leader yet, and its map may
     /// be old.
-    pub(crate) fn ask_for_maps<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn ask_for_maps<S: Seams>(&mut self, means: &mut Means<S>) {
         let waiting = std::mem::take(&mut self.reads.leaderless);
         if waiting.is_empty() {
             return;
         }
         for question in waiting {
             if question.deadline_ns <= means.now_ns {
-                means.maps_due.push(question.to);
+                means.deferred.maps.push(question.to);
                 continue;
             }
             self.ask_index(means, question);
@@ -123,8 +123,13 @@ impl Hosted {
         self.touch(means);
     }
 
+    /// Refuses all queries that wait, because the replica or its machine ends.
+    pub(crate) fn end_reads<S: Seams>(&mut self, means: &mut Means<S>) {
+        self.reads.end(self.head(), means);
+    }
+
     /// The core cannot confirm a read now.
-    pub(crate) fn on_read_refused<S: Seams>(&mut self, means: &mut Means<S>, read: ReadId) {
+    pub(super) fn on_read_refused<S: Seams>(&mut self, means: &mut Means<S>, read: ReadId) {
         if let Some(question) = self.reads.unconfirmed.remove(&read) {
             if question.to.purpose.is_map() {
                 self.reads.leaderless.push(question);
@@ -132,11 +137,11 @@ impl Hosted {
             }
             self.reads.bytes -= question.payload.len();
             // A leader refuses a read only if too many wait. It must not redirect the client to itself.
-            let refusal = match self.reign {
+            let refusal = match self.leader {
                 Some(_) => Refusal::Overloaded {
                     retry_after_ms: OVERLOADED_RETRY_MS,
                 },
-                None => self.not_leader(),
+                None => self.routing().not_leader(),
             };
             means.refuse(question.to, self.head(), &refusal);
         }

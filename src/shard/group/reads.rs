@@ -2,16 +2,17 @@
 
 use crate::limits::{NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READS_MAX};
 use crate::shard::context::Means;
-use crate::shard::group::answers;
+use crate::shard::group::{Hosted, answers};
 use crate::shard::links::clock::Clock;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::{Purpose, Requester};
+use crate::shard::upkeep::Task;
 use margay_machine::{Host, Outcome, QueryError};
 use margay_raft::ReadId;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, OperationId, SequenceNumber, SessionId, Term};
+use margay_types::{GroupId, Index, OperationId, SequenceNumber, SessionId, Term};
 use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
@@ -19,15 +20,15 @@ use std::collections::BTreeMap;
 /// A query and its requester.
 #[derive(Debug)]
 pub(crate) struct Question {
-    pub(crate) to: Requester,
-    pub(crate) session: Option<SessionId>,
-    pub(crate) operation: OperationId,
-    pub(crate) payload: Vec<u8>,
+    pub(super) to: Requester,
+    pub(super) session: Option<SessionId>,
+    pub(super) operation: OperationId,
+    pub(super) payload: Vec<u8>,
     /// The machine must have applied this index.
-    pub(crate) index: Index,
+    pub(super) index: Index,
     /// The session's commands must be applied up to this one.
-    pub(crate) issued: SequenceNumber,
-    pub(crate) deadline_ns: u64,
+    pub(super) issued: SequenceNumber,
+    pub(super) deadline_ns: u64,
 }
 
 impl Question {
@@ -54,13 +55,13 @@ impl Question {
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     /// Queries that wait until a round of heartbeats confirms their index.
-    pub(crate) unconfirmed: BTreeMap<ReadId, Question>,
+    pub(super) unconfirmed: BTreeMap<ReadId, Question>,
     /// Requests for the map that wait for a leader.
-    pub(crate) leaderless: Vec<Question>,
+    pub(super) leaderless: Vec<Question>,
     /// Queries that wait until their index is applied, ordered by that index.
-    pub(crate) confirmed: BTreeMap<(Index, ReadId), Question>,
+    pub(super) confirmed: BTreeMap<(Index, ReadId), Question>,
     /// Payload bytes of all waiting queries.
-    pub(crate) bytes: usize,
+    pub(super) bytes: usize,
     last: u64,
 }
 
@@ -80,13 +81,13 @@ impl Reads {
         self.count() < WAITING_READS_MAX && self.bytes + bytes <= WAITING_READ_BYTES_MAX
     }
 
-    pub(crate) fn next_id(&mut self) -> ReadId {
+    pub(super) fn next_id(&mut self) -> ReadId {
         self.last += 1;
         ReadId(self.last)
     }
 
     /// The core has confirmed an index for a read.
-    pub(crate) fn on_ready(&mut self, read: ReadId, index: Index) {
+    pub(super) fn on_ready(&mut self, read: ReadId, index: Index) {
         if let Some(mut question) = self.unconfirmed.remove(&read) {
             question.index = question.index.max(index);
             self.confirmed.insert((question.index, read), question);
@@ -94,7 +95,7 @@ impl Reads {
     }
 
     /// Answers the queries whose index is applied, while the turn has time. Returns false if the time ran out.
-    pub(crate) fn answer_ready<S: Seams>(
+    pub(super) fn answer_ready<S: Seams>(
         &mut self,
         host: &Host,
         term: Term,
@@ -117,7 +118,7 @@ impl Reads {
                 .outbox
                 .has_room(question.to.connection, OUTPUT_BYTES_MAX)
             {
-                means.waits_for_clients = true;
+                means.deferred.is_blocked = true;
                 continue;
             }
             let Some(question) = self.confirmed.remove(&key) else {
@@ -128,8 +129,8 @@ impl Reads {
             let now_ns = means.clock.now_ns();
             let took_ns = now_ns.saturating_sub(since_ns);
             since_ns = now_ns;
-            means.apply_ns_left = means.apply_ns_left.saturating_sub(took_ns);
-            if means.apply_ns_left == 0 {
+            means.budget.ns_left = means.budget.ns_left.saturating_sub(took_ns);
+            if means.budget.ns_left == 0 {
                 return false;
             }
         }
@@ -137,14 +138,14 @@ impl Reads {
     }
 
     /// Refuses the queries that have waited too long.
-    pub(crate) fn expire<S: Seams>(&mut self, head: ResponseHead, means: &mut Means<S>) {
+    fn expire<S: Seams>(&mut self, head: ResponseHead, means: &mut Means<S>) {
         self.refuse_until(means.now_ns, head, means);
     }
 
     /// Refuses all queries, because the replica ends.
     pub(crate) fn end<S: Seams>(&mut self, head: ResponseHead, means: &mut Means<S>) {
         let maps = std::mem::take(&mut self.leaderless);
-        means.maps_due.extend(maps.into_iter().map(|it| it.to));
+        means.deferred.maps.extend(maps.into_iter().map(|it| it.to));
         self.refuse_until(u64::MAX, head, means);
     }
 
@@ -170,17 +171,61 @@ impl Reads {
     }
 }
 
+/// Queries that wait too long are refused, and requests for the map look for a leader again.
+impl Task for Reads {
+    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
+        !hosted.reads.is_empty()
+    }
+
+    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
+        hosted.reads.expire(hosted.head(), means);
+        hosted.ask_for_maps(means);
+    }
+}
+
+/// The queries of all groups whose answers are known, and leave later.
+#[derive(Debug, Default)]
+pub(crate) struct Deferred {
+    /// Requests for the map. They are answered together, at the end of the turn.
+    pub(super) maps: Vec<Requester>,
+    /// Did the group that is being served have a query whose connection has no room for the answer?
+    is_blocked: bool,
+    /// Groups with such queries. They try again at the next tick.
+    blocked: Vec<GroupId>,
+}
+
+impl Deferred {
+    pub(crate) fn take_maps(&mut self) -> Vec<Requester> {
+        std::mem::take(&mut self.maps)
+    }
+
+    pub(crate) fn take_blocked(&mut self) -> Vec<GroupId> {
+        std::mem::take(&mut self.blocked)
+    }
+
+    /// This group has answered what it could.
+    pub(super) fn note_blocked(&mut self, group: GroupId) {
+        if std::mem::take(&mut self.is_blocked) {
+            self.blocked.push(group);
+        }
+    }
+
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.blocked.retain(|blocked| *blocked != group);
+    }
+}
+
 /// Refuses a request. Requests for the map are not refused: they get the map as it is known here.
 fn refuse<S: Seams>(means: &mut Means<S>, to: Requester, head: ResponseHead, refusal: &Refusal) {
     match to.purpose {
-        Purpose::Map(_) => means.maps_due.push(to),
+        Purpose::Map(_) => means.deferred.maps.push(to),
         Purpose::Output | Purpose::Open | Purpose::Close => means.refuse(to, head, refusal),
     }
 }
 
 fn answer<S: Seams>(host: &Host, term: Term, means: &mut Means<S>, question: &Question) {
     if question.to.purpose.is_map() {
-        means.maps_due.push(question.to);
+        means.deferred.maps.push(question.to);
         return;
     }
     let gone = question.session.and_then(|id| how_it_ended(host, id));

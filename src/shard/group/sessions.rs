@@ -6,7 +6,7 @@
 
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
-use crate::shard::group::leader::Reign;
+use crate::shard::group::leader::{Leader, Reign};
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Requester;
@@ -53,35 +53,16 @@ impl Hosted {
         open: &margay_wire::client::Open,
         overflow: Overflow,
     ) -> Result<(), Refusal> {
-        self.check_serving()?;
-        if !(SESSION_TIMEOUT_MS_MIN..=SESSION_TIMEOUT_MS_MAX).contains(&open.timeout_ms) {
-            return Err(Refusal::BadRequest);
-        }
-        if overflow != Overflow::default() && self.host.rules() < Rules::EVENTS {
-            return Err(if self.has_applied_own_term() {
-                Refusal::BadRequest
-            } else {
-                NOT_READY
-            });
-        }
-        if self.has_applied_own_term() && !self.host.has_place_for(open.client) {
-            // Without this check, a client that keeps trying would make a full group write every refusal into its log.
-            return Err(Refusal::TooManySessions);
-        }
-        if self.host.rules() == Rules::FIRST
-            && let Some(session) = self.host.session_of(open.client)
+        self.serving()?.check_open(open, overflow)?;
+        if self.machine.host.rules() == Rules::FIRST
+            && let Some(session) = self.machine.host.session_of(open.client)
         {
             // Under later rules, the entry itself keeps the session alive.
             self.on_heard(means, session);
         }
         let payload = Open::new(open.client, open.attempt, open.timeout_ms).with_overflow(overflow);
-        self.admit_upkeep(means, payload.as_bytes().len())?;
-        let index = self.append(means, EntryKind::Open, payload.as_bytes())?;
-        let reign = self.reign.as_mut().expect("a replica that appends leads");
-        reign
-            .waiters
-            .push(index, to, payload.as_bytes().len(), means.now_ns);
-        Ok(())
+        self.serving()?
+            .append_for_session(means, to, EntryKind::Open, payload.as_bytes())
     }
 
     /// A client attaches a session that it has opened before to another connection.
@@ -101,15 +82,15 @@ impl Hosted {
     }
 
     fn try_attach(&mut self, attach: &Attach) -> Result<(Attachment, Attached), Refusal> {
-        self.check_serving()?;
+        self.serving()?;
         let (attachment, applied) = self.bind(attach)?;
         let session = attachment.session;
         let attached = Attached {
             session,
-            next: self.next_to_write(session, applied)?,
+            next: self.serving()?.next_to_write(session, applied)?,
             attachment: AttachmentNumber::NONE,
             incarnation: self.recovery_number(),
-            window: u32::from(self.host.limits().window),
+            window: u32::from(self.machine.host.limits().window),
         };
         Ok((attachment, attached))
     }
@@ -122,13 +103,13 @@ impl Hosted {
             // An operator let the group continue without its quorum.
             return Err(Refusal::UnknownSession);
         }
-        let Some(view) = self.host.session(session) else {
+        let Some(view) = self.machine.host.session(session) else {
             // A session's number is the index of the entry that opened it. If that index is applied here and the
             // session does not exist, it has ended. Above the applied index it may exist, even if this replica does not
             // know it: a newer leader may have opened it.
-            let is_behind = session.number() <= self.host.applied_index().number();
+            let is_behind = session.number() <= self.machine.host.applied_index().number();
             return Err(if self.has_applied_own_term() && is_behind {
-                self.why_missing(session)
+                self.machine.why_missing(session)
             } else {
                 NOT_READY
             });
@@ -144,20 +125,6 @@ impl Hosted {
         Ok((attachment, view.applied))
     }
 
-    /// The number of a session's next command. Only the leader gives numbers.
-    fn next_to_write(
-        &mut self,
-        session: SessionId,
-        applied: SequenceNumber,
-    ) -> Result<SequenceNumber, Refusal> {
-        let applied_index = self.host.applied_index();
-        let reign = self.reign.as_mut().ok_or(NOT_READY)?;
-        if !reign.sequencing.is_ready(applied_index) {
-            return Err(NOT_READY);
-        }
-        Ok(reign.sequencing.next(session, applied))
-    }
-
     /// Handles one session of a connection's keep-alive. Returns the code of the refusal if it was not accepted.
     pub(crate) fn on_keep_alive<S: Seams>(
         &mut self,
@@ -165,45 +132,23 @@ impl Hosted {
         attachment: &Attachment,
         item: &KeepAliveItem,
     ) -> Result<(), Code> {
-        let has_applied_own_term = self.has_applied_own_term();
-        let session = attachment.session;
-        let Some(reign) = &mut self.reign else {
-            return Err(Code::NotLeader);
-        };
-        let Some(view) = self.host.session(session) else {
-            return if has_applied_own_term {
-                Err(self.why_missing(session).code())
-            } else {
-                Err(Code::NotReady)
-            };
-        };
-        let acknowledged_below = item.acknowledged_below.min(view.applied.next());
-        let acknowledged_below = acknowledged_below.max(SequenceNumber::new(1));
-        let refresh = Refresh::new(session, acknowledged_below, item.events_received);
-        let now = reign.clock.now(means.observed);
-        reign.keep_alives.on_keep_alive(&self.host, refresh, now);
-        self.has_house_changed = true;
+        let mut leader = self.as_leader().ok_or(Code::NotLeader)?;
+        leader.note_keep_alive(means, attachment.session, item)?;
+        self.machine.has_house_changed = true;
         self.arrange_upkeep(means);
         Ok(())
     }
 
     /// The client of a session sent something that leaves no entry in the log. It keeps the session alive.
     pub(crate) fn on_heard<S: Seams>(&mut self, means: &mut Means<S>, session: SessionId) {
-        let Some(reign) = &mut self.reign else { return };
-        let now = reign.clock.now(means.observed);
-        if reign.keep_alives.on_heard(&self.host, session, now) {
-            self.has_house_changed = true;
+        let Some(state) = &mut self.leader else {
+            return;
+        };
+        let now = state.clock.now(means.observed);
+        if state.keep_alives.on_heard(&self.machine.host, session, now) {
+            self.machine.has_house_changed = true;
             self.arrange_upkeep(means);
         }
-    }
-
-    /// The first entry of a term is applied, and has refreshed all sessions as of its own time. If its leader had a
-    /// long log to apply before it, no client could attach meanwhile.
-    pub(crate) fn on_term_applied<S: Seams>(&mut self, means: &Means<S>) {
-        let Some(reign) = &mut self.reign else { return };
-        let now = reign.clock.now(means.observed);
-        let is_late = self.host.log_time().plus_ns(LATE_TERM_NS) < now;
-        reign.hears_since = is_late.then_some(now);
     }
 
     /// A client closes a session.
@@ -213,38 +158,25 @@ impl Hosted {
         to: Requester,
         attachment: &Attachment,
     ) {
-        if let Err(refusal) = self.try_close(means, to, attachment) {
+        let payload = SessionNumber::new(attachment.session);
+        let close = |mut leader: Leader<'_>| {
+            leader.append_for_session(means, to, EntryKind::Close, payload.as_bytes())
+        };
+        if let Err(refusal) = self.serving().and_then(close) {
             means.refuse(to, self.head(), &refusal);
         }
     }
 
-    fn try_close<S: Seams>(
-        &mut self,
-        means: &mut Means<S>,
-        to: Requester,
-        attachment: &Attachment,
-    ) -> Result<(), Refusal> {
-        self.check_serving()?;
-        let payload = SessionNumber::new(attachment.session);
-        self.admit_upkeep(means, payload.as_bytes().len())?;
-        let index = self.append(means, EntryKind::Close, payload.as_bytes())?;
-        let reign = self.reign.as_mut().expect("a replica that appends leads");
-        reign
-            .waiters
-            .push(index, to, payload.as_bytes().len(), means.now_ns);
-        Ok(())
-    }
-
     /// Schedules the next upkeep of the group.
     pub(crate) fn arrange_upkeep<S: Seams>(&mut self, means: &mut Means<S>) {
-        if std::mem::take(&mut self.has_house_changed) {
+        if std::mem::take(&mut self.machine.has_house_changed) {
             let at = self.sessions_due(means.observed.ns());
             if at < self.upkeep_ns {
                 means.upkeep.set_time(self.group(), self.upkeep_ns, at);
                 self.upkeep_ns = at;
             }
         }
-        if self.wants_a_look() || self.is_behind(&means.versions) {
+        if self.has_due_task(means) {
             means.upkeep.add(self.group());
         }
     }
@@ -252,24 +184,24 @@ impl Hosted {
     /// May this leader write entries about its sessions now? Not while an earlier one is unapplied, because its outcome
     /// is not known yet.
     pub(crate) fn may_keep_house(&self) -> bool {
-        let applied = self.host.applied_index();
-        let is_free = |reign: &Reign| reign.housekeeping <= applied;
-        self.reign.as_ref().is_some_and(is_free)
+        let applied = self.machine.host.applied_index();
+        let is_free = |state: &Reign| state.housekeeping <= applied;
+        self.leader_state().is_some_and(is_free)
             && self.has_applied_own_term()
-            && self.stopped.is_none()
+            && self.machine.stopped.is_none()
             && !self.kin.is_aside()
     }
 
     /// When the next refresh, expiry or tick is due, in observed time. Always later than this turn.
-    pub(crate) fn sessions_due(&self, observed_ns: u64) -> u64 {
-        let Some(reign) = &self.reign else {
+    pub(super) fn sessions_due(&self, observed_ns: u64) -> u64 {
+        let Some(state) = &self.leader else {
             return upkeep::NEVER;
         };
-        let due = [reign.keep_alives.due_at(), self.host.next_due()];
+        let due = [state.keep_alives.due_at(), self.machine.host.next_due()];
         let due = due.into_iter().flatten().filter(|_| self.may_keep_house());
         let due = due.chain(self.tick_due()).min();
         due.map_or(upkeep::NEVER, |due| {
-            reign.clock.observed_at(due).max(observed_ns + 1)
+            state.clock.observed_at(due).max(observed_ns + 1)
         })
     }
 
@@ -277,32 +209,123 @@ impl Hosted {
     /// Called after all input of the turn was handled, so that no session expires whose keep-alive has already arrived.
     pub(crate) fn keep_house<S: Seams>(&mut self, means: &mut Means<S>) {
         self.upkeep_ns = upkeep::NEVER;
-        self.keep_sessions(means);
+        if self.may_keep_house() {
+            self.catch_up(means);
+            if let Some(mut leader) = self.as_leader() {
+                leader.keep_sessions(means);
+            }
+        }
         self.append_due_tick(means);
-        self.has_house_changed = true;
+        self.machine.has_house_changed = true;
         self.arrange_upkeep(means);
+    }
+}
+
+impl Leader<'_> {
+    fn check_open(
+        &self,
+        open: &margay_wire::client::Open,
+        overflow: Overflow,
+    ) -> Result<(), Refusal> {
+        if !(SESSION_TIMEOUT_MS_MIN..=SESSION_TIMEOUT_MS_MAX).contains(&open.timeout_ms) {
+            return Err(Refusal::BadRequest);
+        }
+        if overflow != Overflow::default() && self.machine.host.rules() < Rules::EVENTS {
+            return Err(if self.has_applied_own_term() {
+                Refusal::BadRequest
+            } else {
+                NOT_READY
+            });
+        }
+        if self.has_applied_own_term() && !self.machine.host.has_place_for(open.client) {
+            // Without this check, a client that keeps trying would make a full group write every refusal into its log.
+            return Err(Refusal::TooManySessions);
+        }
+        Ok(())
+    }
+
+    /// Appends the entry that opens or closes a session. It is admitted like upkeep.
+    fn append_for_session<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        to: Requester,
+        kind: EntryKind,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        self.admit_upkeep(means, payload.len())?;
+        self.append_for(means, to, kind, payload)
+    }
+
+    /// The number of a session's next command.
+    fn next_to_write(
+        &mut self,
+        session: SessionId,
+        applied: SequenceNumber,
+    ) -> Result<SequenceNumber, Refusal> {
+        if !self
+            .state
+            .sequencing
+            .is_ready(self.machine.host.applied_index())
+        {
+            return Err(NOT_READY);
+        }
+        Ok(self.state.sequencing.next(session, applied))
+    }
+
+    /// Keeps a keep-alive for the next refresh entry.
+    fn note_keep_alive<S: Seams>(
+        &mut self,
+        means: &Means<S>,
+        session: SessionId,
+        item: &KeepAliveItem,
+    ) -> Result<(), Code> {
+        let Some(view) = self.machine.host.session(session) else {
+            return Err(match self.has_applied_own_term() {
+                true => self.machine.why_missing(session).code(),
+                false => Code::NotReady,
+            });
+        };
+        let acknowledged_below = item.acknowledged_below.min(view.applied.next());
+        let acknowledged_below = acknowledged_below.max(SequenceNumber::new(1));
+        let refresh = Refresh::new(session, acknowledged_below, item.events_received);
+        let now = self.state.clock.now(means.observed);
+        self.state
+            .keep_alives
+            .on_keep_alive(&self.machine.host, refresh, now);
+        Ok(())
+    }
+
+    /// The first entry of a term is applied, and has refreshed all sessions as of its own time. If its leader had a
+    /// long log to apply before it, no client could attach meanwhile.
+    pub(super) fn on_term_applied<S: Seams>(&mut self, means: &Means<S>) {
+        let now = self.state.clock.now(means.observed);
+        let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
+        self.state.hears_since = is_late.then_some(now);
     }
 
     fn keep_sessions<S: Seams>(&mut self, means: &mut Means<S>) {
-        if !self.may_keep_house() {
-            return;
-        }
-        self.catch_up(means);
-        let Some(reign) = &mut self.reign else { return };
-        if let Some(callback) = reign.skip_again.take() {
+        if let Some(callback) = self.state.skips.take_repeat() {
             return self.append_housekeeping(means, EntryKind::Skip, callback.as_bytes());
         }
-        let now = reign.clock.now(means.observed);
-        let is_due = reign.keep_alives.due_at().is_some_and(|at| at <= now);
+        let now = self.state.clock.now(means.observed);
+        let is_due = self.state.keep_alives.due_at().is_some_and(|at| at <= now);
         if is_due && !self.try_refresh(means, now) {
             return;
         }
-        let Some(reign) = &self.reign else { return };
         let mut due = Vec::new();
-        self.host
-            .due_for_expiry(now, EXPIRIES_PER_ENTRY_MAX, &reign.keep_alives, &mut due);
-        if let Some(since) = reign.hears_since {
-            let timeout_ns = |session| self.host.session(session).map_or(0, |it| it.timeout_ns);
+        self.machine.host.due_for_expiry(
+            now,
+            EXPIRIES_PER_ENTRY_MAX,
+            &self.state.keep_alives,
+            &mut due,
+        );
+        if let Some(since) = self.state.hears_since {
+            let timeout_ns = |session| {
+                self.machine
+                    .host
+                    .session(session)
+                    .map_or(0, |it| it.timeout_ns)
+            };
             due.retain(|session| since.plus_ns(timeout_ns(*session)) <= now);
         }
         let expired: Vec<SessionNumber> = due.into_iter().map(SessionNumber::new).collect();
@@ -312,24 +335,25 @@ impl Hosted {
     }
 
     /// Writes the refresh entry that is due. Returns `false` if the log cannot take it; then the keep-alives stay.
-    pub(crate) fn try_refresh<S: Seams>(&mut self, means: &mut Means<S>, now: LogTime) -> bool {
-        let can_refresh = self.can_refresh(means);
-        let Some(reign) = self.reign.as_mut().filter(|_| can_refresh) else {
+    pub(super) fn try_refresh<S: Seams>(&mut self, means: &mut Means<S>, now: LogTime) -> bool {
+        if !self.can_refresh(means) {
             return false;
-        };
+        }
         let mut refreshes = Vec::new();
-        reign
-            .keep_alives
-            .take_due(&self.host, now, REFRESHES_PER_ENTRY_MAX, &mut refreshes);
+        self.state.keep_alives.take_due(
+            &self.machine.host,
+            now,
+            REFRESHES_PER_ENTRY_MAX,
+            &mut refreshes,
+        );
         #[cfg(feature = "mutants")]
         if mutant::is(Mutant::KeepAlivesUnwritten) {
             refreshes.clear();
         }
         if !refreshes.is_empty()
             && let Ok(index) = self.append(means, EntryKind::Refresh, refreshes.as_bytes())
-            && let Some(reign) = &mut self.reign
         {
-            reign.refresh = index;
+            self.state.refresh = index;
         }
         true
     }
@@ -349,10 +373,8 @@ impl Hosted {
         if !means.log.make_room(record::record_bytes(payload.len())) {
             return;
         }
-        if let Ok(index) = self.append(means, kind, payload)
-            && let Some(reign) = &mut self.reign
-        {
-            reign.housekeeping = index;
+        if let Ok(index) = self.append(means, kind, payload) {
+            self.state.housekeeping = index;
         }
     }
 }

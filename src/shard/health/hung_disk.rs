@@ -8,7 +8,7 @@ use margay_types::Ticks;
 
 /// The last durable batch, and the tick in which the disk was last idle or finished a write.
 #[derive(Debug, Default)]
-pub(crate) struct DiskWatch {
+pub(super) struct DiskWatch {
     durable: Sequence,
     tick: u64,
 }
@@ -26,15 +26,18 @@ impl DiskWatch {
 impl<S: Seams> Shard<S> {
     /// Checks whether the disk answers. Informs the leaders here when it has been silent for longer than an election
     /// takes.
-    pub(crate) fn look_at_disk(&mut self) {
+    pub(super) fn look_at_disk(&mut self) {
         let log = &self.means.log;
         let tick = self.means.alarms.tick();
-        let silent = self.disk_watch.look(log.durable(), log.is_writing(), tick);
+        let silent = self
+            .health
+            .disk_watch
+            .look(log.durable(), log.is_writing(), tick);
         if silent < self.raft_options.election_ticks_max {
             return;
         }
         for hosted in self.groups.values_mut() {
-            if hosted.reign.is_some() {
+            if hosted.is_leading() {
                 hosted.on_silent_disk(&mut self.means, silent);
             }
         }

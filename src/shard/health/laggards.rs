@@ -12,26 +12,26 @@ use std::collections::BTreeMap;
 
 /// The interval between two checks of all groups, of which there may be thousands. A member that lacks entries from
 /// before the last check is really behind: newer ones may still be on their way.
-pub(crate) const PAUSE_NS: u64 = 1_000_000_000;
+pub(super) const PAUSE_NS: u64 = 1_000_000_000;
 
 /// The entries that one node lacks, over all groups that are led here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lacking {
-    pub(crate) entries: u64,
-    pub(crate) groups: usize,
+pub(super) struct Lacking {
+    entries: u64,
+    pub(super) groups: usize,
 }
 
 /// The result of the last check.
 #[derive(Debug, Default)]
-pub(crate) struct Laggards {
-    pub(crate) looked_ns: Option<u64>,
-    pub(crate) lacking: BTreeMap<NodeId, Lacking>,
+pub(super) struct Laggards {
+    pub(super) looked_ns: Option<u64>,
+    lacking: BTreeMap<NodeId, Lacking>,
 }
 
 impl Laggards {
     /// How many seconds a node needs to catch up at its pace since the last check. `None` if it does not gain on the
     /// log.
-    pub(crate) fn seconds_left(&self, now_ns: u64, node: NodeId, lacking: Lacking) -> Option<u64> {
+    pub(super) fn seconds_left(&self, now_ns: u64, node: NodeId, lacking: Lacking) -> Option<u64> {
         let watched_ns = now_ns.saturating_sub(self.looked_ns?);
         let before = self.lacking.get(&node)?.entries;
         let gained = before.checked_sub(lacking.entries)?;
@@ -45,24 +45,23 @@ const SILENT_TICKS: u32 = 200;
 
 impl<S: Seams> Shard<S> {
     /// Checks at intervals how far the members of the groups led here have come.
-    pub(crate) fn look_at_laggards(&mut self) {
+    pub(super) fn look_at_laggards(&mut self) {
         let now_ns = self.means.now_ns;
-        let looked_ns = self.laggards.looked_ns;
+        let looked_ns = self.health.laggards.looked_ns;
         if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
             return;
         }
-        self.laggards = Laggards {
+        self.health.laggards = Laggards {
             looked_ns: Some(now_ns),
             lacking: self.lacking(),
         };
         for hosted in self.groups.values_mut() {
-            let commit = hosted.replica.commit_index();
-            if let Some(reign) = &mut hosted.reign {
-                reign.committed.look(commit);
+            if let Some(mut leader) = hosted.as_leader() {
+                leader.note_commit();
             }
         }
         let mut lasting: Vec<HealthReason> = self.room_left_reason().into_iter().collect();
-        if !self.laggards.lacking.is_empty() {
+        if !self.health.laggards.lacking.is_empty() {
             lasting.extend(self.laggard_reasons());
         }
         self.means.news.tell_lasting(&lasting);
@@ -72,13 +71,15 @@ impl<S: Seams> Shard<S> {
     fn lacking(&self) -> BTreeMap<NodeId, Lacking> {
         let mut lacking: BTreeMap<NodeId, Lacking> = BTreeMap::new();
         for (group, hosted) in self.groups.iter() {
-            let Some(reign) = &hosted.reign else { continue };
+            let Some(state) = hosted.leader_state() else {
+                continue;
+            };
             for member in hosted.replica.progress() {
                 let is_silent = member.silent.number() >= SILENT_TICKS;
-                if is_silent || !reign.committed.is_missed_by(member.match_index) {
+                if is_silent || !state.is_behind(member.match_index) {
                     continue;
                 }
-                let node = hosted.node_of(member.number);
+                let node = hosted.routing().node_of(member.number);
                 if let Some(node) = node.filter(|node| self.means.peers.is_up(*node, group)) {
                     let commit = hosted.replica.commit_index();
                     let lacks = lacking.entry(node).or_default();
@@ -91,11 +92,12 @@ impl<S: Seams> Shard<S> {
     }
 
     /// The nodes that are behind, each with an estimate of how long it will take.
-    pub(crate) fn laggard_reasons(&self) -> Vec<HealthReason> {
+    pub(super) fn laggard_reasons(&self) -> Vec<HealthReason> {
         let lacking = self.lacking().into_iter();
         let reasons = lacking.map(|(node, lacks)| {
             let Lacking { entries, groups } = lacks;
             let left = self
+                .health
                 .laggards
                 .seconds_left(self.means.now_ns, node, lacks)
                 .map_or_else(String::new, |seconds| {

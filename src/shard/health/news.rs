@@ -42,7 +42,7 @@ impl News {
     }
 
     /// A machine took long for an entry.
-    pub(crate) fn of_slow_machine(
+    pub(super) fn of_slow_machine(
         group: GroupId,
         machine: &str,
         entry: &str,
@@ -202,7 +202,7 @@ impl News {
 /// The lines that are not in the log yet.
 #[derive(Debug, Default)]
 pub(crate) struct Newsroom {
-    pub(crate) lines: Vec<News>,
+    pub(super) lines: Vec<News>,
     /// The codes of lasting problems that were reported.
     lasting: BTreeSet<u16>,
 }
@@ -216,7 +216,7 @@ impl Newsroom {
     }
 
     /// Reports lasting problems that no event announced. Each gets one line when it begins.
-    pub(crate) fn tell_lasting(&mut self, reasons: &[HealthReason]) {
+    pub(super) fn tell_lasting(&mut self, reasons: &[HealthReason]) {
         let codes = reasons.iter().map(|reason| reason.code).collect();
         let known = std::mem::replace(&mut self.lasting, codes);
         for reason in reasons.iter().filter(|it| !known.contains(&it.code)) {

@@ -5,7 +5,7 @@ use margay_types::{GroupId, ShardId};
 use margay_wire::admin::HealthReason;
 
 /// A text names at most this many holders of the oldest segment.
-pub(crate) const HOLDERS_NAMED_MAX: usize = 4;
+pub(super) const HOLDERS_NAMED_MAX: usize = 4;
 
 /// The health reason for a problem of a shard.
 pub(crate) fn reason(
@@ -24,13 +24,13 @@ pub(crate) fn reason(
 }
 
 /// How many seconds `left` takes at the pace at which `done` was done in `took_ns`. `None` if nothing was done.
-pub(crate) fn seconds_at_pace(left: u64, done: u64, took_ns: u64) -> Option<u64> {
+pub(super) fn seconds_at_pace(left: u64, done: u64, took_ns: u64) -> Option<u64> {
     let left_ns = (u128::from(left) * u128::from(took_ns)).checked_div(u128::from(done))?;
     u64::try_from(left_ns / 1_000_000_000).ok()
 }
 
 /// A duration in words, in the largest unit of which it has at least two.
-pub(crate) fn spoken(seconds: u64) -> String {
+pub(super) fn spoken(seconds: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];
     let unit = UNITS.iter().find(|(length, _)| seconds >= 2 * length);
     match unit {

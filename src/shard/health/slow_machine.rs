@@ -3,7 +3,12 @@
 //! The first slow entry causes a line in the log. If more follow, `health` reports it too: a single one may be caused
 //! by other work of the host. Entries that are only above their budget cause a line when they come again and again.
 
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::health::news::News;
+use crate::shard::links::seams::Seams;
+use crate::storage::record::RecordView;
+use margay_machine::Input;
 
 /// An entry that takes longer than this is above its budget.
 pub(crate) const BUDGET_NS: u64 = 1_000_000;
@@ -19,9 +24,20 @@ const TIMES_MIN: u32 = 3;
 
 const LASTS_NS: u64 = 10_000_000_000;
 
+/// The slow entries of one instance of a machine, once there was one.
+#[derive(Debug, Default)]
+pub(crate) struct SlowEntries(Option<SlowMachine>);
+
+impl SlowEntries {
+    /// The reason for `health`, if the problem lasts.
+    pub(super) fn reason(&self, now_ns: u64) -> Option<&News> {
+        self.0.as_ref()?.reason(now_ns)
+    }
+}
+
 /// The recent slow entries of a machine.
 #[derive(Debug)]
-pub(crate) struct SlowMachine {
+pub(super) struct SlowMachine {
     since_ns: u64,
     last_ns: u64,
     times: u32,
@@ -50,8 +66,7 @@ impl SlowMachine {
         }
     }
 
-    /// The reason for `health`, if the problem lasts.
-    pub(crate) fn reason(&self, now_ns: u64) -> Option<&News> {
+    fn reason(&self, now_ns: u64) -> Option<&News> {
         let is_new = now_ns.saturating_sub(self.last_ns) <= LASTS_NS;
         let is_lasting = self.times >= TIMES_MIN && is_new;
         is_lasting.then_some(&self.last)
@@ -77,5 +92,37 @@ impl Overruns {
         }
         self.times += 1;
         self.times == TIMES_MIN
+    }
+}
+
+impl Hosted {
+    /// Records how long an entry took, if that is too long. The time in which the thread waited for a processor is
+    /// subtracted, because it is not the machine's fault.
+    pub(crate) fn on_applied_in<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        entry: &RecordView<'_>,
+        took_ns: u64,
+    ) {
+        let took_ns = took_ns.saturating_sub(means.budget.take_waited_ns(&means.clock));
+        let is_slow = took_ns >= SLOW_APPLY_NS;
+        if !is_slow && (took_ns < BUDGET_NS || !self.overruns.count(means.now_ns)) {
+            return;
+        }
+        let (machine, _) = self.machine.host.machine();
+        let last = News::of_slow_machine(self.group(), machine, &name_of(entry), took_ns);
+        if !is_slow || SlowMachine::count(&mut self.machine.slow.0, &last, means.now_ns) {
+            means.news.tell(last);
+        }
+    }
+}
+
+/// The index of an entry, and what it does.
+fn name_of(entry: &RecordView<'_>) -> String {
+    let (index, view) = (entry.index(), entry.entry().expect("the log lends entries"));
+    match Input::decode(view.kind.number(), view.payload) {
+        Ok(Input::Command(command)) => format!("{index} (command {})", command.operation),
+        Ok(Input::Tick) => format!("{index} (timers)"),
+        _ => format!("{index} ({:?})", view.kind).to_lowercase(),
     }
 }

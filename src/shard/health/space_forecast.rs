@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// The interval between two checks of the log and its disk. A check visits all groups, and there may be thousands.
-pub(crate) const PAUSE_NS: u64 = 10_000_000_000;
+pub(super) const PAUSE_NS: u64 = 10_000_000_000;
 
 /// A log that has not grown for this long counts as no longer growing. The limit is long because a log grows by whole
 /// segments.
@@ -22,7 +22,7 @@ const CALM_NS: u64 = 60_000_000_000;
 
 /// Why entries must be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Keeper {
+enum Keeper {
     /// The group applies nothing, or takes no part.
     Group(GroupId),
     /// The node is away.
@@ -40,20 +40,20 @@ impl fmt::Display for Keeper {
 
 /// The growth of the log while entries must be kept.
 #[derive(Debug, Default)]
-pub(crate) struct RoomLeft {
-    pub(crate) looked_ns: Option<u64>,
-    pub(crate) keepers: BTreeSet<Keeper>,
+pub(super) struct RoomLeft {
+    pub(super) looked_ns: Option<u64>,
+    keepers: BTreeSet<Keeper>,
     /// When the measurement began, and the bytes in use then.
-    pub(crate) since: Option<(u64, u64)>,
+    since: Option<(u64, u64)>,
     /// When the log was last seen to have grown, and the bytes in use then.
-    pub(crate) grown: Option<(u64, u64)>,
-    pub(crate) free_bytes: Option<u64>,
+    grown: Option<(u64, u64)>,
+    free_bytes: Option<u64>,
 }
 
 impl RoomLeft {
     /// Notes the bytes in use. Growth after a calm period starts a new measurement, because earlier growth says nothing
     /// about the current pace.
-    pub(crate) fn see(&mut self, now_ns: u64, used_bytes: u64) {
+    fn see(&mut self, now_ns: u64, used_bytes: u64) {
         let since = *self.since.get_or_insert((now_ns, used_bytes));
         let (grown_ns, before_bytes) = *self.grown.get_or_insert(since);
         if used_bytes > before_bytes {
@@ -66,7 +66,7 @@ impl RoomLeft {
 
     /// How many seconds the free space lasts at the current pace. `None` if the log does not grow, or was not watched
     /// long enough.
-    pub(crate) fn seconds_left(&self, now_ns: u64, used_bytes: u64) -> Option<u64> {
+    pub(super) fn seconds_left(&self, now_ns: u64, used_bytes: u64) -> Option<u64> {
         let (since_ns, before_bytes) = self.since?;
         let watched_ns = now_ns.saturating_sub(since_ns);
         let grown_bytes = used_bytes.saturating_sub(before_bytes);
@@ -81,24 +81,25 @@ impl RoomLeft {
 impl<S: Seams> Shard<S> {
     /// Checks at intervals whether a group or a node keeps the log from shrinking, and how much free space the disk
     /// has.
-    pub(crate) fn look_at_room_left(&mut self) {
+    pub(super) fn look_at_room_left(&mut self) {
         let now_ns = self.means.now_ns;
-        let looked_ns = self.room_left.looked_ns;
+        let looked_ns = self.health.room_left.looked_ns;
         if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
             return;
         }
         let groups = self.groups.iter();
-        let stopped = groups.filter_map(|(group, hosted)| hosted.stopped.as_ref().map(|_| group));
-        let damaged = self.damaged.iter().map(|damaged| damaged.group);
+        let stopped =
+            groups.filter_map(|(group, hosted)| hosted.machine.stopped.as_ref().map(|_| group));
+        let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let kept = damaged.chain(stopped).map(Keeper::Group);
-        self.room_left.keepers = kept.chain(self.away().map(Keeper::Node)).collect();
-        self.room_left.looked_ns = Some(now_ns);
-        if self.room_left.keepers.is_empty() {
-            (self.room_left.since, self.room_left.grown) = (None, None);
+        self.health.room_left.keepers = kept.chain(self.away().map(Keeper::Node)).collect();
+        self.health.room_left.looked_ns = Some(now_ns);
+        if self.health.room_left.keepers.is_empty() {
+            (self.health.room_left.since, self.health.room_left.grown) = (None, None);
             return;
         }
         let used_bytes = self.means.log.used_bytes();
-        self.room_left.see(now_ns, used_bytes);
+        self.health.room_left.see(now_ns, used_bytes);
         let (free, inbox) = (self.means.log.free_bytes(), self.means.cold.clone());
         self.means.log.disk().spawn(Box::pin(async move {
             if let Ok(bytes) = free.await {
@@ -109,24 +110,27 @@ impl<S: Seams> Shard<S> {
 
     /// Nodes that have a member of a group led here, but no connection.
     fn away(&self) -> impl Iterator<Item = NodeId> {
-        let led = self.groups.iter().filter(|(_, it)| it.reign.is_some());
+        let led = self.groups.iter().filter(|(_, it)| it.is_leading());
         led.flat_map(move |(group, hosted)| {
             let members = hosted.replica.progress();
-            let nodes = members.filter_map(|member| hosted.node_of(member.number));
+            let nodes = members.filter_map(|member| hosted.routing().node_of(member.number));
             nodes.filter(move |node| !self.means.peers.is_up(*node, group))
         })
     }
 
     /// The log can grow by this many bytes.
     pub(crate) fn on_free_bytes(&mut self, bytes: u64) {
-        self.room_left.free_bytes = Some(bytes);
+        self.health.room_left.free_bytes = Some(bytes);
     }
 
     /// How long there is room, if the log grows because entries must be kept.
-    pub(crate) fn room_left_reason(&self) -> Option<HealthReason> {
+    pub(super) fn room_left_reason(&self) -> Option<HealthReason> {
         let used_bytes = self.means.log.used_bytes();
-        let seconds = self.room_left.seconds_left(self.means.now_ns, used_bytes)?;
-        let named = self.room_left.keepers.iter().take(HOLDERS_NAMED_MAX);
+        let seconds = self
+            .health
+            .room_left
+            .seconds_left(self.means.now_ns, used_bytes)?;
+        let named = self.health.room_left.keepers.iter().take(HOLDERS_NAMED_MAX);
         let named: Vec<String> = named.map(Keeper::to_string).collect();
         let text = format!(
             "the log keeps growing, because it cannot free what {} still needs; at this rate it is full in {}",

@@ -19,7 +19,7 @@ use margay_wire::admin::{
 
 impl<S: Seams> Shard<S> {
     /// The state of this shard, with one page of its replicas.
-    pub(crate) fn status_part(&mut self, asked: &StatusRequest) -> StatusPart {
+    pub(super) fn status_part(&mut self, asked: &StatusRequest) -> StatusPart {
         let count_max = page_size(asked);
         let mut page = self.groups.from(asked.from_group);
         let groups: Vec<GroupStatus> = page
@@ -33,13 +33,13 @@ impl<S: Seams> Shard<S> {
             groups,
             more_from,
             shard: self.shard_status(),
-            health: self.health(),
+            health: self.health_reasons(),
             known: self.known_groups(),
         }
     }
 
     /// Merges the states of the shards into the state of the node.
-    pub(crate) fn merge_status(
+    pub(super) fn merge_status(
         &mut self,
         asked: &StatusRequest,
         parts: Vec<StatusPart>,
@@ -63,12 +63,16 @@ impl<S: Seams> Shard<S> {
             more_from = Some(next.group);
             groups.truncate(page_size(asked));
         }
-        let up_ns = self.means.clock.now_ns().saturating_sub(self.started_ns);
+        let up_ns = self
+            .means
+            .clock
+            .now_ns()
+            .saturating_sub(self.health.started_ns);
         Status {
             version: self.facts.version.clone(),
             incarnation: self.facts.incarnation,
             life: self.facts.life,
-            formation: self.formation(),
+            formation: self.membership.formation(),
             address: self.facts.address.clone(),
             up_ms: up_ns / 1_000_000,
             shards,
@@ -86,7 +90,7 @@ impl<S: Seams> Shard<S> {
         let (mut led, mut sessions) = (0_u32, 0_usize);
         for hosted in leads {
             led += 1;
-            sessions += hosted.host.session_count();
+            sessions += hosted.machine.host.session_count();
         }
         ShardStatus {
             shard: self.facts.shard,
@@ -95,7 +99,7 @@ impl<S: Seams> Shard<S> {
             sessions: u32::try_from(sessions).unwrap_or(u32::MAX),
             connections: u32::try_from(self.means.attachments.connection_count())
                 .unwrap_or(u32::MAX),
-            hopped_requests: self.siblings.hopped_requests,
+            hopped_requests: self.siblings.hopped_requests(),
             requests: self.requests,
             turns: self.turns,
             space: match self.means.log.room() {
@@ -131,23 +135,23 @@ impl<S: Seams> Shard<S> {
         GroupStatus {
             group: hosted.group(),
             replica: replica.number(),
-            keyspace: hosted.identity.description.keyspace.clone(),
+            keyspace: hosted.identity.description().keyspace().to_owned(),
             shard: self.facts.shard,
-            role: if hosted.stopped.is_some() || replica.standing() != Standing::Whole {
+            role: if hosted.machine.stopped.is_some() || replica.standing() != Standing::Whole {
                 ReplicaRole::Inactive
             } else {
                 role(replica.role(), is_voter)
             },
             term: replica.term(),
-            leader: hosted.leader_node(),
+            leader: hosted.routing().leader_node(),
             commit: replica.commit_index(),
-            applied: hosted.host.applied_index(),
+            applied: hosted.machine.host.applied_index(),
             last: replica.last_index(),
             durable: replica.durable_index(),
             checkpoint: hosted.checkpoints.index(),
-            sessions: u32::try_from(hosted.host.session_count()).unwrap_or(u32::MAX),
+            sessions: u32::try_from(hosted.machine.host.session_count()).unwrap_or(u32::MAX),
             members: members.collect(),
-            stopped: hosted.stopped.as_ref().map(|stopped| {
+            stopped: hosted.machine.stopped.as_ref().map(|stopped| {
                 format!(
                     "{:?} at index {}: {}",
                     stopped.reason, stopped.index, stopped.message

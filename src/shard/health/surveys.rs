@@ -17,16 +17,16 @@ use std::collections::BTreeMap;
 
 /// A question under way.
 #[derive(Debug)]
-pub(crate) struct Survey {
-    pub(crate) to: Vec<Requester>,
-    pub(crate) question: Question,
-    pub(crate) parts: BTreeMap<ShardId, Part>,
-    pub(crate) until_ticks: u64,
+pub(super) struct Survey {
+    to: Vec<Requester>,
+    pub(super) question: Question,
+    pub(super) parts: BTreeMap<ShardId, Part>,
+    until_ticks: u64,
 }
 
 impl Survey {
     /// One health reason for each of these shards that has not answered.
-    pub(crate) fn silent(&self, siblings: impl Iterator<Item = ShardId>) -> Vec<HealthReason> {
+    pub(super) fn silent(&self, siblings: impl Iterator<Item = ShardId>) -> Vec<HealthReason> {
         let silent = siblings.filter(|shard| !self.parts.contains_key(shard));
         silent
             .map(|shard| reason(shard, Code::ShardSilent, None, SILENT.to_owned()))
@@ -36,11 +36,11 @@ impl Survey {
 
 /// All questions under way.
 #[derive(Debug)]
-pub(crate) struct Surveys {
+pub(super) struct Surveys {
     next: u64,
-    pub(crate) open: BTreeMap<u64, Survey>,
+    open: BTreeMap<u64, Survey>,
     /// Questions that siblings have not answered, including those whose survey has ended.
-    pub(crate) asked: Crossing,
+    pub(super) asked: Crossing,
 }
 
 impl Default for Surveys {
@@ -95,14 +95,14 @@ impl<S: Seams> Shard<S> {
     }
 
     fn begin_survey(&mut self, to: Vec<Requester>, question: Question) -> Result<(), Refusal> {
-        let survey = self.surveys.begin(Survey {
+        let survey = self.health.surveys.begin(Survey {
             to,
             question,
             parts: BTreeMap::new(),
             until_ticks: self.means.alarms.tick() + SURVEY_TICKS,
         })?;
         for shard in self.siblings() {
-            if self.surveys.asked.try_cross(shard, 1) {
+            if self.health.surveys.asked.try_cross(shard, 1) {
                 let word = Word::Asked { survey, question };
                 self.means.send_sibling(shard, SiblingMessage(word));
             }
@@ -123,12 +123,12 @@ impl<S: Seams> Shard<S> {
 
     /// A sibling answered.
     pub(crate) fn on_told(&mut self, survey: u64, from: ShardId, part: Part) {
-        self.surveys.asked.on_taken(from, 1);
+        self.health.surveys.asked.on_taken(from, 1);
         self.on_part(survey, from, part);
     }
 
     fn on_part(&mut self, survey: u64, from: ShardId, part: Part) {
-        if let Some(open) = self.surveys.open.get_mut(&survey) {
+        if let Some(open) = self.health.surveys.open.get_mut(&survey) {
             open.parts.insert(from, part);
             self.end_if_complete(survey);
         }
@@ -137,7 +137,7 @@ impl<S: Seams> Shard<S> {
     /// Ends the surveys whose time is up, with the answers that arrived.
     pub(crate) fn end_late_surveys(&mut self) {
         let now = self.means.alarms.tick();
-        let late = self.surveys.open.iter();
+        let late = self.health.surveys.open.iter();
         let late: Vec<u64> = late
             .filter(|(_, survey)| survey.until_ticks <= now)
             .map(|(number, _)| *number)
@@ -147,14 +147,14 @@ impl<S: Seams> Shard<S> {
 
     fn end_if_complete(&mut self, number: u64) {
         let count = usize::from(self.facts.shard_count);
-        let survey = self.surveys.open.get(&number);
+        let survey = self.health.surveys.open.get(&number);
         if survey.is_some_and(|survey| survey.parts.len() == count) {
             self.end_survey(number);
         }
     }
 
     fn end_survey(&mut self, number: u64) {
-        let Some(survey) = self.surveys.open.remove(&number) else {
+        let Some(survey) = self.health.surveys.open.remove(&number) else {
             return;
         };
         let silent = survey.silent(self.siblings());

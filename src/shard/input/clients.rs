@@ -141,7 +141,9 @@ impl<S: Seams> Shard<S> {
         command: LooseCommand<'_>,
     ) -> Result<(), Refusal> {
         let (hosted, means) = self.group_of_clients(command.group)?;
-        hosted.try_loose_command(means, to, command.payload)
+        hosted
+            .serving()?
+            .try_loose_command(means, to, command.payload)
     }
 
     fn on_listen(&mut self, to: Requester, listen: Listen) -> Result<(), Refusal> {
@@ -209,7 +211,7 @@ impl<S: Seams> Shard<S> {
                 detached.push(Detached {
                     attachment: item.attachment,
                     code,
-                    leader: hosted.leader_node(),
+                    leader: hosted.routing().leader_node(),
                     term: hosted.replica.term(),
                 });
             }

@@ -11,15 +11,15 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(crate) struct Siblings {
     /// The siblings that serve.
-    pub(crate) ready: BTreeSet<ShardId>,
+    pub(super) ready: BTreeSet<ShardId>,
     /// The shards to which frames of each connection have hopped. They are informed when it closes.
-    pub(crate) hopped: BTreeMap<ConnectionId, BTreeSet<ShardId>>,
+    pub(super) hopped: BTreeMap<ConnectionId, BTreeSet<ShardId>>,
     /// Bytes of frames that hopped to a shard and were not taken there yet.
-    pub(crate) requests: Crossing,
+    pub(super) requests: Crossing,
     /// Bytes that were taken here but not reported yet, by the shard that sent them.
-    pub(crate) taken: BTreeMap<ShardId, Taken>,
+    pub(super) taken: BTreeMap<ShardId, Taken>,
     /// The number of requests that arrived through another shard.
-    pub(crate) hopped_requests: u64,
+    pub(super) hopped_requests: u64,
 }
 
 impl Default for Siblings {
@@ -31,5 +31,12 @@ impl Default for Siblings {
             taken: BTreeMap::new(),
             hopped_requests: 0,
         }
+    }
+}
+
+impl Siblings {
+    /// The number of requests that arrived through another shard.
+    pub(crate) fn hopped_requests(&self) -> u64 {
+        self.hopped_requests
     }
 }

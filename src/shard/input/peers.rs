@@ -29,25 +29,8 @@ impl<S: Seams> Shard<S> {
         self.tell_room(Some(peer));
         self.tell_places(peer);
         for (group, hosted) in self.groups.iter_mut() {
-            if self.means.peers.peer_of(peer.node, group) != peer {
-                continue;
-            }
-            hosted.kin.forget(peer.node);
-            let numbers: Vec<_> = hosted
-                .replica
-                .configuration()
-                .members()
-                .filter(|member| member.node == peer.node)
-                .map(|member| member.number)
-                .collect();
-            hosted.on_followers_back(&numbers, self.means.now_ns);
-            hosted.tell_chain_again(&mut self.means, peer.node);
-            let is_new_life = hosted.peer_lives.insert(peer.node, life) != Some(life);
-            for number in numbers {
-                if is_new_life {
-                    hosted.on_new_life(&mut self.means, number);
-                }
-                hosted.on_connected(&mut self.means, number);
+            if self.means.peers.peer_of(peer.node, group) == peer {
+                hosted.on_peer_up(&mut self.means, peer.node, life);
             }
         }
     }
@@ -87,7 +70,7 @@ impl<S: Seams> Shard<S> {
                         self.ask_for_stamps(&[envelope.group]);
                     } else if envelope.to > hosted.replica.number() && hosted.kin.is_same(peer.node)
                     {
-                        self.mendings.outdated.insert(envelope.group);
+                        self.repairs.on_outdated(envelope.group);
                     }
                 }
             }

@@ -81,19 +81,9 @@ impl<S: Seams> Shard<S> {
                 self.means.send_client(connection, &bytes);
             }
             Word::Close(connection) => self.means.outbox.close(connection),
-            Word::Membership { manifest, nodes } => {
-                self.means.node = manifest.node;
-                self.manifest = *manifest;
-                self.set_nodes(nodes);
-            }
+            Word::Membership { manifest, nodes } => self.on_membership(*manifest, nodes),
             Word::Versions(versions) => self.follow_versions(versions),
-            Word::RaiseFormat(wanted) => {
-                let written = self.means.format.written();
-                if written >= wanted {
-                    self.tell_siblings(|| Word::FormatRaised(written));
-                }
-                self.means.format.want(wanted);
-            }
+            Word::RaiseFormat(wanted) => self.on_format_wanted(wanted),
             Word::FormatRaised(written) => {
                 self.means.format.on_written(written);
             }

@@ -16,10 +16,10 @@ use margay_wire::refusal::Refusal;
 
 /// The attempt for which a blank node is reserved.
 #[derive(Clone, Debug)]
-pub(crate) struct Held {
-    pub(crate) cluster: ClusterId,
-    pub(crate) name: String,
-    pub(crate) until_ns: u64,
+pub(super) struct Held {
+    pub(super) cluster: ClusterId,
+    pub(super) name: String,
+    pub(super) until_ns: u64,
 }
 
 impl<S: Seams> Shard<S> {
@@ -63,7 +63,7 @@ impl<S: Seams> Shard<S> {
             };
         }
         let hold_ns = u64::from(asked.hold_ms) * 1_000_000;
-        self.claimed = (hold_ns > 0).then(|| Held {
+        self.membership.claimed = (hold_ns > 0).then(|| Held {
             cluster,
             name: genesis.name().to_owned(),
             until_ns: self.means.now_ns + hold_ns,
@@ -73,12 +73,12 @@ impl<S: Seams> Shard<S> {
 
     /// The attempt that this node is reserved for, if it is a different one.
     fn kept_for_another(&self, cluster: ClusterId) -> Option<&Held> {
-        let held = self.claimed.as_ref();
+        let held = self.membership.claimed.as_ref();
         held.filter(|held| held.cluster != cluster && held.until_ns > self.means.now_ns)
     }
 
     /// Another cluster that this node is becoming part of, or is reserved for.
-    pub(crate) fn wanted_elsewhere(&self, cluster: ClusterId) -> Option<(ClusterId, String)> {
+    pub(super) fn wanted_elsewhere(&self, cluster: ClusterId) -> Option<(ClusterId, String)> {
         let held = self.kept_for_another(cluster);
         let held = held.map(|held| (held.cluster, held.name.clone()));
         self.other_cluster(cluster).or(held)
@@ -86,10 +86,13 @@ impl<S: Seams> Shard<S> {
 
     /// The cluster that this node belongs to or is joining, if it is a different one.
     fn other_cluster(&self, cluster: ClusterId) -> Option<(ClusterId, String)> {
-        let (own, name) = if !self.manifest.cluster.is_zero() {
-            (self.manifest.cluster, self.manifest.cluster_name.clone())
+        let (own, name) = if !self.membership.manifest.cluster.is_zero() {
+            (
+                self.membership.manifest.cluster,
+                self.membership.manifest.cluster_name.clone(),
+            )
         } else {
-            let founding = self.founding.as_ref()?;
+            let founding = self.membership.founding.as_ref()?;
             (founding.cluster_id(), founding.name().to_owned())
         };
         (own != cluster).then_some((own, name))
@@ -101,7 +104,7 @@ impl<S: Seams> Shard<S> {
         if let Some((cluster, name)) = self.other_cluster(cluster) {
             return Some(BootstrapAnswer::OtherCluster { cluster, name });
         }
-        if !self.manifest.cluster.is_zero() {
+        if !self.membership.manifest.cluster.is_zero() {
             return Some(BootstrapAnswer::SameAttempt);
         }
         if let Some(held) = self.kept_for_another(cluster) {
@@ -114,7 +117,7 @@ impl<S: Seams> Shard<S> {
         if genesis.member(incarnation).is_none() {
             return Some(BootstrapAnswer::NotMe { incarnation });
         }
-        if self.births.founders.len() >= WAITING_FOUNDERS_MAX {
+        if self.membership.births.founders.len() >= WAITING_FOUNDERS_MAX {
             self.means.refuse(
                 to,
                 ResponseHead::default(),
@@ -124,9 +127,9 @@ impl<S: Seams> Shard<S> {
             );
             return None;
         }
-        self.births.founders.push(to);
-        if self.founding.is_none() {
-            self.founding = Some(genesis.clone());
+        self.membership.births.founders.push(to);
+        if self.membership.founding.is_none() {
+            self.membership.founding = Some(genesis.clone());
             self.go_on_with_founding();
         }
         None
@@ -135,22 +138,22 @@ impl<S: Seams> Shard<S> {
     /// Appends the birth of group 0 to the log, once older binaries refuse this directory: they would not know the
     /// group's rules.
     pub(crate) fn go_on_with_founding(&mut self) {
-        let Some(genesis) = &self.founding else {
+        let Some(genesis) = &self.membership.founding else {
             return;
         };
         if !self.means.format.demand(genesis.rules()) {
             return;
         }
         let incarnation = self.facts.incarnation;
-        let birth = Birth::of_genesis(genesis, incarnation, &self.registry);
-        if let Some(birth) = birth.filter(|birth| !self.births.has(birth.group)) {
+        let birth = Birth::of_genesis(genesis, incarnation, &self.means.registry);
+        if let Some(birth) = birth.filter(|birth| !self.membership.births.has(birth.group)) {
             self.log_birth(birth);
         }
     }
 
     /// The formation is durable. Answers all requests that wait for it.
-    pub(crate) fn answer_founders(&mut self) {
-        for to in std::mem::take(&mut self.births.founders) {
+    pub(super) fn answer_founders(&mut self) {
+        for to in std::mem::take(&mut self.membership.births.founders) {
             if self
                 .send_answer::<Bootstrap>(to, &BootstrapAnswer::Formed)
                 .is_err()

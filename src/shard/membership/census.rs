@@ -23,24 +23,24 @@ use std::sync::Arc;
 
 /// What a shard knows about the groups that group 0 created and deleted.
 #[derive(Debug, Default)]
-pub(crate) struct Origins {
+pub(super) struct Origins {
     /// `None` until group 0 has applied what it had applied in earlier lives, and under rules without stamps.
-    pub(crate) census: Option<Arc<Census>>,
+    pub(super) census: Option<Arc<Census>>,
     /// Replicas that were born or found on the disk, and that no peer was told about.
-    pub(crate) adopted: Vec<GroupId>,
+    pub(super) adopted: Vec<GroupId>,
     /// Deleted replicas whose removal is not durable yet.
-    pub(crate) removing: BTreeMap<GroupId, Sequence>,
+    removing: BTreeMap<GroupId, Sequence>,
     /// The log had no room to remove a replica, so all are compared again later.
-    pub(crate) is_behind: bool,
+    pub(super) is_behind: bool,
     /// Replicas that were deleted since the log of the process last said so.
-    pub(crate) deleted: usize,
+    deleted: usize,
     /// Why this node creates no groups: an entry of group 0 that it has carried out is another one now.
-    pub(crate) barred: Option<String>,
+    pub(super) barred: Option<String>,
 }
 
 impl Origins {
     /// What became of a group. `None` if that is not known.
-    pub(crate) fn standing_of(
+    pub(super) fn standing_of(
         &self,
         group: GroupId,
         (created, stamp): (Index, Stamp),
@@ -51,7 +51,7 @@ impl Origins {
     }
 
     /// The stamp of a group that exists.
-    pub(crate) fn stamp_of(&self, group: GroupId) -> Stamp {
+    pub(super) fn stamp_of(&self, group: GroupId) -> Stamp {
         let census = self.census.as_ref();
         census
             .and_then(|census| census.stamp_of(group))
@@ -59,7 +59,7 @@ impl Origins {
     }
 
     /// The stamp of the groups that this entry of group 0 created.
-    pub(crate) fn stamp_at(&self, created: Index) -> Stamp {
+    pub(super) fn stamp_at(&self, created: Index) -> Stamp {
         let census = self.census.as_ref();
         census.map_or(Stamp::new(0), |census| census.stamp_at(created))
     }
@@ -88,15 +88,15 @@ impl Origins {
 impl<S: Seams> Shard<S> {
     /// Group 0 applied an entry, which may have created or deleted groups. After a restart, group 0 first goes through
     /// states that the replicas here are already past. These say nothing.
-    pub(crate) fn learn_census(&mut self) {
+    pub(super) fn learn_census(&mut self) {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
         };
-        let is_early = system.host.applied_index() < self.manifest.created_up_to;
-        if is_early || system.host.rules() < Rules::HEALING {
+        let is_early = system.machine.host.applied_index() < self.membership.manifest.created_up_to;
+        if is_early || system.machine.host.rules() < Rules::HEALING {
             return;
         }
-        let known = self.origins.census.as_ref();
+        let known = self.membership.origins.census.as_ref();
         let known = known.map(|census| census.changed);
         let Ok(Some(census)) = self.ask_system(&CensusRequest { known }) else {
             return;
@@ -109,44 +109,56 @@ impl<S: Seams> Shard<S> {
 
     /// Does the entry of group 0 up to which creations are done still have the groups that this node created?
     fn compare_history(&mut self, census: &Census) {
-        let (created, stamp) = (self.manifest.created_up_to, self.manifest.created_stamp);
+        let (created, stamp) = (
+            self.membership.manifest.created_up_to,
+            self.membership.manifest.created_stamp,
+        );
         if census.fits(created, stamp) {
-            self.origins.barred = None;
+            self.membership.origins.barred = None;
             return;
         }
         let text = format!("entry {created} is another one than when this node carried it out");
-        if self.origins.barred.is_none() {
+        if self.membership.origins.barred.is_none() {
             self.means.news.tell(News::of_other_history(text.clone()));
         }
-        self.origins.barred = Some(text);
+        self.membership.origins.barred = Some(text);
     }
 
     /// Compares all replicas of this shard with a newer census.
     pub(crate) fn follow_census(&mut self, census: Arc<Census>) {
-        self.origins.census = Some(census);
+        self.membership.origins.census = Some(census);
         self.compare_all();
     }
 
     /// Compares all replicas of this shard with the census.
-    pub(crate) fn compare_all(&mut self) {
-        self.origins.is_behind = false;
+    pub(super) fn compare_all(&mut self) {
+        self.membership.origins.is_behind = false;
         for group in self.groups.keys().collect::<Vec<_>>() {
             self.compare(group);
         }
-        let damaged = self.damaged.iter();
+        let damaged = self.repairs.damaged().iter();
         let damaged = damaged.filter_map(|damaged| Some((damaged.group, damaged.origin?)));
-        let unused: Vec<_> = self.births.interrupted().chain(damaged).collect();
+        let unused: Vec<_> = self
+            .membership
+            .births
+            .interrupted()
+            .chain(damaged)
+            .collect();
         for (group, origin) in unused {
-            if self.origins.standing_of(group, origin) == Some(Standing::Deleted) {
+            if self.membership.origins.standing_of(group, origin) == Some(Standing::Deleted) {
                 self.remove_replica(group);
             }
         }
         // If its birth cannot be read, the number says enough: none is used twice.
         let is_deleted = |group| {
-            let census = self.origins.census.as_ref();
+            let census = self.membership.origins.census.as_ref();
             census.is_some_and(|census| census.is_deleted(group))
         };
-        let nameless = self.damaged.iter().filter(|it| it.origin.is_none());
+        let nameless = self
+            .repairs
+            .damaged()
+            .iter()
+            .filter(|it| it.origin.is_none());
         let nameless = nameless.map(|it| it.group).filter(|it| is_deleted(*it));
         for group in nameless.collect::<Vec<_>>() {
             self.remove_replica(group);
@@ -155,7 +167,7 @@ impl<S: Seams> Shard<S> {
     }
 
     fn tell_deleted(&mut self) {
-        let deleted = std::mem::take(&mut self.origins.deleted);
+        let deleted = std::mem::take(&mut self.membership.origins.deleted);
         if deleted > 0 {
             self.means.news.tell(News {
                 code: Code::GroupsDeleted,
@@ -168,10 +180,10 @@ impl<S: Seams> Shard<S> {
     /// Replicas were born or found on the disk: compares them with the census, and tells the peers of their groups
     /// before any other message does.
     pub(crate) fn greet_adopted(&mut self) {
-        if self.origins.adopted.is_empty() {
+        if self.membership.origins.adopted.is_empty() {
             return;
         }
-        let adopted = std::mem::take(&mut self.origins.adopted);
+        let adopted = std::mem::take(&mut self.membership.origins.adopted);
         for group in &adopted {
             self.compare(*group);
         }
@@ -184,7 +196,7 @@ impl<S: Seams> Shard<S> {
             return;
         };
         let origin = hosted.identity.description.origin();
-        match self.origins.standing_of(group, origin) {
+        match self.membership.origins.standing_of(group, origin) {
             Some(Standing::Living) | None => {}
             Some(Standing::Deleted) => self.remove_replica(group),
             Some(Standing::Unknown) if hosted.kin.is_aside() => {}
@@ -198,7 +210,7 @@ impl<S: Seams> Shard<S> {
     /// Removes the replica of a deleted group. The record of that must be in the log before anybody is told.
     fn remove_replica(&mut self, group: GroupId) {
         if !self.means.log.make_room_for_upkeep(record::record_bytes(0)) {
-            self.origins.is_behind = true;
+            self.membership.origins.is_behind = true;
             return;
         }
         #[cfg(feature = "mutants")]
@@ -207,7 +219,7 @@ impl<S: Seams> Shard<S> {
         }
         match self.means.log.remove_group(group) {
             Ok(removed) => {
-                self.origins.removing.insert(group, removed);
+                self.membership.origins.removing.insert(group, removed);
                 self.drop_replica(group);
             }
             Err(error) => self.fail(error.into()),
@@ -215,12 +227,11 @@ impl<S: Seams> Shard<S> {
     }
 
     fn drop_replica(&mut self, group: GroupId) {
-        self.births.forget_interrupted(group);
-        self.damaged.retain(|damaged| damaged.group != group);
-        self.mendings.forget(group);
+        self.membership.births.forget_interrupted(group);
+        self.repairs.forget(group);
         if let Some(hosted) = self.groups.remove(&group) {
             hosted.end(&mut self.means);
         }
-        self.origins.deleted += 1;
+        self.membership.origins.deleted += 1;
     }
 }

@@ -26,16 +26,16 @@ use std::sync::Arc;
 
 impl<S: Seams> Shard<S> {
     /// Appends the record of a birth to the log.
-    pub(crate) fn log_birth(&mut self, birth: Birth) {
+    pub(super) fn log_birth(&mut self, birth: Birth) {
         match self.means.log.create_group(birth.group, &birth.created) {
-            Ok(sequence) => self.births.on_logging(sequence, birth),
+            Ok(sequence) => self.membership.births.on_logging(sequence, birth),
             Err(error) => self.fail(error.into()),
         }
     }
 
     /// Makes room for a birth. Returns whether it can be carried out now. A group that this binary cannot run is
     /// created, too, as a stopped one that the status names: other groups must not wait for it.
-    pub(crate) fn make_room_for(&mut self, birth: &Birth) -> bool {
+    pub(super) fn make_room_for(&mut self, birth: &Birth) -> bool {
         let bytes = record::record_bytes(birth.created.encode().len());
         let is_replaced = self.groups.contains_key(&birth.group);
         // The end of a damaged replica frees segments, so it may use the reserve.
@@ -47,32 +47,33 @@ impl<S: Seams> Shard<S> {
 
     /// Carries out the new creations in group 0 that have this node as a member. If there is no room for one, it and
     /// those after it are tried again in a later turn.
-    pub(crate) fn carry_out_creations(&mut self) {
+    pub(super) fn carry_out_creations(&mut self) {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
         };
-        let applied = system.host.applied_index();
-        if applied <= self.births.taken_up_to || self.origins.barred.is_some() {
+        let applied = system.machine.host.applied_index();
+        if applied <= self.membership.births.taken_up_to || self.membership.origins.barred.is_some()
+        {
             return;
         }
-        let above = self.births.taken_up_to;
+        let above = self.membership.births.taken_up_to;
         let Ok(list) = self.ask_system(&Creations { above }) else {
             return;
         };
-        self.births.is_stalled = false;
+        self.membership.births.is_stalled = false;
         let mut elsewhere = Vec::new();
         let mut settings: Option<(String, Option<Vec<u8>>)> = None;
         for creation in list.creations {
             let is_here = self.groups.contains_key(&creation.group)
                 || self.is_damaged(creation.group)
-                || self.births.has(creation.group);
-            if is_here || self.births.resume(creation.group) {
+                || self.membership.births.has(creation.group);
+            if is_here || self.membership.births.resume(creation.group) {
                 continue;
             }
             let Some(mut birth) = Birth::of_creation(&creation, self.means.node) else {
                 continue;
             };
-            birth.stamp(self.origins.stamp_of(birth.group));
+            birth.stamp(self.membership.origins.stamp_of(birth.group));
             let keyspace = creation.keyspace;
             match &settings {
                 Some((known, settings)) if *known == keyspace => birth.put_in_force(settings),
@@ -88,37 +89,37 @@ impl<S: Seams> Shard<S> {
             } else if self.make_room_for(&birth) {
                 self.log_birth(birth);
             } else {
-                self.births.is_stalled = true;
+                self.membership.births.is_stalled = true;
                 break;
             }
         }
         self.tell_births(elsewhere);
-        if !self.births.is_stalled {
-            self.births.taken_up_to = applied;
+        if !self.membership.births.is_stalled {
+            self.membership.births.taken_up_to = applied;
             self.record_births();
         }
     }
 
     /// Writes the manifest once the records of all births are durable.
-    pub(crate) fn record_births(&mut self) {
+    pub(super) fn record_births(&mut self) {
         #[cfg(feature = "mutants")]
         self.bear_unrecorded();
         if self.facts.shard != ShardId::FIRST {
             self.report_logged();
             return;
         }
-        if self.manifest_files.is_none() {
+        if self.membership.manifest_files.is_none() {
             return;
         }
-        let Some(created) = self.births.begin_recording() else {
+        let Some(created) = self.membership.births.begin_recording() else {
             return;
         };
-        let mut manifest = self.manifest.clone();
+        let mut manifest = self.membership.manifest.clone();
         if created > manifest.created_up_to {
             manifest.created_up_to = created;
-            manifest.created_stamp = self.origins.stamp_at(created);
+            manifest.created_stamp = self.membership.origins.stamp_at(created);
         }
-        if let Some(genesis) = &self.founding
+        if let Some(genesis) = &self.membership.founding
             && let Some(member) = genesis.member(self.facts.incarnation)
         {
             manifest.cluster = genesis.cluster_id();
@@ -127,7 +128,7 @@ impl<S: Seams> Shard<S> {
             manifest.founders =
                 u16::try_from(genesis.nodes().len()).expect("a genesis names few nodes");
         }
-        if let Some(files) = self.manifest_files.take() {
+        if let Some(files) = self.membership.manifest_files.take() {
             self.write_manifest(files, manifest);
         }
     }
@@ -136,10 +137,10 @@ impl<S: Seams> Shard<S> {
     /// written.
     #[cfg(feature = "mutants")]
     fn bear_unrecorded(&mut self) {
-        if !mutant::is(Mutant::ActsBeforeManifest) || self.founding.is_some() {
+        if !mutant::is(Mutant::ActsBeforeManifest) || self.membership.founding.is_some() {
             return;
         }
-        for (_, birth) in self.births.logged.clone() {
+        for (_, birth) in self.membership.births.logged.clone() {
             if let Err(error) = self.bear(&birth) {
                 self.fail(error);
             }
@@ -147,17 +148,17 @@ impl<S: Seams> Shard<S> {
     }
 
     /// The manifest is durable, so the new replicas may act.
-    pub(crate) fn on_births_recorded(&mut self, manifest: NodeManifest) {
+    pub(super) fn on_births_recorded(&mut self, manifest: NodeManifest) {
         self.means.node = manifest.node;
-        self.manifest = manifest;
-        for birth in self.births.take_recorded() {
+        self.membership.manifest = manifest;
+        for birth in self.membership.births.take_recorded() {
             if let Err(error) = self.bear(&birth) {
                 self.fail(error);
             }
         }
         self.tell_recorded();
-        if !self.manifest.cluster.is_zero() {
-            if self.founding.take().is_some() {
+        if !self.membership.manifest.cluster.is_zero() {
+            if self.membership.founding.take().is_some() {
                 self.update_peers();
             }
             self.answer_founders();
@@ -165,7 +166,7 @@ impl<S: Seams> Shard<S> {
         self.record_births();
     }
 
-    pub(crate) fn bear(&mut self, birth: &Birth) -> Result<(), ShardError> {
+    pub(super) fn bear(&mut self, birth: &Birth) -> Result<(), ShardError> {
         let group = birth.group;
         #[cfg(feature = "mutants")]
         if mutant::is(Mutant::ActsBeforeManifest) && self.groups.contains_key(&group) {
@@ -175,7 +176,9 @@ impl<S: Seams> Shard<S> {
             .description
             .configuration()
             .ok_or(ShardError::Birth { group })?;
-        let host = birth.description.host_of(&self.registry, &birth.created);
+        let host = birth
+            .description
+            .host_of(&self.means.registry, &birth.created);
         let host =
             host.unwrap_or_else(|error| Host::refused(&birth.created.machine, Index::ZERO, &error));
         let recovered = margay_raft::Recovered {
@@ -202,7 +205,7 @@ impl<S: Seams> Shard<S> {
 
     /// Continues the formation of a cluster if the genesis became durable in an earlier life, but the manifest did not.
     pub(crate) fn adopt_founding(&mut self) {
-        if !self.manifest.cluster.is_zero() {
+        if !self.membership.manifest.cluster.is_zero() {
             return;
         }
         let Some(system) = self.groups.remove(&GroupId::SYSTEM) else {
@@ -212,11 +215,13 @@ impl<S: Seams> Shard<S> {
         let Ok(genesis) = Genesis::decode(options) else {
             return;
         };
-        if let Some(birth) = Birth::of_genesis(&genesis, self.facts.incarnation, &self.registry) {
-            self.founding = Some(genesis);
+        if let Some(birth) =
+            Birth::of_genesis(&genesis, self.facts.incarnation, &self.means.registry)
+        {
+            self.membership.founding = Some(genesis);
             let durable = self.means.log.durable();
-            self.births.on_logging(durable, birth);
-            self.births.on_durable(durable);
+            self.membership.births.on_logging(durable, birth);
+            self.membership.births.on_durable(durable);
             self.record_births();
         }
     }

@@ -23,23 +23,23 @@ const FORMAT_WITH_STAMP: u16 = 3;
 pub(crate) struct Description {
     format: u16,
     /// The entry of group 0 that created the group; 0 for group 0.
-    pub(crate) created: Index,
+    pub(super) created: Index,
     /// The keyspace; empty for group 0.
-    pub(crate) keyspace: String,
+    pub(super) keyspace: String,
     /// The version of the machine that the group starts with.
-    pub(crate) machine_version: u32,
+    machine_version: u32,
     /// The machine's options.
-    pub(crate) options: Vec<u8>,
+    pub(super) options: Vec<u8>,
     /// The initial configuration, in the core's encoding.
     configuration: Vec<u8>,
     /// The settings in force from the start: see `margay_machine::Settings`. `None` under the first rules. They follow
     /// the encoded description. A checkpoint has settings of its own.
     #[serde(skip)]
-    pub(crate) settings: Option<Vec<u8>>,
+    pub(super) settings: Option<Vec<u8>>,
     /// The stamp of the group. 0 for group 0, and under rules before [`Rules::HEALING`]. It follows the encoded
     /// description.
     #[serde(skip)]
-    pub(crate) stamp: Stamp,
+    pub(super) stamp: Stamp,
 }
 
 impl Description {
@@ -100,9 +100,24 @@ impl Description {
         self.is_whole() || self.is_first_member(replica)
     }
 
+    /// The keyspace; empty for group 0.
+    pub(crate) fn keyspace(&self) -> &str {
+        &self.keyspace
+    }
+
+    /// The options of the machine. For group 0 they are the genesis.
+    pub(crate) fn options(&self) -> &[u8] {
+        &self.options
+    }
+
     /// The entry of group 0 that created the group, and the group's stamp.
     pub(crate) fn origin(&self) -> (Index, Stamp) {
         (self.created, self.stamp)
+    }
+
+    /// Puts back the stamp, which a checkpoint keeps behind the encoded description.
+    pub(crate) fn restore_stamp(&mut self, stamp: Stamp) {
+        self.stamp = stamp;
     }
 
     /// The initial configuration, the same for all first members.
@@ -111,13 +126,13 @@ impl Description {
     }
 
     /// Can a group begin with it? A checkpoint repeats the birth without its settings.
-    pub(crate) fn is_whole(&self) -> bool {
+    fn is_whole(&self) -> bool {
         let settings = self.settings.as_ref();
         self.format == FORMAT || settings.is_some_and(|settings| !settings.is_empty())
     }
 
     /// Was this replica there from the start? Others are born when the leader of the group asks for them.
-    pub(crate) fn is_first_member(&self, replica: ReplicaNumber) -> bool {
+    pub(super) fn is_first_member(&self, replica: ReplicaNumber) -> bool {
         let configuration = self.configuration();
         configuration.is_some_and(|first| first.is_member(replica))
     }
@@ -137,16 +152,16 @@ impl Description {
 #[derive(Clone, Debug)]
 pub(crate) struct Birth {
     /// The group of the replica.
-    pub(crate) group: GroupId,
+    pub(super) group: GroupId,
     /// The record that creates the replica.
-    pub(crate) created: Created,
+    pub(super) created: Created,
     /// The decoded description of the record.
-    pub(crate) description: Description,
+    pub(super) description: Description,
 }
 
 impl Birth {
     /// This node's replica of group 0, if the genesis names this data directory.
-    pub(crate) fn of_genesis(
+    pub(super) fn of_genesis(
         genesis: &Genesis,
         incarnation: Incarnation,
         registry: &Registry,
@@ -180,7 +195,7 @@ impl Birth {
     }
 
     /// Records the settings that are in force from the group's birth. There are none under the first rules.
-    pub(crate) fn put_in_force(&mut self, settings: &Option<Vec<u8>>) {
+    pub(super) fn put_in_force(&mut self, settings: &Option<Vec<u8>>) {
         if let Some(settings) = settings {
             let format = self.description.format.max(FORMAT_WITH_SETTINGS);
             self.description.format = format;
@@ -191,7 +206,7 @@ impl Birth {
 
     /// The replica that the leader of its group asks for. `None` if the invitation cannot be read, or
     /// asks for a first member: only group 0 creates those.
-    pub(crate) fn of_invitation(
+    pub(super) fn of_invitation(
         invitation: &Invitation<'_>,
         incarnation: Incarnation,
     ) -> Option<Self> {
@@ -223,7 +238,7 @@ impl Birth {
     }
 
     /// This node's replica of a created group, if it is a member.
-    pub(crate) fn of_creation(creation: &Creation, node: NodeId) -> Option<Self> {
+    pub(super) fn of_creation(creation: &Creation, node: NodeId) -> Option<Self> {
         let own = creation.members.iter().find(|member| member.node == node)?;
         let members = creation.members.iter();
         let members = members.map(|member| (member.replica, member.node));
@@ -303,13 +318,32 @@ fn configuration_of(members: impl Iterator<Item = (ReplicaNumber, NodeId)>) -> V
     bytes
 }
 
-/// The facts of a group's birth. They never change.
+/// The facts of a replica's birth. Only a forced recovery changes one: its number.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     /// The group that was born.
-    pub(crate) group: GroupId,
+    pub(super) group: GroupId,
     /// The record of its birth.
-    pub(crate) created: Created,
+    pub(super) created: Created,
     /// The decoded description of that record, which only the shard reads.
-    pub(crate) description: Description,
+    pub(super) description: Description,
+}
+
+impl Identity {
+    pub(crate) fn group(&self) -> GroupId {
+        self.group
+    }
+
+    pub(crate) fn created(&self) -> &Created {
+        &self.created
+    }
+
+    pub(crate) fn description(&self) -> &Description {
+        &self.description
+    }
+
+    /// An operator lets the group continue without its quorum.
+    pub(crate) fn on_recovered(&mut self, recovery_number: u32) {
+        self.created.recovery_number = recovery_number;
+    }
 }

@@ -11,6 +11,7 @@
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::Birth;
+use crate::shard::membership::replica_replacement::is_overtaken;
 use crate::shard::shard::Shard;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
@@ -38,14 +39,12 @@ impl<S: Seams> Shard<S> {
         let Some(birth) = birth.filter(|birth| self.make_room_for(birth)) else {
             return;
         };
-        self.damaged.retain(|damaged| damaged.group != group);
-        self.mendings.forget(group);
-        self.mendings.outdated.remove(&group);
+        self.repairs.on_replaced(group);
         if let Some(ended) = self.groups.remove(&group) {
             ended.end(&mut self.means);
         }
         match self.means.log.replace_group(group, &birth.created) {
-            Ok(sequence) => self.births.on_invited(sequence, birth),
+            Ok(sequence) => self.membership.births.on_invited(sequence, birth),
             Err(error) => self.fail(error.into()),
         }
     }
@@ -53,11 +52,10 @@ impl<S: Seams> Shard<S> {
     /// May this replica take the place of the one that this node has, or had? Not while one is being born.
     fn is_replaced_by(&self, birth: &Birth) -> bool {
         let (group, number) = (birth.group, birth.created.replica);
-        if self.births.has(group) || self.births.is_interrupted(group) {
+        if self.membership.births.has(group) || self.membership.births.is_interrupted(group) {
             return false;
         }
-        let mut damaged = self.damaged.iter();
-        let damaged = damaged.find(|damaged| damaged.group == group);
+        let damaged = self.repairs.find(group);
         let whole = self.groups.get(&group);
         // A replica of another group by this number may have the only copy of its data.
         let origin = birth.description.origin();
@@ -68,7 +66,7 @@ impl<S: Seams> Shard<S> {
         }
         // A late invitation must not end a voter that the replacement of another one counts on.
         if let Some(hosted) = whole
-            && hosted.is_overtaken(number)
+            && is_overtaken(hosted.replica.configuration(), number)
         {
             return false;
         }
@@ -78,7 +76,7 @@ impl<S: Seams> Shard<S> {
             (Some(hosted), _) => hosted.replica.number(),
             (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
             // Group 0 has not created the first replica yet, and would do it later.
-            (None, None) if birth.description.created > self.manifest.created_up_to => {
+            (None, None) if birth.description.created > self.membership.manifest.created_up_to => {
                 return false;
             }
             // An old leader may ask for a replica of a deleted group.
@@ -94,17 +92,21 @@ impl<S: Seams> Shard<S> {
 
     fn is_living(&self, group: GroupId, origin: (Index, Stamp)) -> bool {
         group == GroupId::SYSTEM
-            || self.origins.standing_of(group, origin) == Some(Standing::Living)
+            || self.membership.origins.standing_of(group, origin) == Some(Standing::Living)
     }
 
     /// The records of invited replicas are durable, so they may act.
     pub(crate) fn bear_invited(&mut self) {
-        for birth in self.births.take_invited(self.means.log.durable()) {
+        for birth in self
+            .membership
+            .births
+            .take_invited(self.means.log.durable())
+        {
             if let Err(error) = self.bear(&birth) {
                 self.fail(error);
             }
         }
-        if self.damaged.is_empty() && !self.births.has_invited() {
+        if self.repairs.damaged().is_empty() && !self.membership.births.has_invited() {
             self.means.log.let_go_of_damage();
         }
     }

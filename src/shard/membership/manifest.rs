@@ -5,6 +5,7 @@ use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::ColdDone;
 use crate::shard::shard::Shard;
+use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::{self, NodeManifest};
 use crate::storage::{Disk, StorageError};
 use margay_types::{ClusterId, GroupId, NodeId, Rules};
@@ -14,9 +15,9 @@ use margay_wire::genesis::Genesis;
 
 impl<S: Seams> Shard<S> {
     /// Writes the manifest as cold work.
-    pub(crate) fn write_manifest(
+    pub(super) fn write_manifest(
         &mut self,
-        mut files: crate::storage::manifest::ManifestFiles<S::Disk>,
+        mut files: ManifestFiles<S::Disk>,
         mut manifest: NodeManifest,
     ) {
         if files.format() >= node_manifest::format_of(Rules::HEALING)
@@ -25,7 +26,7 @@ impl<S: Seams> Shard<S> {
         {
             manifest.genesis = genesis;
         }
-        if let Some(places) = self.places_to_keep.take() {
+        if let Some(places) = self.membership.places_to_keep.take() {
             manifest.places = places;
         }
         let inbox = self.means.cold.clone();
@@ -39,11 +40,14 @@ impl<S: Seams> Shard<S> {
         }));
     }
 
+    /// A write of the manifest has ended.
     pub(crate) fn on_manifest_written(
         &mut self,
+        files: ManifestFiles<S::Disk>,
         manifest: NodeManifest,
         result: Result<(), StorageError>,
     ) {
+        self.membership.manifest_files = Some(files);
         match result {
             Ok(()) => {
                 self.follow_format();
@@ -55,25 +59,25 @@ impl<S: Seams> Shard<S> {
 
     /// Writes the manifest if it lacks something that the node needs to find its peers without group 0.
     pub(crate) fn keep_nodes(&mut self) {
-        let lacks_genesis = || self.manifest.genesis.is_empty() && self.genesis_known().is_some();
+        let lacks_genesis =
+            || self.membership.manifest.genesis.is_empty() && self.genesis_known().is_some();
         if self.means.format.knows(Rules::HEALING)
-            && (self.places_to_keep.is_some() || lacks_genesis())
-            && let Some(files) = self.manifest_files.take()
+            && (self.membership.places_to_keep.is_some() || lacks_genesis())
+            && let Some(files) = self.membership.manifest_files.take()
         {
-            self.write_manifest(files, self.manifest.clone());
+            self.write_manifest(files, self.membership.manifest.clone());
         }
     }
 
     /// The genesis that group 0 was born with. It still names the nodes when group 0 is damaged or stopped, so the
     /// other groups need not wait for its repair.
-    pub(crate) fn genesis_found(&self) -> Option<Genesis> {
-        let mut damaged = self.damaged.iter();
-        let damaged = damaged.find(|damaged| damaged.group == GroupId::SYSTEM);
+    fn genesis_found(&self) -> Option<Genesis> {
+        let damaged = self.repairs.find(GroupId::SYSTEM);
         let genesis = match self.groups.get(&GroupId::SYSTEM) {
             Some(stopped) => &stopped.identity.description.options,
             None => {
                 let found = damaged.and_then(|damaged| damaged.genesis.as_ref());
-                found.unwrap_or(&self.manifest.genesis)
+                found.unwrap_or(&self.membership.manifest.genesis)
             }
         };
         Genesis::decode(genesis).ok()
@@ -83,7 +87,7 @@ impl<S: Seams> Shard<S> {
     fn genesis_known(&self) -> Option<Vec<u8>> {
         let system = self.groups.get(&GroupId::SYSTEM);
         let born = system.map(|system| system.identity.description.options.clone());
-        let genesis = born.or_else(|| self.founding.as_ref().map(Genesis::encode));
+        let genesis = born.or_else(|| self.membership.founding.as_ref().map(Genesis::encode));
         genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
     }
 
@@ -103,11 +107,13 @@ impl<S: Seams> Shard<S> {
                 *node = placed.node;
             }
         }
-        let own = nodes.iter().find(|node| node.node == self.manifest.node);
+        let own = nodes
+            .iter()
+            .find(|node| node.node == self.membership.manifest.node);
         if let Some(text) = own.and_then(|own| self.facts.listens_elsewhere(&own.address)) {
             self.means.news.tell(News::of_other_address(text));
         }
-        let manifest = self.manifest.clone();
+        let manifest = self.membership.manifest.clone();
         self.tell_siblings(|| Word::Membership {
             manifest: Box::new(manifest.clone()),
             nodes: nodes.clone(),
@@ -117,6 +123,28 @@ impl<S: Seams> Shard<S> {
 
     /// The cluster of this node and its number there, as sent in hellos.
     pub fn membership(&self) -> Option<(ClusterId, NodeId)> {
-        (!self.manifest.cluster.is_zero()).then_some((self.manifest.cluster, self.manifest.node))
+        (!self.membership.manifest.cluster.is_zero()).then_some((
+            self.membership.manifest.cluster,
+            self.membership.manifest.node,
+        ))
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// From shard 0: the identity of this node, and the nodes of the cluster.
+    pub(crate) fn on_membership(&mut self, manifest: NodeManifest, nodes: Vec<MapNode>) {
+        self.means.node = manifest.node;
+        self.membership.manifest = manifest;
+        self.set_nodes(nodes);
+    }
+
+    /// Begins to write the manifest in a newer format. Returns `false` if another change of it is under way.
+    pub(crate) fn try_raise_format(&mut self, format: u16) -> bool {
+        let Some(mut files) = self.membership.manifest_files.take() else {
+            return false;
+        };
+        files.raise_format(format);
+        self.write_manifest(files, self.membership.manifest.clone());
+        true
     }
 }

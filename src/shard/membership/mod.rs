@@ -1,11 +1,19 @@
-//! Creates the replicas of a shard: from a genesis, from the creations in group 0, or from an earlier life of the
-//! process.
+//! Which nodes and replicas there are: how a node becomes part of a cluster, and how replicas come and go.
+//!
+//! ```text
+//!   node      bootstrap ─┬──> manifest <── node_replacement
+//!                        v
+//!   replica   group 0 ──> creation, sibling_creation ──────┐
+//!             leader: replica_replacement ──> invitations ─┼──> it runs ──> census: it is deleted, or set aside
+//!             an earlier life of the process: restart ─────┘    stamps: do the peers mean the same group?
+//! ```
 
 mod bootstrap;
 mod census;
 mod creation;
 mod identity;
 mod invitations;
+mod lost;
 mod manifest;
 mod node_replacement;
 mod pending;
@@ -14,9 +22,145 @@ mod restart;
 mod sibling_creation;
 mod stamps;
 
-pub(crate) use bootstrap::Held;
-pub(crate) use census::Origins;
+use crate::shard::disk::recovery::RecoveredReplica;
+use crate::shard::health::News;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use crate::storage::manifest::ManifestFiles;
+use crate::storage::node_manifest::NodeManifest;
+use crate::storage::{Disk, Sequence};
+use bootstrap::Held;
+use census::Origins;
+use margay_types::{ClusterId, GroupId, Index};
+use margay_wire::admin::Formation;
+use margay_wire::admin::system::Placed;
+use margay_wire::genesis::Genesis;
+use margay_wire::refusal::Refusal;
+use pending::Births;
+use std::rc::Rc;
+
 pub(crate) use identity::{Birth, Description, Identity};
-pub(crate) use pending::Births;
+pub(crate) use replica_replacement::Invitations;
 pub use restart::refusal_of;
 pub(crate) use stamps::Kin;
+
+/// What a shard knows about its node, and about the replicas that it should have.
+pub(crate) struct Membership<D: Disk> {
+    manifest: NodeManifest,
+    /// Only shard 0 has them, and not while it writes them.
+    manifest_files: Option<ManifestFiles<D>>,
+    births: Births,
+    origins: Origins,
+    /// The genesis of the cluster that is being formed.
+    founding: Option<Genesis>,
+    /// The attempt to form a cluster that this blank node is reserved for.
+    claimed: Option<Held>,
+    /// The groups of this node according to group 0, with the index of that state.
+    created_here: (Index, Rc<[(GroupId, Index)]>),
+    /// The nodes with another data directory than at first, from group 0 and from peers that know more of it.
+    places: Vec<Placed>,
+    /// Places that the manifest does not have yet, encoded.
+    places_to_keep: Option<Vec<u8>>,
+}
+
+impl<D: Disk> Membership<D> {
+    pub(crate) fn new(manifest: NodeManifest, manifest_files: Option<ManifestFiles<D>>) -> Self {
+        Self {
+            births: Births::after(manifest.created_up_to),
+            manifest,
+            manifest_files,
+            origins: Origins::default(),
+            founding: None,
+            claimed: None,
+            created_here: Default::default(),
+            places: Vec::new(),
+            places_to_keep: None,
+        }
+    }
+
+    /// The cluster of this node. Zero while the node is blank.
+    pub(crate) fn cluster(&self) -> ClusterId {
+        self.manifest.cluster
+    }
+
+    /// Is this node blank, or of which cluster is it a member?
+    pub(crate) fn formation(&self) -> Formation {
+        let manifest = &self.manifest;
+        if manifest.cluster.is_zero() {
+            return Formation::Blank;
+        }
+        Formation::Member {
+            cluster: manifest.cluster,
+            name: manifest.cluster_name.clone(),
+            node: manifest.node,
+        }
+    }
+
+    /// The format of the manifest on the disk. `None` on other shards than the first, and during a write.
+    pub(crate) fn manifest_format(&self) -> Option<u16> {
+        self.manifest_files.as_ref().map(ManifestFiles::format)
+    }
+
+    /// The answer to requests for a group that has no replica here.
+    pub(crate) fn refusal_of(&self, group: GroupId) -> Refusal {
+        self.origins.refusal_of(group)
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// Starts the replicas that recovery found, and says so if that of group 0 is not among them.
+    pub(crate) fn restart_replicas(&mut self, found: Vec<RecoveredReplica>) {
+        for replica in found {
+            self.add_recovered(replica);
+        }
+        let has_system =
+            self.groups.contains_key(&GroupId::SYSTEM) || self.is_damaged(GroupId::SYSTEM);
+        if self.membership.manifest_files.is_some() && self.membership().is_some() && !has_system {
+            self.means.news.tell(News::of_lost_system());
+        }
+    }
+
+    /// Group 0 applied entries, which may have created or deleted groups, or replaced nodes.
+    pub(crate) fn follow_system(&mut self) {
+        self.learn_census();
+        self.learn_places();
+        self.carry_out_creations();
+    }
+
+    /// Everything up to this batch is durable, so creations and removals may take their next step.
+    pub(crate) fn on_records_durable(&mut self, durable: Sequence) {
+        self.membership.births.on_durable(durable);
+        self.membership.origins.on_durable(durable);
+        self.record_births();
+    }
+
+    /// Periodic: removes the deleted replicas for whose removal the log had no room.
+    pub(crate) fn retry_removals(&mut self) {
+        if self.membership.origins.is_behind {
+            self.compare_all();
+        }
+    }
+
+    /// Periodic: creates the replicas for which the log had no room.
+    pub(crate) fn retry_creations(&mut self) {
+        if !self.membership.births.waiting.is_empty() {
+            self.bear_waiting();
+        } else if self.membership.births.is_stalled {
+            self.carry_out_creations();
+        }
+    }
+
+    /// Where the history of this node differs from that of group 0 or of its peers, for `health`.
+    pub(crate) fn history_problems(&self) -> impl Iterator<Item = News> {
+        let barred = self.membership.origins.barred.clone();
+        let others = self.groups.iter().flat_map(|(group, hosted)| {
+            let kin = &hosted.kin;
+            let aside = kin.is_aside().then(|| News::of_aside(group));
+            let others = kin.others().iter();
+            aside
+                .into_iter()
+                .chain(others.map(move |other| News::of_other_group(group, kin.stamp(), *other)))
+        });
+        barred.map(News::of_other_history).into_iter().chain(others)
+    }
+}

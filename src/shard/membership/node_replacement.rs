@@ -55,9 +55,9 @@ impl<S: Seams> Shard<S> {
         let placed = places.into_iter().find(|it| it.node == new);
         if let Some(placed) = placed {
             return Ok(NodeReplaced::InForce(Welcome {
-                cluster: self.manifest.cluster,
-                name: self.manifest.cluster_name.clone(),
-                founders: self.manifest.founders,
+                cluster: self.membership.manifest.cluster,
+                name: self.membership.manifest.cluster_name.clone(),
+                founders: self.membership.manifest.founders,
                 node: new.node,
                 since: placed.since,
                 nodes,
@@ -65,8 +65,8 @@ impl<S: Seams> Shard<S> {
         }
         if nodes.iter().any(|node| node.incarnation == new.incarnation) {
             return Ok(NodeReplaced::OtherCluster {
-                cluster: self.manifest.cluster,
-                name: self.manifest.cluster_name.clone(),
+                cluster: self.membership.manifest.cluster,
+                name: self.membership.manifest.cluster_name.clone(),
             });
         }
         let mut known = nodes.iter();
@@ -74,7 +74,9 @@ impl<S: Seams> Shard<S> {
             return Ok(NodeReplaced::NoSuchNode);
         }
         // A node that is connected is not lost: it was named by mistake.
-        if new.node == self.manifest.node || self.means.peers.offer_of(new.node).is_some() {
+        if new.node == self.membership.manifest.node
+            || self.means.peers.offer_of(new.node).is_some()
+        {
             return Ok(NodeReplaced::Connected);
         }
         self.propose_to_system(None, &PlaceChange { lost, new })?;
@@ -87,7 +89,7 @@ impl<S: Seams> Shard<S> {
             cluster,
             name,
             node,
-        } = self.formation()
+        } = self.membership.formation()
         {
             if (cluster, node) != (welcome.cluster, welcome.node) {
                 return Ok(NodeReplaced::OtherCluster { cluster, name });
@@ -107,13 +109,13 @@ impl<S: Seams> Shard<S> {
             return Ok(NodeReplaced::OtherCluster { cluster, name });
         }
         // Until the manifest says it, nobody may form another cluster with this node.
-        self.claimed = Some(Held {
+        self.membership.claimed = Some(Held {
             cluster: welcome.cluster,
             name: welcome.name.clone(),
             until_ns: u64::MAX,
         });
-        if let Some(mut files) = self.manifest_files.take() {
-            let mut manifest = self.manifest.clone();
+        if let Some(mut files) = self.membership.manifest_files.take() {
+            let mut manifest = self.membership.manifest.clone();
             manifest.cluster = welcome.cluster;
             manifest.cluster_name = welcome.name;
             manifest.node = welcome.node;
@@ -127,8 +129,8 @@ impl<S: Seams> Shard<S> {
 
     /// Tells all shards of this node who it is, and where the others are.
     fn introduce(&mut self, nodes: Vec<MapNode>) {
-        let manifest = self.manifest.clone();
-        self.births.begin_after(manifest.created_up_to);
+        let manifest = self.membership.manifest.clone();
+        self.membership.births.begin_after(manifest.created_up_to);
         self.tell_siblings(|| Word::Membership {
             manifest: Box::new(manifest.clone()),
             nodes: nodes.clone(),
@@ -138,10 +140,10 @@ impl<S: Seams> Shard<S> {
 
     /// Group 0 applied an entry, which may have given a node another data directory. After a start, it first goes
     /// through older states.
-    pub(crate) fn learn_places(&mut self) {
+    pub(super) fn learn_places(&mut self) {
         let system = self.groups.get(&GroupId::SYSTEM);
-        let applied = system.map_or(Index::ZERO, |system| system.host.applied_index());
-        if self.rules() < Rules::HEALING || applied < self.manifest.created_up_to {
+        let applied = system.map_or(Index::ZERO, |system| system.machine.host.applied_index());
+        if self.rules() < Rules::HEALING || applied < self.membership.manifest.created_up_to {
             return;
         }
         let Ok(places) = self.ask_system(&Places) else {
@@ -150,25 +152,25 @@ impl<S: Seams> Shard<S> {
         let kept = self.kept_places();
         if kept != places && kept.iter().all(|placed| placed.since <= applied) {
             let encoded = postcard::to_allocvec(&places).ok();
-            let bytes_max = self.manifest.places_bytes_max();
-            self.places_to_keep = encoded.filter(|bytes| bytes.len() <= bytes_max);
+            let bytes_max = self.membership.manifest.places_bytes_max();
+            self.membership.places_to_keep = encoded.filter(|bytes| bytes.len() <= bytes_max);
         }
         self.follow_places(places);
     }
 
     /// The places in the manifest.
     fn kept_places(&self) -> Vec<Placed> {
-        postcard::from_bytes(&self.manifest.places).unwrap_or_default()
+        postcard::from_bytes(&self.membership.manifest.places).unwrap_or_default()
     }
 
     /// All places, oldest first. Those of the manifest count until group 0 has come that far on this node.
-    pub(crate) fn known_places(&self) -> Vec<Placed> {
+    pub(super) fn known_places(&self) -> Vec<Placed> {
         let system = self.groups.get(&GroupId::SYSTEM);
-        let serving = system.filter(|system| system.stopped.is_none());
-        let applied = serving.map_or(Index::ZERO, |system| system.host.applied_index());
+        let serving = system.filter(|system| system.machine.stopped.is_none());
+        let applied = serving.map_or(Index::ZERO, |system| system.machine.host.applied_index());
         let mut places = self.kept_places();
         places.retain(|placed| placed.since > applied);
-        places.extend_from_slice(&self.places);
+        places.extend_from_slice(&self.membership.places);
         places.sort_by_key(|placed| placed.since);
         places
     }
@@ -185,7 +187,9 @@ impl<S: Seams> Shard<S> {
     /// Tells a peer that has just connected.
     pub(crate) fn tell_places(&mut self, to: PeerId) {
         let mut frame = Vec::new();
-        if !self.places.is_empty() && peer::write_places(&mut frame, &self.places).is_ok() {
+        if !self.membership.places.is_empty()
+            && peer::write_places(&mut frame, &self.membership.places).is_ok()
+        {
             self.means.outbox.send_peer(to, &frame);
         }
     }
@@ -194,11 +198,13 @@ impl<S: Seams> Shard<S> {
         let mut is_news = false;
         for placed in places {
             let number = placed.node.node;
-            let mut known = self.places.iter();
+            let mut known = self.membership.places.iter();
             let known = known.find(|known| known.node.node == number);
             if known.map(|known| known.since) < Some(placed.since) {
-                self.places.retain(|known| known.node.node != number);
-                self.places.push(placed);
+                self.membership
+                    .places
+                    .retain(|known| known.node.node != number);
+                self.membership.places.push(placed);
                 is_news = true;
             }
         }

@@ -11,36 +11,36 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Births under way, in the order of their steps.
 #[derive(Debug, Default)]
-pub(crate) struct Births {
+pub(super) struct Births {
     /// Their `created` records were found in the log, but the manifest does not cover them: an earlier life ended
     /// between the two steps. They continue when group 0 has listed its creations again.
     interrupted: BTreeMap<GroupId, Birth>,
     /// Their `created` records are in batches that are not durable yet.
     logging: BTreeMap<GroupId, (Sequence, Birth)>,
     /// Their records are durable in the log, but the manifest does not cover them yet.
-    pub(crate) logged: BTreeMap<GroupId, Birth>,
+    pub(super) logged: BTreeMap<GroupId, Birth>,
     /// The births that the current write of the manifest covers.
     recording: BTreeMap<GroupId, Birth>,
     /// All creations of group 0 up to this entry are in `logging` or a later step, or finished.
-    pub(crate) taken_up_to: Index,
+    pub(super) taken_up_to: Index,
     /// The log has no room for everything that group 0 created. The manifest must not pass those creations.
-    pub(crate) is_stalled: bool,
+    pub(super) is_stalled: bool,
     /// Groups in `logged` that a sibling has not reported to shard 0 yet.
     unreported: Vec<GroupId>,
     /// Births that a sibling received from shard 0 and could not log yet.
-    pub(crate) waiting: VecDeque<Birth>,
+    pub(super) waiting: VecDeque<Birth>,
     /// The births on the siblings, as shard 0 knows them.
-    pub(crate) siblings: SiblingBirths,
+    pub(super) siblings: SiblingBirths,
     /// Replicas that the leader of their group asked for. Their records are in batches that are not durable yet. They
     /// need no manifest: group 0 never creates them.
     invited: BTreeMap<GroupId, (Sequence, Birth)>,
     /// Operators that wait until the cluster is formed.
-    pub(crate) founders: Vec<Requester>,
+    pub(super) founders: Vec<Requester>,
 }
 
 impl Births {
     /// Everything that group 0 created up to this entry was finished in earlier lives.
-    pub(crate) fn after(created_up_to: Index) -> Self {
+    pub(super) fn after(created_up_to: Index) -> Self {
         #[cfg(feature = "mutants")]
         let created_up_to = match mutant::is(Mutant::CreatedAgain) {
             true => Index::ZERO,
@@ -53,7 +53,7 @@ impl Births {
     }
 
     /// This node belongs to a cluster from now on, and creates nothing for entries up to this one.
-    pub(crate) fn begin_after(&mut self, created_up_to: Index) {
+    pub(super) fn begin_after(&mut self, created_up_to: Index) {
         self.taken_up_to = self.taken_up_to.max(created_up_to);
     }
 
@@ -67,50 +67,50 @@ impl Births {
     }
 
     /// Whether an earlier life has begun the birth of this group's first member, and group 0 has not listed it again.
-    pub(crate) fn is_interrupted(&self, group: GroupId) -> bool {
+    pub(super) fn is_interrupted(&self, group: GroupId) -> bool {
         self.interrupted.contains_key(&group)
     }
 
     /// The record of an invited replica went into the batch with this sequence.
-    pub(crate) fn on_invited(&mut self, sequence: Sequence, birth: Birth) {
+    pub(super) fn on_invited(&mut self, sequence: Sequence, birth: Birth) {
         self.invited.insert(birth.group, (sequence, birth));
     }
 
     /// Whether an invited replica of this group is being born.
-    pub(crate) fn has_invited_of(&self, group: GroupId) -> bool {
+    pub(super) fn has_invited_of(&self, group: GroupId) -> bool {
         self.invited.contains_key(&group)
     }
 
     /// Whether records of invited replicas are not durable yet.
-    pub(crate) fn has_invited(&self) -> bool {
+    pub(super) fn has_invited(&self) -> bool {
         !self.invited.is_empty()
     }
 
     /// Takes the invited replicas whose records are durable. They may act now.
-    pub(crate) fn take_invited(&mut self, durable: Sequence) -> Vec<Birth> {
+    pub(super) fn take_invited(&mut self, durable: Sequence) -> Vec<Birth> {
         let returned = self.invited.extract_if(.., |_, (at, _)| *at <= durable);
         returned.map(|(_, (_, birth))| birth).collect()
     }
 
     /// A `created` record was found, but the manifest does not cover it. So the replica has never acted.
-    pub(crate) fn on_interrupted(&mut self, birth: Birth) {
+    pub(super) fn on_interrupted(&mut self, birth: Birth) {
         self.interrupted.insert(birth.group, birth);
     }
 
     /// The groups whose births an earlier life did not finish, each with its origin.
-    pub(crate) fn interrupted(&self) -> impl Iterator<Item = (GroupId, (Index, Stamp))> {
+    pub(super) fn interrupted(&self) -> impl Iterator<Item = (GroupId, (Index, Stamp))> {
         let births = self.interrupted.values();
         births.map(|birth| (birth.group, birth.description.origin()))
     }
 
     /// The group was deleted before its birth was finished.
-    pub(crate) fn forget_interrupted(&mut self, group: GroupId) {
+    pub(super) fn forget_interrupted(&mut self, group: GroupId) {
         self.interrupted.remove(&group);
     }
 
     /// Group 0 lists the creation of this group. Returns whether its record is durable already, so that only the
     /// manifest is missing.
-    pub(crate) fn resume(&mut self, group: GroupId) -> bool {
+    pub(super) fn resume(&mut self, group: GroupId) -> bool {
         let found = self.interrupted.remove(&group);
         let is_found = found.is_some();
         self.on_logged_here(found);
@@ -118,7 +118,7 @@ impl Births {
     }
 
     /// The `created` record went into the batch with this sequence.
-    pub(crate) fn on_logging(&mut self, sequence: Sequence, birth: Birth) {
+    pub(super) fn on_logging(&mut self, sequence: Sequence, birth: Birth) {
         self.logging.insert(birth.group, (sequence, birth));
     }
 
@@ -133,7 +133,7 @@ impl Births {
 
     /// The log of this sibling has a record of the group but cannot use it, or has a later replica. It is reported as
     /// logged, so that shard 0 does not wait for it.
-    pub(crate) fn on_damaged_here(&mut self, group: GroupId) {
+    pub(super) fn on_damaged_here(&mut self, group: GroupId) {
         self.unreported.push(group);
     }
 
@@ -147,7 +147,7 @@ impl Births {
     /// Starts a write of the manifest, unless a record is missing or another write is under way. The write covers all
     /// births whose records are durable. Returns the last entry of group 0 that created one of them. All groups that an
     /// entry created must be durable before the manifest passes that entry.
-    pub(crate) fn begin_recording(&mut self) -> Option<Index> {
+    pub(super) fn begin_recording(&mut self) -> Option<Index> {
         let is_settled = self.logging.is_empty()
             && self.recording.is_empty()
             && !self.is_stalled
@@ -163,19 +163,19 @@ impl Births {
     }
 
     /// Takes the groups of a sibling whose records are durable and that shard 0 does not know about yet.
-    pub(crate) fn take_unreported(&mut self) -> Vec<GroupId> {
+    pub(super) fn take_unreported(&mut self) -> Vec<GroupId> {
         std::mem::take(&mut self.unreported)
     }
 
     /// The manifest is durable: takes these replicas of a sibling, which may act now. Those that were damaged, or have
     /// been replaced meanwhile, are not there.
-    pub(crate) fn take_logged(&mut self, groups: &[GroupId]) -> Vec<Birth> {
+    pub(super) fn take_logged(&mut self, groups: &[GroupId]) -> Vec<Birth> {
         let recorded = groups.iter().filter_map(|group| self.logged.remove(group));
         recorded.collect()
     }
 
     /// The manifest is durable: takes the replicas that it covers, which may act now.
-    pub(crate) fn take_recorded(&mut self) -> impl Iterator<Item = Birth> + use<> {
+    pub(super) fn take_recorded(&mut self) -> impl Iterator<Item = Birth> + use<> {
         std::mem::take(&mut self.recording).into_values()
     }
 }

@@ -17,7 +17,9 @@
 use crate::limits::{INVITATION_PAUSE_NS, NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS};
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
+use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
+use crate::shard::upkeep::Task;
 use margay_raft::{ChangeError, Configuration, Member, MemberProgress, Target, Way};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
@@ -74,75 +76,48 @@ fn exchanged(members: &[Member], Exchange { old, new }: Exchange) -> Vec<Member>
     members
 }
 
+/// Must this learner wait for a newer one before it may end the voter on its node?
+pub(super) fn is_overtaken(configuration: &Configuration, learner: ReplicaNumber) -> bool {
+    let all = Exchange::all_of(configuration);
+    let is_it = |it: &Exchange| it.new.number == learner && it.old.is_some();
+    all.iter().any(is_it) && all.iter().any(|it| it.new.number > learner)
+}
+
+/// What a leader makes of a request to replace a replica.
+enum Plan {
+    Answer(Replacement),
+    Begin(Exchange),
+}
+
+/// The invitations that a leader has sent.
+#[derive(Debug, Default)]
+pub(crate) struct Invitations {
+    /// When the node of a new replica was last asked to create it.
+    sent_ns: Option<u64>,
+}
+
+/// A leader takes the next step while a new replica waits for the place of another one.
+impl Task for Invitations {
+    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
+        hosted.is_leading() && !hosted.replica.configuration().learners.is_empty()
+    }
+
+    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
+        hosted.go_on_replacing(means);
+    }
+}
+
 impl Hosted {
-    /// Does a new replica wait for the place of another one?
-    pub(crate) fn is_replacing(&self) -> bool {
-        !self.replica.configuration().learners.is_empty()
-    }
-
-    /// Must this learner wait for a newer one before it may end the voter on its node?
-    pub(crate) fn is_overtaken(&self, learner: ReplicaNumber) -> bool {
-        let all = Exchange::all_of(self.replica.configuration());
-        let is_it = |it: &Exchange| it.new.number == learner && it.old.is_some();
-        all.iter().any(is_it) && all.iter().any(|it| it.new.number > learner)
-    }
-
-    /// Does it wait for a newer one, although its own voter is lost by now? Then it needs the newest number.
-    fn must_go_first(&self, exchange: &Exchange) -> bool {
-        let is_lost = |old: Member| !self.is_counted(&old, Index::ZERO);
-        self.is_overtaken(exchange.new.number)
-            && self.step_of(*exchange) == ReplaceStep::Birth
-            && exchange.old.is_some_and(is_lost)
-    }
-
     /// An operator wants the replica on a node replaced, or asks how far that is.
     pub(crate) fn replace<S: Seams>(
         &mut self,
         means: &mut Means<S>,
         asked: &ReplicaReplace,
     ) -> Result<Replacement, Refusal> {
-        if self.reign.is_none() {
-            return Err(self.not_leader());
+        match self.leading()?.plan_replacement(means, asked)? {
+            Plan::Answer(answer) => Ok(answer),
+            Plan::Begin(exchange) => self.begin_replacing(means, exchange),
         }
-        let configuration = self.replica.configuration().clone();
-        let exchange = Exchange::at(&configuration, asked.node);
-        // The new one may need to be replaced, too.
-        let is_meant = |exchange: &Exchange| match asked.replica {
-            Some(replica) => replica < exchange.new.number,
-            None => !self.must_go_first(exchange),
-        };
-        if let Some(exchange) = exchange.filter(is_meant) {
-            return Ok(self.progress_of(exchange));
-        }
-        let last = exchange.map(|exchange| exchange.new);
-        let voter = || configuration.voters.iter().find(|it| it.node == asked.node);
-        let old = last.or_else(|| voter().copied());
-        let old = match old.map(|old| (old, asked.replica.unwrap_or(old.number))) {
-            Some((old, wanted)) if wanted == old.number => old,
-            Some((old, wanted)) if wanted < old.number => {
-                let replica = old.number;
-                return Ok(Replacement::Done { replica });
-            }
-            Some(_) | None => return Ok(Replacement::Refused(ReplaceRefusal::NoReplica)),
-        };
-        if let Err(refusal) = self.check_replaceable(means, asked.node)? {
-            return Ok(Replacement::Refused(refusal));
-        }
-        let greatest = configuration.members().map(|member| member.number).max();
-        let next = greatest.and_then(|greatest| greatest.number().checked_add(1));
-        let Some(number) = next.map(ReplicaNumber::new) else {
-            return Ok(Replacement::Refused(ReplaceRefusal::TooManyMembers));
-        };
-        let new = Member {
-            number,
-            node: old.node,
-        };
-        if asked.intent == Intent::Plan {
-            let (old, new) = (old.number, number);
-            return Ok(Replacement::Possible { old, new });
-        }
-        let old = Some(old);
-        self.begin_replacing(means, Exchange { old, new })
     }
 
     /// A node says that its replica of this group is damaged. If this replica leads and does not hear from that one, it
@@ -153,7 +128,10 @@ impl Hosted {
         node: NodeId,
         replica: Option<ReplicaNumber>,
     ) {
-        if self.reign.is_some() && self.is_silent_at(node) {
+        if self
+            .as_leader()
+            .is_some_and(|leader| leader.is_silent_at(node))
+        {
             // The number in a damaged log may be out of date. Only a learner has the same one from birth to death.
             let learners = &self.replica.configuration().learners;
             let replica = replica.filter(|it| learners.iter().any(|learner| learner.number == *it));
@@ -167,16 +145,9 @@ impl Hosted {
         }
     }
 
-    fn is_silent_at(&self, node: NodeId) -> bool {
-        self.replica.progress().any(|member| {
-            let is_there = self.node_of(member.number) == Some(node);
-            is_there && member.silent.number() >= TRANSFER_SILENCE_TICKS
-        })
-    }
-
     /// A leader cannot replace itself. If its machine has stopped, any other member leads as well as it does.
     fn make_way<S: Seams>(&mut self, means: &mut Means<S>) {
-        let is_stopped = self.stopped.is_some();
+        let is_stopped = self.machine.stopped.is_some();
         self.hand_over(means, |member| member.applies);
         self.hand_over(means, |_| is_stopped);
     }
@@ -196,12 +167,124 @@ impl Hosted {
             voters: configuration.voters.clone(),
         };
         match self.change_to(means, target) {
-            Ok(()) => Ok(self.progress_of(exchange)),
+            Ok(()) => Ok(self.leading()?.progress_of(exchange)),
             Err(ChangeError::Invalid(_)) => {
                 Ok(Replacement::Refused(ReplaceRefusal::TooManyMembers))
             }
             Err(_) => Err(NOT_READY),
         }
+    }
+
+    /// Takes the next step of a replacement, if this replica leads and the last step is committed.
+    fn go_on_replacing<S: Seams>(&mut self, means: &mut Means<S>) {
+        let Some(mut leader) = self.as_leader() else {
+            return;
+        };
+        let (replica, configuration) = (&leader.replica, leader.replica.configuration());
+        let all = Exchange::all_of(configuration);
+        let is_settled =
+            !configuration.is_joint() && replica.configuration_index() <= replica.commit_index();
+        if !is_settled || all.is_empty() {
+            return;
+        }
+        let is_own = |exchange: &Exchange| exchange.old_number() == replica.number();
+        if all.last().is_some_and(is_own) {
+            return self.make_way(means);
+        }
+        let mut ready = all.iter();
+        let ready = ready.find(|exchange| leader.step_of(**exchange) == ReplaceStep::Voters);
+        let Some(exchange) = ready else {
+            return leader.invite_all(means, &all);
+        };
+        let mut learners = configuration.learners.clone();
+        learners.retain(|learner| *learner != exchange.new);
+        let target = Target {
+            voters: exchanged(&configuration.voters, *exchange),
+            learners,
+        };
+        // If the change cannot begin now, the next visit tries again.
+        let _ = self.change_to(means, target);
+    }
+
+    fn change_to<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        target: Target,
+    ) -> Result<(), ChangeError> {
+        let expected = self.replica.configuration_index();
+        let changed = self.ask_core(means, |core, effects| {
+            core.change_members(expected, target, effects)
+        });
+        changed.map(|_| ())
+    }
+}
+
+impl Leader<'_> {
+    fn plan_replacement<S: Seams>(
+        &self,
+        means: &Means<S>,
+        asked: &ReplicaReplace,
+    ) -> Result<Plan, Refusal> {
+        let configuration = self.replica.configuration();
+        let exchange = Exchange::at(configuration, asked.node);
+        // The new one may need to be replaced, too.
+        let is_meant = |exchange: &Exchange| match asked.replica {
+            Some(replica) => replica < exchange.new.number,
+            None => !self.must_go_first(exchange),
+        };
+        if let Some(exchange) = exchange.filter(is_meant) {
+            return Ok(Plan::Answer(self.progress_of(exchange)));
+        }
+        let last = exchange.map(|exchange| exchange.new);
+        let voter = || configuration.voters.iter().find(|it| it.node == asked.node);
+        let old = last.or_else(|| voter().copied());
+        let old = match old.map(|old| (old, asked.replica.unwrap_or(old.number))) {
+            Some((old, wanted)) if wanted == old.number => old,
+            Some((old, wanted)) if wanted < old.number => {
+                let replica = old.number;
+                return Ok(Plan::Answer(Replacement::Done { replica }));
+            }
+            Some(_) | None => {
+                return Ok(Plan::Answer(Replacement::Refused(
+                    ReplaceRefusal::NoReplica,
+                )));
+            }
+        };
+        if let Err(refusal) = self.check_replaceable(means, asked.node)? {
+            return Ok(Plan::Answer(Replacement::Refused(refusal)));
+        }
+        let greatest = configuration.members().map(|member| member.number).max();
+        let next = greatest.and_then(|greatest| greatest.number().checked_add(1));
+        let Some(number) = next.map(ReplicaNumber::new) else {
+            return Ok(Plan::Answer(Replacement::Refused(
+                ReplaceRefusal::TooManyMembers,
+            )));
+        };
+        let new = Member {
+            number,
+            node: old.node,
+        };
+        if asked.intent == Intent::Plan {
+            let (old, new) = (old.number, number);
+            return Ok(Plan::Answer(Replacement::Possible { old, new }));
+        }
+        let old = Some(old);
+        Ok(Plan::Begin(Exchange { old, new }))
+    }
+
+    /// Does it wait for a newer one, although its own voter is lost by now? Then it needs the newest number.
+    fn must_go_first(&self, exchange: &Exchange) -> bool {
+        let is_lost = |old: Member| !self.is_counted(&old, Index::ZERO);
+        is_overtaken(self.replica.configuration(), exchange.new.number)
+            && self.step_of(*exchange) == ReplaceStep::Birth
+            && exchange.old.is_some_and(is_lost)
+    }
+
+    fn is_silent_at(&self, node: NodeId) -> bool {
+        self.replica.progress().any(|member| {
+            let is_there = self.routing().node_of(member.number) == Some(node);
+            is_there && member.silent.number() >= TRANSFER_SILENCE_TICKS
+        })
     }
 
     /// Checks that the group can do without the voter on this node until a new one has its place.
@@ -211,7 +294,7 @@ impl Hosted {
         node: NodeId,
     ) -> Result<Result<(), ReplaceRefusal>, Refusal> {
         let configuration = self.replica.configuration();
-        if means.versions.rules < Rules::HEALING {
+        if means.versions.rules() < Rules::HEALING {
             return Ok(Err(ReplaceRefusal::RulesNeeded(Rules::HEALING)));
         }
         // A voter that still answers cannot be replaced while another one is lost. So the lost one goes first.
@@ -263,11 +346,10 @@ impl Hosted {
 
     /// Does this member answer, and has it everything but the newest entries?
     fn is_up_to_date(&self, member: &MemberProgress) -> bool {
-        let committed = self.reign.as_ref().map(|reign| reign.committed);
         member.honoured.is_some()
             && member.silent.number() < TRANSFER_SILENCE_TICKS
             && member.way == Way::Replicate
-            && committed.is_some_and(|committed| !committed.is_missed_by(member.match_index))
+            && !self.state.is_behind(member.match_index)
     }
 
     fn progress_of(&self, exchange: Exchange) -> Replacement {
@@ -282,9 +364,8 @@ impl Hosted {
         }
     }
 
-    /// How far a replacement is, if this replica leads.
+    /// How far a replacement is, if there is one.
     pub(crate) fn replacement_in_words(&self) -> Option<String> {
-        self.reign.as_ref()?;
         let all = Exchange::all_of(self.replica.configuration());
         let exchange = *all.first()?;
         let Exchange { old, new } = exchange;
@@ -321,62 +402,20 @@ impl Hosted {
         }
     }
 
-    /// Takes the next step of a replacement, if this replica leads and the last step is committed.
-    pub(crate) fn go_on_replacing<S: Seams>(&mut self, means: &mut Means<S>) {
-        let configuration = self.replica.configuration();
-        let all = Exchange::all_of(configuration);
-        let is_settled = !configuration.is_joint()
-            && self.replica.configuration_index() <= self.replica.commit_index();
-        if self.reign.is_none() || !is_settled || all.is_empty() {
-            return;
-        }
-        let is_own = |exchange: &Exchange| exchange.old_number() == self.replica.number();
-        if all.last().is_some_and(is_own) {
-            return self.make_way(means);
-        }
-        let mut ready = all.iter();
-        let ready = ready.find(|exchange| self.step_of(**exchange) == ReplaceStep::Voters);
-        let Some(exchange) = ready else {
-            return self.invite_all(means, &all);
-        };
-        let mut learners = configuration.learners.clone();
-        learners.retain(|learner| *learner != exchange.new);
-        let target = Target {
-            voters: exchanged(&configuration.voters, *exchange),
-            learners,
-        };
-        // If the change cannot begin now, the next look tries again.
-        let _ = self.change_to(means, target);
-    }
-
-    fn change_to<S: Seams>(
-        &mut self,
-        means: &mut Means<S>,
-        target: Target,
-    ) -> Result<(), ChangeError> {
-        let expected = self.replica.configuration_index();
-        let changed = self.ask_core(means, |core, effects| {
-            core.change_members(expected, target, effects)
-        });
-        changed.map(|_| ())
-    }
-
     /// Asks nodes for the births of new replicas that do not answer yet.
     fn invite_all<S: Seams>(&mut self, means: &mut Means<S>, all: &[Exchange]) {
         // Only one voter ends at a time.
         let unborn = all
             .iter()
-            .filter(|it| !self.is_overtaken(it.new.number))
+            .filter(|it| !is_overtaken(self.replica.configuration(), it.new.number))
             .filter(|it| self.step_of(**it) == ReplaceStep::Birth);
         let unborn: Vec<Exchange> = unborn.copied().collect();
-        let invited_ns = self.reign.as_ref().and_then(|reign| reign.invited_ns);
+        let invited_ns = self.state.invitations.sent_ns;
         let is_early = |invited_ns: u64| means.now_ns < invited_ns + INVITATION_PAUSE_NS;
         if unborn.is_empty() || invited_ns.is_some_and(is_early) {
             return;
         }
-        if let Some(reign) = &mut self.reign {
-            reign.invited_ns = Some(means.now_ns);
-        }
+        self.state.invitations.sent_ns = Some(means.now_ns);
         for exchange in unborn {
             self.invite(means, exchange);
         }
@@ -392,7 +431,7 @@ impl Hosted {
         }
         let created = &self.identity.created;
         let invitation = Invitation {
-            envelope: self.envelope(exchange.new.number),
+            envelope: self.routing().envelope(exchange.new.number),
             recovery_number: created.recovery_number,
             configuration: self.replica.configuration_index(),
             machine: &created.machine,

@@ -17,8 +17,8 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn add_recovered(&mut self, found: RecoveredReplica) {
         let group = found.group;
         let is_first = found.description.is_first_member(found.created.replica);
-        if is_first && found.description.created > self.manifest.created_up_to {
-            self.births.on_interrupted(Birth {
+        if is_first && found.description.created > self.membership.manifest.created_up_to {
+            self.membership.births.on_interrupted(Birth {
                 group,
                 created: found.created,
                 description: found.description,
@@ -27,7 +27,7 @@ impl<S: Seams> Shard<S> {
         }
         let machine = found.created.machine.clone();
         let birth = (&found.created, &found.description);
-        let host = host_of(&self.registry, birth, found.host);
+        let host = host_of(&self.means.registry, birth, found.host);
         // If this binary lacks what the group needs, it refuses only this group and serves the others. The replica
         // still stores entries and votes.
         let host =
@@ -62,26 +62,26 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Adds a replica to the shard, and starts its time and its upkeep.
-    pub(crate) fn adopt(&mut self, mut hosted: Hosted) {
-        if let Some(stopped) = hosted.host.stopped().cloned() {
+    pub(super) fn adopt(&mut self, mut hosted: Hosted) {
+        if let Some(stopped) = hosted.machine.host.stopped().cloned() {
             hosted.on_stopped(&mut self.means, stopped);
         }
-        hosted.counted_tick = self.means.alarms.tick();
+        hosted.count_ticks_from(self.means.alarms.tick());
         if let Some(home) = hosted.home() {
             hosted.replica.prefer(home);
         }
         hosted.begin_healing(&mut self.means);
         hosted.set_alarm(&mut self.means);
-        if hosted.replica.commit_index() > hosted.host.applied_index() {
+        if hosted.replica.commit_index() > hosted.machine.host.applied_index() {
             hosted.touch(&mut self.means);
         }
         hosted.arrange_upkeep(&mut self.means);
-        self.origins.adopted.push(hosted.group());
+        self.membership.origins.adopted.push(hosted.group());
         self.groups.insert(hosted.group(), Box::new(hosted));
     }
 
     /// A random seed that is different for each replica of a group.
-    pub(crate) fn seed_of(&self, group: GroupId) -> u64 {
+    pub(super) fn seed_of(&self, group: GroupId) -> u64 {
         self.facts.seed ^ (u64::from(group.number()) << 32)
     }
 }

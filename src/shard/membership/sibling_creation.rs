@@ -20,13 +20,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Births on the other shards, as shard 0 knows them.
 #[derive(Debug, Default)]
-pub(crate) struct SiblingBirths {
+pub(super) struct SiblingBirths {
     /// Sent to their shards, but their records are not durable yet. With the entries of group 0 that created them.
-    pub(crate) told: BTreeMap<GroupId, Index>,
+    told: BTreeMap<GroupId, Index>,
     /// Durable in the log of their shard, but the manifest does not cover them yet.
     logged: BTreeMap<GroupId, Index>,
     /// The births that the current write of the manifest covers.
-    pub(crate) recording: BTreeSet<GroupId>,
+    pub(super) recording: BTreeSet<GroupId>,
 }
 
 impl SiblingBirths {
@@ -47,7 +47,7 @@ impl SiblingBirths {
 
     /// A write of the manifest starts, and covers all logged births. Returns the last entry of group 0 that created one
     /// of them.
-    pub(crate) fn begin_recording(&mut self) -> Option<Index> {
+    pub(super) fn begin_recording(&mut self) -> Option<Index> {
         let logged = std::mem::take(&mut self.logged);
         let created = logged.values().copied().max();
         self.recording = logged.into_keys().collect();
@@ -63,11 +63,15 @@ impl SiblingBirths {
 
 impl<S: Seams> Shard<S> {
     /// Shard 0 sends births to the shards that they belong to.
-    pub(crate) fn tell_births(&mut self, births: Vec<Birth>) {
+    pub(super) fn tell_births(&mut self, births: Vec<Birth>) {
         let mut by_shard: BTreeMap<ShardId, Vec<Birth>> = BTreeMap::new();
         for birth in births {
             let created = birth.description.created;
-            self.births.siblings.told.insert(birth.group, created);
+            self.membership
+                .births
+                .siblings
+                .told
+                .insert(birth.group, created);
             by_shard
                 .entry(self.home_of(birth.group))
                 .or_default()
@@ -81,26 +85,26 @@ impl<S: Seams> Shard<S> {
 
     /// This shard receives births from shard 0.
     pub(crate) fn on_bear(&mut self, births: Vec<Birth>) {
-        self.births.waiting.extend(births);
+        self.membership.births.waiting.extend(births);
         self.bear_waiting();
     }
 
     /// Carries out the births from shard 0, as far as the log has room now.
-    pub(crate) fn bear_waiting(&mut self) {
-        self.births.is_stalled = false;
-        while let Some(birth) = self.births.waiting.pop_front() {
-            if self.births.resume(birth.group) {
+    pub(super) fn bear_waiting(&mut self) {
+        self.membership.births.is_stalled = false;
+        while let Some(birth) = self.membership.births.waiting.pop_front() {
+            if self.membership.births.resume(birth.group) {
                 continue;
             }
-            let is_replaced =
-                self.groups.contains_key(&birth.group) || self.births.has_invited_of(birth.group);
+            let is_replaced = self.groups.contains_key(&birth.group)
+                || self.membership.births.has_invited_of(birth.group);
             if is_replaced || self.is_damaged(birth.group) {
-                self.births.on_damaged_here(birth.group);
+                self.membership.births.on_damaged_here(birth.group);
                 continue;
             }
-            self.births.is_stalled = !self.make_room_for(&birth);
-            if self.births.is_stalled {
-                self.births.waiting.push_front(birth);
+            self.membership.births.is_stalled = !self.make_room_for(&birth);
+            if self.membership.births.is_stalled {
+                self.membership.births.waiting.push_front(birth);
                 break;
             }
             self.log_birth(birth);
@@ -109,8 +113,8 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Reports to shard 0 which records are durable.
-    pub(crate) fn report_logged(&mut self) {
-        let groups = self.births.take_unreported();
+    pub(super) fn report_logged(&mut self) {
+        let groups = self.membership.births.take_unreported();
         if !groups.is_empty() {
             self.means
                 .send_sibling(ShardId::FIRST, SiblingMessage(Word::Logged(groups)));
@@ -120,15 +124,15 @@ impl<S: Seams> Shard<S> {
     /// Shard 0 learns which records of another shard are durable.
     pub(crate) fn on_logged(&mut self, groups: &[GroupId]) {
         for group in groups {
-            self.births.siblings.on_logged(*group);
+            self.membership.births.siblings.on_logged(*group);
         }
         self.record_births();
     }
 
     /// The manifest is durable. Shard 0 informs the shards that have new replicas.
-    pub(crate) fn tell_recorded(&mut self) {
+    pub(super) fn tell_recorded(&mut self) {
         let mut by_shard: BTreeMap<ShardId, Vec<GroupId>> = BTreeMap::new();
-        for group in std::mem::take(&mut self.births.siblings.recording) {
+        for group in std::mem::take(&mut self.membership.births.siblings.recording) {
             by_shard.entry(self.home_of(group)).or_default().push(group);
         }
         for (shard, groups) in by_shard {
@@ -141,7 +145,7 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn on_recorded(&mut self, groups: &[GroupId]) {
         let whole = groups.iter().filter(|group| !self.is_damaged(**group));
         let whole: Vec<GroupId> = whole.copied().collect();
-        for birth in self.births.take_logged(&whole) {
+        for birth in self.membership.births.take_logged(&whole) {
             if let Err(error) = self.bear(&birth) {
                 self.fail(error);
             }

@@ -13,6 +13,7 @@ use crate::shard::health::News;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
+use crate::shard::membership::identity::Identity;
 use crate::shard::shard::Shard;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
@@ -34,7 +35,12 @@ pub(crate) struct Kin {
 }
 
 impl Kin {
-    pub(crate) fn new(own: Stamp) -> Self {
+    /// Nobody has told anything yet.
+    pub(crate) fn of(identity: &Identity) -> Self {
+        Self::new(identity.description.stamp)
+    }
+
+    fn new(own: Stamp) -> Self {
         Self {
             own,
             same: SmallVec::new(),

@@ -32,6 +32,7 @@ impl<S: Seams> Shard<S> {
         if stands_aside && answer == ReplicaRecovered::Done {
             let (newest, durable) = (self.means.log.newest(), self.means.log.durable());
             if !self
+                .repairs
                 .mendings
                 .on_standing_aside(asked.group, newest, durable)
             {
@@ -43,7 +44,7 @@ impl<S: Seams> Shard<S> {
 
     fn take_recover_step(&mut self, asked: ReplicaRecover) -> Result<ReplicaRecovered, Refusal> {
         let ReplicaRecover { group, step } = asked;
-        if self.manifest.cluster.is_zero() {
+        if self.membership.cluster().is_zero() {
             return Err(Refusal::NotFormed);
         }
         if !self.means.format.knows(Rules::HEALING) {
@@ -67,13 +68,15 @@ impl<S: Seams> Shard<S> {
         match step {
             RecoverStep::Look => Ok(ReplicaRecovered::Found(remains)),
             RecoverStep::StandAside { .. } => {
-                if self.mendings.is_reading(group) || !self.means.log.make_room_for_upkeep(0) {
+                if self.repairs.mendings.is_reading(group)
+                    || !self.means.log.make_room_for_upkeep(0)
+                {
                     return Err(not_ready());
                 }
                 self.set_damaged_aside(group);
                 Ok(ReplicaRecovered::Done)
             }
-            RecoverStep::TakeOver { .. } if self.mendings.taken_over(group).is_some() => {
+            RecoverStep::TakeOver { .. } if self.repairs.mendings.taken_over(group).is_some() => {
                 Err(not_ready())
             }
             RecoverStep::TakeOver { last, .. } if last != remains.last => {
@@ -88,8 +91,7 @@ impl<S: Seams> Shard<S> {
         if let Some(mut wound) = self.take_wound(group) {
             let written = wound.stand_aside(&mut self.means.log);
             self.means.note(written);
-            let mut damaged = self.damaged.iter_mut();
-            if let Some(damaged) = damaged.find(|damaged| damaged.group == group) {
+            if let Some(damaged) = self.repairs.find_mut(group) {
                 damaged.wound = Some(wound);
             }
         }
@@ -108,7 +110,7 @@ impl<S: Seams> Shard<S> {
         };
         match wound.keep(&mut self.means.log) {
             Ok(found) if found.status == GroupStatus::Serves => {
-                self.mendings.on_taking_over(group, greatest);
+                self.repairs.mendings.on_taking_over(group, greatest);
                 self.read_mended(&found);
                 Err(not_ready())
             }
@@ -121,18 +123,20 @@ impl<S: Seams> Shard<S> {
     }
 
     fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
-        let mut damaged = self.damaged.iter_mut();
-        let damaged = damaged.find(|damaged| damaged.group == group)?;
+        let damaged = self.repairs.find_mut(group)?;
         damaged
             .wound
             .take()
-            .or_else(|| self.mendings.take_wound(group))
+            .or_else(|| self.repairs.mendings.take_wound(group))
     }
 
     fn remains_of_damaged(&self, group: GroupId) -> Option<Remains> {
-        let mut damaged = self.damaged.iter();
-        let damaged = damaged.find(|damaged| damaged.group == group)?;
-        let mended = self.mendings.find(group).map(|mending| &mending.wound);
+        let damaged = self.repairs.find(group)?;
+        let mended = self
+            .repairs
+            .mendings
+            .find(group)
+            .map(|mending| &mending.wound);
         let wound = damaged.wound.as_ref().or(mended);
         let end = wound.map(|wound| wound.end()).unwrap_or_default();
         let members = damaged.members.as_ref();
@@ -200,18 +204,18 @@ impl Hosted {
     }
 
     /// Is this replica a voter? A new one may lack anything.
-    pub(crate) fn has_vote(&self) -> bool {
+    pub(super) fn has_vote(&self) -> bool {
         let configuration = self.replica.configuration();
         configuration.is_voter(self.replica.number())
     }
 
     /// Continues the group alone, with new replicas in the places of all others. Its sessions end: others may have had
     /// commands of theirs that were answered.
-    pub(crate) fn take_over<S: Seams>(&mut self, means: &mut Means<S>, greatest: ReplicaNumber) {
+    pub(super) fn take_over<S: Seams>(&mut self, means: &mut Means<S>, greatest: ReplicaNumber) {
         let number = self.recovery_number() + 1;
         let written = means.log.recover_group(self.group(), number);
         means.note(written);
-        self.identity.created.recovery_number = number;
+        self.identity.on_recovered(number);
         means.attachments.on_replica_ended(self.group());
         let learners = self.successors(means.node, greatest);
         means.news.tell(News::of_taking_over(self.group()));

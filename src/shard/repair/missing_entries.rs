@@ -23,12 +23,12 @@ use margay_wire::peer::{self, Missing};
 
 impl<S: Seams> Shard<S> {
     /// Asks all members for the entries that damaged replicas lack.
-    pub(crate) fn ask_for_missing(&mut self) {
+    pub(super) fn ask_for_missing(&mut self) {
         if self.means.peers.connected().is_empty() {
             // A question that nobody hears is no try.
             return;
         }
-        for group in self.mendings.take_turn() {
+        for group in self.repairs.mendings.take_turn() {
             for peer in self.means.peers.connected() {
                 if self.means.peers.peer_of(peer.node, group) == peer {
                     self.ask_peer_for_missing(peer, group);
@@ -38,7 +38,7 @@ impl<S: Seams> Shard<S> {
     }
 
     fn ask_peer_for_missing(&mut self, peer: PeerId, group: GroupId) {
-        let Some(mending) = self.mendings.find(group) else {
+        let Some(mending) = self.repairs.mendings.find(group) else {
             return;
         };
         if let Some(Hole { first, last }) = mending.wound.hole() {
@@ -76,14 +76,14 @@ impl<S: Seams> Shard<S> {
         } = missing;
         let log = &self.means.log;
         let hosted = self.groups.get(&group);
-        let hosted = hosted.filter(|it| it.identity.description.origin() == missing.origin);
-        let damaged = self.mendings.find(group);
+        let hosted = hosted.filter(|it| it.identity.description().origin() == missing.origin);
+        let damaged = self.repairs.mendings.find(group);
         let damaged = damaged.filter(|mending| mending.origin == missing.origin);
         let whole = hosted.filter(|_| log.term(group, last.index) == Some(last.term));
         let whole = whole.map(|_| log.load(group, first, last.index, MISSING_BYTES_MAX));
         let hole = Hole { first, last };
         let lent = damaged.and_then(|it| it.wound.lend(log, hole, MISSING_BYTES_MAX));
-        if (whole.is_none() && lent.is_none()) || !self.mendings.begin_lending() {
+        if (whole.is_none() && lent.is_none()) || !self.repairs.mendings.begin_lending() {
             return;
         }
         let inbox = self.means.cold.clone();
@@ -108,7 +108,7 @@ impl<S: Seams> Shard<S> {
         missing: &Missing,
         result: Result<Loaded, StorageError>,
     ) {
-        self.mendings.end_lending();
+        self.repairs.mendings.end_lending();
         if let Ok(loaded) = result {
             let means = &mut self.means;
             means
@@ -120,7 +120,7 @@ impl<S: Seams> Shard<S> {
     /// A member sent missing entries. Those that came already are passed over.
     fn on_entries(&mut self, peer: PeerId, missing: Missing, records: &[u8]) {
         let group = missing.group;
-        let Some(mending) = self.mendings.find_mut(group) else {
+        let Some(mending) = self.repairs.mendings.find_mut(group) else {
             return;
         };
         let is_asked = missing.origin == mending.origin;
@@ -169,7 +169,7 @@ impl<S: Seams> Shard<S> {
 
     /// Takes up the replicas whose missing entries are durable.
     pub(crate) fn take_up_mended(&mut self) {
-        for mending in self.mendings.take_whole(self.means.log.durable()) {
+        for mending in self.repairs.mendings.take_whole(self.means.log.durable()) {
             let found = mending.wound.heal(&mut self.means.log);
             match &found.status {
                 GroupStatus::Serves => self.read_mended(&found),
@@ -185,26 +185,24 @@ impl<S: Seams> Shard<S> {
     }
 
     fn wait_for_others(&mut self, wound: Box<Wound>, origin: (Index, Stamp)) {
-        let mut damaged = self.damaged.iter_mut();
         if wound.lacks_only_entries {
-            self.mendings.wait(wound, origin);
-        } else if let Some(damaged) = damaged.find(|damaged| damaged.group == wound.group) {
+            self.repairs.mendings.wait(wound, origin);
+        } else if let Some(damaged) = self.repairs.find_mut(wound.group) {
             damaged.wound = Some(wound);
         }
     }
 
     fn on_still_damaged(&mut self, group: GroupId, reason: String) {
-        let mut damaged = self.damaged.iter_mut();
-        if let Some(damaged) = damaged.find(|damaged| damaged.group == group) {
+        if let Some(damaged) = self.repairs.find_mut(group) {
             damaged.reason = reason;
         }
     }
 
-    pub(crate) fn read_mended(&mut self, found: &RecoveredGroup) {
+    pub(super) fn read_mended(&mut self, found: &RecoveredGroup) {
         let group = found.group;
         let reading = read_group(&self.means.log, found);
         let inbox = self.means.cold.clone();
-        self.mendings.on_reading(group);
+        self.repairs.mendings.on_reading(group);
         self.means.log.disk().spawn(Box::pin(async move {
             let result = reading.await.map(Box::new);
             inbox.push(ColdDone::Mended { group, result });
@@ -217,14 +215,13 @@ impl<S: Seams> Shard<S> {
         group: GroupId,
         result: Result<Box<RecoveredReplica>, ReplicaError>,
     ) {
-        if !self.mendings.on_read(group) {
+        if !self.repairs.mendings.on_read(group) {
             return;
         }
         match result {
             Ok(found) => {
-                let greatest = self.mendings.taken_over(group);
-                self.damaged.retain(|damaged| damaged.group != group);
-                self.mendings.forget(group);
+                let greatest = self.repairs.mendings.taken_over(group);
+                self.repairs.forget(group);
                 if greatest.is_none() {
                     self.means.news.tell(News::of_mended(group));
                 }
@@ -237,7 +234,7 @@ impl<S: Seams> Shard<S> {
                 self.connect_members(group);
             }
             Err(error) => {
-                self.mendings.forget(group);
+                self.repairs.mendings.forget(group);
                 self.on_still_damaged(group, error.to_string());
             }
         }

@@ -1,4 +1,12 @@
-//! Repairs damaged replicas.
+//! Finds damage, and brings a damaged or stopped replica back, from the cheapest means to the last resort.
+//!
+//! ```text
+//!   scrub                  finds damage while the data is still in memory, and has it written again
+//!   missing_entries        a replica that lacks only entries gets them from any member
+//!   replacement_requests   any other damaged replica is replaced, if the others are a quorum
+//!   forced_recovery        no quorum is left: an operator lets the group continue with one replica
+//!   skip                   a callback stops the machine on every replica: an operator has it skipped
+//! ```
 
 mod forced_recovery;
 mod missing_entries;
@@ -7,6 +15,68 @@ mod replacement_requests;
 mod scrub;
 mod skip;
 
-pub(crate) use pending::Mendings;
-pub(crate) use scrub::Checks;
-pub(crate) use skip::Skips;
+use crate::shard::disk::recovery::DamagedGroup;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use margay_types::GroupId;
+use pending::Mendings;
+use scrub::Checks;
+
+pub(crate) use skip::{AppendedSkips, Skips};
+
+/// The damaged replicas of a shard, and what is being done about them.
+pub(crate) struct Repairs {
+    /// Replicas that must be repaired first. They take part in nothing.
+    damaged: Vec<DamagedGroup>,
+    mendings: Mendings,
+    checks: Checks,
+}
+
+impl Repairs {
+    /// Begins with the replicas that recovery found damaged.
+    pub(crate) fn new(mut damaged: Vec<DamagedGroup>) -> Self {
+        Self {
+            mendings: Mendings::of(&mut damaged),
+            checks: Checks::default(),
+            damaged,
+        }
+    }
+
+    /// All damaged replicas.
+    pub(crate) fn damaged(&self) -> &[DamagedGroup] {
+        &self.damaged
+    }
+
+    /// The replica of a group, if it is damaged.
+    pub(crate) fn find(&self, group: GroupId) -> Option<&DamagedGroup> {
+        self.damaged.iter().find(|damaged| damaged.group == group)
+    }
+
+    fn find_mut(&mut self, group: GroupId) -> Option<&mut DamagedGroup> {
+        self.damaged.iter_mut().find(|it| it.group == group)
+    }
+
+    /// The replica needs no repair any more: it is intact again, or its group was deleted.
+    pub(crate) fn forget(&mut self, group: GroupId) {
+        self.damaged.retain(|damaged| damaged.group != group);
+        self.mendings.forget(group);
+    }
+
+    /// A member spoke to a later replica than the one here, which an older copy of the disk must have brought back.
+    pub(crate) fn on_outdated(&mut self, group: GroupId) {
+        self.mendings.outdated.insert(group);
+    }
+
+    /// A new replica takes the place of the one here.
+    pub(crate) fn on_replaced(&mut self, group: GroupId) {
+        self.forget(group);
+        self.mendings.outdated.remove(&group);
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// Whether the log has a damaged replica of this group, which takes no part in it.
+    pub(crate) fn is_damaged(&self, group: GroupId) -> bool {
+        self.repairs.find(group).is_some()
+    }
+}

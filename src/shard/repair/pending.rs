@@ -9,19 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica that lacks entries.
 #[derive(Debug)]
-pub(crate) struct Mending {
-    pub(crate) wound: Box<Wound>,
+pub(super) struct Mending {
+    pub(super) wound: Box<Wound>,
     /// The entry of group 0 that created the group, and the group's stamp.
-    pub(crate) origin: (Index, Stamp),
+    pub(super) origin: (Index, Stamp),
     /// How often the others were asked since the last entry came.
     asked: u32,
     /// The batch with the last missing entry. `None` while some are missing.
-    pub(crate) whole_at: Option<Sequence>,
+    whole_at: Option<Sequence>,
 }
 
 /// All of them.
 #[derive(Debug, Default)]
-pub(crate) struct Mendings {
+pub(super) struct Mendings {
     waiting: BTreeMap<GroupId, Mending>,
     /// Groups that are whole again. Their checkpoints are being read.
     reading: BTreeSet<GroupId>,
@@ -32,7 +32,7 @@ pub(crate) struct Mendings {
     /// Reads for others.
     lending: usize,
     /// Groups whose members have lately spoken to a later replica than the one here.
-    pub(crate) outdated: BTreeSet<GroupId>,
+    pub(super) outdated: BTreeSet<GroupId>,
 }
 
 impl Mendings {
@@ -63,12 +63,12 @@ impl Mendings {
         self.waiting.get(&group)
     }
 
-    pub(crate) fn find_mut(&mut self, group: GroupId) -> Option<&mut Mending> {
+    pub(super) fn find_mut(&mut self, group: GroupId) -> Option<&mut Mending> {
         self.waiting.get_mut(&group)
     }
 
     /// The groups for which entries should be asked now. Those that were asked for least come first.
-    pub(crate) fn take_turn(&mut self) -> Vec<GroupId> {
+    pub(super) fn take_turn(&mut self) -> Vec<GroupId> {
         let waiting = self.waiting.iter_mut();
         let mut waiting: Vec<_> = waiting
             .filter(|(_, mending)| mending.whole_at.is_none())
@@ -83,13 +83,13 @@ impl Mendings {
     }
 
     /// Can others probably still repair this replica? Otherwise it needs a new one in its place.
-    pub(crate) fn is_hopeful(&self, group: GroupId) -> bool {
+    pub(super) fn is_hopeful(&self, group: GroupId) -> bool {
         let waiting = self.waiting.get(&group);
         waiting.is_some_and(|mending| mending.asked < MENDING_TRIES) || self.is_reading(group)
     }
 
     /// Takes the replicas whose missing entries are all durable.
-    pub(crate) fn take_whole(&mut self, durable: Sequence) -> Vec<Mending> {
+    pub(super) fn take_whole(&mut self, durable: Sequence) -> Vec<Mending> {
         let is_whole =
             |mending: &Mending| mending.whole_at.is_some_and(|whole_at| whole_at <= durable);
         let whole = self.waiting.extract_if(.., |_, mending| is_whole(mending));
@@ -97,16 +97,16 @@ impl Mendings {
     }
 
     /// The checkpoint of this group is being read.
-    pub(crate) fn on_reading(&mut self, group: GroupId) {
+    pub(super) fn on_reading(&mut self, group: GroupId) {
         self.reading.insert(group);
     }
 
-    pub(crate) fn is_reading(&self, group: GroupId) -> bool {
+    pub(super) fn is_reading(&self, group: GroupId) -> bool {
         self.reading.contains(&group)
     }
 
     /// A replica stands aside by this batch, unless an earlier one says so. Returns whether that is durable.
-    pub(crate) fn on_standing_aside(
+    pub(super) fn on_standing_aside(
         &mut self,
         group: GroupId,
         batch: Sequence,
@@ -120,22 +120,22 @@ impl Mendings {
     }
 
     /// The checkpoint was read. Returns whether it still matters.
-    pub(crate) fn on_read(&mut self, group: GroupId) -> bool {
+    pub(super) fn on_read(&mut self, group: GroupId) -> bool {
         self.reading.remove(&group)
     }
 
     /// An operator lets the group continue with this replica, as soon as it was read.
-    pub(crate) fn on_taking_over(&mut self, group: GroupId, greatest: ReplicaNumber) {
+    pub(super) fn on_taking_over(&mut self, group: GroupId, greatest: ReplicaNumber) {
         self.taking_over.insert(group, greatest);
     }
 
     /// The greatest number of a replica that is known, if an operator waits for this one.
-    pub(crate) fn taken_over(&self, group: GroupId) -> Option<ReplicaNumber> {
+    pub(super) fn taken_over(&self, group: GroupId) -> Option<ReplicaNumber> {
         self.taking_over.get(&group).copied()
     }
 
     /// Takes what is known of a replica that waits for entries.
-    pub(crate) fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
+    pub(super) fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
         self.waiting.remove(&group).map(|mending| mending.wound)
     }
 
@@ -147,20 +147,20 @@ impl Mendings {
     }
 
     /// Takes a place for a read for somebody else. Returns whether there was one.
-    pub(crate) fn begin_lending(&mut self) -> bool {
+    pub(super) fn begin_lending(&mut self) -> bool {
         let has_place = self.lending < LENDINGS_MAX;
         self.lending += usize::from(has_place);
         has_place
     }
 
     /// A read for somebody else has ended.
-    pub(crate) fn end_lending(&mut self) {
+    pub(super) fn end_lending(&mut self) {
         self.lending -= 1;
     }
 }
 
 impl Mending {
-    pub(crate) fn on_filled(&mut self, sequence: Sequence) {
+    pub(super) fn on_filled(&mut self, sequence: Sequence) {
         self.asked = 0;
         self.whole_at = self.wound.hole().is_none().then_some(sequence);
     }

@@ -32,7 +32,7 @@ impl<S: Seams> Shard<S> {
 
     /// The members keep speaking, so groups that find no place now have their turn later.
     fn plead_for_outdated(&mut self) {
-        let groups = std::mem::take(&mut self.mendings.outdated).into_iter();
+        let groups = std::mem::take(&mut self.repairs.mendings.outdated).into_iter();
         let pleas = groups.take(PLEAS_MAX).map(|group| Plea {
             group,
             replica: None,
@@ -44,12 +44,12 @@ impl<S: Seams> Shard<S> {
     }
 
     fn plead_for_damaged(&mut self) {
-        if self.damaged.is_empty() || !self.means.format.knows(Rules::HEALING) {
+        if self.repairs.damaged.is_empty() || !self.means.format.knows(Rules::HEALING) {
             return;
         }
         let means = &mut self.means;
-        let is_hopeless = |group| !self.mendings.is_hopeful(group);
-        let lost = self.damaged.iter();
+        let is_hopeless = |group| !self.repairs.mendings.is_hopeful(group);
+        let lost = self.repairs.damaged.iter();
         let lost = lost.filter(|damaged| damaged.is_lost && is_hopeless(damaged.group));
         let lost: Vec<_> = lost.collect();
         // All have their turn, also if the first ones cannot be replaced.

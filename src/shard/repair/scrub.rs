@@ -15,21 +15,21 @@ use crate::storage::{Disk, SegmentName, StorageError};
 
 /// The checks of a log.
 #[derive(Debug, Default)]
-pub(crate) struct Checks {
+pub(super) struct Checks {
     /// Sequence of the first batch of the segment that was read last.
-    pub(crate) last_sequence: u64,
+    last_sequence: u64,
     /// When the next one is read. 0 before the first look.
-    pub(crate) next_ns: u64,
-    pub(crate) is_under_way: bool,
+    next_ns: u64,
+    is_under_way: bool,
 }
 
 impl<S: Seams> Shard<S> {
     /// Checks the next segment if it is time.
     pub(crate) fn look_at_segments(&mut self) {
         let now_ns = self.means.now_ns;
-        if self.checks.next_ns == 0 {
-            self.checks.next_ns = now_ns + self.check_pause_ns();
-        } else if self.checks.next_ns <= now_ns {
+        if self.repairs.checks.next_ns == 0 {
+            self.repairs.checks.next_ns = now_ns + self.check_pause_ns();
+        } else if self.repairs.checks.next_ns <= now_ns {
             self.check_next_segment();
         }
     }
@@ -41,13 +41,16 @@ impl<S: Seams> Shard<S> {
 
     /// Reads the next segment of the log, and has it emptied if it is damaged.
     pub fn check_next_segment(&mut self) {
-        let wanted = self.means.log.next_to_check(self.checks.last_sequence);
-        self.checks.next_ns = self.means.now_ns + self.check_pause_ns();
-        let Some(wanted) = wanted.filter(|_| !self.checks.is_under_way) else {
+        let wanted = self
+            .means
+            .log
+            .next_to_check(self.repairs.checks.last_sequence);
+        self.repairs.checks.next_ns = self.means.now_ns + self.check_pause_ns();
+        let Some(wanted) = wanted.filter(|_| !self.repairs.checks.is_under_way) else {
             return;
         };
-        self.checks.last_sequence = wanted.first_sequence;
-        self.checks.is_under_way = true;
+        self.repairs.checks.last_sequence = wanted.first_sequence;
+        self.repairs.checks.is_under_way = true;
         let (disk, inbox) = (self.means.log.disk().clone(), self.means.cold.clone());
         self.means.log.disk().spawn(Box::pin(async move {
             let is_intact = is_intact(&disk, &wanted).await;
@@ -58,7 +61,7 @@ impl<S: Seams> Shard<S> {
 
     /// A segment was read.
     pub(crate) fn on_checked(&mut self, segment: SegmentName, is_intact: Option<bool>) {
-        self.checks.is_under_way = false;
+        self.repairs.checks.is_under_way = false;
         if is_intact == Some(false) {
             self.on_damaged_segment(segment);
         }

@@ -13,9 +13,10 @@ use crate::limits::{APPLY_BYTES_PER_TURN, STREAM_USELESS_NS};
 use crate::shard::checkpoint::{Arrived, NotRead};
 use crate::shard::context::Means;
 use crate::shard::group::Hosted;
+use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
-use crate::shard::requests::sequencing::Sequencing;
-use crate::shard::schedule::cold::{ColdDone, LoadFor, Loading};
+use crate::shard::schedule::cold::{ColdDone, LoadFor};
+use crate::shard::upkeep::Task;
 use crate::storage::{Lent, Loaded, StorageError, record};
 use margay_machine::{Callback, Host, Input, StopReason};
 use margay_raft::{Configuration, EntryKind};
@@ -29,98 +30,82 @@ use zerocopy::IntoBytes;
 #[derive(Debug, Default)]
 pub(crate) struct Skips {
     /// The callbacks that committed entries skip.
-    pub(crate) found: BTreeSet<Callback>,
+    pub(super) found: BTreeSet<Callback>,
     /// The log was searched up to here.
-    pub(crate) searched: Index,
+    searched: Index,
     /// Whether entries or the checkpoint are being read.
-    pub(crate) is_reading: bool,
+    is_reading: bool,
     /// After a read has failed, no other one begins before this time.
-    pub(crate) again_ns: u64,
+    again_ns: u64,
+}
+
+impl Skips {
+    /// Tells a new host the skips that it will come to.
+    pub(crate) fn announce(&self, host: &mut Host) {
+        let applied = host.applied_index();
+        for callback in self.found.iter().filter(|it| it.index() > applied) {
+            host.announce_skip(*callback);
+        }
+    }
+}
+
+/// A replica whose callback has failed searches for its skip, and rebuilds the machine when it is found.
+impl Task for Skips {
+    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
+        hosted.awaits_skip()
+    }
+
+    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
+        hosted.look_after_skips(means);
+    }
+}
+
+/// The skips that a leader appends.
+#[derive(Debug, Default)]
+pub(crate) struct AppendedSkips {
+    /// The last callback whose skip this leader appended.
+    last: Option<Callback>,
+    /// A skip to repeat when the machine is rebuilt. It refreshes all sessions, which could not be heard meanwhile.
+    repeat: Option<Callback>,
+}
+
+impl AppendedSkips {
+    /// Takes the skip that must be appended again, if there is one.
+    pub(crate) fn take_repeat(&mut self) -> Option<Callback> {
+        self.repeat.take()
+    }
 }
 
 impl Hosted {
-    /// An operator wants a callback skipped, or asks which one has failed.
-    pub(crate) fn skip<S: Seams>(
-        &mut self,
-        means: &mut Means<S>,
-        asked: &GroupSkip,
-    ) -> Result<SkipState, Refusal> {
-        let Some(reign) = &self.reign else {
-            return Err(self.not_leader());
-        };
-        let Some(stopped) = self.stopped.as_deref() else {
-            return Ok(SkipState::Runs(self.host.applied_index()));
-        };
-        let Some(failed) = self.host.failed_callback() else {
-            return Ok(SkipState::Stopped(stopped.to_string()));
-        };
-        if self.host.rules() < Rules::EVENTS {
-            return Ok(SkipState::RulesNeeded(Rules::EVENTS));
-        }
-        let callback = (failed.index(), failed.number());
-        let state = SkipState::Panicked {
-            callback,
-            operation: stopped.operation.map(|it| it.number()),
-            message: stopped.message.clone(),
-            unsure: self.nodes_not_stopped_at(failed.index()),
-        };
-        if asked.intent == Intent::Begin
-            && asked.callback == callback
-            && reign.skipped != Some(failed)
-        {
-            self.admit_skip(means)?;
-            self.append(means, EntryKind::Skip, failed.as_bytes())?;
-            self.reign
-                .as_mut()
-                .expect("a replica that appends leads")
-                .skipped = Some(failed);
-        }
-        Ok(state)
-    }
-
-    fn nodes_not_stopped_at(&self, index: Index) -> Vec<NodeId> {
-        let others = self
-            .replica
-            .progress()
-            .filter(|it| it.number != self.replica.number());
-        let unsure = others.filter(|it| {
-            it.applies || it.honoured.is_none() || it.is_fenced || it.match_index < index
-        });
-        unsure.filter_map(|it| self.node_of(it.number)).collect()
-    }
-
-    /// Admits a skip regardless of the backlog, from the log's reserve if needed.
-    fn admit_skip<S: Seams>(&self, means: &mut Means<S>) -> Result<(), Refusal> {
-        let bytes = record::record_bytes(size_of::<Callback>());
-        match means.log.make_room(bytes) || means.log.make_room_for_upkeep(bytes) {
-            true => Ok(()),
-            false => Err(Refusal::NoSpace {
-                retry_after_ms: crate::limits::NO_SPACE_RETRY_MS,
-            }),
-        }
-    }
-
     /// The first callback that this host has carried out, or has failed at, although a committed entry skips it.
     fn missed_skip(&self) -> Option<Callback> {
-        let failed = self.stopped.as_ref().and(self.host.failed_callback())?;
+        let failed = self
+            .machine
+            .stopped
+            .as_ref()
+            .and(self.machine.host.failed_callback())?;
         let mut reached = self.skips.found.range(..=failed);
-        reached.find(|it| !self.host.has_skipped(**it)).copied()
+        reached
+            .find(|it| !self.machine.host.has_skipped(**it))
+            .copied()
     }
 
     /// Has a callback failed, and is there something to do about it?
-    pub(crate) fn awaits_skip(&self) -> bool {
-        if self.stopped.is_none() || self.host.failed_callback().is_none() {
+    fn awaits_skip(&self) -> bool {
+        if self.machine.stopped.is_none() || self.machine.host.failed_callback().is_none() {
             return false;
         }
         match self.missed_skip() {
-            Some(missed) => self.checkpoints.newest < missed.index(),
+            Some(missed) => self.checkpoints.index() < missed.index(),
             None => self.skips.searched < self.replica.commit_index(),
         }
     }
 
     /// Searches for the skip of the callback that has failed, and rebuilds the machine when it is found.
-    pub(crate) fn look_after_skips<S: Seams>(&mut self, means: &mut Means<S>) {
-        let (Some(failed), Some(stopped)) = (self.host.failed_callback(), &self.stopped) else {
+    fn look_after_skips<S: Seams>(&mut self, means: &mut Means<S>) {
+        let (Some(failed), Some(stopped)) =
+            (self.machine.host.failed_callback(), &self.machine.stopped)
+        else {
             return;
         };
         if stopped.reason == StopReason::SkipCameLate {
@@ -135,7 +120,7 @@ impl Hosted {
         } else if self.is_writing_checkpoint() {
             // It may hold what the skipped callback did.
             self.give_up_checkpoint(means);
-        } else if self.loading == Loading::No {
+        } else if !self.is_loading() {
             self.begin_rebuilding(means);
         }
     }
@@ -185,9 +170,9 @@ impl Hosted {
 
     fn begin_rebuilding<S: Seams>(&mut self, means: &mut Means<S>) {
         let (group, replica) = (self.group(), self.replica.number());
-        if self.checkpoints.newest == Index::ZERO {
-            let birth = &self.identity.description;
-            let host = birth.host_of(&means.registry, &self.identity.created).ok();
+        if self.checkpoints.index() == Index::ZERO {
+            let birth = self.identity.description();
+            let host = birth.host_of(&means.registry, self.identity.created()).ok();
             let members = birth.configuration().map(|it| (Index::ZERO, it));
             self.go_back_to(means, host.zip(members));
         } else if let Some(chunks) = means.log.read_newest_checkpoint(group) {
@@ -207,16 +192,11 @@ impl Hosted {
         result: Result<Box<Arrived>, NotRead>,
     ) {
         self.skips.is_reading = false;
-        if !self.awaits_skip() || self.loading != Loading::No {
+        if !self.awaits_skip() || self.is_loading() {
             return;
         }
-        let arrived = result.ok().filter(|it| it.is_at(self.checkpoints.newest));
-        let base = arrived.and_then(|it| {
-            Some((
-                it.host.restore(&means.registry).ok()?,
-                it.opening.configuration,
-            ))
-        });
+        let arrived = result.ok().filter(|it| it.is_at(self.checkpoints.index()));
+        let base = arrived.and_then(|it| it.restore(&means.registry).ok());
         self.go_back_to(means, base);
     }
 
@@ -231,14 +211,71 @@ impl Hosted {
             return;
         };
         let missed = self.missed_skip();
-        self.reads.end(self.head(), means);
+        self.end_reads(means);
         self.replace_host(means, host, configuration);
-        if let Some(reign) = &mut self.reign {
-            reign.sequencing = Sequencing::waiting(self.stored_last);
-            reign.housekeeping = self.stored_last;
-            reign.tick = self.stored_last;
-            reign.skip_again = missed;
+        if let Some(mut leader) = self.as_leader() {
+            leader.wait_for_replay();
+            leader.state.skips.repeat = missed;
         }
         self.touch(means);
+    }
+}
+
+impl Leader<'_> {
+    /// An operator wants a callback skipped, or asks which one has failed.
+    pub(crate) fn skip<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        asked: &GroupSkip,
+    ) -> Result<SkipState, Refusal> {
+        let Some(stopped) = self.machine.stopped.as_deref() else {
+            return Ok(SkipState::Runs(self.machine.host.applied_index()));
+        };
+        let Some(failed) = self.machine.host.failed_callback() else {
+            return Ok(SkipState::Stopped(stopped.to_string()));
+        };
+        if self.machine.host.rules() < Rules::EVENTS {
+            return Ok(SkipState::RulesNeeded(Rules::EVENTS));
+        }
+        let callback = (failed.index(), failed.number());
+        let state = SkipState::Panicked {
+            callback,
+            operation: stopped.operation.map(|it| it.number()),
+            message: stopped.message.clone(),
+            unsure: self.nodes_not_stopped_at(failed.index()),
+        };
+        if asked.intent == Intent::Begin
+            && asked.callback == callback
+            && self.state.skips.last != Some(failed)
+        {
+            self.admit_skip(means)?;
+            self.append(means, EntryKind::Skip, failed.as_bytes())?;
+            self.state.skips.last = Some(failed);
+        }
+        Ok(state)
+    }
+
+    fn nodes_not_stopped_at(&self, index: Index) -> Vec<NodeId> {
+        let others = self
+            .replica
+            .progress()
+            .filter(|it| it.number != self.replica.number());
+        let unsure = others.filter(|it| {
+            it.applies || it.honoured.is_none() || it.is_fenced || it.match_index < index
+        });
+        unsure
+            .filter_map(|it| self.routing().node_of(it.number))
+            .collect()
+    }
+
+    /// Admits a skip regardless of the backlog, from the log's reserve if needed.
+    fn admit_skip<S: Seams>(&self, means: &mut Means<S>) -> Result<(), Refusal> {
+        let bytes = record::record_bytes(size_of::<Callback>());
+        match means.log.make_room(bytes) || means.log.make_room_for_upkeep(bytes) {
+            true => Ok(()),
+            false => Err(Refusal::NoSpace {
+                retry_after_ms: crate::limits::NO_SPACE_RETRY_MS,
+            }),
+        }
     }
 }

@@ -229,15 +229,6 @@ impl<D: Disk> ColdInbox<D> {
     }
 }
 
-/// Whether a read of committed entries from disk is under way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Loading {
-    /// No: the next entries are in memory, or there is nothing to apply.
-    No,
-    /// Yes, or it waits for a place. Applying continues when the entries arrive.
-    UnderWay,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,8 +3,12 @@
 //! Nothing here is replicated: after a restart or a change of leader, clients say again what they have received, and
 //! repeat the commands that wait.
 
+use crate::shard::context::Means;
+use crate::shard::group::Hosted;
 use crate::shard::links::address::ConnectionId;
+use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
+use crate::shard::upkeep::Task;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, LogTime, SequenceNumber, SessionId};
@@ -14,36 +18,36 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The way by which the events of one session leave.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Listener {
-    pub(crate) connection: ConnectionId,
-    pub(crate) attachment: Attachment,
+    pub(super) connection: ConnectionId,
+    pub(super) attachment: Attachment,
     binding: u32,
     /// The last event that was sent this way, or need not be.
-    pub(crate) sent: u64,
+    pub(super) sent: u64,
     /// The last event that the client has acknowledged.
-    pub(crate) received: u64,
+    pub(super) received: u64,
     /// About the size of the events between these two.
-    pub(crate) under_way_bytes: u64,
+    pub(super) under_way_bytes: u64,
     /// The client was told of lost events that may be of entries up to this one. It acknowledges them like others.
-    pub(crate) lost: Index,
+    pub(super) lost: Index,
 }
 
 /// A command of level `Linearizable` that is applied. It waits for one receiver after the other.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wait {
-    pub(crate) to: Requester,
-    pub(crate) command: (SessionId, SequenceNumber),
+    pub(super) to: Requester,
+    pub(super) command: (SessionId, SequenceNumber),
     /// The number of its receivers that it is done with.
-    pub(crate) passed: usize,
+    pub(super) passed: usize,
     /// Whether one of these did not receive its events in time.
-    pub(crate) is_unreceived: bool,
+    pub(super) is_unreceived: bool,
 }
 
 /// The listeners of one replica. There is at most one for each open session.
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
-    pub(crate) sessions: BTreeMap<SessionId, Listener>,
+    pub(super) sessions: BTreeMap<SessionId, Listener>,
     /// Sessions whose connections had no room for their next event.
-    pub(crate) behind: BTreeSet<SessionId>,
+    pub(super) behind: BTreeSet<SessionId>,
     /// By the receiver and the event that they wait for, and a count; each with the time at which it gives that up.
     waits: BTreeMap<(SessionId, u64, u64), (Wait, LogTime)>,
     wait_count: u64,
@@ -82,6 +86,11 @@ impl Listeners {
         known.received = known.received.max(listen.received);
         let left = known.sent.saturating_sub(known.received);
         known.under_way_bytes = known.under_way_bytes.saturating_mul(left) / before.max(1);
+    }
+
+    /// The session has ended.
+    pub(crate) fn forget(&mut self, session: SessionId) {
+        self.sessions.remove(&session);
     }
 
     /// The last event that a session has acknowledged here.
@@ -123,5 +132,19 @@ impl Listeners {
     pub(crate) fn take_late_waits(&mut self, now: LogTime) -> Vec<Wait> {
         let late = self.waits.extract_if(.., |_, (_, until)| *until <= now);
         late.map(|(_, (wait, _))| wait).collect()
+    }
+}
+
+/// Events go on where a connection was full, and commands give up the receivers that take too long.
+impl Task for Listeners {
+    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
+        hosted.listeners.waiting_count() > 0 || !hosted.listeners.behind.is_empty()
+    }
+
+    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
+        hosted.send_events_behind(means);
+        if let Some(mut leader) = hosted.as_leader() {
+            leader.end_late_waits(means);
+        }
     }
 }

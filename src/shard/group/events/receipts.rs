@@ -6,6 +6,7 @@ use crate::shard::context::Means;
 use crate::shard::group::Hosted;
 use crate::shard::group::answers::refusal_of;
 use crate::shard::group::events::listeners::Wait;
+use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use margay_machine::Outcome;
@@ -14,6 +15,40 @@ use margay_wire::client::{ResponseHead, write_unreceived};
 use margay_wire::refusal::Refusal;
 
 impl Hosted {
+    /// A session has received its events up to this one.
+    pub(super) fn on_received<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        session: SessionId,
+        received: u64,
+    ) {
+        let Some(mut leader) = self.as_leader() else {
+            return;
+        };
+        leader.end_waits_for(means, session, received);
+        if received > 0 {
+            leader.note_receipt(means, session, received);
+            self.machine.has_house_changed = true;
+            self.arrange_upkeep(means);
+        }
+    }
+}
+
+impl Leader<'_> {
+    /// Keeps a receipt for the next refresh entry, which is written at once if the session is near its bound.
+    fn note_receipt<S: Seams>(&mut self, means: &mut Means<S>, session: SessionId, received: u64) {
+        let now = self.state.clock.now(means.observed);
+        let is_urgent =
+            self.state
+                .keep_alives
+                .on_received(&self.machine.host, session, received, now);
+        // One such entry is under way at a time. What arrives meanwhile goes into the next one.
+        let is_free = self.state.refresh <= self.machine.host.applied_index();
+        if is_urgent && is_free && self.machine.stopped.is_none() {
+            self.try_refresh(means, now);
+        }
+    }
+
     /// Answers a command that is applied: at once, or when the events that it waits for are received.
     pub(crate) fn answer_when_received<S: Seams>(
         &mut self,
@@ -32,30 +67,6 @@ impl Hosted {
         );
     }
 
-    /// A session has received its events up to this one.
-    pub(crate) fn on_received<S: Seams>(
-        &mut self,
-        means: &mut Means<S>,
-        session: SessionId,
-        received: u64,
-    ) {
-        self.end_waits_for(means, session, received);
-        let Some(reign) = self.reign.as_mut().filter(|_| received > 0) else {
-            return;
-        };
-        let now = reign.clock.now(means.observed);
-        let is_urgent = reign
-            .keep_alives
-            .on_received(&self.host, session, received, now);
-        // One such entry is under way at a time. What arrives meanwhile goes into the next one.
-        let is_free = reign.refresh <= self.host.applied_index();
-        if is_urgent && is_free && self.stopped.is_none() {
-            self.try_refresh(means, now);
-        }
-        self.has_house_changed = true;
-        self.arrange_upkeep(means);
-    }
-
     /// No command waits any more for the events of a session up to this one.
     pub(crate) fn end_waits_for<S: Seams>(
         &mut self,
@@ -70,10 +81,9 @@ impl Hosted {
 
     /// Commands give up the receivers for which they have waited long enough.
     pub(crate) fn end_late_waits<S: Seams>(&mut self, means: &mut Means<S>) {
-        let Some(reign) = &self.reign else { return };
         for wait in self
             .listeners
-            .take_late_waits(reign.clock.now(means.observed))
+            .take_late_waits(self.state.clock.now(means.observed))
         {
             self.go_on_waiting(means, wait);
         }
@@ -82,7 +92,7 @@ impl Hosted {
     /// This replica serves no more. The clients repeat their commands, which then wait at the next leader.
     pub(crate) fn refuse_waits<S: Seams>(&mut self, means: &mut Means<S>) {
         let refusal = Refusal::LeadershipLost {
-            leader: self.leader_node(),
+            leader: self.routing().leader_node(),
             term: self.replica.term(),
         };
         for wait in self.listeners.take_late_waits(LogTime::new(u64::MAX)) {
@@ -93,21 +103,20 @@ impl Hosted {
     /// Waits for the next receiver that lacks its events. Answers if there is none.
     fn go_on_waiting<S: Seams>(&mut self, means: &mut Means<S>, mut wait: Wait) {
         let (session, sequence) = wait.command;
-        let (Some(awaited), Some(reign)) = (self.host.awaited(session, sequence), &self.reign)
-        else {
+        let Some(awaited) = self.machine.host.awaited(session, sequence) else {
             return self.answer_from_table(means, wait);
         };
-        let Outcome::Decided { index, .. } = self.host.outcome(session, sequence) else {
+        let Outcome::Decided { index, .. } = self.machine.host.outcome(session, sequence) else {
             unreachable!("a command that waits has its output");
         };
-        let now = reign.clock.now(means.observed);
+        let now = self.state.clock.now(means.observed);
         for &(receiver, number) in &awaited.receivers[wait.passed..] {
-            let view = self.host.session(receiver);
+            let view = self.machine.host.session(receiver);
             let received = self.listeners.received_by(receiver);
             if let Some(view) = view.filter(|view| received.max(view.events_received) < number) {
                 let until = awaited
                     .time
-                    .plus_ns(view.timeout_ns.min(self.host.event_wait_ns_max()));
+                    .plus_ns(view.timeout_ns.min(self.machine.host.event_wait_ns_max()));
                 if now < until {
                     return self.wait_for(means, (receiver, number), wait, until);
                 }
@@ -141,7 +150,7 @@ impl Hosted {
             event_counter,
             code,
             output,
-        } = self.host.outcome(session, sequence)
+        } = self.machine.host.outcome(session, sequence)
         else {
             // The session has ended meanwhile. A refusal that says so would also say that nothing was applied.
             return means.refuse(to, self.head(), &Refusal::OutputGone);

@@ -39,10 +39,10 @@ impl Hosted {
             return;
         };
         // A host that stopped within an entry has events of that entry, which may never count.
-        if self.stopped.is_some() || !means.attachments.is_open(listener.connection) {
+        if self.machine.stopped.is_some() || !means.attachments.is_open(listener.connection) {
             return;
         }
-        for (number, event) in self.host.events_after(session, listener.sent) {
+        for (number, event) in self.machine.host.events_after(session, listener.sent) {
             if listener.under_way_bytes >= UNDER_WAY_BYTES {
                 return;
             }
@@ -88,7 +88,7 @@ impl Hosted {
     /// The host was replaced, and may hold events of entries that were never applied here.
     pub(crate) fn look_at_listeners(&mut self) {
         let sessions = &mut self.listeners.sessions;
-        sessions.retain(|session, _| self.host.session(*session).is_some());
+        sessions.retain(|session, _| self.machine.host.session(*session).is_some());
         self.listeners.behind = sessions.keys().copied().collect();
     }
 }

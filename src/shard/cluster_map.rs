@@ -1,0 +1,105 @@
+//! The map of the cluster, from which clients learn the nodes, the keyspaces, and who leads each group.
+
+use crate::limits::NOT_READY_RETRY_MS;
+use crate::shard::links::outbox::Outbox;
+use crate::shard::links::question::Question;
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::requester::{Purpose, Requester};
+use crate::shard::shard::Shard;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::system::{Directory, DirectoryAnswer, SpreadKeyspaces};
+use margay_wire::admin::{ClusterMap, LeaderHint, Map, MapFields, MapGroup};
+use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
+use margay_wire::refusal::Refusal;
+use std::collections::BTreeMap;
+
+impl<S: Seams> Shard<S> {
+    /// Starts to answer a request for the map. Group 0 knows the members; the leaders are known only by all shards
+    /// together.
+    pub(crate) fn on_map(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
+        let purpose = Purpose::Map(fields);
+        let (hosted, means) = self.enter_system()?;
+        hosted.confirm_map(means, Requester { purpose, ..to });
+        Ok(())
+    }
+
+    /// Answers the requests for the map that are ready. The shards are asked only once for the leaders, for all
+    /// requests.
+    pub(crate) fn answer_maps(&mut self) {
+        let due = self.means.deferred.take_maps();
+        if !due.is_empty() {
+            self.survey_for(due, Question::Leaders);
+        }
+    }
+
+    /// Sends the same map to all requesters, each with the fields that it asked for.
+    pub(crate) fn send_maps(&mut self, to: &[Requester], map: Map) -> Result<(), Refusal> {
+        let mut map = ClusterMap::from(map);
+        map.slots = self.ask_system(&SpreadKeyspaces)?;
+        let mut by_fields: BTreeMap<MapFields, Vec<Requester>> = BTreeMap::new();
+        for to in to {
+            if let Purpose::Map(fields) = to.purpose {
+                by_fields.entry(fields).or_default().push(*to);
+            }
+        }
+        for (fields, to) in by_fields.into_iter().rev() {
+            self.send_map(&to, &map, fields);
+        }
+        Ok(())
+    }
+
+    /// Sends the same bytes to all requesters.
+    fn send_map(&mut self, to: &[Requester], map: &ClusterMap, fields: MapFields) {
+        let (mut output, mut frame, head) = (Vec::new(), Vec::new(), ResponseHead::default());
+        let is_encoded = map.encode(&mut output, fields).is_ok();
+        let fits = is_encoded && output.len() <= OUTPUT_BYTES_MAX;
+        for to in to {
+            if !fits {
+                self.means.refuse(*to, head, &Refusal::OutputTooLarge);
+            } else if self.means.outbox.has_room(to.connection, output.len()) {
+                frame.clear();
+                write_done(&mut frame, to.request, head, &output);
+                self.means.send_client(to.connection, &frame);
+            } else {
+                let retry_after_ms = NOT_READY_RETRY_MS;
+                self.means
+                    .refuse(*to, head, &Refusal::NotReady { retry_after_ms });
+            }
+        }
+    }
+
+    pub(crate) fn map(&mut self, leaders: &BTreeMap<GroupId, LeaderHint>) -> Result<Map, Refusal> {
+        let directory: DirectoryAnswer = self.ask_system(&Directory)?;
+        let version = self.enter_system()?.0.machine.host.applied_index();
+        let all_nodes: Vec<NodeId> = directory.nodes.iter().map(|node| node.node).collect();
+        let system = MapGroup {
+            group: GroupId::SYSTEM,
+            incarnation: 0,
+            members: all_nodes,
+            leader: leaders.get(&GroupId::SYSTEM).copied(),
+        };
+        let others = directory.groups.into_iter().map(|known| MapGroup {
+            group: known.group,
+            incarnation: known.incarnation,
+            members: known.members,
+            leader: leaders.get(&known.group).copied(),
+        });
+        Ok(Map {
+            cluster: self.membership.cluster(),
+            version,
+            nodes: directory.nodes,
+            keyspaces: directory.keyspaces,
+            groups: std::iter::once(system).chain(others).collect(),
+        })
+    }
+
+    /// The leaders that this shard knows.
+    pub(crate) fn leader_hints(&self) -> Vec<(GroupId, LeaderHint)> {
+        let hints = self.groups.iter().filter_map(|(group, hosted)| {
+            let term = hosted.replica.term();
+            let hint = |node| (group, LeaderHint { node, term });
+            hosted.routing().leader_node().map(hint)
+        });
+        hints.collect()
+    }
+}

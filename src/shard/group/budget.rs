@@ -1,0 +1,53 @@
+//! How much the machines of a shard may still apply in this turn. Heartbeats must leave in time, however slow they are.
+
+use crate::limits::SHARD_APPLY_BYTES_PER_TURN;
+use crate::shard::links::clock::Clock;
+
+/// The machines of a shard may apply for this long in a turn. Heartbeats are sent every 60 ms and must be on time.
+/// Test: `a_turn_ends_in_time_however_long_commands_take`.
+const APPLY_NS_PER_TURN: u64 = 2_000_000;
+
+/// What is left of a turn for applying entries and answering queries.
+#[derive(Debug)]
+pub(crate) struct Budget {
+    /// The time that machines may still use, in nanoseconds.
+    pub(super) ns_left: u64,
+    /// Bytes of entries that machines may still apply.
+    pub(super) bytes_left: usize,
+    /// How long the thread has waited for a processor in total.
+    waited_ns: u64,
+    /// When that was measured.
+    pub(super) measured_ns: u64,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self {
+            ns_left: 0,
+            bytes_left: SHARD_APPLY_BYTES_PER_TURN,
+            waited_ns: 0,
+            measured_ns: 0,
+        }
+    }
+}
+
+impl Budget {
+    /// Resets the limits in bytes and time.
+    pub(crate) fn renew(&mut self) {
+        self.bytes_left = SHARD_APPLY_BYTES_PER_TURN;
+        self.ns_left = APPLY_NS_PER_TURN;
+    }
+
+    /// May no more entries be applied in this turn?
+    pub(crate) fn is_spent(&self) -> bool {
+        self.bytes_left == 0
+    }
+
+    /// How long the thread has waited for a processor since the last call, in nanoseconds.
+    pub(crate) fn take_waited_ns(&mut self, clock: &impl Clock) -> u64 {
+        let before_ns = std::mem::replace(&mut self.waited_ns, clock.waited_ns());
+        // The thread often loses its processor in that very call. The next entry must not be charged for it.
+        self.measured_ns = clock.now_ns();
+        self.waited_ns.saturating_sub(before_ns)
+    }
+}

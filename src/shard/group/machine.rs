@@ -1,0 +1,164 @@
+//! One instance of a group's machine, with everything that lives and dies with it.
+//!
+//! A replica gets another instance when it installs the state of a member, or goes back to its own checkpoint. What
+//! must not outlive the old one belongs into [`MachineInstance`], so that nobody has to remember to reset it.
+
+use crate::limits::DROPPED_AT_ONCE_BYTES_MAX;
+use crate::shard::checkpoint::Triggers;
+use crate::shard::context::Means;
+use crate::shard::divergence::OwnChain;
+use crate::shard::group::Hosted;
+use crate::shard::group::answers::refusal_of;
+use crate::shard::group::applying::Loading;
+use crate::shard::health::{News, SlowEntries};
+use crate::shard::links::seams::Seams;
+use crate::shard::upkeep::Task;
+use crate::storage::{Disk, StorageError};
+use margay_machine::{Host, Outcome, StopReason, Stopped};
+use margay_raft::{Applies, Configuration};
+use margay_types::{Index, SequenceNumber, SessionId, Term};
+use margay_wire::client::ResponseHead;
+use margay_wire::refusal::Refusal;
+
+/// A machine in its host, and what the replica knows about it.
+///
+/// The order of the fields is the memory layout. The fields that every command needs come first.
+#[repr(C)]
+pub(crate) struct MachineInstance {
+    /// Did anything change that may make the session upkeep due earlier?
+    pub(super) has_house_changed: bool,
+    pub(crate) triggers: Triggers,
+    /// Why the machine stopped, if it did.
+    pub(crate) stopped: Option<Box<Stopped>>,
+    pub(crate) host: Host,
+    /// The members according to the applied entries, with the index of that configuration. A checkpoint taken now
+    /// contains them.
+    pub(crate) applied_configuration: (Index, Configuration),
+    /// Committed entries read from disk, and the offset of the first one that is not applied.
+    pub(super) loaded: Option<(Vec<u8>, usize)>,
+    pub(crate) chain: OwnChain,
+    /// Entries that took too long to apply.
+    pub(crate) slow: SlowEntries,
+}
+
+impl MachineInstance {
+    pub(super) fn new(host: Host, applied_configuration: (Index, Configuration)) -> Self {
+        Self {
+            has_house_changed: true,
+            triggers: Triggers::default(),
+            stopped: None,
+            host,
+            applied_configuration,
+            loaded: None,
+            chain: OwnChain::default(),
+            slow: SlowEntries::default(),
+        }
+    }
+
+    /// The head of a response from this state.
+    pub(super) fn head(&self, term: Term) -> ResponseHead {
+        ResponseHead {
+            term,
+            index: self.host.applied_index(),
+            events: 0,
+        }
+    }
+
+    /// The refusal that says why a session does not exist.
+    pub(super) fn why_missing(&self, session: SessionId) -> Refusal {
+        match self.host.outcome(session, SequenceNumber::new(0)) {
+            Outcome::NoSession(code) => {
+                refusal_of(code, &[]).expect("a code that says why a session is missing")
+            }
+            Outcome::Decided { .. } | Outcome::Gone | Outcome::NotYet => Refusal::UnknownSession,
+        }
+    }
+}
+
+/// A leader whose machine has stopped hands over, as soon as there is somebody to take it.
+impl Task for MachineInstance {
+    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
+        hosted.is_leading() && hosted.machine.stopped.is_some()
+    }
+
+    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
+        hosted.hand_over_if_stopped(means);
+    }
+}
+
+impl Hosted {
+    /// Goes on with another host, which has not stopped.
+    pub(crate) fn replace_host<S: Seams>(
+        &mut self,
+        means: &mut Means<S>,
+        host: Host,
+        configuration: (Index, Configuration),
+    ) {
+        self.tail.time_max = self.tail.time_max.max(host.log_time());
+        let bytes_before = self.state_bytes();
+        let before =
+            std::mem::replace(&mut self.machine, MachineInstance::new(host, configuration));
+        let is_open = |session| self.machine.host.session(session).is_some();
+        means.attachments.keep_open(self.id, is_open);
+        self.look_at_listeners();
+        self.skips.announce(&mut self.machine.host);
+        self.replica.set_applies(Applies::Yes);
+        means.drop_apart(before.host, bytes_before);
+    }
+
+    /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
+    /// on other replicas; the next leader of the group knows the outcome.
+    pub(crate) fn on_stopped<S: Seams>(&mut self, means: &mut Means<S>, stopped: Stopped) {
+        means.news.tell(News::of_stopped(self.group(), &stopped));
+        if stopped.reason == StopReason::SkipCameLate {
+            self.give_up_checkpoint(means);
+        }
+        self.machine.stopped = Some(Box::new(stopped));
+        self.replica.set_applies(Applies::Stopped);
+        if let Some(mut leader) = self.as_leader() {
+            leader.refuse_all(means, &Refusal::StoppedMachine);
+        }
+    }
+
+    /// Committed entries cannot be read from disk. The machine stops, and `status` names the group. If the read was
+    /// only given up because the node is shutting down, nothing happens.
+    pub(super) fn on_unreadable<S: Seams>(&mut self, means: &mut Means<S>, error: &StorageError) {
+        if error.is_given_up() {
+            return;
+        }
+        let stopped = Stopped {
+            index: self.machine.host.applied_index().next(),
+            operation: None,
+            reason: StopReason::Unreadable,
+            message: error.to_string(),
+        };
+        self.loading = Loading::No;
+        self.on_stopped(means, stopped);
+        self.touch(means);
+    }
+
+    /// Transfers leadership to a replica whose machine still applies, if this one has stopped: otherwise the group
+    /// could make no progress. If there is no such replica, this one keeps leading.
+    pub(crate) fn hand_over_if_stopped<S: Seams>(&mut self, means: &mut Means<S>) {
+        if self.machine.stopped.is_some() {
+            self.hand_over(means, |member| member.applies);
+        }
+    }
+}
+
+impl<S: Seams> Means<S> {
+    /// Drops a state. What was frozen shares it, so a large one can be dropped on another thread.
+    pub(super) fn drop_apart(&mut self, host: Host, bytes: u64) {
+        if bytes < DROPPED_AT_ONCE_BYTES_MAX {
+            return;
+        }
+        if let Ok(frozen) = host.freeze() {
+            drop(host);
+            let disk = self.log.disk().clone();
+            self.log.disk().spawn(Box::pin(async move {
+                // Without a thread it is dropped here.
+                let _ = disk.aside(Box::new(move || drop(frozen))).await;
+            }));
+        }
+    }
+}

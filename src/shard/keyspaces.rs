@@ -1,0 +1,216 @@
+//! Operators create, delete and list keyspaces. The leader of group 0 checks a request, and the machine of group 0
+//! decides it.
+
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::requester::Requester;
+use crate::shard::shard::Shard;
+use margay_machine::Settings;
+use margay_types::Rules;
+use margay_wire::admin::system::{
+    BirthSettings, Creations, Directory, KeyspaceFound, KeyspaceFoundSpread, SystemQuery,
+};
+use margay_wire::admin::{
+    KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
+    KeyspaceDetails, KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
+    Spread, SpreadCreated,
+};
+use margay_wire::refusal::Refusal;
+
+impl<S: Seams> Shard<S> {
+    /// Proposes the creation of a keyspace to group 0. The answer is sent when the entry is applied.
+    pub(crate) fn on_keyspace_create(
+        &mut self,
+        to: Requester,
+        asked: KeyspaceCreate,
+    ) -> Result<(), Refusal> {
+        let settings = match self.settings_of_new(&asked)? {
+            Ok(settings) => settings,
+            Err(refusal) => {
+                let refused = KeyspaceCreated::Refused(refusal);
+                return self.send_answer::<KeyspaceCreate>(to, &refused);
+            }
+        };
+        if self.rules() == Rules::FIRST {
+            return self.propose_to_system(Some(to), &asked);
+        }
+        self.propose_to_system(Some(to), &KeyspaceFound { asked, settings })
+    }
+
+    /// The same for a keyspace whose keys are spread. Under older rules, the machine of group 0 does not know this
+    /// command.
+    pub(crate) fn on_keyspace_create_spread(
+        &mut self,
+        to: Requester,
+        KeyspaceCreateSpread { asked, spread }: KeyspaceCreateSpread,
+    ) -> Result<(), Refusal> {
+        let Spread::Even = spread;
+        self.demand_system_leader()?;
+        let answer = if self.rules() < Rules::SLOTS {
+            SpreadCreated::RulesNeeded(Rules::SLOTS)
+        } else {
+            match self.settings_of_new(&asked)? {
+                Ok(settings) => {
+                    let found = KeyspaceFoundSpread(KeyspaceFound { asked, settings });
+                    return self.propose_to_system(Some(to), &found);
+                }
+                Err(refusal) => SpreadCreated::Answered(KeyspaceCreated::Refused(refusal)),
+            }
+        };
+        self.send_answer::<KeyspaceCreateSpread>(to, &answer)
+    }
+
+    /// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied.
+    pub(crate) fn on_keyspace_delete(
+        &mut self,
+        to: Requester,
+        asked: KeyspaceDelete,
+    ) -> Result<(), Refusal> {
+        self.demand_system_leader()?;
+        if self.rules() >= Rules::HEALING {
+            return self.propose_to_system(Some(to), &asked);
+        }
+        let needed = KeyspaceDeleted::RulesNeeded(Rules::HEALING);
+        self.send_answer::<KeyspaceDelete>(to, &needed)
+    }
+
+    /// The settings for the groups of a new keyspace. Refuses if there is no room for the groups, or if a different
+    /// keyspace has the same name.
+    fn settings_of_new(
+        &mut self,
+        asked: &KeyspaceCreate,
+    ) -> Result<Result<Vec<u8>, KeyspaceRefusal>, Refusal> {
+        let settings = match self.settings_of(asked) {
+            Ok(settings) => settings,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let log = &self.means.log;
+        // The groups of a keyspace are spread over the shards evenly.
+        let room = (log.groups_max() - log.group_count()) * usize::from(self.facts.shard_count);
+        let max = u32::try_from(room).unwrap_or(u32::MAX);
+        if self.find_other_replicas(asked)? {
+            return Ok(Err(KeyspaceRefusal::Exists));
+        }
+        let known = self.options_of_keyspace(&asked.name)?;
+        if known.is_none() && asked.groups > max {
+            return Ok(Err(KeyspaceRefusal::BadGroupCount { max }));
+        }
+        // Under the first rules, the machine does not compare the options if the keyspace exists already.
+        if self.rules() == Rules::FIRST && known.is_some_and(|known| known != asked.options) {
+            return Ok(Err(KeyspaceRefusal::Exists));
+        }
+        Ok(Ok(settings))
+    }
+
+    /// The settings for the groups of a new keyspace: the requested version or else the one that groups of this machine
+    /// have, and the options with their defaults.
+    fn settings_of(&self, asked: &KeyspaceCreate) -> Result<Vec<u8>, KeyspaceRefusal> {
+        let unknown = |_| KeyspaceRefusal::UnknownMachine;
+        let (oldest, newest) = self
+            .means
+            .registry
+            .versions(&asked.machine)
+            .map_err(unknown)?;
+        let in_force = self.means.versions.of(&asked.machine);
+        // Other nodes may have an older binary. Who asks can look, and then names the version that all have.
+        let is_safe = self.means.registry.can_begin_with(&asked.machine, oldest);
+        let first = if is_safe { oldest } else { newest };
+        // Clients send 1 if no version was named.
+        let version = match asked.machine_version {
+            0 | 1 => in_force.unwrap_or(first),
+            named => named,
+        };
+        let is_known = (oldest..=in_force.unwrap_or(newest)).contains(&version);
+        if !is_known || !self.means.registry.can_begin_with(&asked.machine, version) {
+            return Err(KeyspaceRefusal::UnknownMachine);
+        }
+        let settings_of = |version| {
+            let wanted = (self.rules(), version);
+            let settings =
+                self.means
+                    .registry
+                    .first_settings(&asked.machine, &asked.options, wanted);
+            settings.map_err(unknown)
+        };
+        let settings = match settings_of(version)? {
+            // Only a newer version may have these options.
+            None if asked.machine_version <= 1 && in_force.is_none() => settings_of(newest)?,
+            settings => settings,
+        };
+        settings.ok_or(KeyspaceRefusal::BadOptions)
+    }
+
+    /// Does a keyspace of this name exist whose groups have a different number of members than requested?
+    fn find_other_replicas(&mut self, asked: &KeyspaceCreate) -> Result<bool, Refusal> {
+        let directory = self.ask_system(&Directory)?;
+        let mut keyspaces = directory.keyspaces.iter();
+        let known = keyspaces.find(|known| known.name == asked.name);
+        let first = known.and_then(|known| known.groups.first());
+        let mut groups = directory.groups.iter();
+        let group = first.and_then(|first| groups.find(|group| group.group == *first));
+        let is_other = |members: usize| members != usize::from(asked.replicas);
+        Ok(asked.replicas != 0 && group.is_some_and(|group| is_other(group.members.len())))
+    }
+
+    /// All keyspaces. Only the leader answers, so that the list contains a keyspace that was just created.
+    pub(crate) fn keyspaces(
+        &mut self,
+        asked: KeyspaceListRequest,
+    ) -> Result<KeyspaceList, Refusal> {
+        self.demand_system_leader()?;
+        let mut list = self.ask_system(&KeyspaceListAsked(asked))?;
+        for keyspace in &mut list.keyspaces {
+            let in_force = self.means.versions.of(&keyspace.machine);
+            keyspace.machine_version = keyspace.machine_version.max(in_force.unwrap_or(0));
+        }
+        Ok(list)
+    }
+
+    /// One keyspace, with the options that its groups were created with.
+    pub(crate) fn keyspace_details(
+        &mut self,
+        asked: &KeyspaceDetailsRequest,
+    ) -> Result<Option<KeyspaceDetails>, Refusal> {
+        let name = &asked.name;
+        let list = self.keyspaces(KeyspaceListRequest)?;
+        let Some(keyspace) = list.keyspaces.into_iter().find(|it| it.name == *name) else {
+            return Ok(None);
+        };
+        let born = BirthSettings {
+            keyspace: name.clone(),
+        };
+        let born = self.ask_system(&born)?;
+        let born = born.as_deref().and_then(Settings::decode);
+        let (options, options_version) = match born {
+            Some(born) => (born.options.to_vec(), born.machine_version),
+            None => (self.options_of_keyspace(name)?.unwrap_or_default(), 1),
+        };
+        Ok(Some(KeyspaceDetails {
+            keyspace,
+            options,
+            options_version,
+        }))
+    }
+
+    /// The options that a keyspace was created with under the first rules. `None` if it does not exist.
+    fn options_of_keyspace(&mut self, name: &str) -> Result<Option<Vec<u8>>, Refusal> {
+        let directory = self.ask_system(&Directory)?;
+        let mut keyspaces = directory.keyspaces.iter();
+        let Some(known) = keyspaces.find(|known| known.name == name) else {
+            return Ok(None);
+        };
+        let above = known.created.previous();
+        let list = self.ask_system(&Creations { above })?;
+        let mut creations = list.creations.into_iter();
+        let first = creations.find(|creation| creation.keyspace == name);
+        Ok(first.map(|first| first.options))
+    }
+}
+
+/// The query for the list of keyspaces. It gives the operator's request type to the machine of group 0.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct KeyspaceListAsked(KeyspaceListRequest);
+
+impl SystemQuery for KeyspaceListAsked {
+    const OPERATION: margay_types::OperationId = margay_types::OperationId::new(3);
+    type Output = KeyspaceList;
+}

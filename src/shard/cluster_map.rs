@@ -18,15 +18,15 @@ impl<S: Seams> Shard<S> {
     /// together.
     pub(crate) fn on_map(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
         let purpose = Purpose::Map(fields);
-        let (hosted, means) = self.enter_system()?;
-        hosted.confirm_map(means, Requester { purpose, ..to });
+        let (group, context) = self.enter_system()?;
+        group.confirm_map(context, Requester { purpose, ..to });
         Ok(())
     }
 
     /// Answers the requests for the map that are ready. The shards are asked only once for the leaders, for all
     /// requests.
     pub(crate) fn answer_maps(&mut self) {
-        let due = self.means.deferred.take_maps();
+        let due = self.context.deferred.take_maps();
         if !due.is_empty() {
             self.survey_for(due, Question::Leaders);
         }
@@ -55,14 +55,14 @@ impl<S: Seams> Shard<S> {
         let fits = is_encoded && output.len() <= OUTPUT_BYTES_MAX;
         for to in to {
             if !fits {
-                self.means.refuse(*to, head, &Refusal::OutputTooLarge);
-            } else if self.means.outbox.has_room(to.connection, output.len()) {
+                self.context.refuse(*to, head, &Refusal::OutputTooLarge);
+            } else if self.context.outbox.has_room(to.connection, output.len()) {
                 frame.clear();
                 write_done(&mut frame, to.request, head, &output);
-                self.means.send_client(to.connection, &frame);
+                self.context.send_client(to.connection, &frame);
             } else {
                 let retry_after_ms = NOT_READY_RETRY_MS;
-                self.means
+                self.context
                     .refuse(*to, head, &Refusal::NotReady { retry_after_ms });
             }
         }
@@ -95,10 +95,10 @@ impl<S: Seams> Shard<S> {
 
     /// The leaders that this shard knows.
     pub(crate) fn leader_hints(&self) -> Vec<(GroupId, LeaderHint)> {
-        let hints = self.groups.iter().filter_map(|(group, hosted)| {
-            let term = hosted.replica.term();
-            let hint = |node| (group, LeaderHint { node, term });
-            hosted.routing().leader_node().map(hint)
+        let hints = self.groups.iter().filter_map(|(id, group)| {
+            let term = group.replica.term();
+            let hint = |node| (id, LeaderHint { node, term });
+            group.routing().leader_node().map(hint)
         });
         hints.collect()
     }

@@ -1,12 +1,12 @@
 //! What all groups of a shard share: the log, the outputs, the clock and reusable buffers.
 
-use crate::shard::catch_up::FeedPace;
+use crate::shard::catch_up::Pacer;
 use crate::shard::checkpoint::Workers;
 use crate::shard::facts::NodeFacts;
 use crate::shard::group::agenda::Agenda;
 use crate::shard::group::budget::Budget;
 use crate::shard::group::reads::Deferred;
-use crate::shard::health::Newsroom;
+use crate::shard::health::Notices;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::exit::Exit;
@@ -31,7 +31,7 @@ use margay_wire::refusal::Refusal;
 use std::rc::Rc;
 
 /// Shared by all groups of a shard, and lent to one group at a time.
-pub(crate) struct Means<S: Seams> {
+pub(crate) struct ShardContext<S: Seams> {
     /// The id of this node.
     pub(crate) node: NodeId,
     /// The log of all groups.
@@ -46,7 +46,7 @@ pub(crate) struct Means<S: Seams> {
     pub(crate) observed: Observed,
     /// The tick at which each group is due.
     pub(crate) alarms: Alarms,
-    /// The number of ticks for which a leader that is not at home leads before it hands over.
+    /// The number of ticks for which a leader other than the preferred one leads before it hands over.
     pub(crate) homing_ticks: u64,
     /// The groups that need periodic upkeep.
     pub(crate) upkeep: Upkeep,
@@ -69,7 +69,7 @@ pub(crate) struct Means<S: Seams> {
     /// The machines of this binary.
     pub(crate) registry: Registry,
     /// Decides when followers that are far behind receive entries.
-    pub(crate) feed_pace: FeedPace,
+    pub(crate) pacer: Pacer,
     /// Effects of the current step. Empty between steps.
     pub(crate) effects: Vec<Effect>,
     /// Answers of the entry that is being applied. Empty between entries.
@@ -81,12 +81,12 @@ pub(crate) struct Means<S: Seams> {
     /// Queries whose answers leave later.
     pub(crate) deferred: Deferred,
     /// Messages for the log file of the process.
-    pub(crate) news: Newsroom,
+    pub(crate) news: Notices,
     /// The first failure of the log in this turn. It ends the shard.
     pub(crate) failure: Option<StorageError>,
 }
 
-impl<S: Seams> Means<S> {
+impl<S: Seams> ShardContext<S> {
     /// Creates the shared parts when the shard starts.
     pub(crate) fn new(
         facts: &NodeFacts,
@@ -115,11 +115,11 @@ impl<S: Seams> Means<S> {
             registry,
             versions: Rc::default(),
             format: Format::default(),
-            feed_pace: FeedPace::default(),
+            pacer: Pacer::default(),
             effects: Vec::new(),
             answers: None,
             deferred: Deferred::default(),
-            news: Newsroom::default(),
+            news: Notices::default(),
             agenda: Agenda::default(),
             budget: Budget::default(),
             failure: None,
@@ -176,7 +176,7 @@ impl<S: Seams> Means<S> {
         }
     }
 
-    /// Writes down what a replica remembers of the other members. This must not cost the room that others need, and
+    /// Writes down what a replica remembers of the other members. This must not cost the space that others need, and
     /// earlier binaries must not find it. Returns whether it was possible.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
         let can = self.format.demand(Rules::HEALING) && self.log.make_room(recollections.len());

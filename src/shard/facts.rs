@@ -22,7 +22,7 @@ pub struct NodeFacts {
     pub io: IoSettings,
     /// Timeouts and windows of its replicas.
     pub raft: Options,
-    /// How many ticks a leader away from its group's home leads before it hands over.
+    /// How many ticks a leader other than the preferred one leads before it hands over.
     pub homing_ticks: u64,
     /// Seeds election timeouts. Differs between all lives of all nodes.
     pub seed: u64,

@@ -1,6 +1,6 @@
 //! Read-only views for simulators and assertions: replicas and machines as they are between two turns.
 
-use crate::shard::group::leader::Reign;
+use crate::shard::group::leader::LeaderState;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::storage::{Lent, Room, Slice};
@@ -28,18 +28,18 @@ pub struct ReplicaView<'a> {
 impl<S: Seams> Shard<S> {
     /// How full the log is.
     pub fn room(&self) -> Room {
-        self.means.log.room()
+        self.context.log.room()
     }
 
     /// All replicas, by group.
     pub fn replicas(&self) -> impl Iterator<Item = ReplicaView<'_>> {
-        self.groups.values().map(|hosted| ReplicaView {
-            group: hosted.group(),
-            replica: &hosted.replica,
-            host: &hosted.machine.host,
-            stopped: hosted.machine.stopped.as_deref(),
-            waiters_count: hosted.leader_state().map_or(0, Reign::waiters_count),
-            refills: self.means.log.stream_epoch(hosted.group()),
+        self.groups.values().map(|group| ReplicaView {
+            group: group.id(),
+            replica: &group.replica,
+            host: &group.machine.host,
+            stopped: group.machine.stopped.as_deref(),
+            waiters_count: group.leader_state().map_or(0, LeaderState::waiters_count),
+            refills: self.context.log.stream_epoch(group.id()),
         })
     }
 
@@ -50,7 +50,7 @@ impl<S: Seams> Shard<S> {
 
     /// May this shard repair its replicas? Not before all nodes know how.
     pub fn repairs(&self) -> bool {
-        self.means.format.knows(Rules::HEALING) && self.means.versions.rules() >= Rules::HEALING
+        self.context.format.knows(Rules::HEALING) && self.context.versions.rules() >= Rules::HEALING
     }
 
     /// The records of these entries that are in memory, starting with the first.
@@ -58,7 +58,7 @@ impl<S: Seams> Shard<S> {
         if !self.groups.contains_key(&group) {
             return Vec::new();
         }
-        match self.means.log.entries(group, first, last, usize::MAX) {
+        match self.context.log.entries(group, first, last, usize::MAX) {
             Lent::Memory(entries) => entries.pieces().cloned().collect(),
             Lent::OnDisk | Lent::Absent => Vec::new(),
         }

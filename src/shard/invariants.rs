@@ -1,7 +1,7 @@
 //! Invariants that hold between any two turns of a shard. Only tests and simulators check them, because the check
 //! visits every group.
 
-use crate::shard::group::Hosted;
+use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 
@@ -15,33 +15,33 @@ impl<S: Seams> Shard<S> {
         if self.has_failed() {
             return;
         }
-        assert!(self.means.effects.is_empty(), "effects were not executed");
+        assert!(self.context.effects.is_empty(), "effects were not executed");
         assert!(
-            self.ticks_to_tell == 0,
+            self.pending_ticks == 0,
             "{} ticks were told to nobody",
-            self.ticks_to_tell
+            self.pending_ticks
         );
-        let hosted = || self.groups.values().map(|hosted| &**hosted);
-        let (sends, applies) = self.means.agenda.counts();
-        let flagged = |is: fn(&Hosted) -> bool| hosted().filter(|hosted| is(hosted)).count();
+        let group = || self.groups.values().map(|group| &**group);
+        let (sends, applies) = self.context.agenda.counts();
+        let flagged = |is: fn(&Group) -> bool| group().filter(|group| is(group)).count();
         assert!(
-            sends == flagged(|hosted| hosted.on_agenda().sends())
-                && applies == flagged(|hosted| hosted.on_agenda().applies()),
+            sends == flagged(|group| group.on_agenda().sends())
+                && applies == flagged(|group| group.on_agenda().applies()),
             "{sends} groups are to send and {applies} to apply, and others believe they are"
         );
-        for hosted in hosted() {
-            hosted.check(&self.means);
+        for group in group() {
+            group.check(&self.context);
         }
         self.check_attachments();
     }
 
     /// Every attached session is open: a session that ends leaves no attachment.
     fn check_attachments(&self) {
-        for (group, session) in self.means.attachments.sessions() {
-            let host = self.groups.get(&group).map(|hosted| &hosted.machine.host);
+        for (id, session) in self.context.attachments.sessions() {
+            let host = self.groups.get(&id).map(|group| &group.machine.host);
             assert!(
                 host.is_some_and(|host| host.stopped().is_some() || host.session(session).is_some()),
-                "session {session} of group {group} is attached, and not open"
+                "session {session} of group {id} is attached, and not open"
             );
         }
     }

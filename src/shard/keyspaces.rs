@@ -73,7 +73,7 @@ impl<S: Seams> Shard<S> {
         self.send_answer::<KeyspaceDelete>(to, &needed)
     }
 
-    /// The settings for the groups of a new keyspace. Refuses if there is no room for the groups, or if a different
+    /// The settings for the groups of a new keyspace. Refuses if there is no space for the groups, or if a different
     /// keyspace has the same name.
     fn settings_of_new(
         &mut self,
@@ -83,7 +83,7 @@ impl<S: Seams> Shard<S> {
             Ok(settings) => settings,
             Err(refusal) => return Ok(Err(refusal)),
         };
-        let log = &self.means.log;
+        let log = &self.context.log;
         // The groups of a keyspace are spread over the shards evenly.
         let room = (log.groups_max() - log.group_count()) * usize::from(self.facts.shard_count);
         let max = u32::try_from(room).unwrap_or(u32::MAX);
@@ -106,13 +106,13 @@ impl<S: Seams> Shard<S> {
     fn settings_of(&self, asked: &KeyspaceCreate) -> Result<Vec<u8>, KeyspaceRefusal> {
         let unknown = |_| KeyspaceRefusal::UnknownMachine;
         let (oldest, newest) = self
-            .means
+            .context
             .registry
             .versions(&asked.machine)
             .map_err(unknown)?;
-        let in_force = self.means.versions.of(&asked.machine);
+        let in_force = self.context.versions.of(&asked.machine);
         // Other nodes may have an older binary. Who asks can look, and then names the version that all have.
-        let is_safe = self.means.registry.can_begin_with(&asked.machine, oldest);
+        let is_safe = self.context.registry.can_begin_with(&asked.machine, oldest);
         let first = if is_safe { oldest } else { newest };
         // Clients send 1 if no version was named.
         let version = match asked.machine_version {
@@ -120,13 +120,18 @@ impl<S: Seams> Shard<S> {
             named => named,
         };
         let is_known = (oldest..=in_force.unwrap_or(newest)).contains(&version);
-        if !is_known || !self.means.registry.can_begin_with(&asked.machine, version) {
+        if !is_known
+            || !self
+                .context
+                .registry
+                .can_begin_with(&asked.machine, version)
+        {
             return Err(KeyspaceRefusal::UnknownMachine);
         }
         let settings_of = |version| {
             let wanted = (self.rules(), version);
             let settings =
-                self.means
+                self.context
                     .registry
                     .first_settings(&asked.machine, &asked.options, wanted);
             settings.map_err(unknown)
@@ -159,7 +164,7 @@ impl<S: Seams> Shard<S> {
         self.demand_system_leader()?;
         let mut list = self.ask_system(&KeyspaceListAsked(asked))?;
         for keyspace in &mut list.keyspaces {
-            let in_force = self.means.versions.of(&keyspace.machine);
+            let in_force = self.context.versions.of(&keyspace.machine);
             keyspace.machine_version = keyspace.machine_version.max(in_force.unwrap_or(0));
         }
         Ok(list)

@@ -1,39 +1,38 @@
-//! Every group has a home: the member that should lead it. So the leaders of many groups spread evenly over the nodes.
+//! Every group has a preferred leader, so that the leaders of many groups spread evenly over the nodes.
 //!
-//! * The home depends only on the group's id and its voters, so all members agree on it.
-//! * In the first election of a group, the home campaigns first (`Replica::prefer`).
-//! * Any member can win later elections. A leader that is not the home hands over leadership once the group has been
-//!   stable for a while:
+//! * It depends only on the group's id and its voters, so all members agree on it.
+//! * In the first election of a group, it campaigns first (`Replica::prefer`).
+//! * Any member can win later elections. Another leader hands over once the group has been stable for a while:
 //!
 //! ```text
-//!   reign begins, or home restarts        the wait is over        a shard sends one group home at a time
-//!        ├───────────── 30 s ──────────────────┤ · · · · · · · · · ├ transfer
+//!   elected, or the preferred one restarts        the wait is over        a shard hands over one group at a time
+//!        ├─────────────────── 30 s ────────────────────┤ · · · · · · · · · ├ transfer
 //!        └─ if leadership soon returns, the next wait is twice as long, and so on
 //! ```
 //!
 //! A transfer costs the group a new term and a short time without proposals. So there is none while the node stops,
-//! while members change, or if the home is behind, silent, full or does not apply.
+//! while members change, or if the preferred leader is behind, silent, full or does not apply.
 
 use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, HOMING_SILENCE_TICKS};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use margay_raft::{Member, Way};
 use margay_types::{GroupId, ReplicaNumber};
 
-/// How long a replica has led away from home, and how long it waits before it hands over.
+/// How long a replica has led in place of the preferred leader, and how long it waits before it hands over.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Stay {
+pub(crate) struct Tenure {
     since_tick: u64,
     doublings: u32,
     /// When it last handed over leadership.
     given_tick: Option<u64>,
 }
 
-impl Stay {
-    /// This replica becomes leader. If leadership returns soon after it was handed over, the home could not keep it,
-    /// and the longer wait stays.
+impl Tenure {
+    /// This replica becomes leader. If leadership returns soon after it was handed over, the preferred leader could not
+    /// keep it, and the longer wait stays.
     pub(crate) fn begin(&mut self, tick: u64, patience_ticks: u64) {
         let soon = 2 * self.wait_ticks(patience_ticks);
         if self.given_tick.is_none_or(|given| tick - given > soon) {
@@ -42,7 +41,7 @@ impl Stay {
         self.since_tick = tick;
     }
 
-    /// The home was not fit to lead, so the wait starts again.
+    /// The preferred leader was not fit to lead, so the wait starts again.
     pub(crate) fn restart(&mut self, tick: u64) {
         self.since_tick = tick;
     }
@@ -64,9 +63,9 @@ impl Stay {
     }
 }
 
-/// The home of a group among its voters. It is chosen by the digit sum of the group's id, in a base equal to the number
-/// of voters. So homes are spread evenly even if the voters themselves were chosen by the id.
-fn home_among(group: GroupId, voters: &[Member]) -> Option<ReplicaNumber> {
+/// The preferred leader of a group among its voters. It is chosen by the digit sum of the group's id, in a base equal
+/// to the number of voters. So leaders are spread evenly even if the voters themselves were chosen by the id.
+fn preferred_among(group: GroupId, voters: &[Member]) -> Option<ReplicaNumber> {
     let base = voters.len();
     let mut rest = usize::try_from(group.number()).expect("32 bits fit");
     let mut sum = 0;
@@ -79,36 +78,42 @@ fn home_among(group: GroupId, voters: &[Member]) -> Option<ReplicaNumber> {
         .map(|member| member.number)
 }
 
-impl Hosted {
+impl Group {
     /// The member that should lead. `None` if the replica does not know the voters yet.
-    pub(crate) fn home(&self) -> Option<ReplicaNumber> {
-        home_among(self.group(), &self.replica.configuration().voters)
+    pub(crate) fn preferred_leader(&self) -> Option<ReplicaNumber> {
+        preferred_among(self.id(), &self.replica.configuration().voters)
     }
 
-    /// Hands leadership to the group's home, if this replica has led long enough and the home is fit. Returns whether a
-    /// transfer has begun.
-    fn go_home<S: Seams>(&mut self, means: &mut Means<S>) -> bool {
-        let tick = means.alarms.tick();
-        let is_due = self.is_leading() && self.stay.is_over(tick, means.homing_ticks);
-        let Some(home) = self.home().filter(|home| *home != self.replica.number()) else {
+    /// Hands leadership to the preferred leader, if this replica has led long enough and the other is fit. Returns
+    /// whether a transfer has begun.
+    fn hand_over_to_preferred<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+        let tick = context.alarms.tick();
+        let is_due = self.is_leading() && self.tenure.is_over(tick, context.homing_ticks);
+        let Some(preferred) = self
+            .preferred_leader()
+            .filter(|preferred| *preferred != self.replica.number())
+        else {
             return false;
         };
         if !is_due || !self.is_settled() {
             return false;
         }
-        self.catch_up(means);
-        let member = self.replica.progress().find(|member| member.number == home);
+        self.advance_ticks(context);
+        let member = self
+            .replica
+            .progress()
+            .find(|member| member.number == preferred);
         let Some(member) = member else { return false };
         let is_full = self
             .routing()
-            .node_of(home)
-            .is_some_and(|node| means.peers.has_room(node, self.group()) == Some(false));
+            .node_of(preferred)
+            .is_some_and(|node| context.peers.has_room(node, self.id()) == Some(false));
         if member.silent.number() >= HOMING_SILENCE_TICKS
             || !member.applies
             || member.is_fenced
             || is_full
         {
-            self.stay.restart(tick);
+            self.tenure.restart(tick);
             return false;
         }
         let is_close =
@@ -116,8 +121,8 @@ impl Hosted {
         if !is_close {
             return false;
         }
-        self.stay.give(tick);
-        let begun = self.ask_core(means, |core, effects| core.transfer(home, effects));
+        self.tenure.give(tick);
+        let begun = self.ask_core(context, |core, effects| core.transfer(preferred, effects));
         begun.is_ok()
     }
 }
@@ -138,22 +143,27 @@ impl Default for Balancer {
 }
 
 impl<S: Seams> Shard<S> {
-    /// Every [`HOMING_PAUSE_TICKS`], hands over one group that is led here but has its home on another node.
-    pub(crate) fn send_one_home(&mut self) {
-        if !self.means.alarms.tick().is_multiple_of(HOMING_PAUSE_TICKS) {
+    /// Every [`HOMING_PAUSE_TICKS`], hands over one group that is led here but should be led on another node.
+    pub(crate) fn balance_leaders(&mut self) {
+        if !self
+            .context
+            .alarms
+            .tick()
+            .is_multiple_of(HOMING_PAUSE_TICKS)
+        {
             return;
         }
-        let behind = self.groups.from(self.balancer.last).map(|(group, _)| group);
-        let behind = behind.filter(|group| *group != self.balancer.last);
+        let behind = self.groups.from(self.balancer.last).map(|(id, _)| id);
+        let behind = behind.filter(|id| *id != self.balancer.last);
         let before = self
             .groups
             .keys()
-            .take_while(|group| *group <= self.balancer.last);
+            .take_while(|id| *id <= self.balancer.last);
         let next: Vec<GroupId> = behind.chain(before).take(HOMING_LOOKS).collect();
-        for group in next {
-            self.balancer.last = group;
-            if let Some(hosted) = self.groups.get_mut(&group)
-                && hosted.go_home(&mut self.means)
+        for id in next {
+            self.balancer.last = id;
+            if let Some(group) = self.groups.get_mut(&id)
+                && group.hand_over_to_preferred(&mut self.context)
             {
                 return;
             }
@@ -167,32 +177,32 @@ mod tests {
 
     #[test]
     fn patience_doubles_each_time_that_leadership_comes_back_soon() {
-        let mut stay = Stay::default();
-        stay.begin(0, 100);
-        assert!(!stay.is_over(99, 100));
-        assert!(stay.is_over(100, 100));
-        stay.give(100);
-        stay.begin(150, 100);
-        assert!(!stay.is_over(349, 100));
-        assert!(stay.is_over(350, 100));
-        stay.give(350);
-        stay.begin(360, 100);
-        assert!(!stay.is_over(759, 100));
-        stay.give(760);
-        stay.begin(760 + 1_601, 100);
-        assert!(stay.is_over(760 + 1_701, 100), "it stayed away for long");
+        let mut tenure = Tenure::default();
+        tenure.begin(0, 100);
+        assert!(!tenure.is_over(99, 100));
+        assert!(tenure.is_over(100, 100));
+        tenure.give(100);
+        tenure.begin(150, 100);
+        assert!(!tenure.is_over(349, 100));
+        assert!(tenure.is_over(350, 100));
+        tenure.give(350);
+        tenure.begin(360, 100);
+        assert!(!tenure.is_over(759, 100));
+        tenure.give(760);
+        tenure.begin(760 + 1_601, 100);
+        assert!(tenure.is_over(760 + 1_701, 100), "it stayed away for long");
     }
 
     #[test]
     fn a_transfer_that_is_not_taken_makes_patient_too() {
-        let mut stay = Stay::default();
-        stay.begin(0, 100);
+        let mut tenure = Tenure::default();
+        tenure.begin(0, 100);
         for _ in 0..20 {
-            stay.give(0);
+            tenure.give(0);
         }
         let longest = 100 << HOMING_DOUBLINGS_MAX;
-        assert!(!stay.is_over(longest - 1, 100));
-        assert!(stay.is_over(longest, 100));
+        assert!(!tenure.is_over(longest - 1, 100));
+        assert!(tenure.is_over(longest, 100));
     }
 
     use margay_types::NodeId;
@@ -215,8 +225,11 @@ mod tests {
             for group in 1..=1_000_u16 {
                 let count = u16::try_from(node_count).unwrap();
                 let members = voters((0..replicas).map(|place| (group + place) % count));
-                let home = home_among(GroupId::new(u32::from(group)), &members).unwrap();
-                let member = members.iter().find(|member| member.number == home).unwrap();
+                let preferred = preferred_among(GroupId::new(u32::from(group)), &members).unwrap();
+                let member = members
+                    .iter()
+                    .find(|member| member.number == preferred)
+                    .unwrap();
                 homes[usize::from(member.node.number())] += 1;
             }
             let (least, most) = (homes.iter().min().unwrap(), homes.iter().max().unwrap());
@@ -231,6 +244,6 @@ mod tests {
 
     #[test]
     fn a_group_without_voters_has_no_home() {
-        assert_eq!(home_among(GroupId::new(7), &[]), None);
+        assert_eq!(preferred_among(GroupId::new(7), &[]), None);
     }
 }

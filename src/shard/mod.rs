@@ -1,30 +1,36 @@
 //! All replicas of one core. Combines `raft`, `machine` and `storage`, turn by turn.
 //!
 //! ```text
-//!   frames, ticks, completed writes
-//!          │
-//!   ┌──────v───────────────────────────────────────────────────────────────────────────┐
-//!   │  input        creation        care                 reports                       │
-//!   │  all inputs   new replicas    for all groups       status, health                │
-//!   ├──────────────────────────────────────────────────────────────────────────────────┤
-//!   │  shard        finds the group, steps it, ends the turn in the only correct order │
-//!   ├──────────────────────────────────────────────────────────────────────────────────┤
-//!   │  group        one replica with its machine, and what all replicas share          │
-//!   ├──────────────────────────────────────────────────────────────────────────────────┤
-//!   │  under_way    watch    schedule    requests        state kept between turns      │
-//!   │  links        disk     node                        outputs, inputs, facts        │
-//!   └──────┬───────────────────────┬───────────────────────────┬───────────────────────┘
-//!          v                       v                           v
-//!     storage::Log              Outbox                       Clock
+//!   frames, ticks, completed writes ──> input ──> shard ──> group ──> storage::Log, links (Outbox, Clock)
+//!                                                 the turn  commands, queries, events
+//!                                                   │ ▲       │ ▲
+//!                                                   v │       v │
+//!                                                   the subjects
 //! ```
 //!
-//! Each layer uses only the layers below it, and no two files import each other. The behaviour of a group is in
-//! `group`; the ways out of the shard are in `links`.
+//! | subject | what it decides |
+//! | --- | --- |
+//! | `membership` | which nodes and replicas there are: bootstrap, creation, deletion, replacement |
+//! | `checkpoint` | when a state is written, which entries may go, and how a member gets a state |
+//! | `catch_up` | how fast a follower that is far behind gets its entries |
+//! | `repair` | what becomes of a damaged replica, a lost quorum, and a callback that fails everywhere |
+//! | `divergence` | which replica stops when results differ |
+//! | `health` | what operators see |
+//! | `quiescence` | when an idle group stops its heartbeats |
+//! | `leader_balance` | which member should lead |
+//! | `space` | what groups do when a log is full |
+//! | `versions` | which rules and machine versions are in force |
+//! | `keyspaces`, `cluster_map` | what operators and clients ask of group 0, by way of `system_group` |
+//!
+//! A subject has its state, its rules and its handlers in one file or folder. [`Shard`], `Group`, `LeaderState` and
+//! `ShardContext` hold that state and cannot look inside it; subjects and holders call each other. `upkeep` lists the
+//! periodic work of all subjects. `links`, `requests`, `schedule` and `disk` are parts that call none of the holders.
 //!
 //! The end of a turn sends appends to followers, then submits the open batch, then sends answers. Nothing here blocks,
 //! and the time comes only from `links::clock`.
 //!
 //! Not done: adding and removing nodes; reads by lease.
+
 
 mod catch_up;
 mod checkpoint;

@@ -1,62 +1,62 @@
-//! Idle groups cost nothing: one beat between two shards replaces the heartbeats of all their resting groups.
+//! Idle groups cost nothing: one beat between two shards replaces the heartbeats of all their quiescent groups.
 //!
 //! ```text
-//!   leader    no append for a second, all members up to date ── Rest ──> followers check the same, and rest
-//!   shards    ── beat ──>  <── beat ──        at the heartbeat interval, once for all resting groups
+//!   leader    no append for a second, all members up to date ── Rest ──> followers check the same, and quiesce
+//!   shards    ── beat ──>  <── beat ──        at the heartbeat interval, once for all quiescent groups
 //!   waking    on any input, or after three missed beats; the last beat counts as the last message of the group
 //! ```
 //!
-//! If a replica rests although it should not, it only notices changes late; see `rest` in the core. So a lost or
-//! crossing message costs at most the time after which beats count as missed.
+//! If a replica is quiescent although it should not be, it only notices changes late; see `rest` in the core. So a lost
+//! or crossing message costs at most the time after which beats count as missed.
 
 use crate::limits::{REST_AFTER_TICKS, REST_SILENCE_TICKS};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use margay_types::{Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::peer::{RestSays, RestWord, rest};
 
-/// Whether a replica rests, and since when it has been idle.
+/// Whether a replica is quiescent, and since when it has been idle.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Rest {
-    is_resting: bool,
+pub(crate) struct Quiescence {
+    is_quiescent: bool,
     /// The last entry, and the tick in which it was first seen as the last.
-    calm: (Index, u64),
+    idle_since: (Index, u64),
 }
 
-impl Rest {
-    pub(crate) fn is_resting(&self) -> bool {
-        self.is_resting
+impl Quiescence {
+    pub(crate) fn is_quiescent(&self) -> bool {
+        self.is_quiescent
     }
 }
 
-impl Hosted {
-    /// Lets the group rest, if it may, instead of sending the heartbeat that is due. Returns whether it rests.
-    pub(crate) fn try_rest<S: Seams>(&mut self, means: &mut Means<S>) -> bool {
-        let (tick, last) = (means.alarms.tick(), self.replica.last_index());
-        if self.rest.calm.0 != last {
-            self.rest.calm = (last, tick);
+impl Group {
+    /// Lets the group quiesce, if it may, instead of sending the heartbeat that is due. Returns whether it does.
+    pub(crate) fn try_quiesce<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+        let (tick, last) = (context.alarms.tick(), self.replica.last_index());
+        if self.quiescence.idle_since.0 != last {
+            self.quiescence.idle_since = (last, tick);
         }
-        let is_long_calm = tick - self.rest.calm.1 >= REST_AFTER_TICKS;
-        if !is_long_calm || means.versions.rules() == Rules::FIRST || !self.replica.may_rest() {
+        let is_long_idle = tick - self.quiescence.idle_since.1 >= REST_AFTER_TICKS;
+        if !is_long_idle || context.versions.rules() == Rules::FIRST || !self.replica.may_rest() {
             return false;
         }
         let nodes: Vec<NodeId> = self.relied_on().map(|(_, node)| node).collect();
-        let is_due = self.is_settled() && !self.is_busy(means);
-        let group = self.group();
-        if !is_due || !means.peers.rely_on(&nodes, group, tick) {
+        let is_due = self.is_settled() && !self.is_busy(context);
+        let group = self.id();
+        if !is_due || !context.peers.rely_on(&nodes, group, tick) {
             return false;
         }
-        self.tell_rest(means, RestSays::Rest);
-        self.rest.is_resting = true;
+        self.send_quiescence(context, RestSays::Rest);
+        self.quiescence.is_quiescent = true;
         true
     }
 
     /// Does the shard have work for this group that no message triggers?
-    fn is_busy<S: Seams>(&self, means: &Means<S>) -> bool {
-        self.needs_upkeep(means) || self.on_agenda().sends() || self.on_agenda().applies()
+    fn is_busy<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        self.needs_upkeep(context) || self.on_agenda().sends() || self.on_agenda().applies()
     }
 
     /// The members whose beats replace their messages. A leader relies on all other members, and a follower on its
@@ -70,7 +70,7 @@ impl Hosted {
         others.map(|member| (member.number, member.node))
     }
 
-    fn tell_rest<S: Seams>(&self, means: &mut Means<S>, says: RestSays) {
+    fn send_quiescence<S: Seams>(&self, context: &mut ShardContext<S>, says: RestSays) {
         for (to, node) in self.relied_on() {
             let word = RestWord {
                 envelope: self.routing().envelope(to),
@@ -78,45 +78,50 @@ impl Hosted {
                 last: self.replica.last_index(),
                 says,
             };
-            means.peers.send_rest(node, word, &mut means.outbox);
+            context.peers.send_rest(node, word, &mut context.outbox);
         }
     }
 
     /// Wakes the replica because of an input or missed beats. It continues as if the last beat had been a message from
     /// each member that it relies on.
-    pub(crate) fn wake<S: Seams>(&mut self, means: &mut Means<S>) {
-        let (tick, group) = (means.alarms.tick(), self.group());
+    pub(crate) fn wake<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let (tick, group) = (context.alarms.tick(), self.id());
         let heard = self.relied_on();
-        let heard = heard.filter_map(|(_, node)| means.peers.beat_of(node, group));
+        let heard = heard.filter_map(|(_, node)| context.peers.beat_of(node, group));
         let heard_tick = heard.min().unwrap_or(tick);
         self.count_ticks_from(heard_tick);
-        self.rest = Rest {
-            is_resting: false,
-            calm: (self.replica.last_index(), tick),
+        self.quiescence = Quiescence {
+            is_quiescent: false,
+            idle_since: (self.replica.last_index(), tick),
         };
         self.replica.on_rested();
-        self.tell_rest(means, RestSays::Wake);
+        self.send_quiescence(context, RestSays::Wake);
         // The end of the turn sets the alarm.
-        self.will_send(means);
+        self.will_send(context);
     }
 
-    /// Another member sent a message about resting.
-    fn on_rest_word<S: Seams>(&mut self, means: &mut Means<S>, word: RestWord, node: NodeId) {
-        let (tick, group) = (means.alarms.tick(), self.group());
+    /// Another member sent a message about quiescence.
+    fn on_quiescence_message<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        word: RestWord,
+        node: NodeId,
+    ) {
+        let (tick, group) = (context.alarms.tick(), self.id());
         if word.says == RestSays::Wake {
-            return self.catch_up(means);
+            return self.advance_ticks(context);
         }
-        if self.rest.is_resting {
+        if self.quiescence.is_quiescent {
             return;
         }
-        self.catch_up(means);
+        self.advance_ticks(context);
         let from = word.envelope.from;
         let is_same_here = self.replica.may_rest_under(from, word.term, word.last);
-        if is_same_here && !self.is_busy(means) && means.peers.rely_on(&[node], group, tick) {
-            self.rest.is_resting = true;
+        if is_same_here && !self.is_busy(context) && context.peers.rely_on(&[node], group, tick) {
+            self.quiescence.is_quiescent = true;
             self.clear_alarm();
         } else {
-            self.tell_rest(means, RestSays::Wake);
+            self.send_quiescence(context, RestSays::Wake);
         }
     }
 }
@@ -124,13 +129,15 @@ impl Hosted {
 impl<S: Seams> Shard<S> {
     /// Sends a beat to all peers, and wakes the groups that rely on a peer that has gone silent.
     pub(crate) fn beat(&mut self) {
-        if !self.means.alarms.is_beat() || self.means.versions.rules() == Rules::FIRST {
+        if !self.context.alarms.is_beat() || self.context.versions.rules() == Rules::FIRST {
             return;
         }
-        let means = &mut self.means;
-        means.peers.beat(self.space.has_room(), &mut means.outbox);
-        let tick = means.alarms.tick();
-        for peer in means
+        let context = &mut self.context;
+        context
+            .peers
+            .beat(self.space.is_free(), &mut context.outbox);
+        let tick = context.alarms.tick();
+        for peer in context
             .peers
             .take_silent(tick.saturating_sub(REST_SILENCE_TICKS))
         {
@@ -138,30 +145,30 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    /// Wakes the resting groups that rely on this peer.
+    /// Wakes the quiescent groups that rely on this peer.
     pub(crate) fn wake_groups_with(&mut self, peer: PeerId) {
-        for (group, hosted) in self.groups.iter_mut() {
-            let relies = hosted.rest.is_resting
-                && hosted.relied_on().any(|(_, node)| node == peer.node)
-                && self.means.peers.peer_of(peer.node, group) == peer;
+        for (id, group) in self.groups.iter_mut() {
+            let relies = group.quiescence.is_quiescent
+                && group.relied_on().any(|(_, node)| node == peer.node)
+                && self.context.peers.peer_of(peer.node, id) == peer;
             if relies {
-                hosted.catch_up(&mut self.means);
+                group.advance_ticks(&mut self.context);
             }
         }
     }
 
     /// A beat of a peer arrived. It may carry words about single groups.
-    pub(crate) fn on_peer_rest(&mut self, peer: PeerId, body: &[u8]) {
-        let tick = self.means.alarms.tick();
-        self.means.peers.on_beat(peer, tick);
+    pub(crate) fn on_peer_beat(&mut self, peer: PeerId, body: &[u8]) {
+        let tick = self.context.alarms.tick();
+        self.context.peers.on_beat(peer, tick);
         let Ok(words) = rest(body) else { return };
         for word in words {
-            let group = word.envelope.group;
-            if let Some(hosted) = self.groups.get_mut(&group)
-                && hosted.accepts(&word.envelope, peer.node)
-                && self.means.peers.peer_of(peer.node, group) == peer
+            let id = word.envelope.group;
+            if let Some(group) = self.groups.get_mut(&id)
+                && group.accepts(&word.envelope, peer.node)
+                && self.context.peers.peer_of(peer.node, id) == peer
             {
-                hosted.on_rest_word(&mut self.means, word, peer.node);
+                group.on_quiescence_message(&mut self.context, word, peer.node);
             }
         }
     }

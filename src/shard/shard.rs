@@ -11,10 +11,10 @@
 //! ```
 
 use crate::limits::{GROUPS_AT_ONCE, STOP_TICKS};
-use crate::shard::context::Means;
+use crate::shard::context::ShardContext;
 use crate::shard::disk::boot::RecoveredShard;
 use crate::shard::facts::NodeFacts;
-use crate::shard::group::Hosted;
+use crate::shard::group::Group;
 use crate::shard::health::{Health, News};
 use crate::shard::input::hops::Siblings;
 use crate::shard::leader_balance::Balancer;
@@ -59,8 +59,8 @@ pub struct Shard<S: Seams> {
     /// Timeouts and windows, shared by all replicas.
     pub(crate) raft_options: Arc<Options>,
     /// Boxed, so that a lookup among thousands of groups touches few cache lines.
-    pub(crate) groups: GroupTable<Box<Hosted>>,
-    pub(crate) means: Means<S>,
+    pub(crate) groups: GroupTable<Box<Group>>,
+    pub(crate) context: ShardContext<S>,
     pub(crate) membership: Membership<S::Disk>,
     pub(crate) repairs: Repairs,
     pub(crate) health: Health,
@@ -71,7 +71,7 @@ pub struct Shard<S: Seams> {
     pub(crate) turns: u64,
     pub(crate) requests: u64,
     /// Ticks of this turn that the groups have not received yet.
-    pub(crate) ticks_to_tell: u64,
+    pub(crate) pending_ticks: u64,
     /// Group 0 has applied entries in this turn and may have created groups.
     is_system_served: bool,
     stop_by_ticks: Option<u64>,
@@ -88,7 +88,7 @@ impl<S: Seams> Shard<S> {
         outbox: S::Outbox,
         clock: S::Clock,
     ) -> Self {
-        let means = Means::new(
+        let context = ShardContext::new(
             &facts,
             (recovered.manifest.node, recovered.log),
             outbox,
@@ -101,28 +101,28 @@ impl<S: Seams> Shard<S> {
             groups: GroupTable::default(),
             membership: Membership::new(recovered.manifest, recovered.manifest_files),
             repairs: Repairs::new(recovered.found.damaged),
-            health: Health::new(means.now_ns),
-            means,
+            health: Health::new(context.now_ns),
+            context,
             balancer: Balancer::default(),
             space: Space::default(),
             operators: Operators::default(),
             siblings: Siblings::default(),
             turns: 0,
             requests: 0,
-            ticks_to_tell: 0,
-            // The first turn learns the versions and continues births. The log writes nothing before that.
+            pending_ticks: 0,
+            // The first turn learns the versions and continues creations. The log writes nothing before that.
             is_system_served: true,
             stop_by_ticks: None,
             failed: None,
         };
         for damaged in shard.repairs.damaged() {
-            shard.means.news.tell(News::of_damaged(damaged));
+            shard.context.news.tell(News::of_damaged(damaged));
         }
         shard.restart_replicas(recovered.found.whole);
         shard.tell_siblings(|| Word::Ready);
         shard.follow_format();
-        shard.adopt_founding();
-        shard.keep_nodes();
+        shard.resume_bootstrap();
+        shard.persist_peers();
         shard.update_peers();
         shard
     }
@@ -131,37 +131,37 @@ impl<S: Seams> Shard<S> {
     /// may already send messages.
     pub(crate) fn enter(
         &mut self,
-        group: GroupId,
-    ) -> Result<(&mut Hosted, &mut Means<S>), Refusal> {
+        id: GroupId,
+    ) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
         if self.membership.cluster().is_zero() {
             return Err(Refusal::NotFormed);
         }
-        let hosted = self.groups.get_mut(&group);
-        let hosted = hosted.filter(|hosted| !hosted.kin.is_aside());
-        let hosted = hosted.ok_or_else(|| self.membership.refusal_of(group))?;
-        hosted.catch_up(&mut self.means);
-        Ok((&mut **hosted, &mut self.means))
+        let group = self.groups.get_mut(&id);
+        let group = group.filter(|group| !group.is_set_aside());
+        let group = group.ok_or_else(|| self.membership.refusal_of(id))?;
+        group.advance_ticks(&mut self.context);
+        Ok((&mut **group, &mut self.context))
     }
 
     /// Begins a turn. All its events have the same time.
     pub fn begin_turn(&mut self) {
         self.turns += 1;
-        self.means.now_ns = self.means.clock.now_ns().max(self.means.now_ns);
-        self.means.observed.observe(self.means.now_ns);
-        self.means.budget.renew();
-        while !self.means.budget.is_spent()
-            && let Some(done) = self.means.cold.take()
+        self.context.now_ns = self.context.clock.now_ns().max(self.context.now_ns);
+        self.context.observed.observe(self.context.now_ns);
+        self.context.budget.renew();
+        while !self.context.budget.is_spent()
+            && let Some(done) = self.context.cold.take()
         {
             self.on_cold_done(done);
         }
         // Entries from disk have a limit of their own. Otherwise they would starve the entries in memory.
-        self.means.budget.renew();
+        self.context.budget.renew();
     }
 
     fn on_cold_done(&mut self, done: ColdDone<S::Disk>) {
         match done {
             ColdDone::Loaded {
-                group,
+                group: id,
                 replica,
                 purpose,
                 result,
@@ -170,42 +170,42 @@ impl<S: Seams> Shard<S> {
                 if let Err(error) = &result {
                     self.on_unread(error);
                 }
-                let hosted = self.groups.get_mut(&group);
-                let Some(hosted) = hosted.filter(|it| it.replica.number() == replica) else {
+                let group = self.groups.get_mut(&id);
+                let Some(group) = group.filter(|it| it.replica.number() == replica) else {
                     return;
                 };
-                hosted.on_loaded(&mut self.means, purpose, result);
+                group.on_loaded(&mut self.context, purpose, result);
             }
             ColdDone::Encoded {
-                group,
+                group: id,
                 replica,
                 piece,
             } => {
-                self.with_replica(group, replica, |it, means| it.on_piece(means, piece));
+                self.with_replica(id, replica, |it, context| it.on_piece(context, piece));
             }
             ColdDone::Arrived {
-                group,
+                group: id,
                 replica,
                 result,
             } => {
-                self.with_replica(group, replica, |it, means| it.on_arrived(means, result));
+                self.with_replica(id, replica, |it, context| it.on_arrived(context, result));
             }
             ColdDone::Rebuilt {
-                group,
+                group: id,
                 replica,
                 result,
             } => {
-                self.with_replica(group, replica, |it, means| it.on_rebuilt(means, result));
+                self.with_replica(id, replica, |it, context| it.on_rebuilt(context, result));
             }
             ColdDone::Lent {
                 peer,
                 missing,
                 result,
             } => self.on_lent(peer, &missing, result),
-            ColdDone::Mended { group, result } => self.on_mended(group, result),
-            ColdDone::Checked { segment, is_intact } => self.on_checked(segment, is_intact),
+            ColdDone::Repaired { group: id, result } => self.on_repaired(id, result),
+            ColdDone::Scrubbed { segment, is_intact } => self.on_scrubbed(segment, is_intact),
             ColdDone::Free(bytes) => self.on_free_bytes(bytes),
-            ColdDone::FeedsDue => self.on_feeds_due(),
+            ColdDone::CatchUpsDue => self.on_catch_ups_due(),
             ColdDone::Recorded {
                 files,
                 manifest,
@@ -216,9 +216,9 @@ impl<S: Seams> Shard<S> {
 
     /// A read of entries ended: the machines that wait for a place get their turn, and then the followers.
     fn give_load_places(&mut self) {
-        for group in self.means.loads.end() {
-            if let Some(hosted) = self.groups.get_mut(&group) {
-                hosted.on_load_place(&mut self.means);
+        for id in self.context.loads.end() {
+            if let Some(group) = self.groups.get_mut(&id) {
+                group.on_load_place(&mut self.context);
             }
         }
         self.give_places_to_followers();
@@ -227,36 +227,36 @@ impl<S: Seams> Shard<S> {
     /// Hands a result to the replica that asked for it, unless that was replaced or deleted meanwhile.
     fn with_replica(
         &mut self,
-        group: GroupId,
+        id: GroupId,
         replica: ReplicaNumber,
-        take: impl FnOnce(&mut Hosted, &mut Means<S>),
+        take: impl FnOnce(&mut Group, &mut ShardContext<S>),
     ) {
-        let hosted = self.groups.get_mut(&group);
-        if let Some(hosted) = hosted.filter(|it| it.replica.number() == replica) {
-            take(hosted, &mut self.means);
+        let group = self.groups.get_mut(&id);
+        if let Some(group) = group.filter(|it| it.replica.number() == replica) {
+            take(group, &mut self.context);
         }
     }
 
     /// A write of the log has completed.
     pub fn on_written(&mut self, token: WriteToken, result: io::Result<usize>) {
-        let durable = match self.means.log.on_written(token, result) {
+        let durable = match self.context.log.on_written(token, result) {
             Ok(durable) => durable.to_vec(),
             Err(error) => {
                 self.fail(error.into());
                 return;
             }
         };
-        for (group, write) in durable {
-            if let Some(hosted) = self.groups.get_mut(&group) {
-                hosted.on_written(&mut self.means, write);
+        for (id, write) in durable {
+            if let Some(group) = self.groups.get_mut(&id) {
+                group.on_written(&mut self.context, write);
                 self.go_on_if_many();
             }
         }
-        let (log_durable, now_ns) = (self.means.log.durable(), self.means.now_ns);
-        self.means.feed_pace.on_write_completed(log_durable, now_ns);
+        let (log_durable, now_ns) = (self.context.log.durable(), self.context.now_ns);
+        self.context.pacer.on_write_completed(log_durable, now_ns);
         self.on_records_durable(log_durable);
-        self.take_up_mended();
-        self.bear_invited();
+        self.start_repaired();
+        self.start_invited();
     }
 
     /// Ends a turn: sends and applies what its events made possible, in the only correct order.
@@ -264,9 +264,9 @@ impl<S: Seams> Shard<S> {
         if self.failed.is_some() {
             return;
         }
-        self.greet_adopted();
-        self.tell_ticks();
-        if let Some(error) = self.means.failure.take() {
+        self.announce_started();
+        self.run_ticks();
+        if let Some(error) = self.context.failure.take() {
             // The refused write is not in the log, so nothing of this turn may be sent or applied.
             self.fail(error.into());
             return;
@@ -282,9 +282,9 @@ impl<S: Seams> Shard<S> {
         self.raise_format();
         self.flush_groups();
         self.submit();
-        self.tell_taken();
-        self.means.flush_peers();
-        if let Some(error) = self.means.failure.take() {
+        self.acknowledge_hops();
+        self.context.flush_peers();
+        if let Some(error) = self.context.failure.take() {
             self.fail(error.into());
         }
     }
@@ -292,13 +292,13 @@ impl<S: Seams> Shard<S> {
     /// Called after each input. Normally the end of the turn sends and applies. When many groups are waiting, they are
     /// served now, while their data is still in the processor's caches.
     pub(crate) fn go_on_if_many(&mut self) {
-        let (to_send, to_apply) = self.means.agenda.counts();
+        let (to_send, to_apply) = self.context.agenda.counts();
         if to_send >= GROUPS_AT_ONCE {
             self.flush_groups();
         }
         if to_apply >= GROUPS_AT_ONCE
-            && !self.means.budget.is_spent()
-            && self.means.failure.is_none()
+            && !self.context.budget.is_spent()
+            && self.context.failure.is_none()
         {
             self.apply_groups();
         }
@@ -307,59 +307,59 @@ impl<S: Seams> Shard<S> {
     /// Lets machines apply, up to the limits of a turn. Groups that got no share come first in the next turn, before
     /// groups that had one and want more. So no group starves, and heartbeats are never delayed for long.
     fn apply_groups(&mut self) {
-        let to_apply = self.means.agenda.take_to_apply();
+        let to_apply = self.context.agenda.take_to_apply();
         let mut served = 0;
-        for group in &to_apply {
-            if self.means.budget.is_spent() {
+        for id in &to_apply {
+            if self.context.budget.is_spent() {
                 break;
             }
             served += 1;
-            if let Some(hosted) = self.groups.get_mut(group) {
-                hosted.take_apply();
-                hosted.apply_committed(&mut self.means);
-                hosted.write_checkpoint(&mut self.means);
-                hosted.arrange_upkeep(&mut self.means);
+            if let Some(group) = self.groups.get_mut(id) {
+                group.take_apply();
+                group.apply_committed(&mut self.context);
+                group.write_checkpoint(&mut self.context);
+                group.arrange_upkeep(&mut self.context);
             }
         }
         let (served, left) = to_apply.split_at(served);
-        self.means.agenda.put_first(left);
+        self.context.agenda.put_first(left);
         self.is_system_served |= served.contains(&GroupId::SYSTEM);
-        self.means.agenda.give_back(to_apply);
+        self.context.agenda.give_back(to_apply);
     }
 
     fn submit(&mut self) {
-        let submitted = self.means.log.submit();
-        self.means.note(submitted);
-        if let Some(newest) = self.means.log.newest_submitted() {
-            let now_ns = self.means.now_ns;
-            self.means.feed_pace.on_write_submitted(newest, now_ns);
+        let submitted = self.context.log.submit();
+        self.context.note(submitted);
+        if let Some(newest) = self.context.log.newest_submitted() {
+            let now_ns = self.context.now_ns;
+            self.context.pacer.on_write_submitted(newest, now_ns);
         }
     }
 
     /// Sends what the turn made possible. If the log refused a write, nothing is sent, because the entry does not
     /// exist.
     fn flush_groups(&mut self) {
-        if self.means.failure.is_some() {
+        if self.context.failure.is_some() {
             return;
         }
-        let to_send = self.means.agenda.take_to_send();
-        for group in &to_send {
-            if let Some(hosted) = self.groups.get_mut(group) {
-                hosted.take_send();
-                hosted.flush(&mut self.means);
+        let to_send = self.context.agenda.take_to_send();
+        for id in &to_send {
+            if let Some(group) = self.groups.get_mut(id) {
+                group.take_send();
+                group.flush(&mut self.context);
             }
         }
-        self.means.agenda.give_back(to_send);
+        self.context.agenda.give_back(to_send);
     }
 
     /// Is there more work although no new input has come? Then the next turn should follow at once.
     pub fn has_more(&self) -> bool {
-        !self.means.agenda.is_empty() || !self.means.cold.is_empty()
+        !self.context.agenda.is_empty() || !self.context.cold.is_empty()
     }
 
     /// The process should end. The shard hands over its leaderships and accepts no new ones.
     pub fn request_stop(&mut self) {
-        let until = self.means.alarms.tick() + STOP_TICKS;
+        let until = self.context.alarms.tick() + STOP_TICKS;
         self.stop_by_ticks.get_or_insert(until);
         self.hand_over_all();
     }
@@ -371,8 +371,8 @@ impl<S: Seams> Shard<S> {
 
     /// Hands over all leaderships of this shard, as far as other members can take them.
     pub(crate) fn hand_over_all(&mut self) {
-        for hosted in self.groups.values_mut() {
-            hosted.hand_over(&mut self.means, |_| true);
+        for group in self.groups.values_mut() {
+            group.hand_over(&mut self.context, |_| true);
         }
     }
 
@@ -381,13 +381,13 @@ impl<S: Seams> Shard<S> {
         let Some(until) = self.stop_by_ticks else {
             return false;
         };
-        let is_shared_leader = |hosted: &Hosted| {
-            hosted.replica.is_leader()
-                && hosted.replica.configuration().voters.len() > 1
-                && !hosted.kin.is_aside()
+        let is_shared_leader = |group: &Group| {
+            group.replica.is_leader()
+                && group.replica.configuration().voters.len() > 1
+                && !group.is_set_aside()
         };
-        self.means.alarms.tick() >= until
-            || !self.groups.values().any(|hosted| is_shared_leader(hosted))
+        self.context.alarms.tick() >= until
+            || !self.groups.values().any(|group| is_shared_leader(group))
     }
 
     /// Returns once why this shard cannot continue.
@@ -396,7 +396,7 @@ impl<S: Seams> Shard<S> {
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        self.failed.is_some() || self.means.failure.is_some()
+        self.failed.is_some() || self.context.failure.is_some()
     }
 
     pub(crate) fn fail(&mut self, error: ShardError) {

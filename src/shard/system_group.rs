@@ -1,8 +1,8 @@
 //! How a shard uses its replica of group 0, whose machine is in `admin`: it asks it, and proposes commands to it.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
@@ -14,7 +14,7 @@ use margay_wire::refusal::Refusal;
 
 impl<S: Seams> Shard<S> {
     /// Like [`Shard::enter`], for group 0.
-    pub(crate) fn enter_system(&mut self) -> Result<(&mut Hosted, &mut Means<S>), Refusal> {
+    pub(crate) fn enter_system(&mut self) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
         self.enter(GroupId::SYSTEM)
     }
 
@@ -22,9 +22,9 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn ask_system<Q: SystemQuery>(&mut self, query: &Q) -> Result<Q::Output, Refusal> {
         let mut payload = Vec::new();
         margay_wire::admin::encode(&mut payload, query).map_err(|_| Refusal::BadRequest)?;
-        let (hosted, _) = self.enter_system()?;
+        let (group, _) = self.enter_system()?;
         let mut output = Vec::new();
-        hosted
+        group
             .machine
             .host
             .answer(Q::OPERATION, &payload, None, &mut output)
@@ -43,25 +43,25 @@ impl<S: Seams> Shard<S> {
         let mut payload = header.bytes().to_vec();
         margay_wire::admin::encode(&mut payload, command).map_err(|_| Refusal::BadRequest)?;
         self.demand_system_leader()?;
-        let (hosted, means) = self.enter_system()?;
-        let mut leader = hosted.serving()?;
+        let (group, context) = self.enter_system()?;
+        let mut leader = group.serving()?;
         if C::IS_UPKEEP {
-            leader.admit_with_reserve(means, payload.len())?;
+            leader.admit_with_reserve(context, payload.len())?;
         } else {
-            leader.admit(means, payload.len())?;
+            leader.admit(context, payload.len())?;
         }
         match to {
-            Some(to) => leader.append_for(means, to, EntryKind::CommandPlain, &payload),
+            Some(to) => leader.append_for(context, to, EntryKind::CommandPlain, &payload),
             None => leader
-                .append(means, EntryKind::CommandPlain, &payload)
+                .append(context, EntryKind::CommandPlain, &payload)
                 .map(drop),
         }
     }
 
     /// Checks that this replica leads group 0 and has applied everything that was committed before its term.
     pub(crate) fn demand_system_leader(&mut self) -> Result<(), Refusal> {
-        let (hosted, _) = self.enter_system()?;
-        if hosted.serving()?.has_applied_own_term() {
+        let (group, _) = self.enter_system()?;
+        if group.serving()?.has_applied_own_term() {
             return Ok(());
         }
         Err(Refusal::NotReady {

@@ -12,9 +12,9 @@
 
 use crate::limits::HOUSE_TICKS;
 use crate::shard::checkpoint::Checkpoints;
-use crate::shard::context::Means;
+use crate::shard::context::ShardContext;
 use crate::shard::divergence::OwnChain;
-use crate::shard::group::Hosted;
+use crate::shard::group::Group;
 use crate::shard::group::events::listeners::Listeners;
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::reads::Reads;
@@ -32,28 +32,28 @@ pub(crate) trait Task {
     const PREVENTS_QUIESCENCE: bool = true;
 
     /// Is there work? Asked after each visit of the group's machine, so it must be cheap.
-    fn is_due<S: Seams>(hosted: &Hosted, means: &Means<S>) -> bool;
+    fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool;
 
     /// Does the work. Called at every visit, also when only another task is due.
-    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>);
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>);
 }
 
 /// Derives the questions and the visit from one list, so that they cannot disagree. The calls stay direct.
 macro_rules! tasks {
     ($($task:ty),+ $(,)?) => {
-        impl Hosted {
+        impl Group {
             /// Must the group be visited?
-            pub(crate) fn has_due_task<S: Seams>(&self, means: &Means<S>) -> bool {
-                $(<$task>::is_due(self, means))||+
+            pub(crate) fn has_due_task<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+                $(<$task>::is_due(self, context))||+
             }
 
             /// Is a task due for which the group must stay awake?
-            pub(crate) fn needs_upkeep<S: Seams>(&self, means: &Means<S>) -> bool {
-                $((<$task>::PREVENTS_QUIESCENCE && <$task>::is_due(self, means)))||+
+            pub(crate) fn needs_upkeep<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+                $((<$task>::PREVENTS_QUIESCENCE && <$task>::is_due(self, context)))||+
             }
 
-            fn run_tasks<S: Seams>(&mut self, means: &mut Means<S>) {
-                $(<$task>::run(self, means);)+
+            fn run_tasks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+                $(<$task>::run(self, context);)+
             }
         }
     };
@@ -74,20 +74,20 @@ tasks![
 impl<S: Seams> Shard<S> {
     /// Does the periodic work of the shard and of its groups, if it is time. Each subject decides what of it is due.
     pub(crate) fn run_upkeep(&mut self) {
-        if !self.means.alarms.tick().is_multiple_of(HOUSE_TICKS) {
+        if !self.context.alarms.tick().is_multiple_of(HOUSE_TICKS) {
             return;
         }
         if self.is_stopping() {
             self.hand_over_all();
         }
-        self.look_at_room();
+        self.check_space();
         self.watch_health();
-        self.plead();
-        self.keep_nodes();
-        self.look_at_segments();
+        self.request_replacements();
+        self.persist_peers();
+        self.scrub_if_due();
         self.visit_groups();
         self.retry_removals();
-        self.means.log.tend();
+        self.context.log.tend();
         self.retry_creations();
         self.end_late_surveys();
         self.end_if_outvoted();
@@ -96,13 +96,13 @@ impl<S: Seams> Shard<S> {
     /// Visits the groups that have a due task, and those that keep the log from freeing a segment.
     fn visit_groups(&mut self) {
         let holders = self.mark_holders();
-        let mut ids = self.means.upkeep.take_all();
+        let mut ids = self.context.upkeep.take_all();
         ids.extend(holders);
         for id in &ids {
-            if let Some(hosted) = self.groups.get_mut(id) {
-                hosted.catch_up(&mut self.means);
-                hosted.run_tasks(&mut self.means);
-                hosted.arrange_upkeep(&mut self.means);
+            if let Some(group) = self.groups.get_mut(id) {
+                group.advance_ticks(&mut self.context);
+                group.run_tasks(&mut self.context);
+                group.arrange_upkeep(&mut self.context);
             }
         }
     }

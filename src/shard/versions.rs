@@ -13,8 +13,8 @@
 //! directory with an error that says why. A follower that receives such a record earlier accepts no entries, as if its
 //! disk were full, and requests the new manifest format.
 
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::question::Question;
@@ -129,12 +129,12 @@ impl Format {
 impl<S: Seams> Shard<S> {
     /// The rules in force in the cluster, as far as this shard knows.
     pub fn rules(&self) -> Rules {
-        self.means.versions.rules
+        self.context.versions.rules
     }
 
     /// The newest rules that a peer knows. Called before the peer is up.
     pub fn on_peer_offer(&mut self, peer: PeerId, newest: Rules) {
-        self.means.peers.on_offer(peer.node, newest);
+        self.context.peers.on_offer(peer.node, newest);
     }
 
     /// Group 0 applied an entry, which may have raised versions.
@@ -148,8 +148,8 @@ impl<S: Seams> Shard<S> {
         }
         let machines = self.ask_system(&MachineVersions).unwrap_or_default();
         let versions = Versions { rules, machines };
-        // A new replica of group 0 begins with the versions of its birth.
-        if *self.means.versions != versions && !versions.are_before(&self.means.versions) {
+        // A new replica of group 0 begins with the versions of its creation.
+        if *self.context.versions != versions && !versions.are_before(&self.context.versions) {
             self.tell_siblings(|| Word::Versions(versions.clone()));
             self.follow_versions(versions);
         }
@@ -157,45 +157,45 @@ impl<S: Seams> Shard<S> {
 
     /// Adopts the versions that groups should have, and schedules upkeep for the groups that are led here.
     pub(crate) fn follow_versions(&mut self, versions: Versions) {
-        let is_raised = self.means.versions.rules < versions.rules;
-        self.means.versions = Rc::new(versions);
+        let is_raised = self.context.versions.rules < versions.rules;
+        self.context.versions = Rc::new(versions);
         if is_raised {
-            self.tell_room(None);
-            self.tell_all_stamps();
-            for hosted in self.groups.values_mut() {
-                hosted.begin_healing(&mut self.means);
+            self.send_space(None);
+            self.send_all_stamps();
+            for group in self.groups.values_mut() {
+                group.begin_healing(&mut self.context);
             }
         }
-        for (group, hosted) in self.groups.iter() {
-            if hosted.is_leading() {
-                self.means.upkeep.add(group);
+        for (id, group) in self.groups.iter() {
+            if group.is_leading() {
+                self.context.upkeep.add(id);
             }
         }
     }
 
     /// A record waits for the newest manifest format. Shard 0 writes the manifest and tells the other shards.
     pub(crate) fn raise_format(&mut self) {
-        let Some(wanted) = self.means.format.take_wanted() else {
+        let Some(wanted) = self.context.format.take_wanted() else {
             return;
         };
         if self.facts.shard != ShardId::FIRST {
             let word = SiblingMessage(Word::RaiseFormat(wanted));
-            self.means.send_sibling(ShardId::FIRST, word);
+            self.context.send_sibling(ShardId::FIRST, word);
             return;
         }
         if !self.try_raise_format(wanted) {
             // A later turn checks again.
-            self.means.format.want(wanted);
+            self.context.format.want(wanted);
         }
     }
 
     /// Another shard waits for this format of the manifest.
     pub(crate) fn on_format_wanted(&mut self, wanted: u16) {
-        let written = self.means.format.written();
+        let written = self.context.format.written();
         if written >= wanted {
             self.tell_siblings(|| Word::FormatRaised(written));
         }
-        self.means.format.want(wanted);
+        self.context.format.want(wanted);
     }
 
     /// The manifest is durable: records that waited for its format may be written.
@@ -203,9 +203,9 @@ impl<S: Seams> Shard<S> {
         let Some(written) = self.membership.manifest_format() else {
             return;
         };
-        if self.means.format.on_written(written) {
+        if self.context.format.on_written(written) {
             self.tell_siblings(|| Word::FormatRaised(written));
-            self.go_on_with_founding();
+            self.continue_bootstrap();
         }
     }
 
@@ -223,18 +223,18 @@ impl<S: Seams> Shard<S> {
         if lacking.is_empty() {
             return self.survey(to, Question::Behind);
         }
-        self.tell_versions(to, 0, lacking)
+        self.answer_versions(to, 0, lacking)
     }
 
     /// The number of replicas on this shard whose versions are behind.
     pub(crate) fn count_behind(&self) -> u32 {
         let behind = self.groups.values();
-        let behind = behind.filter(|hosted| hosted.is_behind(&self.means.versions));
+        let behind = behind.filter(|group| group.is_behind(&self.context.versions));
         u32::try_from(behind.count()).unwrap_or(u32::MAX)
     }
 
     /// Answers with the versions of this node.
-    pub(crate) fn tell_versions(
+    pub(crate) fn answer_versions(
         &mut self,
         to: Requester,
         groups_behind: u32,
@@ -246,13 +246,13 @@ impl<S: Seams> Shard<S> {
         ) else {
             return Err(Refusal::NotFormed);
         };
-        let machines = self.means.registry.names().filter_map(|name| {
-            let (oldest, newest) = self.means.registry.versions(name).ok()?;
+        let machines = self.context.registry.names().filter_map(|name| {
+            let (oldest, newest) = self.context.registry.versions(name).ok()?;
             Some(MachineOffer {
                 name: name.to_owned(),
                 oldest,
                 newest,
-                in_force: self.means.versions.of(name),
+                in_force: self.context.versions.of(name),
             })
         });
         let machines = machines.collect();
@@ -273,36 +273,37 @@ impl<S: Seams> Shard<S> {
     fn raise(&mut self, raise: &Raise) -> Result<Vec<NodeId>, Refusal> {
         self.demand_system_leader()?;
         let nodes = self.ask_system(&Directory)?.nodes;
-        let own = self.means.node;
+        let own = self.context.node;
         let lacking = nodes.iter().map(|node| node.node).filter(|node| {
             *node != own
                 && !raise.without.contains(node)
-                && self.means.peers.offer_of(*node) < Some(raise.rules)
+                && self.context.peers.offer_of(*node) < Some(raise.rules)
         });
         let lacking: Vec<NodeId> = lacking.collect();
         if !lacking.is_empty() || raise.rules > Rules::NEWEST {
             return Ok(lacking);
         }
         let has = |(name, version): &(String, u32)| {
-            let versions = self.means.registry.versions(name);
+            let versions = self.context.registry.versions(name);
             versions.is_ok_and(|(_, newest)| *version <= newest)
         };
         if !raise.machines.iter().all(has) {
             return Err(Refusal::BadRequest);
         }
-        let (hosted, means) = self.enter_system()?;
+        let (group, context) = self.enter_system()?;
         // The version of group 0's machine follows the rules.
         let version = u32::from(raise.rules.number());
-        if let Some(settings) = hosted.machine.host.raised_settings(raise.rules, version) {
-            if means.format.demand(raise.rules)
-                && let Some(mut leader) = hosted.as_leader()
+        if let Some(settings) = group.machine.host.raised_settings(raise.rules, version) {
+            if context.format.demand(raise.rules)
+                && let Some(mut leader) = group.as_leader()
                 && !leader.is_housekeeping()
             {
-                leader.append_housekeeping(means, EntryKind::Settings, &settings);
+                leader.append_housekeeping(context, EntryKind::Settings, &settings);
             }
             return Ok(Vec::new());
         }
-        let is_known = |(name, version): &(String, u32)| means.versions.of(name) >= Some(*version);
+        let is_known =
+            |(name, version): &(String, u32)| context.versions.of(name) >= Some(*version);
         if !raise.machines.iter().all(is_known) {
             let machines = raise.machines.clone();
             self.propose_to_system(None, &MachinesRaise { machines })?;
@@ -315,31 +316,31 @@ impl<S: Seams> Shard<S> {
 impl Task for Versions {
     const PREVENTS_QUIESCENCE: bool = false;
 
-    fn is_due<S: Seams>(hosted: &Hosted, means: &Means<S>) -> bool {
-        hosted.is_behind(&means.versions)
+    fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
+        group.is_behind(&context.versions)
     }
 
-    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
-        let rules = means.versions.rules;
-        if !Self::is_due(hosted, means) || !hosted.may_keep_house() || !means.format.demand(rules) {
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        let rules = context.versions.rules;
+        if !Self::is_due(group, context) || !group.may_maintain() || !context.format.demand(rules) {
             return;
         }
-        let Some(mut leader) = hosted.as_leader() else {
+        let Some(mut leader) = group.as_leader() else {
             return;
         };
         let host = &leader.machine.host;
-        let wanted = means.versions.of(host.machine().0);
+        let wanted = context.versions.of(host.machine().0);
         if let Some(settings) = wanted.and_then(|it| host.raised_settings(rules, it)) {
-            leader.append_housekeeping(means, EntryKind::Settings, &settings);
+            leader.append_housekeeping(context, EntryKind::Settings, &settings);
         }
     }
 }
 
-impl Hosted {
+impl Group {
     /// Does this replica have older versions than its group should have, or could a restart lose them? A stopped
     /// replica is never behind, because it could not catch up by itself.
     pub(crate) fn is_behind(&self, versions: &Versions) -> bool {
-        if self.machine.stopped.is_some() || self.group() == GroupId::SYSTEM {
+        if self.machine.stopped.is_some() || self.id() == GroupId::SYSTEM {
             return false;
         }
         let (machine, version) = self.machine.host.machine();
@@ -351,7 +352,7 @@ impl Hosted {
     }
 }
 
-impl<S: Seams> Means<S> {
+impl<S: Seams> ShardContext<S> {
     /// Does the log format allow these entries of a leader?
     pub(crate) fn knows_format_of(&mut self, records: &[RecordView<'_>]) -> bool {
         // Entries of the first rules have only limits.

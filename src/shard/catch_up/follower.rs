@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 /// The entries for one follower that is far behind.
 #[derive(Debug)]
-pub(super) struct Feed {
+pub(super) struct CatchUp {
     pub(super) to: ReplicaNumber,
     /// The entries still to be sent: those after `previous`, up to `last`.
     pub(super) rest: AppendEntries,
@@ -19,14 +19,14 @@ pub(super) struct Feed {
     counted: Index,
     /// The last entry of each piece that was sent beyond `asked` and `counted`.
     ahead: VecDeque<Index>,
-    /// Is a piece being read, or does the feed wait for its turn or for a place to read?
+    /// Is a piece being read, or does the catch-up wait for its turn or for a place to read?
     pub(super) is_waiting: bool,
     /// The reason why the next piece may be sent, if it may.
     pub(super) turn: Option<Turn>,
     pub(super) growth: Growth,
 }
 
-impl Feed {
+impl CatchUp {
     pub(crate) fn new(to: ReplicaNumber, append: AppendEntries, growth: Growth) -> Self {
         Self {
             to,
@@ -40,14 +40,14 @@ impl Feed {
         }
     }
 
-    /// Can only the feed send this request in order?
+    /// Can only the catch-up send this request in order?
     pub(super) fn concerns(&self, append: &AppendEntries) -> bool {
         self.is_waiting || append.previous.index < self.rest.previous.index
     }
 
     /// The core requests more entries. While the follower makes progress, each request begins later than the one
     /// before. Then the entries already sent are in flight and are not sent again. Otherwise they were lost, and the
-    /// feed starts over.
+    /// catch-up starts over.
     pub(crate) fn ask(&mut self, append: AppendEntries) {
         let begin = append.previous.index;
         if begin <= self.asked || begin > self.rest.last {

@@ -1,4 +1,4 @@
-//! Tests which entries a feed sends next, after requests, pieces and answers.
+//! Tests which entries a catch-up sends next, after requests, pieces and answers.
 
 use super::*;
 use margay_raft::Round;
@@ -26,55 +26,55 @@ fn request(previous: u64, last: u64) -> AppendEntries {
     }
 }
 
-fn feed_of(append: AppendEntries) -> Feed {
-    Feed::new(TO, append, Growth::new(append.last, 0))
+fn feed_of(append: AppendEntries) -> CatchUp {
+    CatchUp::new(TO, append, Growth::new(append.last, 0))
 }
 
-/// A feed that has sent two pieces: up to 20 and up to 30.
-fn under_way() -> Feed {
-    let mut feed = feed_of(request(10, 100));
-    feed.on_sent(position(20));
-    feed.on_sent(position(30));
-    feed
+/// A catch-up that has sent two pieces: up to 20 and up to 30.
+fn under_way() -> CatchUp {
+    let mut catch_up = feed_of(request(10, 100));
+    catch_up.on_sent(position(20));
+    catch_up.on_sent(position(30));
+    catch_up
 }
 
-fn next_of(feed: &Feed) -> Option<(u64, u64)> {
-    let next = feed.next()?;
+fn next_of(catch_up: &CatchUp) -> Option<(u64, u64)> {
+    let next = catch_up.next()?;
     Some((next.previous.index.number(), next.last.number()))
 }
 
 #[test]
 fn what_is_under_way_is_not_sent_again() {
-    let mut feed = under_way();
-    assert!(feed.concerns(&request(20, 110)));
-    feed.ask(request(20, 110));
-    assert_eq!(next_of(&feed), Some((30, 110)));
-    feed.ask(request(30, 120));
-    assert_eq!(next_of(&feed), Some((30, 120)));
+    let mut catch_up = under_way();
+    assert!(catch_up.concerns(&request(20, 110)));
+    catch_up.ask(request(20, 110));
+    assert_eq!(next_of(&catch_up), Some((30, 110)));
+    catch_up.ask(request(30, 120));
+    assert_eq!(next_of(&catch_up), Some((30, 120)));
     assert!(
-        !feed.concerns(&request(30, 120)),
-        "the feed has nothing to add"
+        !catch_up.concerns(&request(30, 120)),
+        "the catch-up has nothing to add"
     );
 }
 
 #[test]
 fn a_follower_that_does_not_get_along_is_sent_everything_again() {
-    let mut feed = under_way();
-    feed.ask(request(20, 110));
-    feed.ask(request(20, 110));
-    assert_eq!(next_of(&feed), Some((20, 110)));
-    feed.ask(request(5, 110));
-    assert_eq!(next_of(&feed), Some((5, 110)));
+    let mut catch_up = under_way();
+    catch_up.ask(request(20, 110));
+    catch_up.ask(request(20, 110));
+    assert_eq!(next_of(&catch_up), Some((20, 110)));
+    catch_up.ask(request(5, 110));
+    assert_eq!(next_of(&catch_up), Some((5, 110)));
 }
 
-/// The answer arrived late, after the feed had started over.
+/// The answer arrived late, after the catch-up had started over.
 #[test]
 fn what_was_answered_is_not_sent_again() {
-    let mut feed = under_way();
-    feed.ask(request(10, 100));
-    assert_eq!(next_of(&feed), Some((10, 100)));
-    feed.ask(request(30, 110));
-    assert_eq!(next_of(&feed), Some((30, 110)));
+    let mut catch_up = under_way();
+    catch_up.ask(request(10, 100));
+    assert_eq!(next_of(&catch_up), Some((10, 100)));
+    catch_up.ask(request(30, 110));
+    assert_eq!(next_of(&catch_up), Some((30, 110)));
 }
 
 /// The sizes are known, so each request begins where the previous one ended.
@@ -84,13 +84,13 @@ fn requests_in_a_row_are_fed_as_one() {
         may_shorten: false,
         ..request(previous, last)
     };
-    let mut feed = feed_of(sized(10, 40));
-    feed.is_waiting = true;
-    assert!(feed.concerns(&sized(40, 70)));
-    feed.ask(sized(40, 70));
-    assert_eq!(next_of(&feed), None, "one read at a time");
-    feed.is_waiting = false;
-    assert_eq!(next_of(&feed), Some((10, 70)));
+    let mut catch_up = feed_of(sized(10, 40));
+    catch_up.is_waiting = true;
+    assert!(catch_up.concerns(&sized(40, 70)));
+    catch_up.ask(sized(40, 70));
+    assert_eq!(next_of(&catch_up), None, "one read at a time");
+    catch_up.is_waiting = false;
+    assert_eq!(next_of(&catch_up), Some((10, 70)));
 }
 
 /// When many groups write, a piece contains only a few entries of each. The core counts the entries that it requested,
@@ -101,22 +101,22 @@ fn what_the_core_counts_is_sent_in_however_many_pieces() {
         may_shorten: false,
         ..request(0, 1_000)
     };
-    let mut feed = feed_of(counted);
+    let mut catch_up = feed_of(counted);
     for last in 1..1_000 {
-        feed.on_sent(position(last));
-        assert_eq!(next_of(&feed), Some((last, 1_000)));
+        catch_up.on_sent(position(last));
+        assert_eq!(next_of(&catch_up), Some((last, 1_000)));
     }
 }
 
 #[test]
 fn a_feed_waits_when_enough_is_under_way() {
-    let mut feed = feed_of(request(0, 1_000));
+    let mut catch_up = feed_of(request(0, 1_000));
     let pieces = FEED_PIECES_MAX as u64;
-    (1..=pieces).for_each(|last| feed.on_sent(position(last)));
-    assert_eq!(next_of(&feed), None);
-    feed.ask(request(2, 1_000));
-    assert_eq!(next_of(&feed), Some((pieces, 1_000)));
-    feed.on_sent(position(pieces + 1));
-    feed.on_sent(position(pieces + 2));
-    assert_eq!(next_of(&feed), None);
+    (1..=pieces).for_each(|last| catch_up.on_sent(position(last)));
+    assert_eq!(next_of(&catch_up), None);
+    catch_up.ask(request(2, 1_000));
+    assert_eq!(next_of(&catch_up), Some((pieces, 1_000)));
+    catch_up.on_sent(position(pieces + 1));
+    catch_up.on_sent(position(pieces + 2));
+    assert_eq!(next_of(&catch_up), None);
 }

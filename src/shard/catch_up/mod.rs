@@ -1,71 +1,71 @@
 //! Sends entries to a follower that is far behind. They are read and sent in order, in small pieces.
 //!
 //! ```text
-//!                       ┌── in memory ──> sent ───────────────┐
-//!   request ──> Feed ───┤                                     ├──> the next piece, until all is sent
-//!      ^                └── on disk ────> read, then sent ────┘    or enough is under way
+//!                          ┌── in memory ──> sent ───────────────┐
+//!   request ──> CatchUp ───┤                                     ├──> the next piece, until all is sent
+//!      ^                   └── on disk ────> read, then sent ────┘    or enough is under way
 //!      └────── acknowledged pieces make the core request later entries
 //! ```
 //!
 //! If a large request were read and sent at once, it would block disks and nodes for other commands for milliseconds.
-//! So a feed has only one read under way, and continues by itself. Requests that the core makes in the meantime join
-//! it.
+//! So a catch-up has only one read under way, and continues by itself. Requests that the core makes in the meantime
+//! join it.
 
 mod follower;
 mod pacer;
 mod rate;
 
 use crate::limits::{FEED_ENTRIES_LEFT, FEED_ENTRIES_MIN, FEED_PIECE_BYTES};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
 use crate::shard::shard::Shard;
 use crate::storage::{Disk, Lent, Loaded, Room};
-use follower::Feed;
+use follower::CatchUp;
 use margay_raft::{AppendEntries, Position};
 use margay_types::{Index, ReplicaNumber};
 use pacer::{Growth, Turn};
 
-pub(crate) use pacer::{FeedId, FeedPace};
+pub(crate) use pacer::{CatchUpId, Pacer};
 
 /// The followers of one leader that are far behind.
 #[derive(Debug, Default)]
-pub(crate) struct Feeds(Vec<Feed>);
+pub(crate) struct CatchUps(Vec<CatchUp>);
 
-impl Feeds {
-    /// Ends the feed. The follower needs none while the entries that it lacks are in memory.
+impl CatchUps {
+    /// Ends the catch-up. The follower needs none while the entries that it lacks are in memory.
     pub(crate) fn end(&mut self, to: ReplicaNumber) {
-        self.0.retain(|feed| feed.to != to);
+        self.0.retain(|catch_up| catch_up.to != to);
     }
 }
 
-impl Hosted {
-    /// Should a feed send this request? Yes if only the feed can send it in order, or if the follower lacks many
-    /// committed entries.
-    pub(crate) fn is_fed(&self, to: ReplicaNumber, append: &AppendEntries) -> bool {
+impl Group {
+    /// Should a catch-up send this request? Yes if only the catch-up can send it in order, or if the follower lacks
+    /// many committed entries.
+    pub(crate) fn needs_catch_up(&self, to: ReplicaNumber, append: &AppendEntries) -> bool {
         let (begin, committed) = (append.previous.index, self.replica.commit_index());
         let lacking = committed.number().saturating_sub(begin.number());
-        let mut feeds = self
+        let mut catch_ups = self
             .leader_state()
             .into_iter()
-            .flat_map(|state| &state.feeds.0);
-        match feeds.find(|feed| feed.to == to) {
-            Some(feed) => lacking > FEED_ENTRIES_LEFT || feed.concerns(append),
+            .flat_map(|state| &state.catch_ups.0);
+        match catch_ups.find(|catch_up| catch_up.to == to) {
+            Some(catch_up) => lacking > FEED_ENTRIES_LEFT || catch_up.concerns(append),
             None => lacking > FEED_ENTRIES_MIN,
         }
     }
 
-    /// Leaves a request of the core to the feed of a follower. It is dropped if this replica no longer leads.
-    pub(crate) fn feed<S: Seams>(
+    /// Leaves a request of the core to the catch-up of a follower. It is dropped if this replica no longer leads.
+    pub(crate) fn catch_up<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: ReplicaNumber,
         append: AppendEntries,
     ) {
         if let Some(mut leader) = self.as_leader() {
-            leader.add_request(means, to, append);
+            leader.add_request(context, to, append);
         }
     }
 
@@ -73,7 +73,7 @@ impl Hosted {
     /// one hands over leadership if possible.
     pub(crate) fn on_piece_unreadable<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: ReplicaNumber,
         append: &AppendEntries,
     ) {
@@ -81,147 +81,159 @@ impl Hosted {
             return;
         }
         if let Some(leader) = self.as_leader() {
-            leader.state.feeds.end(to);
+            leader.state.catch_ups.end(to);
         }
         if append.previous.index >= self.replica.log_floor().index {
-            self.hand_over(means, |member| member.applies);
+            self.hand_over(context, |member| member.applies);
         }
     }
 }
 
 impl Leader<'_> {
-    /// Adds a request to the feed of a follower, which sends the entries when its turn comes.
+    /// Adds a request to the catch-up of a follower, which sends the entries when its turn comes.
     fn add_request<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: ReplicaNumber,
         append: AppendEntries,
     ) {
-        let growth = Growth::new(self.replica.last_index(), means.now_ns);
-        if let Some(feed) = self.feed_to(to) {
-            feed.ask(append);
-            // While the feed waits in a long queue, nothing else would notice that commits wait for this follower.
-            let _ = self.look_at_growth(means.now_ns, to);
+        let growth = Growth::new(self.replica.last_index(), context.now_ns);
+        if let Some(catch_up) = self.catch_up_of(to) {
+            catch_up.ask(append);
+            // While the catch-up waits in a long queue, nothing else would notice that commits wait for this follower.
+            let _ = self.look_at_growth(context.now_ns, to);
         } else {
-            self.state.feeds.0.push(Feed::new(to, append, growth));
+            self.state
+                .catch_ups
+                .0
+                .push(CatchUp::new(to, append, growth));
         }
-        self.go_on_feeding(means, to);
+        self.continue_catch_up(context, to);
     }
 
-    fn feed_to(&mut self, to: ReplicaNumber) -> Option<&mut Feed> {
-        self.state.feeds.0.iter_mut().find(|feed| feed.to == to)
+    fn catch_up_of(&mut self, to: ReplicaNumber) -> Option<&mut CatchUp> {
+        self.state
+            .catch_ups
+            .0
+            .iter_mut()
+            .find(|catch_up| catch_up.to == to)
     }
 
     /// Sends the entries that are in memory, and reads the first piece that is not. If nothing can be sent to the
-    /// follower now, the feed pauses until the core makes another request.
-    fn go_on_feeding<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) {
-        while let Some(append) = self.feed_to(to).and_then(|feed| feed.next()) {
+    /// follower now, the catch-up pauses until the core makes another request.
+    fn continue_catch_up<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+        while let Some(append) = self.catch_up_of(to).and_then(|catch_up| catch_up.next()) {
             let first = append.previous.index.next();
             if first <= self.replica.log_floor().index {
-                self.state.feeds.end(to);
+                self.state.catch_ups.end(to);
                 return;
             }
-            let Some(route) = self.routing().route_for_append(means, to) else {
+            let Some(route) = self.routing().route_for_append(context, to) else {
                 return;
             };
-            if !self.take_feed_turn(means, to) {
+            if !self.take_turn(context, to) {
                 return;
             }
-            let lent = means
+            let lent = context
                 .log
-                .entries(self.group(), first, append.last, FEED_PIECE_BYTES);
+                .entries(self.id(), first, append.last, FEED_PIECE_BYTES);
             match lent {
                 Lent::Memory(lent) => {
-                    means.peers.append(route, append, &lent, &mut means.outbox);
-                    self.on_fed(means, to, lent.last, lent.bytes);
+                    context
+                        .peers
+                        .append(route, append, &lent, &mut context.outbox);
+                    self.on_piece_sent(context, to, lent.last, lent.bytes);
                 }
                 Lent::OnDisk => {
-                    self.load_piece(means, to, append);
+                    self.load_piece(context, to, append);
                     return;
                 }
-                Lent::Absent => unreachable!("entry {first} is fed, although it was released"),
+                Lent::Absent => unreachable!("entry {first} is sent, although it was released"),
             }
         }
     }
 
-    /// Takes a turn for the next piece, or queues the feed for one. Returns whether the piece may be sent now.
-    fn take_feed_turn<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) -> bool {
-        let (id, now_ns) = (self.feed_id(to), means.now_ns);
+    /// Takes a turn for the next piece, or queues the catch-up for one. Returns whether the piece may be sent now.
+    fn take_turn<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) -> bool {
+        let (id, now_ns) = (self.catch_up_id(to), context.now_ns);
         let reason = self.look_at_growth(now_ns, to);
-        let feed = self.feed_to(to).expect("it has more to send");
-        if feed.turn.is_none() {
-            // If the log is short of room, the feed is not delayed: entries can be freed once the follower has them.
-            means.feed_pace.on_durable(means.log.durable(), now_ns);
+        let catch_up = self.catch_up_of(to).expect("it has more to send");
+        if catch_up.turn.is_none() {
+            // If the log is short of space, the catch-up is not delayed: entries can be freed once the follower has
+            // them.
+            context.pacer.on_durable(context.log.durable(), now_ns);
             let is_free = reason == Some(Turn::Free)
-                || means.log.room() > Room::Free
-                || means.feed_pace.is_idle(now_ns);
-            feed.turn = if is_free {
+                || context.log.room() > Room::Free
+                || context.pacer.is_idle(now_ns);
+            catch_up.turn = if is_free {
                 Some(Turn::Free)
-            } else if means.feed_pace.try_take(now_ns) {
+            } else if context.pacer.try_take(now_ns) {
                 Some(Turn::Paced)
             } else {
                 reason
             };
         }
-        feed.is_waiting = feed.turn.is_none();
-        if feed.is_waiting {
-            means.wait_to_feed(id);
+        catch_up.is_waiting = catch_up.turn.is_none();
+        if catch_up.is_waiting {
+            context.queue_catch_up(id);
         }
-        !feed.is_waiting
+        !catch_up.is_waiting
     }
 
     /// The reason why a piece may be sent to a follower regardless of the pace, if there is one.
     fn look_at_growth(&mut self, now_ns: u64, to: ReplicaNumber) -> Option<Turn> {
         let (last, commit_index) = (self.replica.last_index(), self.replica.commit_index());
-        let feed = self.feed_to(to)?;
-        let reason = feed.growth.look(last, commit_index, now_ns);
+        let catch_up = self.catch_up_of(to)?;
+        let reason = catch_up.growth.look(last, commit_index, now_ns);
         // The group may need this follower to commit these entries.
-        let is_newer = feed.rest.previous.index >= commit_index;
+        let is_newer = catch_up.rest.previous.index >= commit_index;
         if is_newer { Some(Turn::Free) } else { reason }
     }
 
-    fn on_fed<S: Seams>(
+    fn on_piece_sent<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: ReplicaNumber,
         last: Index,
         bytes: usize,
     ) {
-        means.feed_pace.on_fed();
-        match (self.replica.term_at(last), self.feed_to(to)) {
-            (Some(term), Some(feed)) => {
-                let entries = last.number() - feed.rest.previous.index.number();
-                match feed.turn.take() {
-                    Some(Turn::Paced) => means.feed_pace.on_sent(bytes),
-                    Some(Turn::Headway) => feed.growth.on_sent(entries),
+        context.pacer.on_piece_sent();
+        match (self.replica.term_at(last), self.catch_up_of(to)) {
+            (Some(term), Some(catch_up)) => {
+                let entries = last.number() - catch_up.rest.previous.index.number();
+                match catch_up.turn.take() {
+                    Some(Turn::Paced) => context.pacer.on_sent(bytes),
+                    Some(Turn::Headway) => catch_up.growth.on_sent(entries),
                     Some(Turn::Free) | None => {}
                 }
-                feed.on_sent(Position { term, index: last });
+                catch_up.on_sent(Position { term, index: last });
             }
             // The entry was released while it was read. The follower is refilled, or requests entries that the log
             // still holds.
-            (None, _) | (_, None) => self.state.feeds.end(to),
+            (None, _) | (_, None) => self.state.catch_ups.end(to),
         }
     }
 
     fn load_piece<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: ReplicaNumber,
         append: AppendEntries,
     ) {
-        let (group, id) = (self.group(), self.feed_id(to));
+        let (group, id) = (self.id(), self.catch_up_id(to));
         let replica = self.replica.number();
-        let feed = self.feed_to(to).expect("a piece is read for a feed");
-        feed.is_waiting = true;
-        if !means.loads.try_begin_for_follower() {
-            means.loads.wait_to_feed(id);
+        let catch_up = self.catch_up_of(to).expect("a piece is read for a catch-up");
+        catch_up.is_waiting = true;
+        if !context.loads.try_begin_for_follower() {
+            context.loads.queue_catch_up(id);
             return;
         }
         let first = append.previous.index.next();
-        let load = means.log.load(group, first, append.last, FEED_PIECE_BYTES);
-        let inbox = means.cold.clone();
-        means.log.disk().spawn(Box::pin(async move {
+        let load = context
+            .log
+            .load(group, first, append.last, FEED_PIECE_BYTES);
+        let inbox = context.cold.clone();
+        context.log.disk().spawn(Box::pin(async move {
             let result = load.await;
             inbox.push(ColdDone::Loaded {
                 group,
@@ -232,41 +244,41 @@ impl Leader<'_> {
         }));
     }
 
-    pub(crate) fn feed_id(&self, to: ReplicaNumber) -> FeedId {
-        FeedId {
-            group: self.group(),
+    pub(crate) fn catch_up_id(&self, to: ReplicaNumber) -> CatchUpId {
+        CatchUpId {
+            group: self.id(),
             to,
             term: self.replica.term(),
         }
     }
 
-    /// A feed has got what it waited for: a turn, or a place to read.
-    fn on_feed_place<S: Seams>(&mut self, means: &mut Means<S>, id: FeedId) {
+    /// A catch-up has got what it waited for: a turn, or a place to read.
+    fn on_turn<S: Seams>(&mut self, context: &mut ShardContext<S>, id: CatchUpId) {
         if self.replica.term() != id.term {
             return;
         }
-        if let Some(feed) = self.feed_to(id.to) {
-            feed.is_waiting = false;
-            self.go_on_feeding(means, id.to);
+        if let Some(catch_up) = self.catch_up_of(id.to) {
+            catch_up.is_waiting = false;
+            self.continue_catch_up(context, id.to);
         }
-        self.on_stream_place(means, id.to);
+        self.on_stream_place(context, id.to);
     }
 
     /// The node of these members can be reached again. Entries that were appended in the meantime are no reason to
     /// hurry.
     pub(crate) fn on_followers_back(&mut self, numbers: &[ReplicaNumber], now_ns: u64) {
         let growth = Growth::new(self.replica.last_index(), now_ns);
-        let feeds = self.state.feeds.0.iter_mut();
-        for feed in feeds.filter(|feed| numbers.contains(&feed.to)) {
-            feed.growth = growth;
+        let catch_ups = self.state.catch_ups.0.iter_mut();
+        for catch_up in catch_ups.filter(|catch_up| numbers.contains(&catch_up.to)) {
+            catch_up.growth = growth;
         }
     }
 
     /// A piece was read from disk. It is sent if this replica still leads in the same term, because then its log still
-    /// holds the piece, and if the feed has not started over in the meantime.
+    /// holds the piece, and if the catch-up has not started over in the meantime.
     pub(crate) fn on_piece_loaded<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: ReplicaNumber,
         append: AppendEntries,
         loaded: &Loaded,
@@ -274,46 +286,48 @@ impl Leader<'_> {
         if self.replica.term() != append.term {
             return;
         }
-        let Some(feed) = self.feed_to(to) else { return };
-        feed.is_waiting = false;
-        if feed.rest.previous == append.previous {
-            let Some(route) = self.routing().route_for_append(means, to) else {
+        let Some(catch_up) = self.catch_up_of(to) else {
+            return;
+        };
+        catch_up.is_waiting = false;
+        if catch_up.rest.previous == append.previous {
+            let Some(route) = self.routing().route_for_append(context, to) else {
                 return;
             };
-            means
+            context
                 .peers
-                .append_loaded(route, append, loaded, &mut means.outbox);
-            self.on_fed(means, to, loaded.last, loaded.bytes.len());
+                .append_loaded(route, append, loaded, &mut context.outbox);
+            self.on_piece_sent(context, to, loaded.last, loaded.bytes.len());
         }
-        self.go_on_feeding(means, to);
+        self.continue_catch_up(context, to);
     }
 }
 
 impl<S: Seams> Shard<S> {
-    fn resume_feed(&mut self, feed: FeedId) {
-        let hosted = self.groups.get_mut(&feed.group);
-        if let Some(mut leader) = hosted.and_then(|hosted| hosted.as_leader()) {
-            leader.on_feed_place(&mut self.means, feed);
+    fn resume_catch_up(&mut self, catch_up: CatchUpId) {
+        let group = self.groups.get_mut(&catch_up.group);
+        if let Some(mut leader) = group.and_then(|group| group.as_leader()) {
+            leader.on_turn(&mut self.context, catch_up);
         }
     }
 
     /// A read of entries ended: the followers that wait for a place get their turn.
     pub(crate) fn give_places_to_followers(&mut self) {
-        while let Some(feed) = self.means.loads.next_to_feed() {
-            self.resume_feed(feed);
+        while let Some(catch_up) = self.context.loads.next_catch_up() {
+            self.resume_catch_up(catch_up);
         }
     }
 
-    /// The pause is over: feeds continue, as many as the pace allows.
-    pub(crate) fn on_feeds_due(&mut self) {
-        let now_ns = self.means.now_ns;
-        self.means.feed_pace.is_timed = false;
-        while self.means.feed_pace.is_due(now_ns)
-            && let Some(feed) = self.means.feed_pace.waiting.pop_front()
+    /// The pause is over: catch-ups continue, as many as the pace allows.
+    pub(crate) fn on_catch_ups_due(&mut self) {
+        let now_ns = self.context.now_ns;
+        self.context.pacer.is_timed = false;
+        while self.context.pacer.is_due(now_ns)
+            && let Some(catch_up) = self.context.pacer.waiting.pop_front()
         {
-            self.resume_feed(feed);
+            self.resume_catch_up(catch_up);
         }
-        let pause = self.means.feed_pace.pause(now_ns);
-        self.means.begin_feed_pause(pause);
+        let pause = self.context.pacer.pause(now_ns);
+        self.context.begin_pause(pause);
     }
 }

@@ -1,16 +1,16 @@
 //! Limits how fast followers that are far behind receive the entries that they lack, over all groups of a shard.
 //!
-//! Feeds use the same disks and cores as the commands of clients. So a feed gets its next turn only when the previous
-//! piece has used up its time at the current speed. Some feeds need no turn:
+//! Catch-ups use the same disks and cores as the commands of clients. So a catch-up gets its next turn only when the
+//! previous piece has used up its time at the current speed. Some catch-ups need no turn:
 //!
 //! * The log of the group grows meanwhile. For each new entry two are sent; otherwise the follower would fall further
 //!   behind.
-//! * Others wait for the follower, because nothing is committed without it or no room is made.
-//! * The log writes nothing, so there is no foreground work to protect. This applies to all feeds.
+//! * Others wait for the follower, because nothing is committed without it or no space is made.
+//! * The log writes nothing, so there is no foreground work to protect. This applies to all catch-ups.
 
 use crate::limits::{FEED_LATE_NS, FEED_PATIENCE_NS, FEED_PIECE_BYTES};
-use crate::shard::catch_up::rate::FeedSpeed;
-use crate::shard::context::Means;
+use crate::shard::catch_up::rate::Rate;
+use crate::shard::context::ShardContext;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::ColdDone;
 use crate::storage::{Disk, Sequence};
@@ -18,9 +18,9 @@ use margay_types::{GroupId, Index, ReplicaNumber, Term};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Identifies a waiting feed. A feed that was started in an earlier term is over.
+/// Identifies a waiting catch-up. A catch-up that was started in an earlier term is over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FeedId {
+pub(crate) struct CatchUpId {
     pub(super) group: GroupId,
     pub(super) to: ReplicaNumber,
     pub(super) term: Term,
@@ -29,7 +29,7 @@ pub(crate) struct FeedId {
 /// Why a piece may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// The feed has its turn, and the piece counts against the speed.
+    /// The catch-up has its turn, and the piece counts against the speed.
     Paced,
     /// The log grows, and the follower must not fall further behind.
     Headway,
@@ -37,7 +37,7 @@ pub(super) enum Turn {
     Free,
 }
 
-/// How the log has grown since the last turn of a feed.
+/// How the log has grown since the last turn of a catch-up.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Growth {
     /// The last entry that was counted.
@@ -86,35 +86,35 @@ impl Growth {
     }
 }
 
-/// The turns of all feeds of a shard.
+/// The turns of all catch-ups of a shard.
 #[derive(Debug, Default)]
-pub(crate) struct FeedPace {
-    speed: FeedSpeed,
+pub(crate) struct Pacer {
+    rate: Rate,
     /// The newest batch that the log has written, and when that was seen.
     written: Sequence,
     written_ns: u64,
     /// When the next piece may be sent.
     due_ns: u64,
-    /// Feeds that wait for their turn.
-    pub(super) waiting: VecDeque<FeedId>,
+    /// Catch-ups that wait for their turn.
+    pub(super) waiting: VecDeque<CatchUpId>,
     /// Whether a pause for them is under way.
     pub(super) is_timed: bool,
 }
 
-impl FeedPace {
+impl Pacer {
     /// Everything up to this batch is on its way to the disk. The speed follows from how long that takes.
     pub(crate) fn on_write_submitted(&mut self, newest: Sequence, now_ns: u64) {
-        self.speed.on_submitted(newest, now_ns);
+        self.rate.on_submitted(newest, now_ns);
     }
 
     /// A write has completed, and everything up to this batch is durable.
     pub(crate) fn on_write_completed(&mut self, durable: Sequence, now_ns: u64) {
-        self.speed.on_durable(durable, now_ns);
+        self.rate.on_durable(durable, now_ns);
     }
 
     /// Old entries, or a chunk of a checkpoint, are sent to a follower.
-    pub(crate) fn on_fed(&mut self) {
-        self.speed.on_fed();
+    pub(crate) fn on_piece_sent(&mut self) {
+        self.rate.on_piece_sent();
     }
 
     /// The log has written everything up to this batch.
@@ -139,20 +139,20 @@ impl FeedPace {
         let is_due = self.is_due(now_ns);
         if is_due {
             let begin_ns = self.due_ns.max(now_ns.saturating_sub(FEED_LATE_NS));
-            self.due_ns = begin_ns + self.speed.cost_ns(FEED_PIECE_BYTES);
+            self.due_ns = begin_ns + self.rate.cost_ns(FEED_PIECE_BYTES);
         }
         is_due
     }
 
     /// The piece of a turn had this many bytes. Corrects the charge.
     pub(crate) fn on_sent(&mut self, bytes: usize) {
-        let due_ns = self.due_ns + self.speed.cost_ns(bytes);
-        self.due_ns = due_ns.saturating_sub(self.speed.cost_ns(FEED_PIECE_BYTES));
+        let due_ns = self.due_ns + self.rate.cost_ns(bytes);
+        self.due_ns = due_ns.saturating_sub(self.rate.cost_ns(FEED_PIECE_BYTES));
     }
 
-    /// Adds a feed that waits for its turn. Returns the pause to start, unless one is under way.
-    pub(crate) fn wait(&mut self, now_ns: u64, feed: FeedId) -> Option<Duration> {
-        self.waiting.push_back(feed);
+    /// Adds a catch-up that waits for its turn. Returns the pause to start, unless one is under way.
+    pub(crate) fn wait(&mut self, now_ns: u64, catch_up: CatchUpId) -> Option<Duration> {
+        self.waiting.push_back(catch_up);
         self.pause(now_ns)
     }
 
@@ -163,19 +163,19 @@ impl FeedPace {
     }
 }
 
-impl<S: Seams> Means<S> {
-    /// A feed has to wait for its turn.
-    pub(crate) fn wait_to_feed(&mut self, feed: FeedId) {
-        let pause = self.feed_pace.wait(self.now_ns, feed);
-        self.begin_feed_pause(pause);
+impl<S: Seams> ShardContext<S> {
+    /// A catch-up has to wait for its turn.
+    pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
+        let pause = self.pacer.wait(self.now_ns, catch_up);
+        self.begin_pause(pause);
     }
 
-    pub(super) fn begin_feed_pause(&mut self, pause: Option<Duration>) {
+    pub(super) fn begin_pause(&mut self, pause: Option<Duration>) {
         let Some(pause) = pause else { return };
         let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
         self.log.disk().spawn(Box::pin(async move {
             if disk.pause(pause).await.is_ok() {
-                inbox.push(ColdDone::FeedsDue);
+                inbox.push(ColdDone::CatchUpsDue);
             }
         }));
     }
@@ -188,7 +188,7 @@ mod tests {
 
     /// Sends as much as possible for one second, in turns that are `turn_ns` apart. Returns the bytes that were sent.
     fn fed_in_a_second(turn_ns: usize, piece_bytes: usize) -> u64 {
-        let (mut pace, mut bytes) = (FeedPace::default(), 0);
+        let (mut pace, mut bytes) = (Pacer::default(), 0);
         for now_ns in (1_000_000_000..2_000_000_000).step_by(turn_ns) {
             while pace.try_take(now_ns) {
                 pace.on_sent(piece_bytes);
@@ -211,17 +211,17 @@ mod tests {
 
     #[test]
     fn one_pause_is_under_way_for_all_that_wait() {
-        let mut pace = FeedPace::default();
+        let mut pace = Pacer::default();
         assert!(pace.try_take(FEED_LATE_NS));
         pace.on_sent(10 * FEED_PIECE_BYTES);
-        let feed = FeedId {
+        let catch_up = CatchUpId {
             group: GroupId::new(1),
             to: ReplicaNumber::new(2),
             term: Term::new(1),
         };
-        let pause = pace.wait(FEED_LATE_NS, feed);
+        let pause = pace.wait(FEED_LATE_NS, catch_up);
         assert_eq!(pause, Some(Duration::from_nanos(22_768_000)));
-        assert_eq!(pace.wait(FEED_LATE_NS, feed), None);
+        assert_eq!(pace.wait(FEED_LATE_NS, catch_up), None);
     }
 
     /// Looks at a log whose entries are all committed.

@@ -1,11 +1,11 @@
-//! How fast followers that are far behind are fed: as fast as possible without a noticeable effect on others.
+//! How fast followers that are far behind are caught up: as fast as possible without a noticeable effect on others.
 //!
 //! ```text
-//!   no feed is active   measure how long durable writes take ──> the baseline
-//!   a feed is active    hardly longer than the baseline ──> faster    much longer ──> slower, down to the minimum
+//!   no catch-up is active   measure how long durable writes take ──> the baseline
+//!   a catch-up is active    hardly longer than the baseline ──> faster    much longer ──> slower, down to the minimum
 //! ```
 //!
-//! The commands of all clients wait for durable writes, and durable writes share the disk and the core with feeds.
+//! The commands of all clients wait for durable writes, and durable writes share the disk and the core with catch-ups.
 
 use crate::limits::{FEED_BYTES_PER_SECOND, FEED_BYTES_PER_SECOND_MAX};
 use crate::storage::Sequence;
@@ -22,22 +22,22 @@ struct Look {
     since_ns: u64,
     writes: u64,
     took_ns: u64,
-    /// Whether a follower was fed in this time.
-    is_feeding: bool,
+    /// Whether a follower was caught up in this time.
+    is_catching_up: bool,
 }
 
-/// The common speed of all feeds of a shard.
+/// The common speed of all catch-ups of a shard.
 #[derive(Debug)]
-pub(super) struct FeedSpeed {
+pub(super) struct Rate {
     bytes_per_second: u64,
-    /// The mean duration of a write while no follower is fed.
+    /// The mean duration of a write while no follower is caught up.
     calm_ns: Option<u64>,
     look: Look,
     /// The write that is being timed, and when it began. One write is timed at a time.
     timed: Option<(Sequence, u64)>,
 }
 
-impl Default for FeedSpeed {
+impl Default for Rate {
     fn default() -> Self {
         Self {
             bytes_per_second: FEED_BYTES_PER_SECOND,
@@ -48,15 +48,15 @@ impl Default for FeedSpeed {
     }
 }
 
-impl FeedSpeed {
+impl Rate {
     /// How long this many bytes take at the current speed.
     pub(super) const fn cost_ns(&self, bytes: usize) -> u64 {
         bytes as u64 * 1_000_000_000 / self.bytes_per_second
     }
 
     /// Old entries are sent to a follower.
-    pub(crate) fn on_fed(&mut self) {
-        self.look.is_feeding = true;
+    pub(crate) fn on_piece_sent(&mut self) {
+        self.look.is_catching_up = true;
     }
 
     /// Everything up to this batch is on its way to the disk.
@@ -83,7 +83,7 @@ impl FeedSpeed {
     fn judge(&mut self) {
         let mean_ns = self.look.took_ns / self.look.writes;
         let calm_ns = *self.calm_ns.get_or_insert(mean_ns);
-        if !self.look.is_feeding {
+        if !self.look.is_catching_up {
             self.calm_ns = Some((3 * calm_ns + mean_ns) / 4);
             return;
         }
@@ -102,30 +102,30 @@ mod tests {
     use super::*;
 
     /// One second of consecutive writes, each of which takes `took_ns`.
-    fn write(speed: &mut FeedSpeed, now_ns: &mut u64, took_ns: u64, is_feeding: bool) {
+    fn write(rate: &mut Rate, now_ns: &mut u64, took_ns: u64, is_catching_up: bool) {
         let end_ns = *now_ns + 1_000_000_000;
         while *now_ns < end_ns {
             let sequence = Sequence(*now_ns);
-            speed.on_submitted(sequence, *now_ns);
-            if is_feeding {
-                speed.on_fed();
+            rate.on_submitted(sequence, *now_ns);
+            if is_catching_up {
+                rate.on_piece_sent();
             }
             *now_ns += took_ns;
-            speed.on_durable(sequence, *now_ns);
+            rate.on_durable(sequence, *now_ns);
         }
     }
 
     #[test]
     fn feeds_go_faster_until_writes_take_longer() {
-        let (mut speed, mut now_ns) = (FeedSpeed::default(), 0);
-        let least_ns = speed.cost_ns(1 << 20);
-        write(&mut speed, &mut now_ns, 300_000, false);
-        assert_eq!(speed.cost_ns(1 << 20), least_ns, "nobody is fed");
-        write(&mut speed, &mut now_ns, 350_000, true);
-        assert!(speed.cost_ns(1 << 20) < least_ns / 10);
-        write(&mut speed, &mut now_ns, 900_000, true);
-        assert!(speed.cost_ns(1 << 20) > least_ns / 2);
-        write(&mut speed, &mut now_ns, 900_000, true);
-        assert_eq!(speed.cost_ns(1 << 20), least_ns, "never slower");
+        let (mut rate, mut now_ns) = (Rate::default(), 0);
+        let least_ns = rate.cost_ns(1 << 20);
+        write(&mut rate, &mut now_ns, 300_000, false);
+        assert_eq!(rate.cost_ns(1 << 20), least_ns, "nobody catches up");
+        write(&mut rate, &mut now_ns, 350_000, true);
+        assert!(rate.cost_ns(1 << 20) < least_ns / 10);
+        write(&mut rate, &mut now_ns, 900_000, true);
+        assert!(rate.cost_ns(1 << 20) > least_ns / 2);
+        write(&mut rate, &mut now_ns, 900_000, true);
+        assert_eq!(rate.cost_ns(1 << 20), least_ns, "never slower");
     }
 }

@@ -5,7 +5,7 @@
 //! ```
 
 use crate::shard::checkpoint::format::Opening;
-use crate::shard::context::Means;
+use crate::shard::context::ShardContext;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::ColdDone;
 use crate::storage::{ChunkReader, Disk};
@@ -24,14 +24,14 @@ const CHUNKS_WAITING_MAX: usize = 4;
 const LOOK_PAUSE: Duration = Duration::from_millis(1);
 
 /// A state that was read, and only needs its machine.
-pub(crate) struct Arrived {
-    /// The birth of the group and the members in force.
+pub(crate) struct DecodedState {
+    /// The creation of the group and the members in force.
     pub(super) opening: Opening,
     /// The state.
     pub(super) host: ThawedHost,
 }
 
-impl Arrived {
+impl DecodedState {
     /// Is this the state at `index`, with members from there or before?
     pub(crate) fn is_at(&self, index: Index) -> bool {
         self.host.index() == index && self.opening.configuration.0 <= index
@@ -46,7 +46,7 @@ impl Arrived {
     }
 }
 
-impl fmt::Debug for Arrived {
+impl fmt::Debug for DecodedState {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "the state at {}", self.host.index())
     }
@@ -66,7 +66,7 @@ pub(crate) async fn read<D: Disk>(
     disk: &D,
     registry: Registry,
     mut chunks: ChunkReader<D>,
-) -> Result<Arrived, NotRead> {
+) -> Result<DecodedState, NotRead> {
     if !D::HAS_THREADS {
         let mut all = Vec::new();
         while let Some(chunk) = next(&mut chunks).await? {
@@ -119,22 +119,22 @@ async fn next<D: Disk>(chunks: &mut ChunkReader<D>) -> Result<Option<Vec<u8>>, N
 fn decode(
     registry: &Registry,
     mut chunks: impl Iterator<Item = Vec<u8>> + 'static,
-) -> Result<Arrived, NotRead> {
+) -> Result<DecodedState, NotRead> {
     let opening = Opening::read(&mut chunks);
     let (opening, head) =
         opening.ok_or_else(|| NotRead::Bad("its beginning cannot be read".to_owned()))?;
     let mut state = Stream::new(std::iter::once(head).chain(chunks));
     let host = ThawedHost::read(registry, &mut state);
     let host = host.map_err(|error| NotRead::Bad(error.to_string()))?;
-    Ok(Arrived { opening, host })
+    Ok(DecodedState { opening, host })
 }
 
-impl<S: Seams> Means<S> {
+impl<S: Seams> ShardContext<S> {
     /// Reads a checkpoint apart from the loop. The result comes back as what `done` makes of it.
-    pub(crate) fn thaw(
+    pub(crate) fn decode_checkpoint(
         &self,
         chunks: ChunkReader<S::Disk>,
-        done: impl FnOnce(Result<Box<Arrived>, NotRead>) -> ColdDone<S::Disk> + 'static,
+        done: impl FnOnce(Result<Box<DecodedState>, NotRead>) -> ColdDone<S::Disk> + 'static,
     ) {
         let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
         let (registry, readers) = (self.registry.clone(), self.workers.decoders.clone());

@@ -17,7 +17,7 @@
 
 use crate::limits::CHECKPOINT_CHUNK_BYTES;
 use crate::shard::checkpoint::encoders::CHUNK_PAUSE;
-use crate::shard::context::Means;
+use crate::shard::context::ShardContext;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{ColdDone, ColdInbox};
 use crate::storage::Disk;
@@ -37,7 +37,7 @@ const HURRIED_PAUSE: Duration = Duration::from_millis(1);
 pub(super) struct Flow {
     /// Is the latest piece not in the log yet? Then the task delivers no more.
     pub(super) is_full: Cell<bool>,
-    /// Must pieces come faster, because the group appends quickly, room is short or another group waits for the
+    /// Must pieces come faster, because the group appends quickly, space is short or another group waits for the
     /// encoder?
     pub(super) is_hurried: Cell<bool>,
     /// Has the checkpoint been given up?
@@ -249,27 +249,27 @@ impl Sink for Chunks<'_> {
 }
 
 /// Encodes a state on a separate thread and delivers the pieces to the shard, one at a time.
-pub(super) fn bring<S: Seams>(
-    means: &Means<S>,
+pub(super) fn deliver<S: Seams>(
+    context: &ShardContext<S>,
     id: (GroupId, ReplicaNumber),
     encoding: Encoding,
     flow: Rc<Flow>,
 ) -> impl Future<Output = ()> + use<S> {
     let (disk, inbox, encoders) = (
-        means.log.disk().clone(),
-        means.cold.clone(),
-        means.workers.encoders.clone(),
+        context.log.disk().clone(),
+        context.cold.clone(),
+        context.workers.encoders.clone(),
     );
     async move {
         // If the shard stops, nothing needs the checkpoint any more.
         if encoders.begin(&disk).await.is_ok() {
-            let _ = bring_pieces(&disk, &inbox, id, (encoding, flow)).await;
+            let _ = deliver_pieces(&disk, &inbox, id, (encoding, flow)).await;
             encoders.end();
         }
     }
 }
 
-async fn bring_pieces<D: Disk>(
+async fn deliver_pieces<D: Disk>(
     disk: &D,
     inbox: &ColdInbox<D>,
     (group, replica): (GroupId, ReplicaNumber),

@@ -1,4 +1,4 @@
-//! The stream of a checkpoint: the birth of the group, the members in force, and the machine's host part.
+//! The stream of a checkpoint: the creation of the group, the members in force, and the machine's host part.
 
 use crate::shard::membership::Description;
 use crate::storage::payload::Created;
@@ -13,8 +13,8 @@ const FORMAT: u16 = 1;
 /// The version in which the stamp of the group follows the [`Preamble`].
 const FORMAT_WITH_STAMP: u16 = 2;
 
-/// The part of the stream before the machine's host part. It repeats the whole birth, because the log may have
-/// forgotten the birth when the stream is read.
+/// The part of the stream before the machine's host part. It repeats the whole creation, because the log may have
+/// forgotten the creation when the stream is read.
 #[derive(Debug, Serialize, Deserialize)]
 struct Preamble {
     format: u16,
@@ -48,7 +48,7 @@ impl Preamble {
     }
 }
 
-/// Encodes the part before the machine's host part: the birth of the replica, and the members in force. Since
+/// Encodes the part before the machine's host part: the creation of the replica, and the members in force. Since
 /// [`Rules::HEALING`] it names no replica, so that all have the same bytes and a member can go on with another sender.
 pub(super) fn preamble(
     rules: Rules,
@@ -86,9 +86,9 @@ pub(super) fn preamble(
 
 /// The decoded beginning of a stream.
 pub(crate) struct Opening {
-    /// The birth of the replica that wrote the stream.
+    /// The creation of the replica that wrote the stream.
     pub(crate) created: Created,
-    /// The decoded description of the birth.
+    /// The decoded description of the creation.
     pub(crate) description: Description,
     /// The members in force, and the index of the entry that agreed on them.
     pub(crate) configuration: (Index, Configuration),

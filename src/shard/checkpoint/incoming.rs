@@ -1,7 +1,7 @@
 //! A checkpoint that arrives from the leader, as its receiver sees it.
 
 use crate::limits::{STREAM_CHUNKS_MAX, STREAM_REPEAT_NS};
-use crate::shard::checkpoint::decoding::Arrived;
+use crate::shard::checkpoint::decoding::DecodedState;
 use crate::storage::Sequence;
 use margay_raft::Position;
 #[cfg(feature = "mutants")]
@@ -18,7 +18,7 @@ pub(super) enum Stage {
     /// The chunks are being read back.
     Reading,
     /// The state was read, and can be installed.
-    Read(Box<Arrived>),
+    Read(Box<DecodedState>),
 }
 
 /// A stream that is being received. Its chunks are already in the log.
@@ -36,8 +36,8 @@ pub(super) struct Incoming {
     stored_ns: u64,
     /// When chunks were last asked for again.
     asked_ns: u64,
-    /// Since when there is no room for the next chunk.
-    pub(super) without_room_ns: Option<u64>,
+    /// Since when there is no space for the next chunk.
+    pub(super) without_space_ns: Option<u64>,
 }
 
 impl Incoming {
@@ -51,7 +51,7 @@ impl Incoming {
             hash: Xxh3::new(),
             stored_ns: now_ns,
             asked_ns: now_ns,
-            without_room_ns: None,
+            without_space_ns: None,
         }
     }
 
@@ -101,7 +101,7 @@ impl Incoming {
         self.next += 1;
         self.asked = self.asked.max(self.next);
         self.stored_ns = now_ns;
-        self.without_room_ns = None;
+        self.without_space_ns = None;
         #[cfg(feature = "mutants")]
         if mutant::is(Mutant::StreamEndsEarly) && self.next + 1 == self.offer.chunks {
             self.stage = Stage::Stored(batch);

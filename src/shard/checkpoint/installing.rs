@@ -2,62 +2,62 @@
 
 use crate::limits::STREAM_USELESS_NS;
 use crate::shard::checkpoint::incoming::Incoming;
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
 use crate::storage::payload::{CheckpointPointer, Tail};
 use margay_raft::{Configuration, Refill, Role};
 use margay_types::{Index, Rules};
 
-impl Hosted {
+impl Group {
     /// Installs the state that was read. During an election, and while entries for the old machine are being read, it
-    /// waits for the next look.
-    pub(super) fn try_install<S: Seams>(&mut self, means: &mut Means<S>) {
+    /// waits for the next visit.
+    pub(super) fn try_install<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if self.replica.is_leader() {
             // It would keep the place of the leader's own checkpoints.
-            return self.drop_incoming(means);
+            return self.drop_incoming(context);
         }
         if self.is_loading() || self.replica.role() != Role::Follower {
             return;
         }
-        let Some((incoming, arrived)) = self.take_arrived(means) else {
+        let Some((incoming, arrived)) = self.take_arrived(context) else {
             return;
         };
-        let (host, configuration) = match arrived.restore(&means.registry) {
+        let (host, configuration) = match arrived.restore(&context.registry) {
             Ok(restored) => restored,
             Err(error) => {
-                let news = News::of_useless_state(self.group(), &error.to_string());
-                means.news.tell(news);
-                means.log.drop_chunks(self.group());
-                self.checkpoints.refill_after_ns = means.now_ns + STREAM_USELESS_NS;
+                let news = News::of_useless_state(self.id(), &error.to_string());
+                context.news.tell(news);
+                context.log.drop_chunks(self.id());
+                self.checkpoints.refill_after_ns = context.now_ns + STREAM_USELESS_NS;
                 return;
             }
         };
 
-        self.switch(means, &incoming, &configuration);
-        self.replace_host(means, host, configuration);
+        self.switch(context, &incoming, &configuration);
+        self.replace_host(context, host, configuration);
         self.checkpoints
             .on_restored(incoming.at.index, incoming.offer.bytes);
         self.checkpoints.is_versioned = self.machine.host.rules() > Rules::FIRST;
-        self.touch(means);
+        self.touch(context);
     }
 
     /// Switches the core and the log.
     fn switch<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         incoming: &Incoming,
         configuration: &(Index, Configuration),
     ) {
-        let (group, at) = (self.group(), incoming.at);
+        let (group, at) = (self.id(), incoming.at);
         let members = configuration.clone();
-        let install = self.ask_core(means, |core, effects| core.install(at, members, effects));
+        let install = self.ask_core(context, |core, effects| core.install(at, members, effects));
         let (refill, write) = install;
         let pointer = CheckpointPointer {
             at,
             floor: at,
-            stream_epoch: means.log.stream_epoch(group) + 1,
+            stream_epoch: context.log.stream_epoch(group) + 1,
             first_origin: 0,
             stream_bytes: incoming.offer.bytes,
             chunks: incoming.offer.chunks,
@@ -71,8 +71,8 @@ impl Hosted {
             effect_chain: incoming.offer.effect_chain,
         };
         let in_force = configuration.0;
-        let written = means.log.write_refill(group, &pointer, in_force, write);
-        means.note(written);
+        let written = context.log.write_refill(group, &pointer, in_force, write);
+        context.note(written);
         self.on_log_replaced();
     }
 }

@@ -27,8 +27,8 @@ mod writing;
 use crate::limits::{
     CHECKPOINT_TRIGGER_BYTES, CHECKPOINT_TRIGGER_BYTES_PER_SESSION, CHECKPOINT_TRIGGER_FACTOR,
 };
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::upkeep::Task;
@@ -38,7 +38,7 @@ use margay_types::Index;
 use outgoing::{Latecomers, Outgoing};
 use writing::Writing;
 
-pub(crate) use decoding::{Arrived, NotRead};
+pub(crate) use decoding::{DecodedState, NotRead};
 pub(crate) use encoding::Piece;
 pub(crate) use format::Stream;
 
@@ -49,18 +49,18 @@ pub(crate) struct Checkpoints {
     /// The index of the newest complete checkpoint. `newest_bytes` is its size.
     newest: Index,
     newest_bytes: u64,
-    /// The size at which a checkpoint was given up for lack of room. The next one needs more than this.
+    /// The size at which a checkpoint was given up for lack of space. The next one needs more than this.
     outgrew_bytes: u64,
-    /// Does the checkpoint or birth that a start begins with record the versions that are in force? Under the first
+    /// Does the checkpoint or creation that a start begins with record the versions that are in force? Under the first
     /// rules it records none.
     is_versioned: bool,
     /// Do entries of this group prevent the log from freeing a segment? Holds for one visit.
-    holds_room: bool,
+    holds_space: bool,
     /// Since when a checkpoint waits for a backlog of timers.
     delayed_since_ns: Option<u64>,
     /// The state that this replica receives, if its log lacks what the others have released.
     incoming: Option<Box<Incoming>>,
-    /// No state is received before this time, because the last one found no room.
+    /// No state is received before this time, because the last one found no space.
     refill_after_ns: u64,
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct Streams {
     outgoing: Vec<Outgoing>,
     /// Members that wait for the next state.
     latecomers: Latecomers,
-    /// Does a member need a checkpoint: one to receive, or one that frees room in its log?
+    /// Does a member need a checkpoint: one to receive, or one that frees space in its log?
     is_checkpoint_wanted: bool,
 }
 
@@ -106,37 +106,37 @@ pub(crate) struct Workers {
 
 /// Streams go on, covered entries are released, and the next checkpoint is continued, taken, proposed or asked for.
 impl Task for Checkpoints {
-    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
-        hosted.is_writing_checkpoint()
-            || hosted.holds_covered_entries()
-            || hosted.replica.wants_checkpoint()
-            || hosted.replays_without_versions()
-            || hosted.checkpoints.incoming.is_some()
-            || hosted.streamed_from().is_some()
-            || (hosted.is_leading() && hosted.wants_checkpoint(false))
+    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+        group.is_writing_checkpoint()
+            || group.holds_covered_entries()
+            || group.replica.wants_checkpoint()
+            || group.replays_without_versions()
+            || group.checkpoints.incoming.is_some()
+            || group.streamed_from().is_some()
+            || (group.is_leading() && group.wants_checkpoint(false))
     }
 
-    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
-        if let Some(mut leader) = hosted.as_leader() {
-            leader.look_after_streams(means);
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        if let Some(mut leader) = group.as_leader() {
+            leader.run_streams(context);
         }
-        hosted.look_after_incoming(means);
-        hosted.release_entries(means);
-        hosted.go_on_with_checkpoint(means);
-        let holds_room =
-            std::mem::take(&mut hosted.checkpoints.holds_room) && !hosted.delay_checkpoint(means);
-        if holds_room {
-            hosted.checkpoint_by_itself(means);
+        group.run_incoming(context);
+        group.release_entries(context);
+        group.continue_checkpoint(context);
+        let holds_space =
+            std::mem::take(&mut group.checkpoints.holds_space) && !group.delay_checkpoint(context);
+        if holds_space {
+            group.checkpoint_by_itself(context);
         }
         let take_wish =
             |leader: Leader<'_>| std::mem::take(&mut leader.state.streams.is_checkpoint_wanted);
-        let is_asked = hosted.as_leader().is_some_and(take_wish);
-        if hosted.wants_checkpoint(holds_room || is_asked)
-            && let Some(mut leader) = hosted.as_leader()
+        let is_asked = group.as_leader().is_some_and(take_wish);
+        if group.wants_checkpoint(holds_space || is_asked)
+            && let Some(mut leader) = group.as_leader()
         {
-            leader.propose_checkpoint(means);
+            leader.propose_checkpoint(context);
         }
-        hosted.ask_for_checkpoint(holds_room || hosted.replays_without_versions());
+        group.ask_for_checkpoint(holds_space || group.replays_without_versions());
     }
 }
 
@@ -151,8 +151,8 @@ impl Checkpoints {
         self.newest_bytes.max(self.outgrew_bytes)
     }
 
-    /// The state of a replica without a checkpoint: a start begins with its birth.
-    pub(crate) fn of_birth(is_versioned: bool) -> Self {
+    /// The state of a replica without a checkpoint: a start begins with its creation.
+    pub(crate) fn new(is_versioned: bool) -> Self {
         Self {
             is_versioned,
             ..Self::default()
@@ -167,7 +167,7 @@ impl Checkpoints {
         }
     }
 
-    /// The replica was recovered from the checkpoint at `newest`, or from its birth if that is `ZERO`.
+    /// The replica was recovered from the checkpoint at `newest`, or from its creation if that is `ZERO`.
     pub(crate) fn on_restored(&mut self, newest: Index, bytes: u64) {
         self.newest = newest;
         self.newest_bytes = bytes;
@@ -188,15 +188,15 @@ impl Checkpoints {
     }
 }
 
-impl Hosted {
+impl Group {
     /// How much the state has, or may have by now.
     pub(crate) fn state_bytes(&self) -> u64 {
         self.checkpoints.newest_bytes + self.machine.triggers.appended_bytes
     }
 
     /// The replica is set aside. It forgets the checkpoints that it was receiving and writing.
-    pub(crate) fn drop_checkpoint_work<S: Seams>(&mut self, means: &mut Means<S>) {
-        self.drop_incoming(means);
+    pub(crate) fn drop_checkpoint_work<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.drop_incoming(context);
         self.checkpoints.writing = None;
     }
 }

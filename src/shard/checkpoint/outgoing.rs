@@ -21,7 +21,7 @@ pub(super) struct Outgoing {
     end: u32,
     /// Is a chunk being read, or does the stream wait for its turn or for a place to read?
     pub(super) is_waiting: bool,
-    /// Does the chunk that is being read count against the speed of feeds?
+    /// Does the chunk that is being read count against the speed of catch-ups?
     pub(super) is_paced: bool,
     /// Has the member asked for a chunk?
     pub(super) is_taken: bool,
@@ -141,7 +141,7 @@ impl Outgoing {
         proven >= before
     }
 
-    /// Does the member begin again and again, as on a disk without room for the state?
+    /// Does the member begin again and again, as on a disk without space for the state?
     pub(super) fn is_stuck(&self, now_ns: u64) -> bool {
         self.checkpoint.is_some() && now_ns - self.advanced_ns > STREAM_PATIENCE_NS
     }

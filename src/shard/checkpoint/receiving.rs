@@ -1,10 +1,10 @@
 //! A member receives a checkpoint: it asks for the chunks, and writes them into its log beside its present state.
 
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_USELESS_NS, STREAM_WITHOUT_ROOM_NS};
-use crate::shard::checkpoint::decoding::{Arrived, NotRead};
+use crate::shard::checkpoint::decoding::{DecodedState, NotRead};
 use crate::shard::checkpoint::incoming::{Incoming, Stage};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::ColdDone;
@@ -15,22 +15,26 @@ use margay_raft::{Position, Refill};
 use margay_types::{Index, ReplicaNumber, Rules};
 use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
-impl Hosted {
+impl Group {
     /// A word about a stream arrived.
-    pub(crate) fn on_stream<S: Seams>(&mut self, means: &mut Means<S>, word: &StreamWord<'_>) {
-        self.catch_up(means);
+    pub(crate) fn on_stream<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        word: &StreamWord<'_>,
+    ) {
+        self.advance_ticks(context);
         let (from, at) = (word.envelope.from, word.at);
         if word.term != self.replica.term() {
             return;
         }
         match word.says {
-            StreamSays::Offer(offer) => self.on_offer(means, (from, at), offer),
+            StreamSays::Offer(offer) => self.on_offer(context, (from, at), offer),
             StreamSays::Ask { first, count } => {
                 if let Some(mut leader) = self.as_leader() {
-                    leader.on_chunks_wanted(means, (from, at), (first, count));
+                    leader.on_chunks_wanted(context, (from, at), (first, count));
                 }
             }
-            StreamSays::Chunk { number, bytes } => self.on_chunk(means, at, (number, bytes)),
+            StreamSays::Chunk { number, bytes } => self.on_chunk(context, at, (number, bytes)),
         }
     }
 
@@ -51,7 +55,7 @@ impl Hosted {
         }
     }
 
-    /// Was this replica born without what the first entries need?
+    /// Was this replica created without what the first entries need?
     fn awaits_state(&self) -> bool {
         let own = self.replica.number();
         let has_all = self.identity.description().is_enough_for(own);
@@ -60,15 +64,15 @@ impl Hosted {
 
     fn on_offer<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         (from, at): (ReplicaNumber, Position),
         offer: StreamOffer,
     ) {
         // An older binary must not open a log with the state of another replica.
-        if !means.format.demand(Rules::HEALING) {
+        if !context.format.demand(Rules::HEALING) {
             return;
         }
-        let is_time = means.now_ns >= self.checkpoints.refill_after_ns;
+        let is_time = context.now_ns >= self.checkpoints.refill_after_ns;
         if self.replica.leader() != Some(from) || offer.chunks == 0 || !is_time {
             return;
         }
@@ -80,33 +84,33 @@ impl Hosted {
         if !self.would_use(at) {
             return;
         }
-        let now_ns = means.now_ns;
+        let now_ns = context.now_ns;
         match &mut self.checkpoints.incoming {
             Some(incoming) if incoming.is_of(at, &offer) => incoming.ask_again(now_ns),
             Some(incoming) if !incoming.is_replaceable(now_ns) => return,
-            // No chunk would find room, and a checkpoint of the present state may be about to free some.
-            None if means.log.room() >= Room::Hard => return,
+            // No chunk would find space, and a checkpoint of the present state may be about to free some.
+            None if context.log.room() >= Room::Hard => return,
             Some(_) | None => {
-                self.drop_incoming(means);
+                self.drop_incoming(context);
                 if self.is_writing_checkpoint() {
                     // The next offer finds the place free.
-                    return self.give_up_checkpoint(means);
+                    return self.give_up_checkpoint(context);
                 }
                 self.checkpoints.incoming = Some(Box::new(Incoming::new(at, offer, now_ns)));
             }
         }
-        self.ask_for_chunks(means);
-        means.upkeep.add(self.group());
+        self.ask_for_chunks(context);
+        context.upkeep.add(self.id());
     }
 
     /// Discards what has arrived of a stream.
-    pub(super) fn drop_incoming<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn drop_incoming<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if self.checkpoints.incoming.take().is_some() {
-            means.log.drop_chunks(self.group());
+            context.log.drop_chunks(self.id());
         }
     }
 
-    fn ask_for_chunks<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn ask_for_chunks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let Some(leader) = self.replica.leader() else {
             return;
         };
@@ -115,18 +119,18 @@ impl Hosted {
         {
             let at = incoming.at;
             self.routing()
-                .send_stream(means, leader, at, StreamSays::Ask { first, count });
+                .send_stream(context, leader, at, StreamSays::Ask { first, count });
         }
     }
 
-    /// A chunk arrived. Without room it is dropped, and asked for again later: the reserve is for what frees room.
+    /// A chunk arrived. Without space it is dropped, and asked for again later: the reserve is for what frees space.
     fn on_chunk<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         at: Position,
         (number, bytes): (u32, &[u8]),
     ) {
-        let (group, now_ns) = (self.group(), means.now_ns);
+        let (group, now_ns) = (self.id(), context.now_ns);
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
@@ -136,45 +140,49 @@ impl Hosted {
             return;
         }
         let needed = record::record_bytes(CHUNK_HEADER_BYTES + bytes.len());
-        if means.log.room() >= Room::Hard || !means.log.make_room(needed) {
-            incoming.without_room_ns.get_or_insert(now_ns);
+        if context.log.room() >= Room::Hard || !context.log.make_room(needed) {
+            incoming.without_space_ns.get_or_insert(now_ns);
             return;
         }
         let header = ChunkHeader {
-            stream_epoch: means.log.stream_epoch(group) + 1,
+            stream_epoch: context.log.stream_epoch(group) + 1,
             number,
         };
-        let batch = match means.log.write_chunk(group, at.index, header, bytes) {
+        let batch = match context.log.write_chunk(group, at.index, header, bytes) {
             Ok(batch) => batch,
-            Err(error) => return means.note::<()>(Err(error)),
+            Err(error) => return context.note::<()>(Err(error)),
         };
         if incoming.on_stored(bytes, batch, now_ns) {
-            self.ask_for_chunks(means);
+            self.ask_for_chunks(context);
         } else {
-            self.drop_incoming(means);
+            self.drop_incoming(context);
         }
     }
 
     /// Goes on with a stream: asks again for what was lost, reads the whole back, installs it.
-    pub(super) fn look_after_incoming<S: Seams>(&mut self, means: &mut Means<S>) {
-        let now_ns = means.now_ns;
+    pub(super) fn run_incoming<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let now_ns = context.now_ns;
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
         let at = incoming.at;
-        let without_room_ns = incoming.without_room_ns;
-        if without_room_ns.is_some_and(|since| now_ns - since > STREAM_WITHOUT_ROOM_NS) {
-            // A checkpoint of the present state may free room. It needs the place of the stream in the log.
+        let without_space_ns = incoming.without_space_ns;
+        if without_space_ns.is_some_and(|since| now_ns - since > STREAM_WITHOUT_ROOM_NS) {
+            // A checkpoint of the present state may free space. It needs the place of the stream in the log.
             self.checkpoints.refill_after_ns = now_ns + STREAM_WITHOUT_ROOM_NS;
-            return self.drop_incoming(means);
+            return self.drop_incoming(context);
         }
         if !matches!(incoming.stage, Stage::Receiving) && incoming.is_late(now_ns) {
             // The sender keeps the log behind the state as long as it hears of this one.
             let first = incoming.offer.chunks;
             incoming.ask_again(now_ns);
             if let Some(leader) = self.replica.leader() {
-                self.routing()
-                    .send_stream(means, leader, at, StreamSays::Ask { first, count: 0 });
+                self.routing().send_stream(
+                    context,
+                    leader,
+                    at,
+                    StreamSays::Ask { first, count: 0 },
+                );
             }
         }
         let Some(incoming) = &mut self.checkpoints.incoming else {
@@ -184,22 +192,22 @@ impl Hosted {
             Stage::Receiving if incoming.is_late(now_ns) => {
                 incoming.ask_again(now_ns);
                 if self.would_use(at) {
-                    self.ask_for_chunks(means);
+                    self.ask_for_chunks(context);
                 } else {
-                    self.drop_incoming(means);
+                    self.drop_incoming(context);
                 }
             }
-            Stage::Stored(batch) if batch <= means.log.durable() => {
+            Stage::Stored(batch) if batch <= context.log.durable() => {
                 incoming.stage = Stage::Reading;
-                let chunks = means.log.read_unfinished(self.group());
-                let (group, replica) = (self.group(), self.replica.number());
-                means.thaw(chunks, move |result| ColdDone::Arrived {
+                let chunks = context.log.read_unfinished(self.id());
+                let (group, replica) = (self.id(), self.replica.number());
+                context.decode_checkpoint(chunks, move |result| ColdDone::Arrived {
                     group,
                     replica,
                     result,
                 });
             }
-            Stage::Read(_) => self.try_install(means),
+            Stage::Read(_) => self.try_install(context),
             Stage::Receiving | Stage::Stored(_) | Stage::Reading => {}
         }
     }
@@ -207,8 +215,8 @@ impl Hosted {
     /// The state was read back.
     pub(crate) fn on_arrived<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
-        result: Result<Box<Arrived>, NotRead>,
+        context: &mut ShardContext<S>,
+        result: Result<Box<DecodedState>, NotRead>,
     ) {
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
@@ -216,29 +224,29 @@ impl Hosted {
         match result {
             Ok(arrived) if arrived.is_at(incoming.at.index) => {
                 incoming.stage = Stage::Read(arrived);
-                self.try_install(means);
+                self.try_install(context);
             }
-            Ok(_) => self.drop_incoming(means),
+            Ok(_) => self.drop_incoming(context),
             Err(NotRead::Bad(reason)) => {
-                means
+                context
                     .news
-                    .tell(News::of_useless_state(self.group(), &reason));
-                self.checkpoints.refill_after_ns = means.now_ns + STREAM_USELESS_NS;
-                self.drop_incoming(means);
+                    .tell(News::of_useless_state(self.id(), &reason));
+                self.checkpoints.refill_after_ns = context.now_ns + STREAM_USELESS_NS;
+                self.drop_incoming(context);
             }
             // No thread was free, or the shard stops.
-            Err(NotRead::GivenUp) => self.drop_incoming(means),
+            Err(NotRead::GivenUp) => self.drop_incoming(context),
         }
     }
 
     /// Takes the state if it can be installed now. Drops it if it is of no use any more.
     pub(super) fn take_arrived<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
-    ) -> Option<(Incoming, Arrived)> {
+        context: &mut ShardContext<S>,
+    ) -> Option<(Incoming, DecodedState)> {
         let at = self.checkpoints.incoming.as_ref()?.at;
         if !self.would_use(at) {
-            self.drop_incoming(means);
+            self.drop_incoming(context);
             return None;
         }
         let mut incoming = self.checkpoints.incoming.take()?;

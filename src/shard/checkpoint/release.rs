@@ -5,8 +5,8 @@
 
 use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
 use crate::shard::checkpoint::Checkpoints;
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
@@ -25,21 +25,21 @@ pub(super) enum Lag {
     TooLong,
 }
 
-impl Hosted {
+impl Group {
     /// Does the log still hold entries that a checkpoint covers?
     pub(super) fn holds_covered_entries(&self) -> bool {
         self.checkpoints.newest > self.replica.log_floor().index
     }
 
     /// Releases the entries that a checkpoint covers and that no member needs any more.
-    pub(super) fn release_entries<S: Seams>(&mut self, means: &mut Means<S>) {
-        let group = self.group();
-        let covered = means.log.checkpoint_covered(group);
+    pub(super) fn release_entries<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let group = self.id();
+        let covered = context.log.checkpoint_covered(group);
         let (stable, floor) = (self.replica.stable_index(), self.replica.log_floor());
         if covered <= floor.index {
             return;
         }
-        let waited_for = match covered > stable && self.lets_go(means) {
+        let waited_for = match covered > stable && self.stops_waiting(context) {
             true => covered,
             false => stable,
         };
@@ -50,7 +50,7 @@ impl Hosted {
         if to <= floor.index {
             return;
         }
-        let released = means.log.release(group, to);
+        let released = context.log.release(group, to);
         if let Some(term) = self.replica.term_at(released) {
             self.replica.on_log_floor(Position {
                 term,
@@ -59,16 +59,16 @@ impl Hosted {
         }
     }
 
-    /// Does this replica no longer wait for members that lack old entries? The entries would take more room than the
-    /// state that such a member gets instead, or there is no room left.
-    fn lets_go<S: Seams>(&self, means: &Means<S>) -> bool {
-        if means.versions.rules() < Rules::HEALING {
+    /// Does this replica no longer wait for members that lack old entries? The entries would take more space than the
+    /// state that such a member gets instead, or there is no space left.
+    fn stops_waiting<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        if context.versions.rules() < Rules::HEALING {
             return false;
         }
-        let held = means.log.segments_for_members(self.group());
-        let is_short = means.log.room() > Room::Free || means.log.segments_left() < 2 * held;
-        let is_needed = is_short || means.log.is_in_doubt(self.group());
-        self.checkpoints.lag_of(means, held) > Lag::Usual || (held > 0 && is_needed)
+        let held = context.log.segments_for_members(self.id());
+        let is_short = context.log.room() > Room::Free || context.log.segments_left() < 2 * held;
+        let is_needed = is_short || context.log.is_in_doubt(self.id());
+        self.checkpoints.lag_of(context, held) > Lag::Usual || (held > 0 && is_needed)
     }
 }
 
@@ -77,30 +77,30 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn mark_holders(&mut self) -> Vec<GroupId> {
         let holders = self.holders();
         for id in &holders {
-            if let Some(hosted) = self.groups.get_mut(id) {
-                hosted.checkpoints.holds_room = true;
+            if let Some(group) = self.groups.get_mut(id) {
+                group.checkpoints.holds_space = true;
             }
         }
         holders
     }
 
     /// The groups that prevent segments from being freed and should take a checkpoint, ordered by id. While the log has
-    /// room, a checkpoint must not be larger than the entries in the log. Otherwise it must fit into the room that is
+    /// space, a checkpoint must not be larger than the entries in the log. Otherwise it must fit into the space that is
     /// left.
     fn holders(&self) -> Vec<GroupId> {
-        let log = &self.means.log;
-        let bytes_max = match self.space.has_room() {
+        let log = &self.context.log;
+        let bytes_max = match self.space.is_free() {
             true => log.entry_bytes(),
             false => log.upkeep_bytes_left(),
         };
-        log.oldest_holders_for_checkpoint(|group| match self.groups.get(&group) {
-            Some(hosted)
-                if hosted.can_take_checkpoint(match log.is_in_doubt(group) {
+        log.oldest_holders_for_checkpoint(|id| match self.groups.get(&id) {
+            Some(group)
+                if group.can_take_checkpoint(match log.is_in_doubt(id) {
                     true => log.upkeep_bytes_left(),
                     false => bytes_max,
                 }) =>
             {
-                hosted.machine.host.applied_index()
+                group.machine.host.applied_index()
             }
             Some(_) | None => Index::ZERO,
         })
@@ -109,15 +109,15 @@ impl<S: Seams> Shard<S> {
 
 impl Leader<'_> {
     /// How much of the log is there only for members that lack it.
-    pub(super) fn lag<S: Seams>(&self, means: &Means<S>) -> Lag {
+    pub(super) fn lag<S: Seams>(&self, context: &ShardContext<S>) -> Lag {
         self.checkpoints
-            .lag_of(means, means.log.segments_for_members(self.group()))
+            .lag_of(context, context.log.segments_for_members(self.id()))
     }
 }
 
 impl Checkpoints {
-    fn lag_of<S: Seams>(&self, means: &Means<S>, held: usize) -> Lag {
-        let segment_bytes = means.log.segment_bytes();
+    fn lag_of<S: Seams>(&self, context: &ShardContext<S>, held: usize) -> Lag {
+        let segment_bytes = context.log.segment_bytes();
         let state = self.newest_bytes * LAG_CHECKPOINT_FACTOR / segment_bytes;
         let usual = LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state).unwrap_or(usize::MAX));
         match held {

@@ -6,8 +6,8 @@
 use crate::limits::VOUCHERS_NS;
 use crate::shard::checkpoint::outgoing::Outgoing;
 use crate::shard::checkpoint::release::Lag;
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::group::members::Routing;
 use crate::shard::links::seams::Seams;
@@ -20,7 +20,7 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Rules};
 use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
-impl Hosted {
+impl Group {
     /// Must the log behind this index stay for a member that receives the state, or has just received it?
     pub(super) fn streamed_from(&self) -> Option<Index> {
         #[cfg(feature = "mutants")]
@@ -34,7 +34,7 @@ impl Hosted {
     /// A chunk was read from disk for a member. If that failed, only another replica can send it.
     pub(crate) fn on_chunk_loaded<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         (to, number): (ReplicaNumber, u32),
         result: Result<Loaded, StorageError>,
     ) {
@@ -46,11 +46,11 @@ impl Hosted {
         };
         stream.is_waiting = false;
         match result {
-            Ok(loaded) => leader.send_chunk(means, (to, number), &loaded),
+            Ok(loaded) => leader.send_chunk(context, (to, number), &loaded),
             Err(error) if error.is_given_up() => {}
             Err(_) => {
-                leader.end_streams(means, |stream, _| stream.to == to);
-                self.hand_over(means, |member| member.applies);
+                leader.end_streams(context, |stream, _| stream.to == to);
+                self.hand_over(context, |member| member.applies);
             }
         }
     }
@@ -60,7 +60,7 @@ impl Leader<'_> {
     /// Has the group visited if this member needs the state, as far as this leader knows.
     pub(crate) fn check_need_of_state<S: Seams>(
         &self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         member: ReplicaNumber,
     ) {
         if self
@@ -68,13 +68,13 @@ impl Leader<'_> {
             .progress()
             .any(|it| it.number == member && needs_state(&it))
         {
-            means.upkeep.add(self.group());
+            context.upkeep.add(self.id());
         }
     }
 
     /// Offers the state to the members that need it, and lets go of what nobody takes any more.
-    pub(super) fn look_after_streams<S: Seams>(&mut self, means: &mut Means<S>) {
-        if means.versions.rules() < Rules::HEALING {
+    pub(super) fn run_streams<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if context.versions.rules() < Rules::HEALING {
             return;
         }
         let stopped = self.machine.stopped.as_deref();
@@ -82,23 +82,23 @@ impl Leader<'_> {
             .is_some_and(|it| matches!(it.reason, StopReason::Diverged | StopReason::SkipCameLate))
         {
             // This state may be wrong.
-            return self.end_all_streams(means);
+            return self.end_all_streams(context);
         }
         let members: Vec<MemberProgress> = self.replica.progress().collect();
         let (commit, newest) = (self.replica.commit_index(), self.checkpoints.newest);
         let is_streaming = !self.state.streams.outgoing.is_empty();
         let lag = if is_streaming {
-            self.lag(means)
+            self.lag(context)
         } else {
             Lag::Usual
         };
         let mut late = Vec::new();
-        self.end_streams(means, |stream, means| {
-            // What is kept for an older checkpoint takes room that others need.
-            let is_costly = stream.at.index < newest && means.log.room() > Room::Free;
+        self.end_streams(context, |stream, context| {
+            // What is kept for an older checkpoint takes space that others need.
+            let is_costly = stream.at.index < newest && context.log.room() > Room::Free;
             let member = members.iter().find(|member| member.number == stream.to);
-            let is_over = member.is_none_or(|member| is_over(stream, (member, commit), means));
-            let is_stuck = lag > Lag::Usual && stream.is_stuck(means.now_ns);
+            let is_over = member.is_none_or(|member| is_over(stream, (member, commit), context));
+            let is_stuck = lag > Lag::Usual && stream.is_stuck(context.now_ns);
             let is_late = !is_over && (is_stuck || (lag > Lag::Long && stream.is_losing_ground()));
             if is_late {
                 late.push(stream.to);
@@ -106,39 +106,39 @@ impl Leader<'_> {
             is_costly || is_over || is_late
         });
         for member in late {
-            self.state.streams.latecomers.add(member, means.now_ns);
+            self.state.streams.latecomers.add(member, context.now_ns);
         }
         for member in members.iter().filter(|member| needs_state(member)) {
-            self.offer(means, member.number);
+            self.offer(context, member.number);
         }
     }
 
     /// Ends all streams, and gives back what was kept for them.
-    pub(crate) fn end_all_streams<S: Seams>(&mut self, means: &mut Means<S>) {
-        self.end_streams(means, |_, _| true);
+    pub(crate) fn end_all_streams<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.end_streams(context, |_, _| true);
     }
 
     /// Ends the streams for which `is_over` holds, and gives back what was kept for them.
     fn end_streams<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
-        mut is_over: impl FnMut(&mut Outgoing, &mut Means<S>) -> bool,
+        context: &mut ShardContext<S>,
+        mut is_over: impl FnMut(&mut Outgoing, &mut ShardContext<S>) -> bool,
     ) {
         for mut stream in std::mem::take(&mut self.state.streams.outgoing) {
-            if !is_over(&mut stream, means) {
+            if !is_over(&mut stream, context) {
                 self.state.streams.outgoing.push(stream);
             } else if let Some(checkpoint) = stream.checkpoint.take() {
-                means.log.unpin_checkpoint(checkpoint);
+                context.log.unpin_checkpoint(checkpoint);
             }
         }
     }
 
     /// Offers the checkpoint that is kept for a member, or the newest one.
-    fn offer<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) {
-        let (group, now_ns) = (self.group(), means.now_ns);
+    fn offer<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+        let (group, now_ns) = (self.id(), context.now_ns);
         let newest = self.checkpoints.newest;
         let mut begun_ns = now_ns;
-        self.end_streams(means, |stream, _| {
+        self.end_streams(context, |stream, _| {
             let is_old = stream.to == to && !stream.is_taken && stream.at.index < newest;
             if is_old {
                 begun_ns = stream.begun_ns;
@@ -156,7 +156,7 @@ impl Leader<'_> {
             if self.state.streams.latecomers.waits(to, now_ns) {
                 return;
             }
-            match means.log.pin_checkpoint(group) {
+            match context.log.pin_checkpoint(group) {
                 Some(checkpoint) => {
                     let mut stream = Outgoing::new(to, checkpoint, now_ns);
                     stream.begun_ns = begun_ns;
@@ -165,13 +165,13 @@ impl Leader<'_> {
                 None => self.state.streams.is_checkpoint_wanted = true,
             }
         }
-        let is_disputed = self.state.heard.is_disputed();
+        let is_disputed = self.state.chains.is_disputed();
         let mut streams = self.state.streams.outgoing.iter();
         let stream = streams.find(|stream| stream.to == to);
         let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
             return;
         };
-        let is_vouched_for = self.is_vouched_for(means, at) || now_ns - since_ns > VOUCHERS_NS;
+        let is_vouched_for = self.is_vouched_for(context, at) || now_ns - since_ns > VOUCHERS_NS;
         if is_disputed || !is_vouched_for {
             return;
         }
@@ -192,22 +192,22 @@ impl Leader<'_> {
             effect_chain: pointer.effect_chain,
         });
         let at = stream.at;
-        self.routing().send_stream(means, to, at, offer);
+        self.routing().send_stream(context, to, at, offer);
     }
 
     /// A member asks for chunks of a checkpoint. If another one is kept for it, it is told of that.
     pub(super) fn on_chunks_wanted<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         (from, at): (ReplicaNumber, Position),
         wanted: (u32, u32),
     ) {
-        let now_ns = means.now_ns;
+        let now_ns = context.now_ns;
         if let Some(stream) = self.stream_to(from).filter(|stream| stream.at == at) {
             stream.ask(wanted, now_ns);
-            self.go_on_streaming(means, from);
+            self.continue_stream(context, from);
         } else {
-            self.check_need_of_state(means, from);
+            self.check_need_of_state(context, from);
         }
     }
 
@@ -220,21 +220,25 @@ impl Leader<'_> {
     }
 
     /// A stream has got what it waited for: a turn, or a place to read.
-    pub(crate) fn on_stream_place<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) {
+    pub(crate) fn on_stream_place<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+    ) {
         if let Some(stream) = self.stream_to(to) {
             stream.is_waiting = false;
-            self.go_on_streaming(means, to);
+            self.continue_stream(context, to);
         }
     }
 
     /// Reads the next chunk that a member wants, when its turn has come.
-    fn go_on_streaming<S: Seams>(&mut self, means: &mut Means<S>, to: ReplicaNumber) {
-        let id = self.feed_id(to);
+    fn continue_stream<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+        let id = self.catch_up_id(to);
         // A member that cannot be reached, or has much on its way already, asks again.
-        let is_reached = self.routing().route_for_append(means, to).is_some();
-        let group = self.group();
+        let is_reached = self.routing().route_for_append(context, to).is_some();
+        let group = self.id();
         // Behind the state, the log is kept and grows.
-        let is_hurried = means.log.room() > Room::Free || self.lag(means) > Lag::Usual;
+        let is_hurried = context.log.room() > Room::Free || self.lag(context) > Lag::Usual;
         let Some(stream) = self.stream_to(to).filter(|_| is_reached) else {
             return;
         };
@@ -242,22 +246,22 @@ impl Leader<'_> {
         let Some(checkpoint) = &stream.checkpoint else {
             return;
         };
-        let now_ns = means.now_ns;
-        means.feed_pace.on_durable(means.log.durable(), now_ns);
-        let is_free = is_hurried || means.feed_pace.is_idle(now_ns);
+        let now_ns = context.now_ns;
+        context.pacer.on_durable(context.log.durable(), now_ns);
+        let is_free = is_hurried || context.pacer.is_idle(now_ns);
         stream.is_waiting = true;
         stream.is_paced = !is_free;
-        if !is_free && !means.feed_pace.try_take(now_ns) {
-            means.wait_to_feed(id);
+        if !is_free && !context.pacer.try_take(now_ns) {
+            context.queue_catch_up(id);
             return;
         }
-        if !means.loads.try_begin_for_follower() {
-            means.loads.wait_to_feed(id);
+        if !context.loads.try_begin_for_follower() {
+            context.loads.queue_catch_up(id);
             return;
         }
-        let (load, last) = (means.log.load_pinned(checkpoint, number), stream.at.index);
-        let (inbox, replica) = (means.cold.clone(), self.replica.number());
-        means.log.disk().spawn(Box::pin(async move {
+        let (load, last) = (context.log.load_pinned(checkpoint, number), stream.at.index);
+        let (inbox, replica) = (context.cold.clone(), self.replica.number());
+        context.log.disk().spawn(Box::pin(async move {
             let result = load.await.map(|bytes| Loaded { bytes, last });
             let purpose = LoadFor::Stream { to, number };
             inbox.push(ColdDone::Loaded {
@@ -272,7 +276,7 @@ impl Leader<'_> {
     /// Sends a chunk that was read from disk, if the member still wants it, and goes on with the next one.
     fn send_chunk<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         (to, number): (ReplicaNumber, u32),
         loaded: &Loaded,
     ) {
@@ -282,15 +286,15 @@ impl Leader<'_> {
         let at = stream.at;
         if loaded.last == at.index && stream.next() == Some(number) {
             stream.on_sent(number);
-            means.feed_pace.on_fed();
+            context.pacer.on_piece_sent();
             if stream.is_paced {
-                means.feed_pace.on_sent(loaded.bytes.len());
+                context.pacer.on_sent(loaded.bytes.len());
             }
             let bytes = &loaded.bytes;
             self.routing()
-                .send_stream(means, to, at, StreamSays::Chunk { number, bytes });
+                .send_stream(context, to, at, StreamSays::Chunk { number, bytes });
         }
-        self.go_on_streaming(means, to);
+        self.continue_stream(context, to);
     }
 }
 
@@ -303,23 +307,23 @@ fn needs_state(member: &MemberProgress) -> bool {
 fn is_over<S: Seams>(
     stream: &mut Outgoing,
     (member, commit): (&MemberProgress, Index),
-    means: &mut Means<S>,
+    context: &mut ShardContext<S>,
 ) -> bool {
-    let is_up_to_date = stream.look(member.match_index, commit, means.now_ns);
+    let is_up_to_date = stream.look(member.match_index, commit, context.now_ns);
     let has_state = member.match_index >= stream.at.index && !needs_state(member);
     // It had the state, and needs another one.
     let is_back = stream.checkpoint.is_none() && !has_state;
     if has_state && let Some(checkpoint) = stream.checkpoint.take() {
-        means.log.unpin_checkpoint(checkpoint);
+        context.log.unpin_checkpoint(checkpoint);
     }
-    (has_state && is_up_to_date) || is_back || stream.is_given_up(means.now_ns)
+    (has_state && is_up_to_date) || is_back || stream.is_given_up(context.now_ns)
 }
 
 impl Routing<'_> {
     /// Sends a member a word about a stream.
     pub(super) fn send_stream<S: Seams>(
         &self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: ReplicaNumber,
         at: Position,
         says: StreamSays<'_>,
@@ -331,7 +335,7 @@ impl Routing<'_> {
             says,
         };
         if let Some(node) = self.node_of(to) {
-            means.peers.send_stream(node, &word, &mut means.outbox);
+            context.peers.send_stream(node, &word, &mut context.outbox);
         }
     }
 }

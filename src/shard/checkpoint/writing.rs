@@ -6,7 +6,7 @@
 //!                                entries up to min(C, stable index) leave the index <───────────────────┘
 //! ```
 //!
-//! The stream contains the birth of the group, the members in force at C, and the host part of the machine. All
+//! The stream contains the creation of the group, the members in force at C, and the host part of the machine. All
 //! replicas take checkpoints at the same indexes, because the request is an entry in the log. A replica that still
 //! writes an earlier checkpoint skips the new one. There is one exception: a replica whose log accepts no more entries
 //! cannot wait for such an entry, so it takes a checkpoint by itself.
@@ -18,10 +18,10 @@ use crate::limits::{
     CHECKPOINT_CHUNK_BYTES, CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX,
     CHECKPOINT_TRIGGER_BYTES,
 };
-use crate::shard::checkpoint::encoding::{Encoding, Flow, Piece, bring};
+use crate::shard::checkpoint::encoding::{Encoding, Flow, Piece, deliver};
 use crate::shard::checkpoint::format;
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::storage::payload::{
@@ -38,8 +38,8 @@ use xxhash_rust::xxh3::Xxh3;
 /// States up to this size are encoded on the shard's thread. That takes about a tenth of a millisecond.
 const ENCODED_HERE_BYTES_MAX: u64 = 64 << 10;
 
-/// How long a checkpoint waits for room on a full disk before it is given up.
-const WITHOUT_ROOM_NS_MAX: u64 = 5_000_000_000;
+/// How long a checkpoint waits for space on a full disk before it is given up.
+const WITHOUT_SPACE_NS_MAX: u64 = 5_000_000_000;
 
 /// A checkpoint that is being written to the log.
 pub(super) struct Writing {
@@ -51,13 +51,13 @@ pub(super) struct Writing {
     pub(super) stream_hash: Xxh3,
     pub(super) stream_bytes: u64,
     chunks_written: u32,
-    /// The time since which there is no room for the next piece.
-    pub(super) without_room_ns: Option<u64>,
+    /// The time since which there is no space for the next piece.
+    pub(super) without_space_ns: Option<u64>,
     /// See [`Checkpoints::is_versioned`].
     pub(super) is_versioned: bool,
 }
 
-impl Hosted {
+impl Group {
     /// Is a checkpoint being written?
     pub(crate) fn is_writing_checkpoint(&self) -> bool {
         self.checkpoints.writing.is_some()
@@ -76,44 +76,44 @@ impl Hosted {
     pub(crate) fn replays_without_versions(&self) -> bool {
         self.machine.host.rules() > Rules::FIRST
             && !self.checkpoints.is_versioned
-            && self.group() != GroupId::SYSTEM
+            && self.id() != GroupId::SYSTEM
     }
 
     /// Should a leader propose a checkpoint? Yes if the log has grown enough, or if this group prevents the log from
-    /// freeing room. In the second case it is useful even without new entries, because the old checkpoint may occupy
-    /// that room.
-    pub(crate) fn wants_checkpoint(&self, holds_room: bool) -> bool {
+    /// freeing space. In the second case it is useful even without new entries, because the old checkpoint may occupy
+    /// that space.
+    pub(crate) fn wants_checkpoint(&self, holds_space: bool) -> bool {
         let trigger_bytes = self
             .checkpoints
             .trigger_bytes(self.machine.host.session_count());
         let is_due = self.machine.triggers.appended_bytes >= trigger_bytes
             || self.machine.triggers.has_skip
             || self.replays_without_versions();
-        self.checkpoints.writing.is_none() && (holds_room || is_due)
+        self.checkpoints.writing.is_none() && (holds_space || is_due)
     }
 
-    /// Asks the leader for a checkpoint if this group prevents the log of this follower from freeing room. The leader
+    /// Asks the leader for a checkpoint if this group prevents the log of this follower from freeing space. The leader
     /// cannot know that: its own log may belong to a different shard, or to a node with fewer groups, and have plenty
-    /// of room. A follower that is behind or has stopped does not ask for that: it has not taken earlier checkpoints,
+    /// of space. A follower that is behind or has stopped does not ask for that: it has not taken earlier checkpoints,
     /// so more would not help. But a stopped one may need the state from behind the entry that stopped it.
-    pub(super) fn ask_for_checkpoint(&mut self, holds_room: bool) {
+    pub(super) fn ask_for_checkpoint(&mut self, holds_space: bool) {
         let is_current = self.machine.host.applied_index() == self.replica.commit_index();
         let would_take_it =
             is_current && self.machine.stopped.is_none() && !self.is_writing_checkpoint();
-        let is_wanted = (holds_room && would_take_it) || self.machine.triggers.needs_newer_state;
+        let is_wanted = (holds_space && would_take_it) || self.machine.triggers.needs_newer_state;
         self.replica.set_wants_checkpoint(is_wanted);
     }
 
     /// Takes a checkpoint without an entry that requests it. This is needed if the log accepts no more entries and this
-    /// group prevents it from freeing room: the request could not be stored either. The log has a reserve for this
+    /// group prevents it from freeing space: the request could not be stored either. The log has a reserve for this
     /// case.
-    pub(super) fn checkpoint_by_itself<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn checkpoint_by_itself<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let applied = self.machine.host.applied_index();
         let waits = self
             .as_leader()
             .is_some_and(|leader| leader.is_housekeeping() || leader.replica.is_transferring());
         let is_stuck =
-            means.log.room() >= Room::Hard || (waits && means.log.is_in_doubt(self.group()));
+            context.log.room() >= Room::Hard || (waits && context.log.is_in_doubt(self.id()));
         let has_applied = applied > Index::ZERO;
         if is_stuck
             && has_applied
@@ -124,14 +124,18 @@ impl Hosted {
                 term: self.machine.host.term(),
                 index: self.machine.host.applied_index(),
             };
-            self.begin_checkpoint(means, at);
-            self.touch(means);
+            self.begin_checkpoint(context, at);
+            self.touch(context);
         }
     }
 
     /// Starts a checkpoint of the current state, unless one is being written. Normally called when the entry that
     /// requests it was applied.
-    pub(crate) fn begin_checkpoint<S: Seams>(&mut self, means: &mut Means<S>, at: Position) {
+    pub(crate) fn begin_checkpoint<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        at: Position,
+    ) {
         if self.checkpoints.writing.is_some() || self.checkpoints.incoming.is_some() {
             return;
         }
@@ -140,7 +144,7 @@ impl Hosted {
         self.checkpoints.delayed_since_ns = None;
         let frozen = match self.machine.host.freeze() {
             Ok(frozen) => frozen,
-            Err(stopped) => return self.on_unkept(means, stopped.message),
+            Err(stopped) => return self.on_checkpoint_failed(context, stopped.message),
         };
         let encoding = Encoding {
             preamble: format::preamble(
@@ -149,7 +153,7 @@ impl Hosted {
                 &self.machine.applied_configuration,
             ),
             frozen,
-            registry: means.registry.clone(),
+            registry: context.registry.clone(),
         };
         let flow = Rc::new(Flow::default());
         let mut writing = Writing {
@@ -161,7 +165,7 @@ impl Hosted {
             stream_hash: Xxh3::new(),
             stream_bytes: 0,
             chunks_written: 0,
-            without_room_ns: None,
+            without_space_ns: None,
             is_versioned: self.machine.host.rules() > Rules::FIRST,
         };
         let encoded = match S::Disk::HAS_THREADS {
@@ -172,9 +176,9 @@ impl Hosted {
         match encoded {
             Some(pieces) => writing.pieces = pieces.into(),
             None => {
-                let id = (self.group(), self.replica.number());
-                let task = bring::<S>(means, id, encoding, flow);
-                means.log.disk().spawn(Box::pin(task));
+                let id = (self.id(), self.replica.number());
+                let task = deliver::<S>(context, id, encoding, flow);
+                context.log.disk().spawn(Box::pin(task));
             }
         }
         self.checkpoints.writing = Some(Box::new(writing));
@@ -182,60 +186,60 @@ impl Hosted {
 
     /// The machine's state cannot be written to a checkpoint. Its entries stay, so no answered command is lost. The
     /// machine stops, so that an operator acts before there are too many entries.
-    fn on_unkept<S: Seams>(&mut self, means: &mut Means<S>, message: String) {
-        self.drop_checkpoint(means);
+    fn on_checkpoint_failed<S: Seams>(&mut self, context: &mut ShardContext<S>, message: String) {
+        self.drop_checkpoint(context);
         if self.machine.stopped.is_none() {
             let stopped = self.machine.host.stop_by(StopReason::Unkept, message);
-            self.on_stopped(means, stopped);
-            self.touch(means);
+            self.on_stopped(context, stopped);
+            self.touch(context);
         }
     }
 
     /// The encoder has delivered the next piece.
-    pub(crate) fn on_piece<S: Seams>(&mut self, means: &mut Means<S>, piece: Piece) {
+    pub(crate) fn on_piece<S: Seams>(&mut self, context: &mut ShardContext<S>, piece: Piece) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
         if writing.flow.is_given_up.get() {
             if !matches!(piece, Piece::Bytes(_)) {
-                self.drop_checkpoint(means);
+                self.drop_checkpoint(context);
             }
             return;
         }
         writing.pieces.push_back(piece);
-        self.will_apply(means);
+        self.will_apply(context);
     }
 
     /// Discards the checkpoint that is being written, with its chunks.
-    fn drop_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn drop_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         self.checkpoints.writing = None;
-        means.log.drop_chunks(self.group());
+        context.log.drop_chunks(self.id());
     }
 
     /// Tries again to write the next piece of a checkpoint, if one is waiting.
-    pub(super) fn go_on_with_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn continue_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let writing = self.checkpoints.writing.as_ref();
         if writing.is_some_and(|writing| !writing.pieces.is_empty()) {
-            self.will_apply(means);
+            self.will_apply(context);
         }
     }
 
-    /// There is no room for the next piece. On a full disk, this may last until another group takes a checkpoint, and
-    /// the chunks of this one may occupy all the room there is. So it is given up after a while.
-    fn wait_for_room<S: Seams>(&mut self, means: &mut Means<S>) {
+    /// There is no space for the next piece. On a full disk, this may last until another group takes a checkpoint, and
+    /// the chunks of this one may occupy all the space there is. So it is given up after a while.
+    fn wait_for_space<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
-        let since_ns = *writing.without_room_ns.get_or_insert(means.now_ns);
-        let is_hopeless = means.now_ns.saturating_sub(since_ns) > WITHOUT_ROOM_NS_MAX;
-        if is_hopeless && means.log.room() > Room::Free {
+        let since_ns = *writing.without_space_ns.get_or_insert(context.now_ns);
+        let is_hopeless = context.now_ns.saturating_sub(since_ns) > WITHOUT_SPACE_NS_MAX;
+        if is_hopeless && context.log.room() > Room::Free {
             self.checkpoints.outgrew_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
-            self.give_up_checkpoint(means);
+            self.give_up_checkpoint(context);
         }
     }
 
     /// The checkpoint that is being written is not needed. It ends when its encoder has ended.
-    pub(crate) fn give_up_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(crate) fn give_up_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
@@ -243,13 +247,13 @@ impl Hosted {
         let is_over = matches!(writing.pieces.back(), Some(Piece::End(_) | Piece::GivenUp));
         writing.pieces.clear();
         if is_over {
-            self.drop_checkpoint(means);
+            self.drop_checkpoint(context);
         }
     }
 
-    /// Writes the next piece of the current checkpoint, if there is one and the log has room for it.
-    pub(crate) fn write_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
-        let group = self.group();
+    /// Writes the next piece of the current checkpoint, if there is one and the log has space for it.
+    pub(crate) fn write_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let group = self.id();
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
@@ -258,56 +262,56 @@ impl Hosted {
             Some(Piece::End(_) | Piece::GivenUp) => POINTER_BYTES,
             None => return,
         };
-        if !means
+        if !context
             .log
             .make_room_for_upkeep(record::record_bytes(piece_bytes))
         {
-            return self.wait_for_room(means);
+            return self.wait_for_space(context);
         }
         let Some(piece) = writing.pieces.pop_front() else {
             return;
         };
-        writing.without_room_ns = None;
+        writing.without_space_ns = None;
         writing.flow.is_full.set(!writing.pieces.is_empty());
         match piece {
             Piece::Bytes(chunk) => {
                 let header = ChunkHeader {
-                    stream_epoch: means.log.stream_epoch(group),
+                    stream_epoch: context.log.stream_epoch(group),
                     number: writing.chunks_written,
                 };
                 let at = writing.at.index;
-                let written = means.log.write_chunk(group, at, header, &chunk);
+                let written = context.log.write_chunk(group, at, header, &chunk);
                 writing.stream_hash.update(&chunk);
                 writing.stream_bytes += chunk.len() as u64;
                 writing.chunks_written += 1;
                 let is_ahead = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
-                let is_short = means.log.room() > Room::Free;
-                let is_hurried = is_ahead || is_short || means.workers.encoders.is_waited_for();
+                let is_short = context.log.room() > Room::Free;
+                let is_hurried = is_ahead || is_short || context.workers.encoders.is_waited_for();
                 writing.flow.is_hurried.set(is_hurried);
-                means.note(written);
-                self.go_on_with_checkpoint(means);
+                context.note(written);
+                self.continue_checkpoint(context);
             }
             Piece::End(Ok(())) => {
                 // This must come before the new pointer: while the old pointer is the newest, it alone records the term
                 // at its index.
-                self.release_entries(means);
-                self.write_pointer(means);
+                self.release_entries(context);
+                self.write_pointer(context);
             }
-            Piece::End(Err(message)) => self.on_unkept(means, message),
-            Piece::GivenUp => self.drop_checkpoint(means),
+            Piece::End(Err(message)) => self.on_checkpoint_failed(context, message),
+            Piece::GivenUp => self.drop_checkpoint(context),
         }
     }
 
     /// Completes a checkpoint whose chunks are all in the log.
-    fn write_pointer<S: Seams>(&mut self, means: &mut Means<S>) {
-        let group = self.group();
+    fn write_pointer<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let group = self.id();
         let Some(writing) = self.checkpoints.writing.take() else {
             return;
         };
         let pointer = CheckpointPointer {
             at: writing.at,
-            floor: means.log.floor(group),
-            stream_epoch: means.log.stream_epoch(group),
+            floor: context.log.floor(group),
+            stream_epoch: context.log.stream_epoch(group),
             first_origin: 0,
             stream_bytes: writing.stream_bytes,
             chunks: writing.chunks_written,
@@ -317,42 +321,42 @@ impl Hosted {
             live_hash: [0; 16],
             effect_chain: writing.effect_chain,
         };
-        let written = means
+        let written = context
             .log
             .write_pointer(group, &pointer, writing.configuration);
-        means.note(written);
+        context.note(written);
         self.checkpoints.newest = writing.at.index;
         self.checkpoints.newest_bytes = writing.stream_bytes;
         self.checkpoints.outgrew_bytes = 0;
         self.checkpoints.is_versioned = writing.is_versioned;
     }
 
-    /// Lets a checkpoint that would only free room wait for a backlog of timers, and returns whether it does. It would
+    /// Lets a checkpoint that would only free space wait for a backlog of timers, and returns whether it does. It would
     /// write what is about to go, and make each timer copy its part of the state, when the core is busiest.
-    pub(super) fn delay_checkpoint<S: Seams>(&mut self, means: &Means<S>) -> bool {
+    pub(super) fn delay_checkpoint<S: Seams>(&mut self, context: &ShardContext<S>) -> bool {
         let now = self.machine.host.log_time();
         let has_backlog = self.machine.host.tick_due().is_some_and(|due| due <= now);
-        let log = &means.log;
+        let log = &context.log;
         let may_grow = log.room() == Room::Free
             && log.entry_bytes() < CHECKPOINT_DELAY_BYTES_MAX
             && log.used_segments() < log.segments_left();
-        if !has_backlog || !may_grow || log.is_in_doubt(self.group()) {
+        if !has_backlog || !may_grow || log.is_in_doubt(self.id()) {
             return false;
         }
         let since_ns = self
             .checkpoints
             .delayed_since_ns
-            .get_or_insert(means.now_ns);
-        means.now_ns - *since_ns < CHECKPOINT_DELAY_NS_MAX
+            .get_or_insert(context.now_ns);
+        context.now_ns - *since_ns < CHECKPOINT_DELAY_NS_MAX
     }
 }
 
 impl Leader<'_> {
     /// Proposes a checkpoint, unless another entry of the leader's upkeep is under way.
-    pub(super) fn propose_checkpoint<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn propose_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if !self.is_housekeeping() && self.has_applied_own_term() && self.machine.stopped.is_none()
         {
-            self.append_housekeeping(means, EntryKind::Checkpoint, &[]);
+            self.append_housekeeping(context, EntryKind::Checkpoint, &[]);
         }
     }
 
@@ -360,7 +364,7 @@ impl Leader<'_> {
     /// cannot know that, and another one would not reach it either.
     pub(crate) fn on_checkpoint_wanted<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         member: ReplicaNumber,
     ) {
         let newest = self.checkpoints.newest;
@@ -368,7 +372,7 @@ impl Leader<'_> {
             |it: MemberProgress| it.number == member && it.applies && it.match_index < newest;
         if !self.replica.progress().any(lacks_newest) {
             self.state.streams.is_checkpoint_wanted = true;
-            means.upkeep.add(self.group());
+            context.upkeep.add(self.id());
         }
     }
 }

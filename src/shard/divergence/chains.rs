@@ -10,7 +10,7 @@ pub(crate) type Chain = [u8; 16];
 
 /// What a leader has received from other members.
 #[derive(Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct ChainReports {
     /// Chains at entries that are not applied here yet. Only the newest of each member is kept.
     pub(super) early: Vec<(ReplicaNumber, Index, Chain)>,
     /// The last index at which a member's chain was equal to this replica's.
@@ -44,7 +44,7 @@ fn set<T>(words: &mut Vec<(ReplicaNumber, T)>, from: ReplicaNumber, word: T) {
     words.push((from, word));
 }
 
-impl Heard {
+impl ChainReports {
     /// Is a difference not decided yet?
     pub(crate) fn is_disputed(&self) -> bool {
         self.difference.is_some()
@@ -141,13 +141,13 @@ mod tests {
 
     /// The verdict of a leader that has the chain `A` at every index, `after_ns` after it received these reports.
     fn judged(voters: u16, words: &[(u16, u64, Chain)], after_ns: u64) -> Verdict {
-        let mut heard = Heard::default();
+        let mut chains = ChainReports::default();
         for (from, index, chain) in words {
             let said = (Index::new(*index), *chain);
-            heard.compare(ReplicaNumber::new(*from), said, A, 0);
+            chains.compare(ReplicaNumber::new(*from), said, A, 0);
         }
         let voters: Vec<ReplicaNumber> = (1..=voters).map(ReplicaNumber::new).collect();
-        heard.judge(LEADER, &voters, after_ns)
+        chains.judge(LEADER, &voters, after_ns)
     }
 
     #[test]

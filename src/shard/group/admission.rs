@@ -13,7 +13,7 @@
 use crate::limits::{
     NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX, PROPOSAL_MS_MAX, PROPOSALS_MAX,
 };
-use crate::shard::context::Means;
+use crate::shard::context::ShardContext;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::waiters::Waiters;
@@ -36,40 +36,40 @@ impl Leader<'_> {
     /// Is there room for one more command from a client?
     pub(crate) fn admit<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
-        if !self.has_room_for_commands(means) {
+        if !self.has_space_for_commands(context) {
             return Err(Refusal::NoSpace {
                 retry_after_ms: NO_SPACE_RETRY_MS,
             });
         }
-        if is_behind(&self.state.waiters, payload_bytes, means.now_ns) {
-            return Err(self.overloaded(means.now_ns));
+        if is_behind(&self.state.waiters, payload_bytes, context.now_ns) {
+            return Err(self.overloaded(context.now_ns));
         }
-        self.admit_upkeep(means, payload_bytes)
-            .map_err(|_| self.overloaded(means.now_ns))
+        self.admit_upkeep(context, payload_bytes)
+            .map_err(|_| self.overloaded(context.now_ns))
     }
 
     /// Is there room for one more entry about sessions, or of the leader's own upkeep? Ordinary commands are refused
     /// earlier, so that these entries have room.
     pub(super) fn admit_upkeep<S: Seams>(
         &self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
-        let has_room = means.log.make_room(record::record_bytes(payload_bytes));
+        let has_room = context.log.make_room(record::record_bytes(payload_bytes));
         self.admit_if(has_room)
     }
 
     /// Is there room for one more entry that will free space? It may use the reserve of the log.
     pub(crate) fn admit_with_reserve<S: Seams>(
         &self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
         let bytes = record::record_bytes(payload_bytes);
-        let has_room = means.log.make_room(bytes) || means.log.make_room_for_upkeep(bytes);
+        let has_room = context.log.make_room(bytes) || context.log.make_room_for_upkeep(bytes);
         self.admit_if(has_room)
     }
 

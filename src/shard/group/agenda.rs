@@ -14,8 +14,8 @@
 //! leader and one at each follower. Prefetching the memory of the next group does not help in whole clusters; less
 //! memory per group does.
 
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use margay_raft::Effect;
 use margay_types::GroupId;
@@ -67,13 +67,13 @@ impl Agenda {
         (self.to_send.len(), self.to_apply.len())
     }
 
-    /// Takes the groups that may send. The caller must call [`Hosted::take_send`] for each of them.
+    /// Takes the groups that may send. The caller must call [`Group::take_send`] for each of them.
     pub(crate) fn take_to_send(&mut self) -> Vec<GroupId> {
         let next = std::mem::take(&mut self.spare);
         std::mem::replace(&mut self.to_send, next)
     }
 
-    /// Takes the groups whose machines may continue. The caller must call [`Hosted::take_apply`] for each of them.
+    /// Takes the groups whose machines may continue. The caller must call [`Group::take_apply`] for each of them.
     pub(crate) fn take_to_apply(&mut self) -> Vec<GroupId> {
         let next = std::mem::take(&mut self.spare);
         std::mem::replace(&mut self.to_apply, next)
@@ -97,28 +97,28 @@ impl Agenda {
     }
 }
 
-impl Hosted {
+impl Group {
     /// The lists that contain this group.
     pub(crate) fn on_agenda(&self) -> OnAgenda {
         self.on_agenda
     }
 
     /// Puts the group on the agenda for both sending and applying.
-    pub(crate) fn touch<S: Seams>(&mut self, means: &mut Means<S>) {
-        self.will_send(means);
-        self.will_apply(means);
+    pub(crate) fn touch<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.will_send(context);
+        self.will_apply(context);
     }
 
     /// Puts the group on the agenda for sending, because its core may have messages to send.
-    pub(crate) fn will_send<S: Seams>(&mut self, means: &mut Means<S>) {
-        self.on_agenda.will_send(self.id, &mut means.agenda);
+    pub(crate) fn will_send<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.on_agenda.will_send(self.id, &mut context.agenda);
     }
 
     /// Puts the group on the agenda for applying. This includes answering queries and continuing a checkpoint.
-    pub(crate) fn will_apply<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(crate) fn will_apply<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if !self.on_agenda.applies {
             self.on_agenda.applies = true;
-            means.agenda.to_apply.push(self.group());
+            context.agenda.to_apply.push(self.id());
         }
     }
 
@@ -135,7 +135,7 @@ impl Hosted {
     /// Puts the group on the agenda that the effects of an input require. Returns whether they require sending.
     pub(super) fn enter_agenda<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         effects: &[Effect],
     ) -> bool {
         let (mut sends, mut applies) = (self.replica.has_to_flush(), false);
@@ -159,10 +159,10 @@ impl Hosted {
             }
         }
         if sends {
-            self.will_send(means);
+            self.will_send(context);
         }
         if applies {
-            self.will_apply(means);
+            self.will_apply(context);
         }
         sends
     }

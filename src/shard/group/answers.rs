@@ -1,7 +1,7 @@
 //! Translates the answers of a machine's host to the wire protocol.
 
 use crate::limits::OVERLOADED_RETRY_MS;
-use crate::shard::context::Means;
+use crate::shard::context::ShardContext;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use margay_machine::{Code, HostAnswer};
@@ -30,14 +30,14 @@ pub(super) fn leaves_number_free(code: Code) -> bool {
 
 /// Sends one answer of the machine's host.
 pub(super) fn respond<S: Seams>(
-    means: &mut Means<S>,
+    context: &mut ShardContext<S>,
     to: Requester,
     head: ResponseHead,
     answer: &HostAnswer<'_>,
 ) {
     match refusal_of(answer.code, answer.output) {
-        None => means.answer(to, head, answer.output),
-        Some(refusal) => means.refuse(to, head, &refusal),
+        None => context.answer(to, head, answer.output),
+        Some(refusal) => context.refuse(to, head, &refusal),
     }
 }
 

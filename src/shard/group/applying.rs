@@ -7,8 +7,8 @@
 //! is.
 
 use crate::limits::APPLY_BYTES_PER_TURN;
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::answers::{leaves_number_free, respond};
 use crate::shard::group::leader::Leader;
 use crate::shard::health::{BUDGET_NS, SLOW_APPLY_NS};
@@ -34,7 +34,7 @@ pub(super) enum Loading {
     UnderWay,
 }
 
-impl Hosted {
+impl Group {
     /// Are there committed entries that the machine has not applied, and can it apply them now?
     pub(super) fn can_apply(&self) -> bool {
         self.machine.stopped.is_none()
@@ -43,74 +43,79 @@ impl Hosted {
     }
 
     /// Applies committed entries, as far as this turn allows, and answers the queries that waited for them.
-    pub(crate) fn apply_committed<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(crate) fn apply_committed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if self.can_apply() {
-            self.apply_some(means);
+            self.apply_some(context);
             // Timers that did not fit into these entries get the next one at once.
-            if self.machine.has_house_changed && !self.can_apply() {
-                self.append_due_tick(means);
+            if self.machine.are_sessions_dirty && !self.can_apply() {
+                self.append_due_tick(context);
             }
         }
         let term = self.replica.term();
-        let are_answered = self.reads.answer_ready(&self.machine.host, term, means);
-        means.deferred.note_blocked(self.id);
+        let are_answered = self.reads.answer_ready(&self.machine.host, term, context);
+        context.deferred.note_blocked(self.id);
         if self.can_apply() || !are_answered {
-            self.will_apply(means);
+            self.will_apply(context);
         }
     }
 
-    fn apply_some<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn apply_some<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if let Some(loaded) = self.machine.loaded.take() {
-            return self.apply_loaded(means, loaded);
+            return self.apply_loaded(context, loaded);
         }
         let (first, last) = (
             self.machine.host.applied_index().next(),
             self.replica.commit_index(),
         );
-        match means
+        match context
             .log
-            .entries(self.group(), first, last, APPLY_BYTES_PER_TURN)
+            .entries(self.id(), first, last, APPLY_BYTES_PER_TURN)
         {
             Lent::Memory(lent) => {
                 for piece in lent.pieces() {
-                    if self.apply_records(means, piece) < piece.len() {
+                    if self.apply_records(context, piece) < piece.len() {
                         break;
                     }
                 }
             }
-            Lent::OnDisk => self.load_committed(means, first, last),
+            Lent::OnDisk => self.load_committed(context, first, last),
             Lent::Absent => unreachable!("entry {first} is not applied, and yet released"),
         }
     }
 
-    fn load_committed<S: Seams>(&mut self, means: &mut Means<S>, first: Index, last: Index) {
+    fn load_committed<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        first: Index,
+        last: Index,
+    ) {
         self.loading = Loading::UnderWay;
-        if !means.loads.try_begin() {
-            means.loads.wait(self.group());
+        if !context.loads.try_begin() {
+            context.loads.wait(self.id());
             return;
         }
-        self.load(means, (first, last), LoadFor::Apply);
+        self.load(context, (first, last), LoadFor::Apply);
     }
 
     /// A place for a read may be free now, so the machine tries again.
-    pub(crate) fn on_load_place<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(crate) fn on_load_place<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         self.loading = Loading::No;
-        self.touch(means);
+        self.touch(context);
     }
 
     /// Reads some of these entries from disk. The caller has taken a place among the loads.
     pub(crate) fn load<S: Seams>(
         &self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         (first, last): (Index, Index),
         purpose: LoadFor,
     ) {
-        let load = means
+        let load = context
             .log
-            .load(self.group(), first, last, APPLY_BYTES_PER_TURN);
-        let (group, inbox) = (self.group(), means.cold.clone());
+            .load(self.id(), first, last, APPLY_BYTES_PER_TURN);
+        let (group, inbox) = (self.id(), context.cold.clone());
         let replica = self.replica.number();
-        means.log.disk().spawn(Box::pin(async move {
+        context.log.disk().spawn(Box::pin(async move {
             let result = load.await;
             inbox.push(ColdDone::Loaded {
                 group,
@@ -124,41 +129,45 @@ impl Hosted {
     /// Something was read from the log for this replica.
     pub(crate) fn on_loaded<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         purpose: LoadFor,
         result: Result<Loaded, StorageError>,
     ) {
         match (purpose, result) {
-            (LoadFor::Skips, result) => self.on_skips_loaded(means, result),
+            (LoadFor::Skips, result) => self.on_skips_loaded(context, result),
             (LoadFor::Apply, Ok(records)) => {
-                self.on_committed_loaded(means, records.bytes);
+                self.on_committed_loaded(context, records.bytes);
             }
             (LoadFor::Append { to, append }, Ok(records)) => {
                 if let Some(mut leader) = self.as_leader() {
-                    leader.on_piece_loaded(means, to, append, &records);
+                    leader.on_piece_loaded(context, to, append, &records);
                 }
             }
             (LoadFor::Stream { to, number }, result) => {
-                self.on_chunk_loaded(means, (to, number), result);
+                self.on_chunk_loaded(context, (to, number), result);
             }
-            (LoadFor::Apply, Err(error)) => self.on_unreadable(means, &error),
+            (LoadFor::Apply, Err(error)) => self.on_unreadable(context, &error),
             (LoadFor::Append { to, append }, Err(_)) => {
-                self.on_piece_unreadable(means, to, &append);
+                self.on_piece_unreadable(context, to, &append);
             }
         }
     }
 
     /// Committed entries have been read from disk.
-    fn on_committed_loaded<S: Seams>(&mut self, means: &mut Means<S>, records: Vec<u8>) {
+    fn on_committed_loaded<S: Seams>(&mut self, context: &mut ShardContext<S>, records: Vec<u8>) {
         self.loading = Loading::No;
-        self.apply_loaded(means, (records, 0));
-        self.touch(means);
+        self.apply_loaded(context, (records, 0));
+        self.touch(context);
     }
 
     /// Applies entries that were read from disk, starting at the offset `from`. If the turn has no time for all of
     /// them, the rest is kept for the next turn.
-    fn apply_loaded<S: Seams>(&mut self, means: &mut Means<S>, (records, from): (Vec<u8>, usize)) {
-        let applied = self.apply_records(means, &records[from..]);
+    fn apply_loaded<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        (records, from): (Vec<u8>, usize),
+    ) {
+        let applied = self.apply_records(context, &records[from..]);
         if from + applied < records.len() && self.machine.stopped.is_none() {
             self.machine.loaded = Some((records, from + applied));
         }
@@ -166,47 +175,47 @@ impl Hosted {
 
     /// Applies whole records up to the commit index, while the turn has time. The records may begin at or before the
     /// applied index; applied ones are skipped. Returns the bytes of the records that are done.
-    fn apply_records<S: Seams>(&mut self, means: &mut Means<S>, bytes: &[u8]) -> usize {
-        let mut answers = means.answers.take().unwrap_or_default();
-        let (mut applied_bytes, mut since_ns) = (0, means.clock.now_ns());
+    fn apply_records<S: Seams>(&mut self, context: &mut ShardContext<S>, bytes: &[u8]) -> usize {
+        let mut answers = context.answers.take().unwrap_or_default();
+        let (mut applied_bytes, mut since_ns) = (0, context.clock.now_ns());
         // Waiting for a processor long ago must not excuse a slow entry now.
-        if since_ns - means.budget.measured_ns >= SLOW_APPLY_NS {
-            means.budget.take_waited_ns(&means.clock);
-            since_ns = means.budget.measured_ns;
+        if since_ns - context.budget.measured_ns >= SLOW_APPLY_NS {
+            context.budget.take_waited_ns(&context.clock);
+            since_ns = context.budget.measured_ns;
         }
         for entry in record::lent_records(bytes) {
             if entry.index() > self.replica.commit_index()
                 || self.machine.stopped.is_some()
-                || means.budget.is_spent()
+                || context.budget.is_spent()
             {
                 break;
             }
             if entry.index() > self.machine.host.applied_index() {
                 answers.clear();
-                self.apply_one(means, &entry, &mut answers);
-                let now_ns = means.clock.now_ns();
+                self.apply_one(context, &entry, &mut answers);
+                let now_ns = context.clock.now_ns();
                 let took_ns = now_ns.saturating_sub(since_ns);
                 since_ns = now_ns;
-                means.budget.ns_left = means.budget.ns_left.saturating_sub(took_ns);
+                context.budget.ns_left = context.budget.ns_left.saturating_sub(took_ns);
                 if took_ns >= BUDGET_NS {
-                    self.on_applied_in(means, &entry, took_ns);
-                    since_ns = means.budget.measured_ns;
+                    self.on_applied_in(context, &entry, took_ns);
+                    since_ns = context.budget.measured_ns;
                 }
             }
             let entry_bytes = entry.bytes().len();
             applied_bytes += entry_bytes;
-            means.budget.bytes_left = means.budget.bytes_left.saturating_sub(entry_bytes);
-            if means.budget.ns_left == 0 {
-                means.budget.bytes_left = 0;
+            context.budget.bytes_left = context.budget.bytes_left.saturating_sub(entry_bytes);
+            if context.budget.ns_left == 0 {
+                context.budget.bytes_left = 0;
             }
         }
-        means.answers = Some(answers);
+        context.answers = Some(answers);
         applied_bytes
     }
 
     fn apply_one<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         entry: &RecordView<'_>,
         answers: &mut Answers,
     ) {
@@ -223,28 +232,28 @@ impl Hosted {
         match applied {
             Ok(()) => {
                 if let Some(mut leader) = self.as_leader() {
-                    leader.route_answers(means, index, answers);
+                    leader.route_answers(context, index, answers);
                 }
-                self.end_attachments(means, answers);
+                self.end_attachments(context, answers);
                 for (session, _) in answers.events() {
-                    self.send_events(means, *session);
+                    self.send_events(context, *session);
                 }
-                self.machine.has_house_changed |= answers.has_changed_timers();
-                self.after_apply(means, entry.position(), (view.kind, view.payload));
+                self.machine.are_sessions_dirty |= answers.has_changed_timers();
+                self.after_apply(context, entry.position(), (view.kind, view.payload));
             }
-            Err(stopped) => self.on_stopped(means, stopped),
+            Err(stopped) => self.on_stopped(context, stopped),
         }
     }
 
     /// Does what an entry requires of the replica, besides its machine.
     fn after_apply<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         at: Position,
         (kind, payload): (EntryKind, &[u8]),
     ) {
         match kind {
-            EntryKind::Checkpoint => self.begin_checkpoint(means, at),
+            EntryKind::Checkpoint => self.begin_checkpoint(context, at),
             EntryKind::Configuration => {
                 let configuration = Configuration::decode(payload);
                 let configuration = configuration.expect("the core took it into force");
@@ -256,7 +265,7 @@ impl Hosted {
             EntryKind::CommandPlain | EntryKind::CommandKeeping => return,
             EntryKind::NoOp => {
                 if let Some(mut leader) = self.as_leader() {
-                    leader.on_term_applied(means);
+                    leader.on_term_applied(context);
                 }
             }
             EntryKind::Open
@@ -266,18 +275,18 @@ impl Hosted {
             | EntryKind::Tick => {}
             EntryKind::Settings => self.checkpoints.on_raised(),
         }
-        self.machine.has_house_changed = true;
+        self.machine.are_sessions_dirty = true;
     }
 
     /// Detaches ended sessions from the connections of this node, whether or not it leads: a client may have attached
     /// its session here before it went to another leader.
-    fn end_attachments<S: Seams>(&mut self, means: &mut Means<S>, answers: &Answers) {
+    fn end_attachments<S: Seams>(&mut self, context: &mut ShardContext<S>, answers: &Answers) {
         for answer in answers.iter() {
             if let Recipient::Ended { session } = answer.recipient {
-                means.attachments.on_ended(self.group(), session);
+                context.attachments.on_ended(self.id(), session);
                 self.listeners.forget(session);
                 if let Some(mut leader) = self.as_leader() {
-                    leader.end_waits_for(means, session, u64::MAX);
+                    leader.end_waits_for(context, session, u64::MAX);
                 }
             }
         }
@@ -299,7 +308,12 @@ fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
 
 impl Leader<'_> {
     /// Sends the answers of the entry at `index` to the requests that wait for them here.
-    fn route_answers<S: Seams>(&mut self, means: &mut Means<S>, index: Index, answers: &Answers) {
+    fn route_answers<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        index: Index,
+        answers: &Answers,
+    ) {
         let term = self.replica.term();
         let mut requester = self.state.waiters.take_appended(index, |_| {
             unreachable!("every appended entry that somebody waits for is applied in order")
@@ -317,17 +331,17 @@ impl Leader<'_> {
                     let attached = self.state.waiters.take_attached((session, sequence));
                     for to in requester.into_iter().chain(attached) {
                         match waits {
-                            true => self.answer_when_received(means, to, (session, sequence)),
-                            false => respond(means, to, head, &answer),
+                            true => self.answer_when_received(context, to, (session, sequence)),
+                            false => respond(context, to, head, &answer),
                         }
                     }
                     if leaves_number_free(answer.code) {
-                        self.forget_numbers(means, session, head);
+                        self.forget_numbers(context, session, head);
                     }
                 }
                 Recipient::WithoutSession => {
                     if let Some(to) = requester {
-                        respond(means, to, head, &answer);
+                        respond(context, to, head, &answer);
                     }
                 }
                 Recipient::Opening {
@@ -335,25 +349,25 @@ impl Leader<'_> {
                 } => {
                     let Some(to) = requester else { continue };
                     let Some(session) = session else {
-                        respond(means, to, head, &answer);
+                        respond(context, to, head, &answer);
                         continue;
                     };
                     let attachment = Attachment {
-                        group: self.group(),
+                        group: self.id(),
                         session,
                         client,
                     };
                     let incarnation = self.identity.created().recovery_number;
                     let attached = opened(&self.machine.host, session, incarnation);
-                    means.attach(to, head, attachment, attached);
+                    context.attach(to, head, attachment, attached);
                 }
                 Recipient::Ended { session } => {
                     self.state.sequencing.forget(session);
                     for to in self.state.waiters.take_attached_of(session) {
-                        respond(means, to, head, &answer);
+                        respond(context, to, head, &answer);
                     }
                     if let Some(to) = requester.take_if(|to| to.purpose == Purpose::Close) {
-                        means.answer(to, head, &[]);
+                        context.answer(to, head, &[]);
                     }
                 }
             }
@@ -364,7 +378,7 @@ impl Leader<'_> {
     /// either, and some may be in no log.
     fn forget_numbers<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         session: SessionId,
         head: ResponseHead,
     ) {
@@ -372,7 +386,7 @@ impl Leader<'_> {
         let applied = self.machine.host.session(session).map(|view| view.applied);
         let next = applied.unwrap_or(SequenceNumber::new(0)).next();
         for to in self.state.waiters.take_attached_of(session) {
-            means.refuse(to, head, &Refusal::NextIs { sequence: next });
+            context.refuse(to, head, &Refusal::NextIs { sequence: next });
         }
     }
 }

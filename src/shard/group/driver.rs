@@ -5,8 +5,8 @@
 //! own disk (thesis 10.2.1).
 
 use crate::limits::{APPEND_BYTES_MAX, GROUP_WINDOW_BYTES};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::storage::record::{self, RecordView};
@@ -25,54 +25,54 @@ struct LentEntries {
     entries: Entries,
 }
 
-impl Hosted {
+impl Group {
     /// Lets the core count the ticks since its last input. This must come before every other input, so that the core
     /// behaves as if it had received each tick in time.
-    pub(crate) fn catch_up<S: Seams>(&mut self, means: &mut Means<S>) {
-        let tick = means.alarms.tick();
-        if self.kin.is_aside() {
+    pub(crate) fn advance_ticks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let tick = context.alarms.tick();
+        if self.is_set_aside() {
             self.counted_tick = tick;
             return;
         }
-        if self.rest.is_resting() {
-            self.wake(means);
+        if self.quiescence.is_quiescent() {
+            self.wake(context);
         }
         let behind = tick - self.counted_tick;
         if behind == 0 {
             return;
         }
         self.counted_tick = tick;
-        let mut effects = std::mem::take(&mut means.effects);
+        let mut effects = std::mem::take(&mut context.effects);
         let behind = u32::try_from(behind).expect("alarms ring long before");
         self.replica.advance(behind, &mut effects);
         if effects.is_empty() {
             // Nothing was due, so the alarm is still right.
-            means.effects = effects;
+            context.effects = effects;
         } else {
-            self.execute_and_see(means, effects, &[]);
+            self.execute_and_see(context, effects, &[]);
         }
     }
 
     /// Gives an input to the core, after the ticks that passed before it, and executes the effects.
     pub(crate) fn step<S: Seams, T>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> T {
-        self.step_with(means, &[], input)
+        self.step_with(context, &[], input)
     }
 
-    /// Like [`Hosted::step`], for an input with entries. Their `records` are written if the core accepts them.
+    /// Like [`Group::step`], for an input with entries. Their `records` are written if the core accepts them.
     fn step_with<S: Seams, T>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         records: &[RecordView<'_>],
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> T {
-        self.catch_up(means);
-        let mut effects = std::mem::take(&mut means.effects);
+        self.advance_ticks(context);
+        let mut effects = std::mem::take(&mut context.effects);
         let answer = input(&mut self.replica, &mut effects);
-        self.execute_and_see(means, effects, records);
+        self.execute_and_see(context, effects, records);
         answer
     }
 
@@ -80,51 +80,51 @@ impl Hosted {
     /// sends and applies what follows.
     pub(crate) fn ask_core<S: Seams, T>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         question: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> T {
-        self.catch_up(means);
-        let mut effects = std::mem::take(&mut means.effects);
+        self.advance_ticks(context);
+        let mut effects = std::mem::take(&mut context.effects);
         let answer = question(&mut self.replica, &mut effects);
-        self.execute(means, effects, &[]);
-        self.touch(means);
+        self.execute(context, effects, &[]);
+        self.touch(context);
         answer
     }
 
     /// An alarm of this group rings.
-    pub(crate) fn on_alarm<S: Seams>(&mut self, means: &mut Means<S>) {
-        if self.alarm_tick != means.alarms.tick() {
+    pub(crate) fn on_alarm<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if self.alarm_tick != context.alarms.tick() {
             // The alarm was set to a different tick in the meantime.
             return;
         }
         self.alarm_tick = u64::MAX;
-        if means.alarms.is_beat() && self.try_rest(means) {
+        if context.alarms.is_beat() && self.try_quiesce(context) {
             return;
         }
-        self.catch_up(means);
-        if means.alarms.is_beat() {
-            self.step(means, Replica::beat);
+        self.advance_ticks(context);
+        if context.alarms.is_beat() {
+            self.step(context, Replica::beat);
         }
-        self.set_alarm(means);
+        self.set_alarm(context);
     }
 
     /// Makes sure that the alarm rings when the core is due. If the core becomes due later, the alarm is not moved: it
     /// then rings early, which is harmless.
-    pub(crate) fn set_alarm<S: Seams>(&mut self, means: &mut Means<S>) {
-        let due = self.due_tick(means);
+    pub(crate) fn set_alarm<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let due = self.due_tick(context);
         if due < self.alarm_tick {
-            self.alarm_tick = means.alarms.set(self.group(), due);
+            self.alarm_tick = context.alarms.set(self.id(), due);
         }
     }
 
     /// The next tick at which the core must do more than count, or at which all leaders send heartbeats.
-    fn due_tick<S: Seams>(&self, means: &Means<S>) -> u64 {
-        if self.rest.is_resting() || self.kin.is_aside() {
+    fn due_tick<S: Seams>(&self, context: &ShardContext<S>) -> u64 {
+        if self.quiescence.is_quiescent() || self.is_set_aside() {
             return u64::MAX;
         }
         let due = self.counted_tick + u64::from(self.replica.ticks_until_due());
         if self.replica.is_leader() {
-            due.min(means.alarms.next_beat())
+            due.min(context.alarms.next_beat())
         } else {
             due
         }
@@ -143,66 +143,70 @@ impl Hosted {
     /// There is a new connection to the shard that has this group on another node.
     pub(crate) fn on_peer_up<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         node: NodeId,
         life: ProcessLife,
     ) {
-        self.kin.forget(node);
+        self.stamps.forget(node);
         let members = self.replica.configuration().members();
         let there = members.filter(|member| member.node == node);
         let numbers: Vec<_> = there.map(|member| member.number).collect();
         if let Some(mut leader) = self.as_leader() {
-            leader.on_followers_back(&numbers, means.now_ns);
+            leader.on_followers_back(&numbers, context.now_ns);
         }
-        self.tell_chain_again(means, node);
+        self.report_chain_again(context, node);
         let is_new_life = self.peer_lives.insert(node, life) != Some(life);
         for number in numbers {
             if is_new_life {
-                self.on_new_life(means, number);
+                self.on_new_life(context, number);
             }
-            self.on_connected(means, number);
+            self.on_connected(context, number);
         }
     }
 
     /// The process of that member's node was restarted.
-    fn on_new_life<S: Seams>(&mut self, means: &mut Means<S>, member: ReplicaNumber) {
-        self.catch_up(means);
+    fn on_new_life<S: Seams>(&mut self, context: &mut ShardContext<S>, member: ReplicaNumber) {
+        self.advance_ticks(context);
         self.replica.on_new_life(member);
-        if self.home() == Some(member) {
-            self.stay.restart(means.alarms.tick());
+        if self.preferred_leader() == Some(member) {
+            self.tenure.restart(context.alarms.tick());
         }
-        self.touch(means);
+        self.touch(context);
     }
 
     /// There is a new connection to the node of that member.
-    pub(crate) fn on_connected<S: Seams>(&mut self, means: &mut Means<S>, member: ReplicaNumber) {
+    pub(crate) fn on_connected<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        member: ReplicaNumber,
+    ) {
         if !self.replica.has_asked_all() {
-            self.step(means, |core, effects| core.on_connected(member, effects));
+            self.step(context, |core, effects| core.on_connected(member, effects));
         }
     }
 
     /// All nodes know how to find out who forgot something. They do from now on.
-    pub(crate) fn begin_healing<S: Seams>(&mut self, means: &mut Means<S>) {
-        if means.versions.rules() >= Rules::HEALING {
-            self.step(means, Replica::begin_healing);
+    pub(crate) fn begin_healing<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if context.versions.rules() >= Rules::HEALING {
+            self.step(context, Replica::begin_healing);
         }
     }
 
     /// A message from another member arrived.
     pub(crate) fn on_message<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         from: ReplicaNumber,
         message: Message,
     ) {
         let wants_checkpoint =
             matches!(&message, Message::HeartbeatResponse(answer) if answer.wants_checkpoint);
         let is_heard = matches!(&message, Message::HeartbeatResponse(_));
-        self.step(means, |core, effects| core.step(from, message, effects));
+        self.step(context, |core, effects| core.step(from, message, effects));
         if is_heard && let Some(mut leader) = self.as_leader() {
-            leader.check_need_of_state(means, from);
+            leader.check_need_of_state(context, from);
             if wants_checkpoint {
-                leader.on_checkpoint_wanted(means, from);
+                leader.on_checkpoint_wanted(context, from);
             }
         }
     }
@@ -211,7 +215,7 @@ impl Hosted {
     /// core takes none, and this replica counts as lagging until there is room.
     pub(crate) fn on_append<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         from: ReplicaNumber,
         append: &AppendEntries,
         records: &[RecordView<'_>],
@@ -221,55 +225,61 @@ impl Hosted {
         if entries.len() != records.len() {
             return;
         }
-        self.catch_up(means);
-        let has_room = means.make_room_for_append(self.group(), records);
-        self.step_with(means, records, |core, effects| match has_room {
+        self.advance_ticks(context);
+        let has_room = context.make_space_for_append(self.id(), records);
+        self.step_with(context, records, |core, effects| match has_room {
             true => core.on_append(from, append, &entries, effects),
             false => core.on_append_without_room(from, append, &entries, effects),
         });
     }
 
     /// The disk has completed no write of any group for `silent`.
-    pub(crate) fn on_silent_disk<S: Seams>(&mut self, means: &mut Means<S>, silent: Ticks) {
-        self.step(means, |core, effects| core.on_silent_disk(silent, effects));
+    pub(crate) fn on_silent_disk<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        silent: Ticks,
+    ) {
+        self.step(context, |core, effects| {
+            core.on_silent_disk(silent, effects)
+        });
     }
 
     /// All writes of this group up to `write` are durable.
-    pub(crate) fn on_written<S: Seams>(&mut self, means: &mut Means<S>, write: WriteId) {
-        self.step(means, |core, effects| core.on_written(write, effects));
+    pub(crate) fn on_written<S: Seams>(&mut self, context: &mut ShardContext<S>, write: WriteId) {
+        self.step(context, |core, effects| core.on_written(write, effects));
     }
 
     /// Sends what the events of this turn made possible. Called at the end of the turn.
-    pub(crate) fn flush<S: Seams>(&mut self, means: &mut Means<S>) {
-        self.catch_up(means);
-        let mut effects = std::mem::take(&mut means.effects);
+    pub(crate) fn flush<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.advance_ticks(context);
+        let mut effects = std::mem::take(&mut context.effects);
         self.replica.flush(&mut effects);
-        self.execute(means, effects, &[]);
-        self.set_alarm(means);
+        self.execute(context, effects, &[]);
+        self.set_alarm(context);
     }
 
     /// Executes the effects of an input. Puts the group on the agenda if the end of the turn has work for it.
     fn execute_and_see<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         effects: Vec<Effect>,
         received: &[RecordView<'_>],
     ) {
-        let sends = self.enter_agenda(means, &effects);
+        let sends = self.enter_agenda(context, &effects);
         if effects.is_empty() {
-            means.effects = effects;
+            context.effects = effects;
         } else {
-            self.execute(means, effects, received);
+            self.execute(context, effects, received);
         }
         // If the role changed earlier in this turn, the alarm may not be set yet.
         let may_be_nearer = self.on_agenda.sends() || !self.replica.is_due_later_by_inputs();
         if !sends && may_be_nearer {
-            self.set_alarm(means);
+            self.set_alarm(context);
         }
         debug_assert!(
-            sends || self.alarm_tick == u64::MAX || self.alarm_tick <= self.due_tick(means),
+            sends || self.alarm_tick == u64::MAX || self.alarm_tick <= self.due_tick(context),
             "group {} sleeps until {}, and is due earlier",
-            self.group(),
+            self.id(),
             self.alarm_tick
         );
     }
@@ -278,7 +288,7 @@ impl Hosted {
     /// the group, because `flush` sets the alarm at the end of the turn.
     fn execute<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         mut effects: Vec<Effect>,
         received: &[RecordView<'_>],
     ) {
@@ -289,42 +299,42 @@ impl Hosted {
             )
         };
         if effects.iter().any(is_change) {
-            self.follow_role(means);
+            self.follow_role(context);
             self.members.follow(self.replica.configuration());
         }
         let mut lent = None;
         for effect in &effects {
-            self.execute_one(means, effect, received, &mut lent);
+            self.execute_one(context, effect, received, &mut lent);
         }
         effects.clear();
-        means.effects = effects;
+        context.effects = effects;
     }
 
     fn execute_one<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         effect: &Effect,
         received: &[RecordView<'_>],
         lent: &mut Option<LentEntries>,
     ) {
-        let group = self.group();
+        let group = self.id();
         match *effect {
             Effect::SaveHardState { write, hard_state } => {
-                let written = means.log.save_hard_state(group, hard_state, write);
-                means.note(written);
+                let written = context.log.save_hard_state(group, hard_state, write);
+                context.note(written);
             }
             Effect::SaveMemory { ref memory } => {
-                if !means.save_recollections(group, memory) {
+                if !context.save_recollections(group, memory) {
                     self.replica.on_memory_dropped();
                 }
             }
             Effect::Truncate { write, from } => {
-                let written = means.log.truncate(group, from, write);
-                means.note(written);
+                let written = context.log.truncate(group, from, write);
+                context.note(written);
                 self.tail.last = self.tail.last.min(from.previous());
             }
             Effect::Store { write, first, last } => {
-                self.store_received(means, write, (first, last), received);
+                self.store_received(context, write, (first, last), received);
             }
             Effect::StoreOwn {
                 write,
@@ -333,19 +343,21 @@ impl Hosted {
                 ref payload,
             } => {
                 let mut leader = self.as_leader().expect("only a leader makes entries");
-                leader.store(means, Proposed { position, write }, kind, &[payload]);
+                leader.store(context, Proposed { position, write }, kind, &[payload]);
             }
             Effect::Send { to, ref message } => {
                 if let Some(node) = self.routing().node_of(to) {
-                    means.peers.send(node, self.routing().envelope(to), message);
+                    context
+                        .peers
+                        .send(node, self.routing().envelope(to), message);
                 }
             }
-            Effect::SendAppend { to, append } => self.send_append(means, to, append, lent),
+            Effect::SendAppend { to, append } => self.send_append(context, to, append, lent),
             Effect::ReadReady { read, index } => self.reads.on_ready(read, index),
-            Effect::ReadRefused { read, .. } => self.on_read_refused(means, read),
+            Effect::ReadRefused { read, .. } => self.on_read_refused(context, read),
             Effect::StandingChanged { .. } => {
                 if let Some(news) = self.news_of_standing() {
-                    means.news.tell(news);
+                    context.news.tell(news);
                 }
             }
             Effect::Commit { .. }
@@ -356,7 +368,7 @@ impl Hosted {
 
     fn store_received<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         write: WriteId,
         (first, last): (Index, Index),
         received: &[RecordView<'_>],
@@ -365,8 +377,8 @@ impl Hosted {
             if record.index() < first || record.index() > last {
                 continue;
             }
-            let written = means.log.append_received(record, write);
-            means.note(written);
+            let written = context.log.append_received(record, write);
+            context.note(written);
             self.tail.last = record.index();
             self.machine.triggers.on_appended(record.bytes().len());
             if let Some(log_time) = record.log_time() {
@@ -380,26 +392,26 @@ impl Hosted {
         );
     }
 
-    /// Sends entries from the batches in memory. A follower that is far behind gets a feed instead.
+    /// Sends entries from the batches in memory. A follower that is far behind gets a catch-up instead.
     fn send_append<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: ReplicaNumber,
         append: AppendEntries,
         lent: &mut Option<LentEntries>,
     ) {
-        let Some(route) = self.routing().route_for_append(means, to) else {
+        let Some(route) = self.routing().route_for_append(context, to) else {
             return;
         };
         let first = append.previous.index.next();
         if append.last < first {
-            means
+            context
                 .peers
-                .append_head(route, &append, 0, &mut means.outbox);
+                .append_head(route, &append, 0, &mut context.outbox);
             return;
         }
-        if self.is_fed(to, &append) {
-            return self.feed(means, to, append);
+        if self.needs_catch_up(to, &append) {
+            return self.catch_up(context, to, append);
         }
         let bytes_max = if append.may_shorten {
             APPEND_BYTES_MAX
@@ -410,20 +422,20 @@ impl Hosted {
         let entries = match lent {
             Some(before) if before.asked == asked => &before.entries,
             Some(_) | None => {
-                let (last, log) = (append.last, &means.log);
-                let entries = match log.entries(self.group(), first, last, bytes_max) {
+                let (last, log) = (append.last, &context.log);
+                let entries = match log.entries(self.id(), first, last, bytes_max) {
                     Lent::Memory(entries) => entries,
-                    Lent::OnDisk => return self.feed(means, to, append),
+                    Lent::OnDisk => return self.catch_up(context, to, append),
                     Lent::Absent => unreachable!("entry {first} is sent, although it was released"),
                 };
                 &lent.insert(LentEntries { asked, entries }).entries
             }
         };
-        means
+        context
             .peers
-            .append(route, append, entries, &mut means.outbox);
+            .append(route, append, entries, &mut context.outbox);
         if let Some(state) = &mut self.leader {
-            state.feeds.end(to);
+            state.catch_ups.end(to);
         }
     }
 }
@@ -432,7 +444,7 @@ impl Leader<'_> {
     /// Appends an entry of this leader to the log.
     pub(crate) fn store<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         proposed: Proposed,
         kind: EntryKind,
         payload: &[&[u8]],
@@ -444,16 +456,16 @@ impl Leader<'_> {
             position.index,
             self.tail.last
         );
-        let log_time = self.stamp(means.observed);
+        let log_time = self.stamp(context.observed);
         let entry = NewEntry {
-            group: self.group(),
+            group: self.id(),
             position,
             kind,
             log_time,
             payload,
         };
-        let written = means.log.append_entry(&entry, write);
-        means.note(written);
+        let written = context.log.append_entry(&entry, write);
+        context.note(written);
         self.tail.last = position.index;
         let payload_bytes = payload.iter().map(|piece| piece.len()).sum();
         self.machine

@@ -1,30 +1,30 @@
 //! Invariants of a replica that hold between two turns.
 
 use crate::limits::{WAITERS_MAX, WAITING_READS_MAX};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::applying::Loading;
 use crate::shard::links::seams::Seams;
 
-impl Hosted {
-    pub(crate) fn check<S: Seams>(&self, means: &Means<S>) {
+impl Group {
+    pub(crate) fn check<S: Seams>(&self, context: &ShardContext<S>) {
         self.replica.check();
         self.machine.host.check();
         self.check_indexes();
         self.check_leader();
-        self.check_agenda(means);
-        self.check_alarm(means);
-        self.check_upkeep(means);
+        self.check_agenda(context);
+        self.check_alarm(context);
+        self.check_upkeep(context);
         assert!(
             self.reads.count() <= WAITING_READS_MAX,
             "{} reads of group {} wait",
             self.reads.count(),
-            self.group()
+            self.id()
         );
     }
 
     fn check_indexes(&self) {
-        let group = self.group();
+        let group = self.id();
         let (applied, commit) = (
             self.machine.host.applied_index(),
             self.replica.commit_index(),
@@ -56,7 +56,7 @@ impl Hosted {
     }
 
     fn check_leader(&self) {
-        let group = self.group();
+        let group = self.id();
         let led = self.replica.is_leader().then(|| self.replica.term());
         assert!(
             self.leader_state().map(|state| state.term) == led,
@@ -95,27 +95,27 @@ impl Hosted {
     }
 
     /// Work that can continue is on the agenda.
-    fn check_agenda<S: Seams>(&self, means: &Means<S>) {
-        let group = self.group();
+    fn check_agenda<S: Seams>(&self, context: &ShardContext<S>) {
+        let group = self.id();
         assert!(
             !self.can_apply() || self.on_agenda.applies(),
             "group {group} has committed entries, and nobody applies them"
         );
         assert!(
-            self.loading == Loading::No || means.loads.count() > 0,
+            self.loading == Loading::No || context.loads.count() > 0,
             "group {group} waits for entries that nobody reads"
         );
     }
 
     /// The alarm rings no later than the core is due.
-    fn check_alarm<S: Seams>(&self, means: &Means<S>) {
-        if self.on_agenda.sends() || self.kin.is_aside() {
+    fn check_alarm<S: Seams>(&self, context: &ShardContext<S>) {
+        if self.on_agenda.sends() || self.is_set_aside() {
             return;
         }
-        let (group, now) = (self.group(), means.alarms.tick());
-        if self.rest.is_resting() {
+        let (group, now) = (self.id(), context.alarms.tick());
+        if self.quiescence.is_quiescent() {
             let is_calm = self.replica.last_index() == self.replica.commit_index();
-            assert!(is_calm, "group {group} rests, and has entries to commit");
+            assert!(is_calm, "group {group} is quiescent, and has entries to commit");
             return;
         }
         assert!(
@@ -132,20 +132,20 @@ impl Hosted {
     }
 
     /// Upkeep that is due is scheduled.
-    fn check_upkeep<S: Seams>(&self, means: &Means<S>) {
+    fn check_upkeep<S: Seams>(&self, context: &ShardContext<S>) {
         if self.on_agenda.applies() || self.machine.host.applied_index() < self.tail.last {
             return;
         }
-        let group = self.group();
-        let due_ns = self.sessions_due(means.observed.ns());
+        let group = self.id();
+        let due_ns = self.sessions_due(context.observed.ns());
         assert!(
             self.upkeep_ns <= due_ns,
             "sessions of group {group} are due at {due_ns} ns, and looked at {}",
             self.upkeep_ns
         );
         assert!(
-            !self.needs_upkeep(means) || means.upkeep.contains(group),
-            "group {group} has something to keep, and nobody looks after it"
+            !self.needs_upkeep(context) || context.upkeep.contains(group),
+            "group {group} has a due task, and is not visited"
         );
     }
 }

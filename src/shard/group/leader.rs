@@ -1,7 +1,7 @@
 //! What only a leader has and may do.
 //!
 //! ```text
-//!   Hosted ── as_leader ──> None, or a Leader
+//!   Group ── as_leader ──> None, or a Leader
 //!         ── leading ────> the refusal that names the leader, or a Leader
 //!         ── serving ────> the same, and a refusal if the machine has stopped
 //! ```
@@ -10,17 +10,17 @@
 //! cannot lose its leadership while one exists. After a step, ask again.
 
 use crate::limits::{NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS};
-use crate::shard::catch_up::Feeds;
+use crate::shard::catch_up::CatchUps;
 use crate::shard::checkpoint::{Checkpoints, Streams};
-use crate::shard::context::Means;
-use crate::shard::divergence::Heard;
+use crate::shard::context::ShardContext;
+use crate::shard::divergence::ChainReports;
 use crate::shard::group::agenda::OnAgenda;
 use crate::shard::group::events::listeners::Listeners;
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::members::{Members, Routing};
-use crate::shard::group::{Hosted, LogTail};
+use crate::shard::group::{Group, LogTail};
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::{Identity, Invitations, Kin};
+use crate::shard::membership::{Identity, Invitations, PeerStamps};
 use crate::shard::repair::AppendedSkips;
 use crate::shard::requests::door::Door;
 use crate::shard::requests::requester::Requester;
@@ -36,16 +36,16 @@ use margay_types::{GroupId, Index, LogTime, NodeId, SequenceNumber, SessionId, T
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 
-/// A replica that leads, borrowed from its [`Hosted`].
+/// A replica that leads, borrowed from its [`Group`].
 pub(crate) struct Leader<'a> {
     id: GroupId,
-    pub(crate) state: &'a mut Reign,
+    pub(crate) state: &'a mut LeaderState,
     pub(crate) replica: &'a mut Replica,
     pub(crate) machine: &'a mut MachineInstance,
     pub(crate) checkpoints: &'a Checkpoints,
     pub(crate) identity: &'a Identity,
     members: &'a Members,
-    kin: &'a Kin,
+    stamps: &'a PeerStamps,
     pub(super) tail: &'a mut LogTail,
     pub(super) listeners: &'a mut Listeners,
     pub(super) on_agenda: &'a mut OnAgenda,
@@ -56,7 +56,7 @@ pub(crate) struct Leader<'a> {
 /// The order of the fields is the memory layout. The fields that every command needs come first.
 #[derive(Debug)]
 #[repr(C)]
-pub(crate) struct Reign {
+pub(crate) struct LeaderState {
     /// The term in which this replica leads.
     pub(super) term: Term,
     /// Provides the log time of new entries.
@@ -80,14 +80,14 @@ pub(crate) struct Reign {
     pub(super) hears_since: Option<LogTime>,
     /// An earlier commit index, to find members that are behind.
     committed: Committed,
-    pub(crate) feeds: Feeds,
+    pub(crate) catch_ups: CatchUps,
     pub(crate) streams: Streams,
-    pub(crate) heard: Heard,
+    pub(crate) chains: ChainReports,
     pub(crate) skips: AppendedSkips,
     pub(crate) invitations: Invitations,
 }
 
-impl Hosted {
+impl Group {
     /// The view of a leader. Otherwise the refusal that sends a client to the leader.
     pub(crate) fn leading(&mut self) -> Result<Leader<'_>, Refusal> {
         match self.leader {
@@ -99,7 +99,7 @@ impl Hosted {
                 checkpoints: &self.checkpoints,
                 identity: &self.identity,
                 members: &self.members,
-                kin: &self.kin,
+                stamps: &self.stamps,
                 tail: &mut self.tail,
                 listeners: &mut self.listeners,
                 on_agenda: &mut self.on_agenda,
@@ -123,7 +123,7 @@ impl Hosted {
     }
 
     /// The state of a leader, for questions that change nothing.
-    pub(crate) fn leader_state(&self) -> Option<&Reign> {
+    pub(crate) fn leader_state(&self) -> Option<&LeaderState> {
         self.leader.as_ref()
     }
 
@@ -148,20 +148,21 @@ impl Hosted {
 
     /// Makes the leader's state match the role. It must exist before the first effect of the term is executed, because
     /// it stamps entries. It ends as soon as this replica no longer leads.
-    pub(super) fn follow_role<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn follow_role<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let led = self.replica.is_leader().then(|| self.replica.term());
         if self.leader_state().map(|state| state.term) == led {
             return;
         }
-        self.end_leadership(means, self.routing().leader_node());
+        self.end_leadership(context, self.routing().leader_node());
         if let Some(term) = led {
-            self.stay.begin(means.alarms.tick(), means.homing_ticks);
-            let sequencing = self.sequencing_of_tail(means);
+            self.tenure
+                .begin(context.alarms.tick(), context.homing_ticks);
+            let sequencing = self.sequencing_of_tail(context);
             let commit = self.replica.commit_index();
-            self.leader = Some(Reign::new(
+            self.leader = Some(LeaderState::new(
                 term,
                 self.tail.time_max,
-                means.observed,
+                context.observed,
                 sequencing,
                 commit,
             ));
@@ -171,7 +172,7 @@ impl Hosted {
     /// Drops the leader's state, if there is one. Everybody who waits here is sent to `successor`.
     pub(super) fn end_leadership<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         successor: Option<NodeId>,
     ) {
         let Some(mut leader) = self.as_leader() else {
@@ -181,13 +182,13 @@ impl Hosted {
             leader: successor,
             term: leader.replica.term(),
         };
-        leader.end_all_streams(means);
-        leader.refuse_all(means, &refusal);
+        leader.end_all_streams(context);
+        leader.refuse_all(context, &refusal);
         self.leader = None;
     }
 
     /// Counts the commands in the unapplied part of the log.
-    fn sequencing_of_tail<S: Seams>(&self, means: &Means<S>) -> Sequencing {
+    fn sequencing_of_tail<S: Seams>(&self, context: &ShardContext<S>) -> Sequencing {
         let (applied, last) = (self.machine.host.applied_index(), self.tail.last);
         #[cfg(feature = "mutants")]
         let applied = if mutant::is(Mutant::NextFromTableAlone) {
@@ -198,9 +199,9 @@ impl Hosted {
         if applied >= last {
             return Sequencing::from_tail(std::iter::empty());
         }
-        let Lent::Memory(lent) = means
+        let Lent::Memory(lent) = context
             .log
-            .entries(self.group(), applied.next(), last, usize::MAX)
+            .entries(self.id(), applied.next(), last, usize::MAX)
         else {
             return Sequencing::waiting(last);
         };
@@ -228,10 +229,10 @@ impl Hosted {
     /// satisfy `is_fit`; the one with the longest matching log is chosen.
     pub(crate) fn hand_over<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         is_fit: impl Fn(&MemberProgress) -> bool,
     ) {
-        self.catch_up(means);
+        self.advance_ticks(context);
         if self.replica.is_transferring() {
             return;
         }
@@ -247,13 +248,13 @@ impl Hosted {
             return;
         };
         // The result does not matter: it fails only if a transfer is already under way or leadership is lost.
-        let _ = self.ask_core(means, |core, effects| core.transfer(to, effects));
+        let _ = self.ask_core(context, |core, effects| core.transfer(to, effects));
     }
 }
 
 impl Leader<'_> {
     /// The id of the group.
-    pub(crate) fn group(&self) -> GroupId {
+    pub(crate) fn id(&self) -> GroupId {
         self.id
     }
 
@@ -263,7 +264,7 @@ impl Leader<'_> {
             group: self.id,
             replica: self.replica,
             members: self.members,
-            kin: self.kin,
+            stamps: self.stamps,
         }
     }
 
@@ -308,23 +309,27 @@ impl Leader<'_> {
     }
 
     /// Refuses a request that cannot be answered yet.
-    pub(super) fn refuse_not_ready<S: Seams>(&self, means: &mut Means<S>, to: Requester) {
+    pub(super) fn refuse_not_ready<S: Seams>(&self, context: &mut ShardContext<S>, to: Requester) {
         let refusal = Refusal::NotReady {
             retry_after_ms: NOT_READY_RETRY_MS,
         };
-        means.refuse(to, self.head(), &refusal);
+        context.refuse(to, self.head(), &refusal);
     }
 
     /// Refuses the requests that wait for their entries. Those that wait for receipts are sent to the next leader.
-    pub(super) fn refuse_all<S: Seams>(&mut self, means: &mut Means<S>, refusal: &Refusal) {
-        self.refuse_waits(means);
+    pub(super) fn refuse_all<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        refusal: &Refusal,
+    ) {
+        self.refuse_waits(context);
         for requester in self.state.waiters.take_all() {
-            means.refuse(requester, self.head(), refusal);
+            context.refuse(requester, self.head(), refusal);
         }
     }
 }
 
-impl Reign {
+impl LeaderState {
     /// The state at the start of a term. `inherited` is the highest log time in the log.
     fn new(
         term: Term,
@@ -345,9 +350,9 @@ impl Reign {
             refresh: Index::ZERO,
             hears_since: None,
             committed: Committed::new(commit),
-            feeds: Feeds::default(),
+            catch_ups: CatchUps::default(),
             streams: Streams::default(),
-            heard: Heard::default(),
+            chains: ChainReports::default(),
             skips: AppendedSkips::default(),
             invitations: Invitations::default(),
         }

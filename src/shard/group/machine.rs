@@ -5,9 +5,9 @@
 
 use crate::limits::DROPPED_AT_ONCE_BYTES_MAX;
 use crate::shard::checkpoint::Triggers;
-use crate::shard::context::Means;
+use crate::shard::context::ShardContext;
 use crate::shard::divergence::OwnChain;
-use crate::shard::group::Hosted;
+use crate::shard::group::Group;
 use crate::shard::group::answers::refusal_of;
 use crate::shard::group::applying::Loading;
 use crate::shard::health::{News, SlowEntries};
@@ -26,7 +26,7 @@ use margay_wire::refusal::Refusal;
 #[repr(C)]
 pub(crate) struct MachineInstance {
     /// Did anything change that may make the session upkeep due earlier?
-    pub(super) has_house_changed: bool,
+    pub(super) are_sessions_dirty: bool,
     pub(crate) triggers: Triggers,
     /// Why the machine stopped, if it did.
     pub(crate) stopped: Option<Box<Stopped>>,
@@ -44,7 +44,7 @@ pub(crate) struct MachineInstance {
 impl MachineInstance {
     pub(super) fn new(host: Host, applied_configuration: (Index, Configuration)) -> Self {
         Self {
-            has_house_changed: true,
+            are_sessions_dirty: true,
             triggers: Triggers::default(),
             stopped: None,
             host,
@@ -77,20 +77,20 @@ impl MachineInstance {
 
 /// A leader whose machine has stopped hands over, as soon as there is somebody to take it.
 impl Task for MachineInstance {
-    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
-        hosted.is_leading() && hosted.machine.stopped.is_some()
+    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+        group.is_leading() && group.machine.stopped.is_some()
     }
 
-    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
-        hosted.hand_over_if_stopped(means);
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        group.hand_over_if_stopped(context);
     }
 }
 
-impl Hosted {
+impl Group {
     /// Goes on with another host, which has not stopped.
     pub(crate) fn replace_host<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         host: Host,
         configuration: (Index, Configuration),
     ) {
@@ -99,30 +99,34 @@ impl Hosted {
         let before =
             std::mem::replace(&mut self.machine, MachineInstance::new(host, configuration));
         let is_open = |session| self.machine.host.session(session).is_some();
-        means.attachments.keep_open(self.id, is_open);
+        context.attachments.keep_open(self.id, is_open);
         self.look_at_listeners();
         self.skips.announce(&mut self.machine.host);
         self.replica.set_applies(Applies::Yes);
-        means.drop_apart(before.host, bytes_before);
+        context.drop_apart(before.host, bytes_before);
     }
 
     /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
     /// on other replicas; the next leader of the group knows the outcome.
-    pub(crate) fn on_stopped<S: Seams>(&mut self, means: &mut Means<S>, stopped: Stopped) {
-        means.news.tell(News::of_stopped(self.group(), &stopped));
+    pub(crate) fn on_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>, stopped: Stopped) {
+        context.news.tell(News::of_stopped(self.id(), &stopped));
         if stopped.reason == StopReason::SkipCameLate {
-            self.give_up_checkpoint(means);
+            self.give_up_checkpoint(context);
         }
         self.machine.stopped = Some(Box::new(stopped));
         self.replica.set_applies(Applies::Stopped);
         if let Some(mut leader) = self.as_leader() {
-            leader.refuse_all(means, &Refusal::StoppedMachine);
+            leader.refuse_all(context, &Refusal::StoppedMachine);
         }
     }
 
     /// Committed entries cannot be read from disk. The machine stops, and `status` names the group. If the read was
     /// only given up because the node is shutting down, nothing happens.
-    pub(super) fn on_unreadable<S: Seams>(&mut self, means: &mut Means<S>, error: &StorageError) {
+    pub(super) fn on_unreadable<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        error: &StorageError,
+    ) {
         if error.is_given_up() {
             return;
         }
@@ -133,20 +137,20 @@ impl Hosted {
             message: error.to_string(),
         };
         self.loading = Loading::No;
-        self.on_stopped(means, stopped);
-        self.touch(means);
+        self.on_stopped(context, stopped);
+        self.touch(context);
     }
 
     /// Transfers leadership to a replica whose machine still applies, if this one has stopped: otherwise the group
     /// could make no progress. If there is no such replica, this one keeps leading.
-    pub(crate) fn hand_over_if_stopped<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(crate) fn hand_over_if_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if self.machine.stopped.is_some() {
-            self.hand_over(means, |member| member.applies);
+            self.hand_over(context, |member| member.applies);
         }
     }
 }
 
-impl<S: Seams> Means<S> {
+impl<S: Seams> ShardContext<S> {
     /// Drops a state. What was frozen shares it, so a large one can be dropped on another thread.
     pub(super) fn drop_apart(&mut self, host: Host, bytes: u64) {
         if bytes < DROPPED_AT_ONCE_BYTES_MAX {

@@ -3,11 +3,11 @@
 //! This repeats the configuration in force, but lies in the replica's own memory instead of behind three pointers. With
 //! a thousand groups, that difference is most of the cost of a heartbeat.
 
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::peers::Route;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::Kin;
+use crate::shard::membership::PeerStamps;
 use margay_raft::configuration::MEMBERS_MAX;
 use margay_raft::{Configuration, Replica};
 #[cfg(feature = "mutants")]
@@ -81,7 +81,7 @@ pub(crate) struct Routing<'a> {
     pub(super) group: GroupId,
     pub(super) replica: &'a Replica,
     pub(super) members: &'a Members,
-    pub(super) kin: &'a Kin,
+    pub(super) stamps: &'a PeerStamps,
 }
 
 impl Routing<'_> {
@@ -102,7 +102,7 @@ impl Routing<'_> {
     /// The node of a member, according to the configurations that this replica knows. A replica that is set aside knows
     /// nobody.
     pub(crate) fn node_of(&self, number: ReplicaNumber) -> Option<NodeId> {
-        if self.kin.is_aside() {
+        if self.stamps.is_aside() {
             return None;
         }
         let node = self.members.node_of(number);
@@ -129,29 +129,29 @@ impl Routing<'_> {
     /// The route for an append to a member, if one can leave now.
     pub(crate) fn route_for_append<S: Seams>(
         &self,
-        means: &Means<S>,
+        context: &ShardContext<S>,
         to: ReplicaNumber,
     ) -> Option<Route> {
         let (node, envelope) = (self.node_of(to)?, self.envelope(to));
-        means.peers.route(node, envelope, &means.outbox)
+        context.peers.route(node, envelope, &context.outbox)
     }
 }
 
-impl Hosted {
+impl Group {
     /// Addresses the other members.
     pub(crate) fn routing(&self) -> Routing<'_> {
         Routing {
             group: self.id,
             replica: &self.replica,
             members: &self.members,
-            kin: &self.kin,
+            stamps: &self.stamps,
         }
     }
 
     /// Is this message addressed to this replica, does it mean the same group, and does it come from the node of the
     /// sending member? A replica that is behind may not know the sender yet. It remembers the node for its answer.
     pub(crate) fn accepts(&mut self, envelope: &Envelope, node: NodeId) -> bool {
-        if envelope.to != self.replica.number() || !self.kin.is_same(node) {
+        if envelope.to != self.replica.number() || !self.stamps.is_same(node) {
             return false;
         }
         let known = self.members.node_of(envelope.from);

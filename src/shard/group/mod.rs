@@ -1,4 +1,4 @@
-//! A group as this shard has it: one replica with its machine. `raft` decides, `machine` computes, and [`Hosted`] holds
+//! A group as this shard has it: one replica with its machine. `raft` decides, `machine` computes, and [`Group`] holds
 //! both.
 //!
 //! ```text
@@ -27,18 +27,18 @@ pub(crate) mod sessions;
 pub(crate) mod timers;
 
 use crate::shard::checkpoint::Checkpoints;
-use crate::shard::context::Means;
+use crate::shard::context::ShardContext;
 use crate::shard::group::events::listeners::Listeners;
 use crate::shard::health::Overruns;
-use crate::shard::leader_balance::Stay;
+use crate::shard::leader_balance::Tenure;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::{Identity, Kin};
-use crate::shard::quiescence::Rest;
+use crate::shard::membership::{Identity, PeerStamps};
+use crate::shard::quiescence::Quiescence;
 use crate::shard::repair::Skips;
 use crate::shard::upkeep;
 use agenda::OnAgenda;
 use applying::Loading;
-use leader::Reign;
+use leader::LeaderState;
 use machine::MachineInstance;
 use margay_machine::Host;
 use margay_raft::{Configuration, Replica};
@@ -53,7 +53,7 @@ use std::collections::BTreeMap;
 ///
 /// The order of the fields is the memory layout. The fields that every heartbeat needs come first, next to each other.
 #[repr(C, align(64))]
-pub(crate) struct Hosted {
+pub(crate) struct Group {
     id: GroupId,
     on_agenda: OnAgenda,
     loading: Loading,
@@ -63,7 +63,7 @@ pub(crate) struct Hosted {
     alarm_tick: u64,
     /// The nodes of the members, from the configuration in force.
     members: Members,
-    pub(crate) kin: Kin,
+    pub(crate) stamps: PeerStamps,
     pub(crate) replica: Replica,
     reads: Reads,
     pub(crate) checkpoints: Checkpoints,
@@ -72,14 +72,14 @@ pub(crate) struct Hosted {
     upkeep_ns: u64,
     pub(crate) machine: MachineInstance,
     /// Only while this replica leads.
-    leader: Option<Reign>,
-    pub(crate) stay: Stay,
+    leader: Option<LeaderState>,
+    pub(crate) tenure: Tenure,
     /// The last known process life of each node with a member. A different one means that the node's process was
     /// restarted.
     peer_lives: BTreeMap<NodeId, ProcessLife>,
     pub(crate) identity: Identity,
     pub(crate) overruns: Overruns,
-    pub(crate) rest: Rest,
+    pub(crate) quiescence: Quiescence,
     listeners: Listeners,
     pub(crate) skips: Skips,
 }
@@ -92,8 +92,8 @@ struct LogTail {
     time_max: LogTime,
 }
 
-impl Hosted {
-    /// Creates a replica from what recovery or a birth produced.
+impl Group {
+    /// Creates a replica from what recovery or a creation produced.
     pub(crate) fn new(
         identity: Identity,
         replica: Replica,
@@ -108,9 +108,9 @@ impl Hosted {
             counted_tick: 0,
             alarm_tick: u64::MAX,
             members: Members::of(replica.configuration()),
-            kin: Kin::of(&identity),
+            stamps: PeerStamps::of(&identity),
             reads: Reads::default(),
-            checkpoints: Checkpoints::of_birth(host.rules() > Rules::FIRST),
+            checkpoints: Checkpoints::new(host.rules() > Rules::FIRST),
             tail: LogTail {
                 last: replica.last_index(),
                 time_max: log_time_max.max(host.log_time()),
@@ -118,10 +118,10 @@ impl Hosted {
             upkeep_ns: upkeep::NEVER,
             machine: MachineInstance::new(host, applied_configuration),
             leader: None,
-            stay: Stay::default(),
+            tenure: Tenure::default(),
             peer_lives: BTreeMap::new(),
             overruns: Overruns::default(),
-            rest: Rest::default(),
+            quiescence: Quiescence::default(),
             listeners: Listeners::default(),
             skips: Skips::default(),
             replica,
@@ -130,38 +130,38 @@ impl Hosted {
     }
 
     /// Another replica takes the place of this one, or its group is deleted.
-    pub(crate) fn end<S: Seams>(mut self, means: &mut Means<S>) {
-        self.leave(means);
+    pub(crate) fn end<S: Seams>(mut self, context: &mut ShardContext<S>) {
+        self.leave(context);
         let bytes = self.state_bytes();
-        means.drop_apart(self.machine.host, bytes);
+        context.drop_apart(self.machine.host, bytes);
     }
 
     /// Takes part in nothing any more. Everybody who waits here is told.
-    fn leave<S: Seams>(&mut self, means: &mut Means<S>) {
-        let group = self.group();
-        self.end_leadership(means, None);
-        self.end_reads(means);
+    fn leave<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let group = self.id();
+        self.end_leadership(context, None);
+        self.end_reads(context);
         self.checkpoints.stop_encoder();
-        means.attachments.on_replica_ended(group);
-        means.agenda.forget(group);
-        means.upkeep.forget(group, self.upkeep_ns);
-        means.loads.forget(group);
-        means.deferred.forget(group);
+        context.attachments.on_replica_ended(group);
+        context.agenda.forget(group);
+        context.upkeep.forget(group, self.upkeep_ns);
+        context.loads.forget(group);
+        context.deferred.forget(group);
     }
 
     /// Group 0 knows no such group. From now on the replica only keeps what it has.
-    pub(crate) fn set_aside<S: Seams>(&mut self, means: &mut Means<S>) {
-        self.leave(means);
-        self.drop_checkpoint_work(means);
+    pub(crate) fn set_aside<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.leave(context);
+        self.drop_checkpoint_work(context);
         self.on_agenda = OnAgenda::default();
         self.loading = Loading::No;
 
         self.upkeep_ns = upkeep::NEVER;
-        self.kin.set_aside();
+        self.stamps.set_aside();
     }
 
     /// The id of the group.
-    pub(crate) fn group(&self) -> GroupId {
+    pub(crate) fn id(&self) -> GroupId {
         self.id
     }
 

@@ -9,8 +9,8 @@
 //! A refusal uses no sequence number and leaves no state behind. The client sends the command again, in order.
 
 use crate::limits::{COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, WAITERS_MAX};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
@@ -24,24 +24,24 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::refusal::Refusal;
 
-impl Hosted {
+impl Group {
     /// A command of an attached session.
     pub(crate) fn on_command<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         attachment: &Attachment,
         payload: &[u8],
     ) {
-        if let Err(refusal) = self.try_command(means, to, attachment, payload) {
-            self.on_heard(means, attachment.session);
-            means.refuse(to, self.head(), &refusal);
+        if let Err(refusal) = self.try_command(context, to, attachment, payload) {
+            self.on_heard(context, attachment.session);
+            context.refuse(to, self.head(), &refusal);
         }
     }
 
     fn try_command<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         attachment: &Attachment,
         payload: &[u8],
@@ -55,12 +55,12 @@ impl Hosted {
         match leader.place_of(session, sequence)? {
             #[cfg(feature = "mutants")]
             Place::Earlier if mutant::is(Mutant::DuplicateExecuted) => {
-                leader.append_command(means, to, (session, &header), payload)
+                leader.append_command(context, to, (session, &header), payload)
             }
-            Place::Next => leader.append_command(means, to, (session, &header), payload),
+            Place::Next => leader.append_command(context, to, (session, &header), payload),
             Place::Earlier => {
-                self.on_heard(means, session);
-                self.serving()?.on_duplicate(means, to, session, sequence)
+                self.on_heard(context, session);
+                self.serving()?.on_duplicate(context, to, session, sequence)
             }
             Place::Gap { next } => Err(Refusal::NextIs { sequence: next }),
         }
@@ -71,7 +71,7 @@ impl Leader<'_> {
     /// A command of level `None`. It is appended as often as it arrives.
     pub(crate) fn try_loose_command<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         payload: &[u8],
     ) -> Result<(), Refusal> {
@@ -79,13 +79,13 @@ impl Leader<'_> {
         if header.session.is_some() {
             return Err(Refusal::BadRequest);
         }
-        self.admit(means, payload.len())?;
+        self.admit(context, payload.len())?;
         if !self.machine.host.takes_loose_commands()
             || self.machine.host.check_decoded(&header).is_err()
         {
             return Err(Refusal::BadOperation);
         }
-        self.append_for(means, to, EntryKind::CommandPlain, payload)?;
+        self.append_for(context, to, EntryKind::CommandPlain, payload)?;
         self.state.door.on_taken();
 
         Ok(())
@@ -114,7 +114,7 @@ impl Leader<'_> {
 
     fn append_command<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         (session, header): (SessionId, &CommandView<'_>),
         payload: &[u8],
@@ -122,9 +122,9 @@ impl Leader<'_> {
         // Admission comes before the machine decodes the command: an overloaded leader must not do that work, too. A
         // skip is admitted like upkeep, because it releases the commands that wait after it.
         if header.operation == SKIP {
-            self.admit_upkeep(means, payload.len())?;
+            self.admit_upkeep(context, payload.len())?;
         } else {
-            self.admit(means, payload.len())?;
+            self.admit(context, payload.len())?;
         }
         let command = self
             .machine
@@ -135,8 +135,8 @@ impl Leader<'_> {
         if !limits.is_in_window(command.sequence, command.acknowledged_below) {
             return Err(Refusal::WindowFull);
         }
-        self.admit_output(session, &command, means.now_ns)?;
-        self.append_for(means, to, EntryKind::CommandPlain, payload)?;
+        self.admit_output(session, &command, context.now_ns)?;
+        self.append_for(context, to, EntryKind::CommandPlain, payload)?;
         let output_bytes_max = command.cached_bytes_max;
         self.state
             .sequencing
@@ -149,22 +149,22 @@ impl Leader<'_> {
     /// Appends an entry, and answers the request when it is applied.
     pub(crate) fn append_for<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        let index = self.append(means, kind, payload)?;
+        let index = self.append(context, kind, payload)?;
         self.state
             .waiters
-            .push(index, to, payload.len(), means.now_ns);
+            .push(index, to, payload.len(), context.now_ns);
         Ok(())
     }
 
     /// Appends an entry, in this turn.
     pub(crate) fn append<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<Index, Refusal> {
@@ -179,9 +179,9 @@ impl Leader<'_> {
                     retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
                 },
             })?;
-        self.store(means, proposed, kind, &[payload]);
-        let group = self.group();
-        self.on_agenda.will_send(group, &mut means.agenda);
+        self.store(context, proposed, kind, &[payload]);
+        let group = self.id();
+        self.on_agenda.will_send(group, &mut context.agenda);
         Ok(proposed.position.index)
     }
 
@@ -189,7 +189,7 @@ impl Leader<'_> {
     /// request. Nothing is logged twice.
     fn on_duplicate<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         session: SessionId,
         sequence: SequenceNumber,
@@ -197,7 +197,7 @@ impl Leader<'_> {
         let has_applied_own_term = self.has_applied_own_term();
         match self.machine.host.outcome(session, sequence) {
             Outcome::Decided { .. } => {
-                self.answer_when_received(means, to, (session, sequence));
+                self.answer_when_received(context, to, (session, sequence));
                 Ok(())
             }
             Outcome::Gone if has_applied_own_term => Err(Refusal::OutputGone),
@@ -212,7 +212,7 @@ impl Leader<'_> {
             }
             Outcome::NoSession(_) if has_applied_own_term => Err(self.machine.why_missing(session)),
             Outcome::Gone | Outcome::NoSession(_) => {
-                self.refuse_not_ready(means, to);
+                self.refuse_not_ready(context, to);
                 Ok(())
             }
         }

@@ -10,8 +10,8 @@
 //! so that the client can try another node.
 
 use crate::limits::{MAP_CONFIRMATION_MS, OVERLOADED_RETRY_MS, WAITING_READ_MS};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::reads::Question;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
@@ -22,11 +22,11 @@ use margay_types::{Index, OperationId, SequenceNumber, SessionId};
 use margay_wire::client::{Query, QueryLevel};
 use margay_wire::refusal::Refusal;
 
-impl Hosted {
+impl Group {
     /// A query. If it has a session, that was checked when the session was attached.
     pub(crate) fn on_query<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         session: Option<SessionId>,
         query: &Query<'_>,
@@ -35,13 +35,13 @@ impl Hosted {
             let refusal = Refusal::Overloaded {
                 retry_after_ms: OVERLOADED_RETRY_MS,
             };
-            means.refuse(to, self.head(), &refusal);
+            context.refuse(to, self.head(), &refusal);
             return;
         }
         if self.replica.standing() != Standing::Whole {
             // What this replica has applied may be older than what was answered here before.
             let refusal = self.routing().not_leader();
-            means.refuse(to, self.head(), &refusal);
+            context.refuse(to, self.head(), &refusal);
             return;
         }
         let seen = query.seen;
@@ -63,7 +63,7 @@ impl Hosted {
                 | QueryLevel::BoundedLinearizable
                 | QueryLevel::Linearizable => query.issued,
             },
-            deadline_ns: means.now_ns + WAITING_READ_MS * 1_000_000,
+            deadline_ns: context.now_ns + WAITING_READ_MS * 1_000_000,
         };
         self.reads.bytes += question.payload.len();
         match query.level {
@@ -72,19 +72,19 @@ impl Hosted {
                 self.reads
                     .confirmed
                     .insert((question.index, read), question);
-                self.touch(means);
+                self.touch(context);
             }
             QueryLevel::BoundedLinearizable | QueryLevel::Linearizable => {
-                self.ask_index(means, question);
+                self.ask_index(context, question);
             }
         }
     }
 
     /// A client wants the map. This replica of group 0 first catches up with the group. If the group has no leader, or
     /// the leader does not answer, the map is answered from the state here.
-    pub(crate) fn confirm_map<S: Seams>(&mut self, means: &mut Means<S>, to: Requester) {
+    pub(crate) fn confirm_map<S: Seams>(&mut self, context: &mut ShardContext<S>, to: Requester) {
         if !self.reads.has_room(0) {
-            means.deferred.maps.push(to);
+            context.deferred.maps.push(to);
             return;
         }
         let question = Question {
@@ -94,42 +94,46 @@ impl Hosted {
             payload: Vec::new(),
             index: Index::ZERO,
             issued: SequenceNumber::new(0),
-            deadline_ns: means.now_ns + MAP_CONFIRMATION_MS * 1_000_000,
+            deadline_ns: context.now_ns + MAP_CONFIRMATION_MS * 1_000_000,
         };
-        self.ask_index(means, question);
+        self.ask_index(context, question);
     }
 
     /// Asks the core for the index that the answer must reflect.
-    fn ask_index<S: Seams>(&mut self, means: &mut Means<S>, question: Question) {
+    fn ask_index<S: Seams>(&mut self, context: &mut ShardContext<S>, question: Question) {
         let read = self.reads.next_id();
         self.reads.unconfirmed.insert(read, question);
-        self.ask_core(means, |core, effects| core.read(read, effects));
+        self.ask_core(context, |core, effects| core.read(read, effects));
     }
 
     /// Asks again for the maps that found no leader. A node that has just started knows no leader yet, and its map may
     /// be old.
-    pub(super) fn ask_for_maps<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(super) fn ask_for_maps<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let waiting = std::mem::take(&mut self.reads.leaderless);
         if waiting.is_empty() {
             return;
         }
         for question in waiting {
-            if question.deadline_ns <= means.now_ns {
-                means.deferred.maps.push(question.to);
+            if question.deadline_ns <= context.now_ns {
+                context.deferred.maps.push(question.to);
                 continue;
             }
-            self.ask_index(means, question);
+            self.ask_index(context, question);
         }
-        self.touch(means);
+        self.touch(context);
     }
 
     /// Refuses all queries that wait, because the replica or its machine ends.
-    pub(crate) fn end_reads<S: Seams>(&mut self, means: &mut Means<S>) {
-        self.reads.end(self.head(), means);
+    pub(crate) fn end_reads<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.reads.end(self.head(), context);
     }
 
     /// The core cannot confirm a read now.
-    pub(super) fn on_read_refused<S: Seams>(&mut self, means: &mut Means<S>, read: ReadId) {
+    pub(super) fn on_read_refused<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        read: ReadId,
+    ) {
         if let Some(question) = self.reads.unconfirmed.remove(&read) {
             if question.to.purpose.is_map() {
                 self.reads.leaderless.push(question);
@@ -143,7 +147,7 @@ impl Hosted {
                 },
                 None => self.routing().not_leader(),
             };
-            means.refuse(question.to, self.head(), &refusal);
+            context.refuse(question.to, self.head(), &refusal);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Queries to a machine that wait, and their answers.
 
 use crate::limits::{NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READS_MAX};
-use crate::shard::context::Means;
-use crate::shard::group::{Hosted, answers};
+use crate::shard::context::ShardContext;
+use crate::shard::group::{Group, answers};
 use crate::shard::links::clock::Clock;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
@@ -99,13 +99,13 @@ impl Reads {
         &mut self,
         host: &Host,
         term: Term,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
     ) -> bool {
         if self.confirmed.is_empty() {
             return true;
         }
         let behind = (host.applied_index().next(), ReadId(0));
-        let mut since_ns = means.clock.now_ns();
+        let mut since_ns = context.clock.now_ns();
         let mut next = (Index::ZERO, ReadId(0));
         while let Some((&key, question)) = self.confirmed.range(next..behind).next() {
             next = (key.0, ReadId(key.1.0 + 1));
@@ -114,23 +114,23 @@ impl Reads {
             }
             // Without room for the answer the client would have to ask again, and each time the answer would be
             // computed again. So the query waits instead.
-            if !means
+            if !context
                 .outbox
                 .has_room(question.to.connection, OUTPUT_BYTES_MAX)
             {
-                means.deferred.is_blocked = true;
+                context.deferred.is_blocked = true;
                 continue;
             }
             let Some(question) = self.confirmed.remove(&key) else {
                 continue;
             };
             self.bytes -= question.payload.len();
-            answer(host, term, means, &question);
-            let now_ns = means.clock.now_ns();
+            answer(host, term, context, &question);
+            let now_ns = context.clock.now_ns();
             let took_ns = now_ns.saturating_sub(since_ns);
             since_ns = now_ns;
-            means.budget.ns_left = means.budget.ns_left.saturating_sub(took_ns);
-            if means.budget.ns_left == 0 {
+            context.budget.ns_left = context.budget.ns_left.saturating_sub(took_ns);
+            if context.budget.ns_left == 0 {
                 return false;
             }
         }
@@ -138,18 +138,26 @@ impl Reads {
     }
 
     /// Refuses the queries that have waited too long.
-    fn expire<S: Seams>(&mut self, head: ResponseHead, means: &mut Means<S>) {
-        self.refuse_until(means.now_ns, head, means);
+    fn expire<S: Seams>(&mut self, head: ResponseHead, context: &mut ShardContext<S>) {
+        self.refuse_until(context.now_ns, head, context);
     }
 
     /// Refuses all queries, because the replica ends.
-    pub(crate) fn end<S: Seams>(&mut self, head: ResponseHead, means: &mut Means<S>) {
+    pub(crate) fn end<S: Seams>(&mut self, head: ResponseHead, context: &mut ShardContext<S>) {
         let maps = std::mem::take(&mut self.leaderless);
-        means.deferred.maps.extend(maps.into_iter().map(|it| it.to));
-        self.refuse_until(u64::MAX, head, means);
+        context
+            .deferred
+            .maps
+            .extend(maps.into_iter().map(|it| it.to));
+        self.refuse_until(u64::MAX, head, context);
     }
 
-    fn refuse_until<S: Seams>(&mut self, until_ns: u64, head: ResponseHead, means: &mut Means<S>) {
+    fn refuse_until<S: Seams>(
+        &mut self,
+        until_ns: u64,
+        head: ResponseHead,
+        context: &mut ShardContext<S>,
+    ) {
         let refusal = Refusal::NotReady {
             retry_after_ms: NOT_READY_RETRY_MS,
         };
@@ -159,27 +167,27 @@ impl Reads {
             .extract_if(.., |_, question| is_late(question))
         {
             self.bytes -= late.payload.len();
-            refuse(means, late.to, head, &refusal);
+            refuse(context, late.to, head, &refusal);
         }
         for (_, late) in self
             .confirmed
             .extract_if(.., |_, question| is_late(question))
         {
             self.bytes -= late.payload.len();
-            refuse(means, late.to, head, &refusal);
+            refuse(context, late.to, head, &refusal);
         }
     }
 }
 
 /// Queries that wait too long are refused, and requests for the map look for a leader again.
 impl Task for Reads {
-    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
-        !hosted.reads.is_empty()
+    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+        !group.reads.is_empty()
     }
 
-    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
-        hosted.reads.expire(hosted.head(), means);
-        hosted.ask_for_maps(means);
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        group.reads.expire(group.head(), context);
+        group.ask_for_maps(context);
     }
 }
 
@@ -216,16 +224,21 @@ impl Deferred {
 }
 
 /// Refuses a request. Requests for the map are not refused: they get the map as it is known here.
-fn refuse<S: Seams>(means: &mut Means<S>, to: Requester, head: ResponseHead, refusal: &Refusal) {
+fn refuse<S: Seams>(
+    context: &mut ShardContext<S>,
+    to: Requester,
+    head: ResponseHead,
+    refusal: &Refusal,
+) {
     match to.purpose {
-        Purpose::Map(_) => means.deferred.maps.push(to),
-        Purpose::Output | Purpose::Open | Purpose::Close => means.refuse(to, head, refusal),
+        Purpose::Map(_) => context.deferred.maps.push(to),
+        Purpose::Output | Purpose::Open | Purpose::Close => context.refuse(to, head, refusal),
     }
 }
 
-fn answer<S: Seams>(host: &Host, term: Term, means: &mut Means<S>, question: &Question) {
+fn answer<S: Seams>(host: &Host, term: Term, context: &mut ShardContext<S>, question: &Question) {
     if question.to.purpose.is_map() {
-        means.deferred.maps.push(question.to);
+        context.deferred.maps.push(question.to);
         return;
     }
     let gone = question.session.and_then(|id| how_it_ended(host, id));
@@ -235,7 +248,7 @@ fn answer<S: Seams>(host: &Host, term: Term, means: &mut Means<S>, question: &Qu
             index: host.applied_index(),
             events: 0,
         };
-        means.refuse(question.to, head, &refusal);
+        context.refuse(question.to, head, &refusal);
         return;
     }
     let events = question
@@ -255,10 +268,10 @@ fn answer<S: Seams>(host: &Host, term: Term, means: &mut Means<S>, question: &Qu
         &mut output,
     ) {
         Ok(()) if output.len() > OUTPUT_BYTES_MAX => {
-            means.refuse(question.to, head, &Refusal::OutputTooLarge);
+            context.refuse(question.to, head, &Refusal::OutputTooLarge);
         }
-        Ok(()) => means.answer(question.to, head, &output),
-        Err(error) => means.refuse(question.to, head, &refusal_of(&error)),
+        Ok(()) => context.answer(question.to, head, &output),
+        Err(error) => context.refuse(question.to, head, &refusal_of(&error)),
     }
 }
 

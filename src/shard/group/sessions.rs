@@ -4,9 +4,9 @@
 //! per quarter of the shortest timeout. An expiry is only proposed; whether the session expires is decided when the
 //! entry is applied.
 
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
-use crate::shard::group::leader::{Leader, Reign};
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
+use crate::shard::group::leader::{Leader, LeaderState};
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Requester;
@@ -32,23 +32,23 @@ const NOT_READY: Refusal = Refusal::NotReady {
 /// A quarter of the shortest timeout of a session: clients leave so much time to spare.
 const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
 
-impl Hosted {
+impl Group {
     /// A client opens a session.
     pub(crate) fn on_open<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         open: &margay_wire::client::Open,
         overflow: Overflow,
     ) {
-        if let Err(refusal) = self.try_open(means, to, open, overflow) {
-            means.refuse(to, self.head(), &refusal);
+        if let Err(refusal) = self.try_open(context, to, open, overflow) {
+            context.refuse(to, self.head(), &refusal);
         }
     }
 
     fn try_open<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         open: &margay_wire::client::Open,
         overflow: Overflow,
@@ -58,26 +58,26 @@ impl Hosted {
             && let Some(session) = self.machine.host.session_of(open.client)
         {
             // Under later rules, the entry itself keeps the session alive.
-            self.on_heard(means, session);
+            self.on_heard(context, session);
         }
         let payload = Open::new(open.client, open.attempt, open.timeout_ms).with_overflow(overflow);
         self.serving()?
-            .append_for_session(means, to, EntryKind::Open, payload.as_bytes())
+            .append_for_session(context, to, EntryKind::Open, payload.as_bytes())
     }
 
     /// A client attaches a session that it has opened before to another connection.
     pub(crate) fn on_attach<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         attach: &Attach,
     ) {
         match self.try_attach(attach) {
             Ok((attachment, attached)) => {
-                self.on_heard(means, attachment.session);
-                means.attach(to, self.head(), attachment, attached);
+                self.on_heard(context, attachment.session);
+                context.attach(to, self.head(), attachment, attached);
             }
-            Err(refusal) => means.refuse(to, self.head(), &refusal),
+            Err(refusal) => context.refuse(to, self.head(), &refusal),
         }
     }
 
@@ -118,7 +118,7 @@ impl Hosted {
             return Err(Refusal::UnknownSession);
         }
         let attachment = Attachment {
-            group: self.group(),
+            group: self.id(),
             session,
             client: attach.client,
         };
@@ -128,68 +128,68 @@ impl Hosted {
     /// Handles one session of a connection's keep-alive. Returns the code of the refusal if it was not accepted.
     pub(crate) fn on_keep_alive<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         attachment: &Attachment,
         item: &KeepAliveItem,
     ) -> Result<(), Code> {
         let mut leader = self.as_leader().ok_or(Code::NotLeader)?;
-        leader.note_keep_alive(means, attachment.session, item)?;
-        self.machine.has_house_changed = true;
-        self.arrange_upkeep(means);
+        leader.note_keep_alive(context, attachment.session, item)?;
+        self.machine.are_sessions_dirty = true;
+        self.arrange_upkeep(context);
         Ok(())
     }
 
     /// The client of a session sent something that leaves no entry in the log. It keeps the session alive.
-    pub(crate) fn on_heard<S: Seams>(&mut self, means: &mut Means<S>, session: SessionId) {
+    pub(crate) fn on_heard<S: Seams>(&mut self, context: &mut ShardContext<S>, session: SessionId) {
         let Some(state) = &mut self.leader else {
             return;
         };
-        let now = state.clock.now(means.observed);
+        let now = state.clock.now(context.observed);
         if state.keep_alives.on_heard(&self.machine.host, session, now) {
-            self.machine.has_house_changed = true;
-            self.arrange_upkeep(means);
+            self.machine.are_sessions_dirty = true;
+            self.arrange_upkeep(context);
         }
     }
 
     /// A client closes a session.
     pub(crate) fn on_close<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         attachment: &Attachment,
     ) {
         let payload = SessionNumber::new(attachment.session);
         let close = |mut leader: Leader<'_>| {
-            leader.append_for_session(means, to, EntryKind::Close, payload.as_bytes())
+            leader.append_for_session(context, to, EntryKind::Close, payload.as_bytes())
         };
         if let Err(refusal) = self.serving().and_then(close) {
-            means.refuse(to, self.head(), &refusal);
+            context.refuse(to, self.head(), &refusal);
         }
     }
 
     /// Schedules the next upkeep of the group.
-    pub(crate) fn arrange_upkeep<S: Seams>(&mut self, means: &mut Means<S>) {
-        if std::mem::take(&mut self.machine.has_house_changed) {
-            let at = self.sessions_due(means.observed.ns());
+    pub(crate) fn arrange_upkeep<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if std::mem::take(&mut self.machine.are_sessions_dirty) {
+            let at = self.sessions_due(context.observed.ns());
             if at < self.upkeep_ns {
-                means.upkeep.set_time(self.group(), self.upkeep_ns, at);
+                context.upkeep.set_time(self.id(), self.upkeep_ns, at);
                 self.upkeep_ns = at;
             }
         }
-        if self.has_due_task(means) {
-            means.upkeep.add(self.group());
+        if self.has_due_task(context) {
+            context.upkeep.add(self.id());
         }
     }
 
     /// May this leader write entries about its sessions now? Not while an earlier one is unapplied, because its outcome
     /// is not known yet.
-    pub(crate) fn may_keep_house(&self) -> bool {
+    pub(crate) fn may_maintain(&self) -> bool {
         let applied = self.machine.host.applied_index();
-        let is_free = |state: &Reign| state.housekeeping <= applied;
+        let is_free = |state: &LeaderState| state.housekeeping <= applied;
         self.leader_state().is_some_and(is_free)
             && self.has_applied_own_term()
             && self.machine.stopped.is_none()
-            && !self.kin.is_aside()
+            && !self.is_set_aside()
     }
 
     /// When the next refresh, expiry or tick is due, in observed time. Always later than this turn.
@@ -198,7 +198,7 @@ impl Hosted {
             return upkeep::NEVER;
         };
         let due = [state.keep_alives.due_at(), self.machine.host.next_due()];
-        let due = due.into_iter().flatten().filter(|_| self.may_keep_house());
+        let due = due.into_iter().flatten().filter(|_| self.may_maintain());
         let due = due.chain(self.tick_due()).min();
         due.map_or(upkeep::NEVER, |due| {
             state.clock.observed_at(due).max(observed_ns + 1)
@@ -207,17 +207,17 @@ impl Hosted {
 
     /// Writes the refreshes that are due, and proposes to expire sessions whose clients were silent for too long.
     /// Called after all input of the turn was handled, so that no session expires whose keep-alive has already arrived.
-    pub(crate) fn keep_house<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(crate) fn maintain_sessions<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         self.upkeep_ns = upkeep::NEVER;
-        if self.may_keep_house() {
-            self.catch_up(means);
+        if self.may_maintain() {
+            self.advance_ticks(context);
             if let Some(mut leader) = self.as_leader() {
-                leader.keep_sessions(means);
+                leader.keep_sessions(context);
             }
         }
-        self.append_due_tick(means);
-        self.machine.has_house_changed = true;
-        self.arrange_upkeep(means);
+        self.append_due_tick(context);
+        self.machine.are_sessions_dirty = true;
+        self.arrange_upkeep(context);
     }
 }
 
@@ -247,13 +247,13 @@ impl Leader<'_> {
     /// Appends the entry that opens or closes a session. It is admitted like upkeep.
     fn append_for_session<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         to: Requester,
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        self.admit_upkeep(means, payload.len())?;
-        self.append_for(means, to, kind, payload)
+        self.admit_upkeep(context, payload.len())?;
+        self.append_for(context, to, kind, payload)
     }
 
     /// The number of a session's next command.
@@ -275,7 +275,7 @@ impl Leader<'_> {
     /// Keeps a keep-alive for the next refresh entry.
     fn note_keep_alive<S: Seams>(
         &mut self,
-        means: &Means<S>,
+        context: &ShardContext<S>,
         session: SessionId,
         item: &KeepAliveItem,
     ) -> Result<(), Code> {
@@ -288,7 +288,7 @@ impl Leader<'_> {
         let acknowledged_below = item.acknowledged_below.min(view.applied.next());
         let acknowledged_below = acknowledged_below.max(SequenceNumber::new(1));
         let refresh = Refresh::new(session, acknowledged_below, item.events_received);
-        let now = self.state.clock.now(means.observed);
+        let now = self.state.clock.now(context.observed);
         self.state
             .keep_alives
             .on_keep_alive(&self.machine.host, refresh, now);
@@ -297,19 +297,19 @@ impl Leader<'_> {
 
     /// The first entry of a term is applied, and has refreshed all sessions as of its own time. If its leader had a
     /// long log to apply before it, no client could attach meanwhile.
-    pub(super) fn on_term_applied<S: Seams>(&mut self, means: &Means<S>) {
-        let now = self.state.clock.now(means.observed);
+    pub(super) fn on_term_applied<S: Seams>(&mut self, context: &ShardContext<S>) {
+        let now = self.state.clock.now(context.observed);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
         self.state.hears_since = is_late.then_some(now);
     }
 
-    fn keep_sessions<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn keep_sessions<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if let Some(callback) = self.state.skips.take_repeat() {
-            return self.append_housekeeping(means, EntryKind::Skip, callback.as_bytes());
+            return self.append_housekeeping(context, EntryKind::Skip, callback.as_bytes());
         }
-        let now = self.state.clock.now(means.observed);
+        let now = self.state.clock.now(context.observed);
         let is_due = self.state.keep_alives.due_at().is_some_and(|at| at <= now);
-        if is_due && !self.try_refresh(means, now) {
+        if is_due && !self.try_refresh(context, now) {
             return;
         }
         let mut due = Vec::new();
@@ -330,13 +330,17 @@ impl Leader<'_> {
         }
         let expired: Vec<SessionNumber> = due.into_iter().map(SessionNumber::new).collect();
         if !expired.is_empty() {
-            self.append_housekeeping(means, EntryKind::Expire, expired.as_bytes());
+            self.append_housekeeping(context, EntryKind::Expire, expired.as_bytes());
         }
     }
 
     /// Writes the refresh entry that is due. Returns `false` if the log cannot take it; then the keep-alives stay.
-    pub(super) fn try_refresh<S: Seams>(&mut self, means: &mut Means<S>, now: LogTime) -> bool {
-        if !self.can_refresh(means) {
+    pub(super) fn try_refresh<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        now: LogTime,
+    ) -> bool {
+        if !self.can_refresh(context) {
             return false;
         }
         let mut refreshes = Vec::new();
@@ -351,29 +355,29 @@ impl Leader<'_> {
             refreshes.clear();
         }
         if !refreshes.is_empty()
-            && let Ok(index) = self.append(means, EntryKind::Refresh, refreshes.as_bytes())
+            && let Ok(index) = self.append(context, EntryKind::Refresh, refreshes.as_bytes())
         {
             self.state.refresh = index;
         }
         true
     }
 
-    fn can_refresh<S: Seams>(&self, means: &mut Means<S>) -> bool {
+    fn can_refresh<S: Seams>(&self, context: &mut ShardContext<S>) -> bool {
         let bytes_max = REFRESHES_PER_ENTRY_MAX * size_of::<Refresh>();
-        !self.replica.is_transferring() && self.admit_upkeep(means, bytes_max).is_ok()
+        !self.replica.is_transferring() && self.admit_upkeep(context, bytes_max).is_ok()
     }
 
     /// Appends an entry for the leader's own upkeep. If that fails, the entry is due again at the next tick.
     pub(crate) fn append_housekeeping<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         kind: EntryKind,
         payload: &[u8],
     ) {
-        if !means.log.make_room(record::record_bytes(payload.len())) {
+        if !context.log.make_room(record::record_bytes(payload.len())) {
             return;
         }
-        if let Ok(index) = self.append(means, kind, payload) {
+        if let Ok(index) = self.append(context, kind, payload) {
             self.state.housekeeping = index;
         }
     }

@@ -26,9 +26,9 @@ impl DiskWatch {
 impl<S: Seams> Shard<S> {
     /// Checks whether the disk answers. Informs the leaders here when it has been silent for longer than an election
     /// takes.
-    pub(super) fn look_at_disk(&mut self) {
-        let log = &self.means.log;
-        let tick = self.means.alarms.tick();
+    pub(super) fn check_disk(&mut self) {
+        let log = &self.context.log;
+        let tick = self.context.alarms.tick();
         let silent = self
             .health
             .disk_watch
@@ -36,9 +36,9 @@ impl<S: Seams> Shard<S> {
         if silent < self.raft_options.election_ticks_max {
             return;
         }
-        for hosted in self.groups.values_mut() {
-            if hosted.is_leading() {
-                hosted.on_silent_disk(&mut self.means, silent);
+        for group in self.groups.values_mut() {
+            if group.is_leading() {
+                group.on_silent_disk(&mut self.context, silent);
             }
         }
     }

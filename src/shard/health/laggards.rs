@@ -45,8 +45,8 @@ const SILENT_TICKS: u32 = 200;
 
 impl<S: Seams> Shard<S> {
     /// Checks at intervals how far the members of the groups led here have come.
-    pub(super) fn look_at_laggards(&mut self) {
-        let now_ns = self.means.now_ns;
+    pub(super) fn check_laggards(&mut self) {
+        let now_ns = self.context.now_ns;
         let looked_ns = self.health.laggards.looked_ns;
         if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
             return;
@@ -55,33 +55,33 @@ impl<S: Seams> Shard<S> {
             looked_ns: Some(now_ns),
             lacking: self.lacking(),
         };
-        for hosted in self.groups.values_mut() {
-            if let Some(mut leader) = hosted.as_leader() {
+        for group in self.groups.values_mut() {
+            if let Some(mut leader) = group.as_leader() {
                 leader.note_commit();
             }
         }
-        let mut lasting: Vec<HealthReason> = self.room_left_reason().into_iter().collect();
+        let mut lasting: Vec<HealthReason> = self.forecast_reason().into_iter().collect();
         if !self.health.laggards.lacking.is_empty() {
             lasting.extend(self.laggard_reasons());
         }
-        self.means.news.tell_lasting(&lasting);
+        self.context.news.tell_lasting(&lasting);
     }
 
     /// The connected nodes that lack old entries.
     fn lacking(&self) -> BTreeMap<NodeId, Lacking> {
         let mut lacking: BTreeMap<NodeId, Lacking> = BTreeMap::new();
-        for (group, hosted) in self.groups.iter() {
-            let Some(state) = hosted.leader_state() else {
+        for (id, group) in self.groups.iter() {
+            let Some(state) = group.leader_state() else {
                 continue;
             };
-            for member in hosted.replica.progress() {
+            for member in group.replica.progress() {
                 let is_silent = member.silent.number() >= SILENT_TICKS;
                 if is_silent || !state.is_behind(member.match_index) {
                     continue;
                 }
-                let node = hosted.routing().node_of(member.number);
-                if let Some(node) = node.filter(|node| self.means.peers.is_up(*node, group)) {
-                    let commit = hosted.replica.commit_index();
+                let node = group.routing().node_of(member.number);
+                if let Some(node) = node.filter(|node| self.context.peers.is_up(*node, id)) {
+                    let commit = group.replica.commit_index();
                     let lacks = lacking.entry(node).or_default();
                     lacks.entries += commit.since(member.match_index);
                     lacks.groups += 1;
@@ -99,7 +99,7 @@ impl<S: Seams> Shard<S> {
             let left = self
                 .health
                 .laggards
-                .seconds_left(self.means.now_ns, node, lacks)
+                .seconds_left(self.context.now_ns, node, lacks)
                 .map_or_else(String::new, |seconds| {
                     format!("; it will catch up in about {}", spoken(seconds))
                 });

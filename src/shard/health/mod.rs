@@ -18,7 +18,7 @@ mod status;
 mod surveys;
 
 use crate::codes::Code;
-use crate::shard::group::Hosted;
+use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::storage::Room;
@@ -27,11 +27,11 @@ use laggards::Laggards;
 use margay_types::GroupId;
 use margay_wire::admin::HealthReason;
 use reason::HOLDERS_NAMED_MAX;
-use space_forecast::RoomLeft;
+use space_forecast::SpaceForecast;
 use surveys::Surveys;
 
 pub use news::News;
-pub(crate) use news::Newsroom;
+pub(crate) use news::Notices;
 pub(crate) use reason::reason;
 pub(crate) use slow_machine::{BUDGET_NS, Overruns, SLOW_APPLY_NS, SlowEntries};
 
@@ -40,7 +40,7 @@ pub(crate) use slow_machine::{BUDGET_NS, Overruns, SLOW_APPLY_NS, SlowEntries};
 pub(crate) struct Health {
     started_ns: u64,
     disk_watch: DiskWatch,
-    room_left: RoomLeft,
+    forecast: SpaceForecast,
     laggards: Laggards,
     surveys: Surveys,
 }
@@ -57,63 +57,63 @@ impl Health {
 impl<S: Seams> Shard<S> {
     /// Periodic: takes the observations that are due.
     pub(crate) fn watch_health(&mut self) {
-        self.look_at_disk();
-        self.look_at_room_left();
-        self.look_at_laggards();
+        self.check_disk();
+        self.update_forecast();
+        self.check_laggards();
     }
 
     /// All problems of this shard. Empty if there are none.
     fn health_reasons(&mut self) -> Vec<HealthReason> {
         let mut reasons: Vec<HealthReason> = Vec::new();
         let own = self.facts.shard;
-        let stopped = self.groups.iter().filter_map(|(group, hosted)| {
-            let stopped = hosted.machine.stopped.as_ref()?;
-            Some(News::of_stopped(group, stopped))
+        let stopped = self.groups.iter().filter_map(|(id, group)| {
+            let stopped = group.machine.stopped.as_ref()?;
+            Some(News::of_stopped(id, stopped))
         });
-        let now_ns = self.means.now_ns;
+        let now_ns = self.context.now_ns;
         let slow = self.groups.values();
-        let slow = slow.filter_map(|hosted| hosted.machine.slow.reason(now_ns).cloned());
+        let slow = slow.filter_map(|group| group.machine.slow.reason(now_ns).cloned());
         let damaged = self.repairs.damaged().iter().map(News::of_damaged);
         let damaged = damaged.chain(self.history_problems());
         let forgot = self.groups.values();
-        let forgot = forgot.filter_map(|hosted| hosted.news_of_standing());
+        let forgot = forgot.filter_map(|group| group.news_of_standing());
         for news in damaged.chain(stopped).chain(slow).chain(forgot) {
             reasons.push(reason(own, news.code, news.group, news.text));
         }
         if self.is_stopping() {
             reasons.push(reason(own, Code::NodeStopping, None, String::new()));
         }
-        reasons.extend(self.little_space().or_else(|| self.room_left_reason()));
+        reasons.extend(self.little_space().or_else(|| self.forecast_reason()));
         reasons.extend(self.laggard_reasons());
-        for (group, hosted) in self.groups.iter_mut() {
-            let text = hosted.as_leader().and_then(|it| it.replacement_in_words());
-            reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(group), text)));
+        for (id, group) in self.groups.iter_mut() {
+            let text = group.as_leader().and_then(|it| it.replacement_in_words());
+            reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));
         }
         reasons
     }
 
-    /// Why the log has no room: the groups that hold its oldest segment, and the member that each of them waits for.
+    /// Why the log has no space: the groups that hold its oldest segment, and the member that each of them waits for.
     /// While a group is damaged, no segment is freed, whatever the other groups need.
     pub(crate) fn little_space(&self) -> Option<HealthReason> {
-        let mark = match self.means.log.room() {
+        let mark = match self.context.log.room() {
             Room::Free => return None,
             Room::Soft => "ordinary commands are refused",
             Room::Hard => "appends are refused",
             Room::Reserve => "only the reserve is left",
         };
-        let holders = self.means.log.oldest_holders();
+        let holders = self.context.log.oldest_holders();
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let damaged = damaged
             .take(HOLDERS_NAMED_MAX)
-            .map(|group| format!("group {group}, which is damaged"));
-        let holding = holders.iter().take(HOLDERS_NAMED_MAX).map(|group| {
-            match self.groups.get(group).and_then(|hosted| laggard(hosted)) {
-                Some(member) => format!("group {group} ({member})"),
-                None => format!("group {group}"),
+            .map(|id| format!("group {id}, which is damaged"));
+        let holding = holders.iter().take(HOLDERS_NAMED_MAX).map(|id| {
+            match self.groups.get(id).and_then(|group| laggard(group)) {
+                Some(member) => format!("group {id} ({member})"),
+                None => format!("group {id}"),
             }
         });
         let holding: Vec<String> = damaged.chain(holding).collect();
-        let used = self.means.log.used_bytes() >> 20;
+        let used = self.context.log.used_bytes() >> 20;
         let text = format!(
             "{mark}; the log uses {used} MiB; its oldest segment is still needed by {}",
             holding.join(", ")
@@ -121,39 +121,39 @@ impl<S: Seams> Shard<S> {
         Some(reason(self.facts.shard, Code::LittleSpace, None, text))
     }
 
-    /// Every group that has a replica on this shard: intact, damaged or being born.
+    /// Every group that has a replica on this shard: intact, damaged or being created.
     fn known_groups(&self) -> Vec<GroupId> {
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
-        let whole = self.groups.keys();
-        whole.chain(damaged).collect()
+        let intact = self.groups.keys();
+        intact.chain(damaged).collect()
     }
 }
 
 /// The member that is furthest behind. Known only if this replica leads.
-fn laggard(hosted: &Hosted) -> Option<String> {
-    let least = hosted
+fn laggard(group: &Group) -> Option<String> {
+    let least = group
         .replica
         .progress()
         .min_by_key(|member| member.match_index)?;
-    let node = hosted.routing().node_of(least.number)?;
-    let behind = hosted.replica.last_index().since(least.match_index);
+    let node = group.routing().node_of(least.number)?;
+    let behind = group.replica.last_index().since(least.match_index);
     (behind > 0).then(|| format!("node {node} is {behind} entries behind"))
 }
 
 impl<S: Seams> Shard<S> {
     /// Takes the events since the last call, for the node's log.
     pub fn take_news(&mut self) -> Vec<News> {
-        std::mem::take(&mut self.means.news.lines)
+        std::mem::take(&mut self.context.news.lines)
     }
 }
 
-impl Hosted {
+impl Group {
     /// What operators should know if others do not count on this replica.
     pub(crate) fn news_of_standing(&self) -> Option<News> {
         let by = self
             .replica
             .evidence()
             .and_then(|it| self.routing().node_of(it.by));
-        News::of_standing(self.group(), &self.replica, by)
+        News::of_standing(self.id(), &self.replica, by)
     }
 }

@@ -190,7 +190,7 @@ impl News {
     }
 
     /// A damaged replica was repaired.
-    pub(crate) fn of_mended(group: GroupId) -> Self {
+    pub(crate) fn of_repaired(group: GroupId) -> Self {
         Self {
             code: Code::DamagedReplica,
             group: Some(group),
@@ -201,13 +201,13 @@ impl News {
 
 /// The lines that are not in the log yet.
 #[derive(Debug, Default)]
-pub(crate) struct Newsroom {
+pub(crate) struct Notices {
     pub(super) lines: Vec<News>,
     /// The codes of lasting problems that were reported.
     lasting: BTreeSet<u16>,
 }
 
-impl Newsroom {
+impl Notices {
     /// Adds an event.
     pub(crate) fn tell(&mut self, news: News) {
         if self.lines.len() < NEWS_MAX {

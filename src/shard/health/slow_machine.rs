@@ -3,8 +3,8 @@
 //! The first slow entry causes a line in the log. If more follow, `health` reports it too: a single one may be caused
 //! by other work of the host. Entries that are only above their budget cause a line when they come again and again.
 
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::health::news::News;
 use crate::shard::links::seams::Seams;
 use crate::storage::record::RecordView;
@@ -95,24 +95,24 @@ impl Overruns {
     }
 }
 
-impl Hosted {
+impl Group {
     /// Records how long an entry took, if that is too long. The time in which the thread waited for a processor is
     /// subtracted, because it is not the machine's fault.
     pub(crate) fn on_applied_in<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         entry: &RecordView<'_>,
         took_ns: u64,
     ) {
-        let took_ns = took_ns.saturating_sub(means.budget.take_waited_ns(&means.clock));
+        let took_ns = took_ns.saturating_sub(context.budget.take_waited_ns(&context.clock));
         let is_slow = took_ns >= SLOW_APPLY_NS;
-        if !is_slow && (took_ns < BUDGET_NS || !self.overruns.count(means.now_ns)) {
+        if !is_slow && (took_ns < BUDGET_NS || !self.overruns.count(context.now_ns)) {
             return;
         }
         let (machine, _) = self.machine.host.machine();
-        let last = News::of_slow_machine(self.group(), machine, &name_of(entry), took_ns);
-        if !is_slow || SlowMachine::count(&mut self.machine.slow.0, &last, means.now_ns) {
-            means.news.tell(last);
+        let last = News::of_slow_machine(self.id(), machine, &name_of(entry), took_ns);
+        if !is_slow || SlowMachine::count(&mut self.machine.slow.0, &last, context.now_ns) {
+            context.news.tell(last);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! A log that cannot shrink: a group with a stopped machine or a damaged replica keeps its entries, and so does a group
-//! with a member that is away. New entries still arrive. `health` reports how long there is room for them, so that an
+//! with a member that is away. New entries still arrive. `health` reports how long there is space for them, so that an
 //! operator can help before all groups of the log have to wait.
 
 use crate::codes::Code;
@@ -40,7 +40,7 @@ impl fmt::Display for Keeper {
 
 /// The growth of the log while entries must be kept.
 #[derive(Debug, Default)]
-pub(super) struct RoomLeft {
+pub(super) struct SpaceForecast {
     pub(super) looked_ns: Option<u64>,
     keepers: BTreeSet<Keeper>,
     /// When the measurement began, and the bytes in use then.
@@ -50,7 +50,7 @@ pub(super) struct RoomLeft {
     free_bytes: Option<u64>,
 }
 
-impl RoomLeft {
+impl SpaceForecast {
     /// Notes the bytes in use. Growth after a calm period starts a new measurement, because earlier growth says nothing
     /// about the current pace.
     fn see(&mut self, now_ns: u64, used_bytes: u64) {
@@ -81,27 +81,26 @@ impl RoomLeft {
 impl<S: Seams> Shard<S> {
     /// Checks at intervals whether a group or a node keeps the log from shrinking, and how much free space the disk
     /// has.
-    pub(super) fn look_at_room_left(&mut self) {
-        let now_ns = self.means.now_ns;
-        let looked_ns = self.health.room_left.looked_ns;
+    pub(super) fn update_forecast(&mut self) {
+        let now_ns = self.context.now_ns;
+        let looked_ns = self.health.forecast.looked_ns;
         if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
             return;
         }
         let groups = self.groups.iter();
-        let stopped =
-            groups.filter_map(|(group, hosted)| hosted.machine.stopped.as_ref().map(|_| group));
+        let stopped = groups.filter_map(|(id, group)| group.machine.stopped.as_ref().map(|_| id));
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let kept = damaged.chain(stopped).map(Keeper::Group);
-        self.health.room_left.keepers = kept.chain(self.away().map(Keeper::Node)).collect();
-        self.health.room_left.looked_ns = Some(now_ns);
-        if self.health.room_left.keepers.is_empty() {
-            (self.health.room_left.since, self.health.room_left.grown) = (None, None);
+        self.health.forecast.keepers = kept.chain(self.away().map(Keeper::Node)).collect();
+        self.health.forecast.looked_ns = Some(now_ns);
+        if self.health.forecast.keepers.is_empty() {
+            (self.health.forecast.since, self.health.forecast.grown) = (None, None);
             return;
         }
-        let used_bytes = self.means.log.used_bytes();
-        self.health.room_left.see(now_ns, used_bytes);
-        let (free, inbox) = (self.means.log.free_bytes(), self.means.cold.clone());
-        self.means.log.disk().spawn(Box::pin(async move {
+        let used_bytes = self.context.log.used_bytes();
+        self.health.forecast.see(now_ns, used_bytes);
+        let (free, inbox) = (self.context.log.free_bytes(), self.context.cold.clone());
+        self.context.log.disk().spawn(Box::pin(async move {
             if let Ok(bytes) = free.await {
                 inbox.push(ColdDone::Free(bytes));
             }
@@ -111,26 +110,26 @@ impl<S: Seams> Shard<S> {
     /// Nodes that have a member of a group led here, but no connection.
     fn away(&self) -> impl Iterator<Item = NodeId> {
         let led = self.groups.iter().filter(|(_, it)| it.is_leading());
-        led.flat_map(move |(group, hosted)| {
-            let members = hosted.replica.progress();
-            let nodes = members.filter_map(|member| hosted.routing().node_of(member.number));
-            nodes.filter(move |node| !self.means.peers.is_up(*node, group))
+        led.flat_map(move |(id, group)| {
+            let members = group.replica.progress();
+            let nodes = members.filter_map(|member| group.routing().node_of(member.number));
+            nodes.filter(move |node| !self.context.peers.is_up(*node, id))
         })
     }
 
     /// The log can grow by this many bytes.
     pub(crate) fn on_free_bytes(&mut self, bytes: u64) {
-        self.health.room_left.free_bytes = Some(bytes);
+        self.health.forecast.free_bytes = Some(bytes);
     }
 
-    /// How long there is room, if the log grows because entries must be kept.
-    pub(super) fn room_left_reason(&self) -> Option<HealthReason> {
-        let used_bytes = self.means.log.used_bytes();
+    /// How long there is space, if the log grows because entries must be kept.
+    pub(super) fn forecast_reason(&self) -> Option<HealthReason> {
+        let used_bytes = self.context.log.used_bytes();
         let seconds = self
             .health
-            .room_left
-            .seconds_left(self.means.now_ns, used_bytes)?;
-        let named = self.health.room_left.keepers.iter().take(HOLDERS_NAMED_MAX);
+            .forecast
+            .seconds_left(self.context.now_ns, used_bytes)?;
+        let named = self.health.forecast.keepers.iter().take(HOLDERS_NAMED_MAX);
         let named: Vec<String> = named.map(Keeper::to_string).collect();
         let text = format!(
             "the log keeps growing, because it cannot free what {} still needs; at this rate it is full in {}",
@@ -147,9 +146,9 @@ mod tests {
 
     #[test]
     fn the_time_left_follows_from_what_was_seen() {
-        let mut log = RoomLeft {
+        let mut log = SpaceForecast {
             free_bytes: Some(5_000),
-            ..RoomLeft::default()
+            ..SpaceForecast::default()
         };
         log.see(0, 100);
         assert_eq!(log.seconds_left(PAUSE_NS - 1, 200), None, "too early");

@@ -4,7 +4,7 @@
 //! shards, and leaves out no replica.
 
 use crate::limits::{GROUPS_PER_STATUS_MAX, TICK_NS};
-use crate::shard::group::Hosted;
+use crate::shard::group::Group;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::question::StatusPart;
 use crate::shard::links::seams::Seams;
@@ -25,9 +25,9 @@ impl<S: Seams> Shard<S> {
         let groups: Vec<GroupStatus> = page
             .by_ref()
             .take(count_max)
-            .map(|(_, hosted)| self.group_status(hosted))
+            .map(|(_, group)| self.group_status(group))
             .collect();
-        let more_from = page.next().map(|(group, _)| group);
+        let more_from = page.next().map(|(id, _)| id);
         drop(page);
         StatusPart {
             groups,
@@ -64,7 +64,7 @@ impl<S: Seams> Shard<S> {
             groups.truncate(page_size(asked));
         }
         let up_ns = self
-            .means
+            .context
             .clock
             .now_ns()
             .saturating_sub(self.health.started_ns);
@@ -86,23 +86,23 @@ impl<S: Seams> Shard<S> {
         let leads = self
             .groups
             .values()
-            .filter(|hosted| hosted.replica.is_leader());
+            .filter(|group| group.replica.is_leader());
         let (mut led, mut sessions) = (0_u32, 0_usize);
-        for hosted in leads {
+        for group in leads {
             led += 1;
-            sessions += hosted.machine.host.session_count();
+            sessions += group.machine.host.session_count();
         }
         ShardStatus {
             shard: self.facts.shard,
             replicas: u32::try_from(self.groups.len()).unwrap_or(u32::MAX),
             leads: led,
             sessions: u32::try_from(sessions).unwrap_or(u32::MAX),
-            connections: u32::try_from(self.means.attachments.connection_count())
+            connections: u32::try_from(self.context.attachments.connection_count())
                 .unwrap_or(u32::MAX),
             hopped_requests: self.siblings.hopped_requests(),
             requests: self.requests,
             turns: self.turns,
-            space: match self.means.log.room() {
+            space: match self.context.log.room() {
                 Room::Free => SpaceMark::Free,
                 Room::Soft => SpaceMark::Soft,
                 Room::Hard | Room::Reserve => SpaceMark::Hard,
@@ -112,8 +112,8 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    fn group_status(&self, hosted: &Hosted) -> GroupStatus {
-        let replica = &hosted.replica;
+    fn group_status(&self, group: &Group) -> GroupStatus {
+        let replica = &group.replica;
         let configuration = replica.configuration();
         let is_voter = configuration.is_voter(replica.number());
         let members = configuration.members().map(|member| {
@@ -133,25 +133,25 @@ impl<S: Seams> Shard<S> {
             }
         });
         GroupStatus {
-            group: hosted.group(),
+            group: group.id(),
             replica: replica.number(),
-            keyspace: hosted.identity.description().keyspace().to_owned(),
+            keyspace: group.identity.description().keyspace().to_owned(),
             shard: self.facts.shard,
-            role: if hosted.machine.stopped.is_some() || replica.standing() != Standing::Whole {
+            role: if group.machine.stopped.is_some() || replica.standing() != Standing::Whole {
                 ReplicaRole::Inactive
             } else {
                 role(replica.role(), is_voter)
             },
             term: replica.term(),
-            leader: hosted.routing().leader_node(),
+            leader: group.routing().leader_node(),
             commit: replica.commit_index(),
-            applied: hosted.machine.host.applied_index(),
+            applied: group.machine.host.applied_index(),
             last: replica.last_index(),
             durable: replica.durable_index(),
-            checkpoint: hosted.checkpoints.index(),
-            sessions: u32::try_from(hosted.machine.host.session_count()).unwrap_or(u32::MAX),
+            checkpoint: group.checkpoints.index(),
+            sessions: u32::try_from(group.machine.host.session_count()).unwrap_or(u32::MAX),
             members: members.collect(),
-            stopped: hosted.machine.stopped.as_ref().map(|stopped| {
+            stopped: group.machine.stopped.as_ref().map(|stopped| {
                 format!(
                     "{:?} at index {}: {}",
                     stopped.reason, stopped.index, stopped.message

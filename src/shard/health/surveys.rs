@@ -90,7 +90,7 @@ impl<S: Seams> Shard<S> {
 
     fn refuse_all(&mut self, all: &[Requester], refusal: &Refusal) {
         for to in all {
-            self.means.refuse(*to, ResponseHead::default(), refusal);
+            self.context.refuse(*to, ResponseHead::default(), refusal);
         }
     }
 
@@ -99,12 +99,12 @@ impl<S: Seams> Shard<S> {
             to,
             question,
             parts: BTreeMap::new(),
-            until_ticks: self.means.alarms.tick() + SURVEY_TICKS,
+            until_ticks: self.context.alarms.tick() + SURVEY_TICKS,
         })?;
         for shard in self.siblings() {
             if self.health.surveys.asked.try_cross(shard, 1) {
                 let word = Word::Asked { survey, question };
-                self.means.send_sibling(shard, SiblingMessage(word));
+                self.context.send_sibling(shard, SiblingMessage(word));
             }
         }
         let own = self.part_of(&question);
@@ -136,7 +136,7 @@ impl<S: Seams> Shard<S> {
 
     /// Ends the surveys whose time is up, with the answers that arrived.
     pub(crate) fn end_late_surveys(&mut self) {
-        let now = self.means.alarms.tick();
+        let now = self.context.alarms.tick();
         let late = self.health.surveys.open.iter();
         let late: Vec<u64> = late
             .filter(|(_, survey)| survey.until_ticks <= now)
@@ -185,7 +185,7 @@ impl<S: Seams> Shard<S> {
                 // A silent shard may still have replicas that are behind, so it counts as one.
                 let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
                 let behind = parts.fold(silent, u32::saturating_add);
-                self.tell_versions(to, behind, Vec::new())
+                self.answer_versions(to, behind, Vec::new())
             }
         };
         if let Err(refusal) = answered {

@@ -1,7 +1,7 @@
 //! Frames from clients. Each is for one session or one group. A bad frame is refused at once.
 
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::askers::Asked;
@@ -20,7 +20,7 @@ use margay_wire::refusal::Refusal;
 impl<S: Seams> Shard<S> {
     /// A client connected.
     pub fn on_client_open(&mut self, connection: ConnectionId) {
-        self.means.attachments.on_open(connection);
+        self.context.attachments.on_open(connection);
     }
 
     /// An operator connected. The functions for clients are used for operators, too, unless they say otherwise.
@@ -32,7 +32,7 @@ impl<S: Seams> Shard<S> {
     /// A client disconnected.
     pub fn on_client_closed(&mut self, connection: ConnectionId) {
         self.operators.on_closed(connection);
-        self.means.attachments.on_closed(connection);
+        self.context.attachments.on_closed(connection);
         self.on_hopper_gone(connection);
     }
 
@@ -48,7 +48,7 @@ impl<S: Seams> Shard<S> {
                 request: frame.request,
                 purpose: Purpose::Output,
             };
-            self.means.refuse(to, ResponseHead::default(), &refusal);
+            self.context.refuse(to, ResponseHead::default(), &refusal);
         }
     }
 
@@ -74,7 +74,7 @@ impl<S: Seams> Shard<S> {
     fn group_of_clients(
         &mut self,
         group: GroupId,
-    ) -> Result<(&mut Hosted, &mut Means<S>), Refusal> {
+    ) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
         if group == GroupId::SYSTEM {
             return Err(Refusal::BadRequest);
         }
@@ -118,20 +118,20 @@ impl<S: Seams> Shard<S> {
             Asked::Malformed => Err(Refusal::BadRequest),
         };
         if let Err(refusal) = taken {
-            self.means.refuse(to, ResponseHead::default(), &refusal);
+            self.context.refuse(to, ResponseHead::default(), &refusal);
         }
     }
 
     /// The session that has this number on the requester's connection.
     fn attached(&self, to: Requester, number: AttachmentNumber) -> Result<Attachment, Refusal> {
-        let found = self.means.attachments.find(to.connection, number.0);
+        let found = self.context.attachments.find(to.connection, number.0);
         found.ok_or(Refusal::UnknownAttachment)
     }
 
     fn on_command(&mut self, to: Requester, command: Command<'_>) -> Result<(), Refusal> {
         let attachment = self.attached(to, command.attachment)?;
-        let (hosted, means) = self.enter(attachment.group)?;
-        hosted.on_command(means, to, &attachment, command.payload);
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_command(context, to, &attachment, command.payload);
         Ok(())
     }
 
@@ -140,16 +140,16 @@ impl<S: Seams> Shard<S> {
         to: Requester,
         command: LooseCommand<'_>,
     ) -> Result<(), Refusal> {
-        let (hosted, means) = self.group_of_clients(command.group)?;
-        hosted
+        let (group, context) = self.group_of_clients(command.group)?;
+        group
             .serving()?
-            .try_loose_command(means, to, command.payload)
+            .try_loose_command(context, to, command.payload)
     }
 
     fn on_listen(&mut self, to: Requester, listen: Listen) -> Result<(), Refusal> {
         let attachment = self.attached(to, listen.attachment)?;
-        let (hosted, means) = self.enter(attachment.group)?;
-        hosted.on_listen(means, to.connection, attachment.session, &listen);
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_listen(context, to.connection, attachment.session, &listen);
         Ok(())
     }
 
@@ -162,30 +162,30 @@ impl<S: Seams> Shard<S> {
                 .then_some(Some(attachment.session))
                 .ok_or(Refusal::BadRequest)?
         };
-        let (hosted, means) = self.group_of_clients(query.group)?;
-        hosted.on_query(means, to, session, &query);
+        let (group, context) = self.group_of_clients(query.group)?;
+        group.on_query(context, to, session, &query);
         if let Some(session) = session {
-            hosted.on_heard(means, session);
+            group.on_heard(context, session);
         }
         Ok(())
     }
 
     fn on_open(&mut self, to: Requester, open: Open, overflow: Overflow) -> Result<(), Refusal> {
-        let (hosted, means) = self.group_of_clients(open.group)?;
-        hosted.on_open(means, to, &open, overflow);
+        let (group, context) = self.group_of_clients(open.group)?;
+        group.on_open(context, to, &open, overflow);
         Ok(())
     }
 
     fn on_attach(&mut self, to: Requester, attach: Attach) -> Result<(), Refusal> {
-        let (hosted, means) = self.group_of_clients(attach.group)?;
-        hosted.on_attach(means, to, &attach);
+        let (group, context) = self.group_of_clients(attach.group)?;
+        group.on_attach(context, to, &attach);
         Ok(())
     }
 
     fn on_close(&mut self, to: Requester, close: Close) -> Result<(), Refusal> {
         let attachment = self.attached(to, close.attachment)?;
-        let (hosted, means) = self.enter(attachment.group)?;
-        hosted.on_close(means, to, &attachment);
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_close(context, to, &attachment);
         Ok(())
     }
 
@@ -194,7 +194,7 @@ impl<S: Seams> Shard<S> {
         for item in keep_alive(body) {
             let item = item.map_err(|_| Refusal::BadRequest)?;
             let known = self
-                .means
+                .context
                 .attachments
                 .find(to.connection, item.attachment.0);
             let Some(attachment) = known else {
@@ -206,19 +206,19 @@ impl<S: Seams> Shard<S> {
                 });
                 continue;
             };
-            let (hosted, means) = self.enter(attachment.group)?;
-            if let Err(code) = hosted.on_keep_alive(means, &attachment, &item) {
+            let (group, context) = self.enter(attachment.group)?;
+            if let Err(code) = group.on_keep_alive(context, &attachment, &item) {
                 detached.push(Detached {
                     attachment: item.attachment,
                     code,
-                    leader: hosted.routing().leader_node(),
-                    term: hosted.replica.term(),
+                    leader: group.routing().leader_node(),
+                    term: group.replica.term(),
                 });
             }
         }
         let mut frame = Vec::new();
         write_detached(&mut frame, to.request, detached.into_iter());
-        self.means.send_client(to.connection, &frame);
+        self.context.send_client(to.connection, &frame);
         Ok(())
     }
 }

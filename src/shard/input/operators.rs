@@ -41,13 +41,13 @@ impl<S: Seams> Shard<S> {
             OperatorRequest::Upgrade(asked) => self.on_upgrade(to, &asked),
             OperatorRequest::ReplicaReplace(asked) => {
                 self.answer_with(to, asked, |shard, asked| {
-                    let (hosted, means) = shard.enter(asked.group)?;
-                    hosted.replace(means, &asked)
+                    let (group, context) = shard.enter(asked.group)?;
+                    group.replace(context, &asked)
                 })
             }
             OperatorRequest::GroupSkip(asked) => self.answer_with(to, asked, |shard, asked| {
-                let (hosted, means) = shard.enter(asked.group)?;
-                hosted.leading()?.skip(means, &asked)
+                let (group, context) = shard.enter(asked.group)?;
+                group.leading()?.skip(context, &asked)
             }),
             OperatorRequest::NodeReplace(asked) => self.on_node_replace(to, asked),
             OperatorRequest::ReplicaRecover(asked) => {
@@ -76,7 +76,7 @@ impl<S: Seams> Shard<S> {
         let mut bytes = Vec::new();
         write_answer::<R>(&mut bytes, to.request, ResponseHead::default(), answer)
             .map_err(|_| Refusal::BadRequest)?;
-        self.means.send_client(to.connection, &bytes);
+        self.context.send_client(to.connection, &bytes);
         Ok(())
     }
 
@@ -92,15 +92,15 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    fn chain(&mut self, group: GroupId) -> Result<Chain, Refusal> {
-        let (hosted, _) = self.enter(group)?;
+    fn chain(&mut self, id: GroupId) -> Result<Chain, Refusal> {
+        let (group, _) = self.enter(id)?;
         let link = |(index, hash)| ChainLink { index, hash };
         Ok(Chain {
             applied: link((
-                hosted.machine.host.applied_index(),
-                hosted.machine.host.chain(),
+                group.machine.host.applied_index(),
+                group.machine.host.chain(),
             )),
-            samples: hosted.machine.host.chain_history().map(link).collect(),
+            samples: group.machine.host.chain_history().map(link).collect(),
         })
     }
 }

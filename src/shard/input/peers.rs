@@ -14,23 +14,23 @@ use smallvec::SmallVec;
 impl<S: Seams> Shard<S> {
     /// Sets the nodes of the cluster. The shard keeps connections to all others.
     pub(crate) fn set_nodes(&mut self, mut nodes: Vec<MapNode>) {
-        let means = &mut self.means;
-        nodes.retain(|node| node.node != means.node);
+        let context = &mut self.context;
+        nodes.retain(|node| node.node != context.node);
         let own = (self.facts.shard, self.facts.shard_count);
-        means.peers.set_nodes(&nodes, own, &mut means.outbox);
+        context.peers.set_nodes(&nodes, own, &mut context.outbox);
     }
 
     /// A connection to a peer is established. It concerns the groups that live on exactly that shard of the other node.
     pub fn on_peer_up(&mut self, peer: PeerId, life: ProcessLife) {
         self.wake_groups_with(peer);
-        self.means.peers.on_up(peer);
+        self.context.peers.on_up(peer);
         // Nothing about a group may leave before its stamp.
-        self.tell_stamps(peer);
-        self.tell_room(Some(peer));
-        self.tell_places(peer);
-        for (group, hosted) in self.groups.iter_mut() {
-            if self.means.peers.peer_of(peer.node, group) == peer {
-                hosted.on_peer_up(&mut self.means, peer.node, life);
+        self.send_stamps_to(peer);
+        self.send_space(Some(peer));
+        self.send_places(peer);
+        for (id, group) in self.groups.iter_mut() {
+            if self.context.peers.peer_of(peer.node, id) == peer {
+                group.on_peer_up(&mut self.context, peer.node, life);
             }
         }
     }
@@ -38,7 +38,7 @@ impl<S: Seams> Shard<S> {
     /// The connection to a peer is closed.
     pub fn on_peer_down(&mut self, peer: PeerId) {
         self.wake_groups_with(peer);
-        self.means.peers.on_down(peer);
+        self.context.peers.on_down(peer);
     }
 
     /// A frame from a peer arrived. One that is malformed, or that peers do not send, is ignored.
@@ -55,32 +55,33 @@ impl<S: Seams> Shard<S> {
                     let Ok((envelope, message)) = message else {
                         return;
                     };
-                    let Some(hosted) = self.groups.get_mut(&envelope.group) else {
+                    let Some(group) = self.groups.get_mut(&envelope.group) else {
                         continue;
                     };
-                    if hosted.accepts(&envelope, peer.node)
-                        && self.means.peers.peer_of(peer.node, envelope.group) == peer
+                    if group.accepts(&envelope, peer.node)
+                        && self.context.peers.peer_of(peer.node, envelope.group) == peer
                     {
                         let from = envelope.from;
                         #[cfg(feature = "mutants")]
-                        let from = hosted.counted_as(from);
-                        hosted.on_message(&mut self.means, from, message);
+                        let from = group.counted_as(from);
+                        group.on_message(&mut self.context, from, message);
                         self.go_on_if_many();
-                    } else if hosted.kin.is_untold(peer.node) {
+                    } else if group.stamps.is_untold(peer.node) {
                         self.ask_for_stamps(&[envelope.group]);
-                    } else if envelope.to > hosted.replica.number() && hosted.kin.is_same(peer.node)
+                    } else if envelope.to > group.replica.number()
+                        && group.stamps.is_same(peer.node)
                     {
                         self.repairs.on_outdated(envelope.group);
                     }
                 }
             }
             PeerFrame::Chains(body) => self.on_chains(peer, body),
-            PeerFrame::Room(body) => self.on_peer_room(peer, body),
-            PeerFrame::Rest(body) => self.on_peer_rest(peer, body),
+            PeerFrame::Room(body) => self.on_peer_space(peer, body),
+            PeerFrame::Rest(body) => self.on_peer_beat(peer, body),
             PeerFrame::Invitation(body) => self.on_invitation(peer, body),
             PeerFrame::Stamps(body) => self.on_peer_stamps(peer, body),
             PeerFrame::Stream(word) => self.on_peer_stream(peer, &word),
-            PeerFrame::Pleas(body) => self.on_pleas(peer, body),
+            PeerFrame::Pleas(body) => self.on_replacement_requests(peer, body),
             PeerFrame::Places(body) => self.on_places(body),
             PeerFrame::Missing(body) => self.on_missing(peer, body),
             // Clippy names a frame that has no arm.
@@ -89,12 +90,12 @@ impl<S: Seams> Shard<S> {
     }
 
     fn on_peer_stream(&mut self, peer: PeerId, word: &StreamWord<'_>) {
-        let group = word.envelope.group;
-        if let Some(hosted) = self.groups.get_mut(&group)
-            && hosted.accepts(&word.envelope, peer.node)
-            && self.means.peers.peer_of(peer.node, group) == peer
+        let id = word.envelope.group;
+        if let Some(group) = self.groups.get_mut(&id)
+            && group.accepts(&word.envelope, peer.node)
+            && self.context.peers.peer_of(peer.node, id) == peer
         {
-            hosted.on_stream(&mut self.means, word);
+            group.on_stream(&mut self.context, word);
         }
     }
 
@@ -105,11 +106,11 @@ impl<S: Seams> Shard<S> {
         append: &AppendEntries,
         records: &[u8],
     ) {
-        let Some(hosted) = self.groups.get_mut(&envelope.group) else {
+        let Some(group) = self.groups.get_mut(&envelope.group) else {
             return;
         };
-        let is_its_way = self.means.peers.peer_of(peer.node, envelope.group) == peer;
-        if !is_its_way || !hosted.accepts(&envelope, peer.node) {
+        let is_its_way = self.context.peers.peer_of(peer.node, envelope.group) == peer;
+        if !is_its_way || !group.accepts(&envelope, peer.node) {
             return;
         }
         let Some(records) = checked_records(records, append.last.since(append.previous.index))
@@ -120,7 +121,7 @@ impl<S: Seams> Shard<S> {
             .iter()
             .all(|record| record.group() == envelope.group)
         {
-            hosted.on_append(&mut self.means, envelope.from, append, &records);
+            group.on_append(&mut self.context, envelope.from, append, &records);
             self.go_on_if_many();
         }
     }

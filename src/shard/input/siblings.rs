@@ -57,7 +57,7 @@ impl<S: Seams> Shard<S> {
     /// Sends a message to all other shards of this node.
     pub(crate) fn tell_siblings(&mut self, word: impl Fn() -> Word) {
         for shard in self.siblings() {
-            self.means.send_sibling(shard, SiblingMessage(word()));
+            self.context.send_sibling(shard, SiblingMessage(word()));
         }
     }
 
@@ -73,28 +73,28 @@ impl<S: Seams> Shard<S> {
             }
             Word::Taken(taken) => {
                 self.siblings.requests.on_taken(from, taken.requests);
-                self.means.outbox.on_answers_taken(from, taken.answers);
+                self.context.outbox.on_answers_taken(from, taken.answers);
             }
-            Word::Gone(connection) => self.means.attachments.on_closed(connection),
+            Word::Gone(connection) => self.context.attachments.on_closed(connection),
             Word::Answer { connection, bytes } => {
                 self.siblings.taken.entry(from).or_default().answers += bytes.len();
-                self.means.send_client(connection, &bytes);
+                self.context.send_client(connection, &bytes);
             }
-            Word::Close(connection) => self.means.outbox.close(connection),
+            Word::Close(connection) => self.context.outbox.close(connection),
             Word::Membership { manifest, nodes } => self.on_membership(*manifest, nodes),
             Word::Versions(versions) => self.follow_versions(versions),
             Word::RaiseFormat(wanted) => self.on_format_wanted(wanted),
             Word::FormatRaised(written) => {
-                self.means.format.on_written(written);
+                self.context.format.on_written(written);
             }
             Word::Census(census) => self.follow_census(census),
-            Word::Bear(births) => self.on_bear(births),
+            Word::Create(births) => self.on_create(births),
             Word::Logged(groups) => self.on_logged(&groups),
             Word::Recorded(groups) => self.on_recorded(&groups),
             Word::Asked { survey, question } => {
                 let part = Box::new(self.part_of(&question));
                 let word = Word::Told { survey, part };
-                self.means.send_sibling(from, SiblingMessage(word));
+                self.context.send_sibling(from, SiblingMessage(word));
             }
             Word::Told { survey, part } => self.on_told(survey, from, *part),
         }
@@ -103,8 +103,8 @@ impl<S: Seams> Shard<S> {
     /// A frame arrived through another shard.
     fn on_hopped(&mut self, connection: ConnectionId, bytes: &[u8]) {
         self.siblings.hopped_requests += 1;
-        if !self.means.attachments.is_open(connection) {
-            self.means.attachments.on_open(connection);
+        if !self.context.attachments.is_open(connection) {
+            self.context.attachments.on_open(connection);
         }
         for frame in Splitter::default().split_any(bytes).flatten() {
             self.take_client_frame(connection, &frame, Asked::decode(&frame));
@@ -112,10 +112,10 @@ impl<S: Seams> Shard<S> {
     }
 
     /// At the end of the turn, tells other shards how much of their data was handled, so that they may send more.
-    pub(crate) fn tell_taken(&mut self) {
+    pub(crate) fn acknowledge_hops(&mut self) {
         let taken = &mut self.siblings.taken;
         for (shard, taken) in taken.extract_if(.., |_, taken| taken.must_be_told()) {
-            self.means
+            self.context
                 .send_sibling(shard, SiblingMessage(Word::Taken(taken)));
         }
     }
@@ -123,7 +123,7 @@ impl<S: Seams> Shard<S> {
     /// A client of this shard disconnected. Informs the shards that received its frames.
     pub(crate) fn on_hopper_gone(&mut self, connection: ConnectionId) {
         for shard in self.siblings.hopped.remove(&connection).unwrap_or_default() {
-            self.means
+            self.context
                 .send_sibling(shard, SiblingMessage(Word::Gone(connection)));
         }
     }
@@ -190,7 +190,7 @@ impl<S: Seams> Shard<S> {
             .or_default()
             .insert(shard);
         let word = Word::Frame { connection, bytes };
-        self.means.send_sibling(shard, SiblingMessage(word));
+        self.context.send_sibling(shard, SiblingMessage(word));
         Ok(())
     }
 

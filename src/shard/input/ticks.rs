@@ -9,40 +9,40 @@ impl<S: Seams> Shard<S> {
     /// A tick of 10 ms has passed. It takes effect when all input of the turn was handled, so that no client or member
     /// counts as silent if its message has already arrived.
     pub fn on_tick(&mut self) {
-        self.ticks_to_tell += 1;
+        self.pending_ticks += 1;
     }
 
     /// Carries out the ticks of this turn. Called when all its input was handled.
-    pub(crate) fn tell_ticks(&mut self) {
-        while self.ticks_to_tell > 0 {
-            self.ticks_to_tell -= 1;
-            self.tell_tick();
+    pub(crate) fn run_ticks(&mut self) {
+        while self.pending_ticks > 0 {
+            self.pending_ticks -= 1;
+            self.run_tick();
         }
     }
 
-    fn tell_tick(&mut self) {
-        for group in self.means.alarms.advance() {
-            if let Some(hosted) = self.groups.get_mut(&group) {
-                hosted.on_alarm(&mut self.means);
+    fn run_tick(&mut self) {
+        for id in self.context.alarms.advance() {
+            if let Some(group) = self.groups.get_mut(&id) {
+                group.on_alarm(&mut self.context);
             }
         }
         self.beat();
-        for group in self.means.deferred.take_blocked() {
-            if let Some(hosted) = self.groups.get_mut(&group) {
-                hosted.will_apply(&mut self.means);
+        for id in self.context.deferred.take_blocked() {
+            if let Some(group) = self.groups.get_mut(&id) {
+                group.will_apply(&mut self.context);
             }
         }
-        for group in self.means.upkeep.take_due(self.means.observed.ns()) {
-            if let Some(hosted) = self.groups.get_mut(&group) {
-                hosted.keep_house(&mut self.means);
+        for id in self.context.upkeep.take_due(self.context.observed.ns()) {
+            if let Some(group) = self.groups.get_mut(&id) {
+                group.maintain_sessions(&mut self.context);
             }
         }
         let idle = Duration::from_nanos(TICK_NS);
-        let told = self.means.log.on_idle(idle);
-        self.means.note(told);
+        let told = self.context.log.on_idle(idle);
+        self.context.note(told);
         self.run_upkeep();
         if !self.is_stopping() {
-            self.send_one_home();
+            self.balance_leaders();
         }
     }
 }

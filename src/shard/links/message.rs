@@ -3,7 +3,7 @@
 use crate::limits::HOP_ANSWER_BYTES_TOLD;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::question::{Part, Question};
-use crate::shard::membership::Birth;
+use crate::shard::membership::NewReplica;
 use crate::shard::versions::Versions;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::GroupId;
@@ -55,7 +55,7 @@ pub(crate) enum Word {
     /// From shard 0: the groups that exist, and those that were deleted.
     Census(Arc<Census>),
     /// From shard 0: replicas that the receiver must create.
-    Bear(Vec<Birth>),
+    Create(Vec<NewReplica>),
     /// To shard 0: the records of these births are durable.
     Logged(Vec<GroupId>),
     /// From shard 0: the manifest covers these births.

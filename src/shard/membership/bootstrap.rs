@@ -5,7 +5,7 @@
 
 use crate::limits::{OVERLOADED_RETRY_MS, WAITING_FOUNDERS_MAX};
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::identity::Birth;
+use crate::shard::membership::identity::NewReplica;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use margay_types::ClusterId;
@@ -16,7 +16,7 @@ use margay_wire::refusal::Refusal;
 
 /// The attempt for which a blank node is reserved.
 #[derive(Clone, Debug)]
-pub(super) struct Held {
+pub(super) struct Reservation {
     pub(super) cluster: ClusterId,
     pub(super) name: String,
     pub(super) until_ns: u64,
@@ -29,7 +29,7 @@ impl<S: Seams> Shard<S> {
             Err(error) => BootstrapAnswer::NotAGenesis {
                 reason: error.to_string(),
             },
-            Ok(genesis) => match self.found(to, &genesis) {
+            Ok(genesis) => match self.bootstrap(to, &genesis) {
                 Some(answer) => answer,
                 None => return Ok(()),
             },
@@ -63,18 +63,18 @@ impl<S: Seams> Shard<S> {
             };
         }
         let hold_ns = u64::from(asked.hold_ms) * 1_000_000;
-        self.membership.claimed = (hold_ns > 0).then(|| Held {
+        self.membership.claimed = (hold_ns > 0).then(|| Reservation {
             cluster,
             name: genesis.name().to_owned(),
-            until_ns: self.means.now_ns + hold_ns,
+            until_ns: self.context.now_ns + hold_ns,
         });
         Claimed::Yours
     }
 
     /// The attempt that this node is reserved for, if it is a different one.
-    fn kept_for_another(&self, cluster: ClusterId) -> Option<&Held> {
+    fn kept_for_another(&self, cluster: ClusterId) -> Option<&Reservation> {
         let held = self.membership.claimed.as_ref();
-        held.filter(|held| held.cluster != cluster && held.until_ns > self.means.now_ns)
+        held.filter(|held| held.cluster != cluster && held.until_ns > self.context.now_ns)
     }
 
     /// Another cluster that this node is becoming part of, or is reserved for.
@@ -92,14 +92,14 @@ impl<S: Seams> Shard<S> {
                 self.membership.manifest.cluster_name.clone(),
             )
         } else {
-            let founding = self.membership.founding.as_ref()?;
-            (founding.cluster_id(), founding.name().to_owned())
+            let forming = self.membership.forming.as_ref()?;
+            (forming.cluster_id(), forming.name().to_owned())
         };
         (own != cluster).then_some((own, name))
     }
 
     /// Forms a cluster. Returns `None` if the request was refused, or is answered later when everything is durable.
-    fn found(&mut self, to: Requester, genesis: &Genesis) -> Option<BootstrapAnswer> {
+    fn bootstrap(&mut self, to: Requester, genesis: &Genesis) -> Option<BootstrapAnswer> {
         let cluster = genesis.cluster_id();
         if let Some((cluster, name)) = self.other_cluster(cluster) {
             return Some(BootstrapAnswer::OtherCluster { cluster, name });
@@ -117,8 +117,8 @@ impl<S: Seams> Shard<S> {
         if genesis.member(incarnation).is_none() {
             return Some(BootstrapAnswer::NotMe { incarnation });
         }
-        if self.membership.births.founders.len() >= WAITING_FOUNDERS_MAX {
-            self.means.refuse(
+        if self.membership.pending.founders.len() >= WAITING_FOUNDERS_MAX {
+            self.context.refuse(
                 to,
                 ResponseHead::default(),
                 &Refusal::Overloaded {
@@ -127,38 +127,40 @@ impl<S: Seams> Shard<S> {
             );
             return None;
         }
-        self.membership.births.founders.push(to);
-        if self.membership.founding.is_none() {
-            self.membership.founding = Some(genesis.clone());
-            self.go_on_with_founding();
+        self.membership.pending.founders.push(to);
+        if self.membership.forming.is_none() {
+            self.membership.forming = Some(genesis.clone());
+            self.continue_bootstrap();
         }
         None
     }
 
-    /// Appends the birth of group 0 to the log, once older binaries refuse this directory: they would not know the
+    /// Appends the creation of group 0 to the log, once older binaries refuse this directory: they would not know the
     /// group's rules.
-    pub(crate) fn go_on_with_founding(&mut self) {
-        let Some(genesis) = &self.membership.founding else {
+    pub(crate) fn continue_bootstrap(&mut self) {
+        let Some(genesis) = &self.membership.forming else {
             return;
         };
-        if !self.means.format.demand(genesis.rules()) {
+        if !self.context.format.demand(genesis.rules()) {
             return;
         }
         let incarnation = self.facts.incarnation;
-        let birth = Birth::of_genesis(genesis, incarnation, &self.means.registry);
-        if let Some(birth) = birth.filter(|birth| !self.membership.births.has(birth.group)) {
-            self.log_birth(birth);
+        let new_replica = NewReplica::of_genesis(genesis, incarnation, &self.context.registry);
+        if let Some(new_replica) =
+            new_replica.filter(|new_replica| !self.membership.pending.has(new_replica.group))
+        {
+            self.log_creation(new_replica);
         }
     }
 
     /// The formation is durable. Answers all requests that wait for it.
     pub(super) fn answer_founders(&mut self) {
-        for to in std::mem::take(&mut self.membership.births.founders) {
+        for to in std::mem::take(&mut self.membership.pending.founders) {
             if self
                 .send_answer::<Bootstrap>(to, &BootstrapAnswer::Formed)
                 .is_err()
             {
-                self.means
+                self.context
                     .refuse(to, ResponseHead::default(), &Refusal::BadRequest);
             }
         }

@@ -23,14 +23,14 @@ use std::sync::Arc;
 
 /// What a shard knows about the groups that group 0 created and deleted.
 #[derive(Debug, Default)]
-pub(super) struct Origins {
+pub(super) struct Inventory {
     /// `None` until group 0 has applied what it had applied in earlier lives, and under rules without stamps.
     pub(super) census: Option<Arc<Census>>,
-    /// Replicas that were born or found on the disk, and that no peer was told about.
-    pub(super) adopted: Vec<GroupId>,
+    /// Replicas that were created or found on the disk, and that no peer was told about.
+    pub(super) started: Vec<GroupId>,
     /// Deleted replicas whose removal is not durable yet.
     removing: BTreeMap<GroupId, Sequence>,
-    /// The log had no room to remove a replica, so all are compared again later.
+    /// The log had no space to remove a replica, so all are compared again later.
     pub(super) is_behind: bool,
     /// Replicas that were deleted since the log of the process last said so.
     deleted: usize,
@@ -38,7 +38,7 @@ pub(super) struct Origins {
     pub(super) barred: Option<String>,
 }
 
-impl Origins {
+impl Inventory {
     /// What became of a group. `None` if that is not known.
     pub(super) fn standing_of(
         &self,
@@ -96,7 +96,7 @@ impl<S: Seams> Shard<S> {
         if is_early || system.machine.host.rules() < Rules::HEALING {
             return;
         }
-        let known = self.membership.origins.census.as_ref();
+        let known = self.membership.inventory.census.as_ref();
         let known = known.map(|census| census.changed);
         let Ok(Some(census)) = self.ask_system(&CensusRequest { known }) else {
             return;
@@ -114,25 +114,25 @@ impl<S: Seams> Shard<S> {
             self.membership.manifest.created_stamp,
         );
         if census.fits(created, stamp) {
-            self.membership.origins.barred = None;
+            self.membership.inventory.barred = None;
             return;
         }
         let text = format!("entry {created} is another one than when this node carried it out");
-        if self.membership.origins.barred.is_none() {
-            self.means.news.tell(News::of_other_history(text.clone()));
+        if self.membership.inventory.barred.is_none() {
+            self.context.news.tell(News::of_other_history(text.clone()));
         }
-        self.membership.origins.barred = Some(text);
+        self.membership.inventory.barred = Some(text);
     }
 
     /// Compares all replicas of this shard with a newer census.
     pub(crate) fn follow_census(&mut self, census: Arc<Census>) {
-        self.membership.origins.census = Some(census);
+        self.membership.inventory.census = Some(census);
         self.compare_all();
     }
 
     /// Compares all replicas of this shard with the census.
     pub(super) fn compare_all(&mut self) {
-        self.membership.origins.is_behind = false;
+        self.membership.inventory.is_behind = false;
         for group in self.groups.keys().collect::<Vec<_>>() {
             self.compare(group);
         }
@@ -140,18 +140,18 @@ impl<S: Seams> Shard<S> {
         let damaged = damaged.filter_map(|damaged| Some((damaged.group, damaged.origin?)));
         let unused: Vec<_> = self
             .membership
-            .births
+            .pending
             .interrupted()
             .chain(damaged)
             .collect();
         for (group, origin) in unused {
-            if self.membership.origins.standing_of(group, origin) == Some(Standing::Deleted) {
+            if self.membership.inventory.standing_of(group, origin) == Some(Standing::Deleted) {
                 self.remove_replica(group);
             }
         }
-        // If its birth cannot be read, the number says enough: none is used twice.
+        // If its creation cannot be read, the number says enough: none is used twice.
         let is_deleted = |group| {
-            let census = self.membership.origins.census.as_ref();
+            let census = self.membership.inventory.census.as_ref();
             census.is_some_and(|census| census.is_deleted(group))
         };
         let nameless = self
@@ -163,13 +163,13 @@ impl<S: Seams> Shard<S> {
         for group in nameless.collect::<Vec<_>>() {
             self.remove_replica(group);
         }
-        self.tell_deleted();
+        self.report_deleted();
     }
 
-    fn tell_deleted(&mut self) {
-        let deleted = std::mem::take(&mut self.membership.origins.deleted);
+    fn report_deleted(&mut self) {
+        let deleted = std::mem::take(&mut self.membership.inventory.deleted);
         if deleted > 0 {
-            self.means.news.tell(News {
+            self.context.news.tell(News {
                 code: Code::GroupsDeleted,
                 group: None,
                 text: format!("replicas of deleted keyspaces that were removed here: {deleted}"),
@@ -177,61 +177,65 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    /// Replicas were born or found on the disk: compares them with the census, and tells the peers of their groups
+    /// Replicas were created or found on the disk: compares them with the census, and tells the peers of their groups
     /// before any other message does.
-    pub(crate) fn greet_adopted(&mut self) {
-        if self.membership.origins.adopted.is_empty() {
+    pub(crate) fn announce_started(&mut self) {
+        if self.membership.inventory.started.is_empty() {
             return;
         }
-        let adopted = std::mem::take(&mut self.membership.origins.adopted);
-        for group in &adopted {
+        let started = std::mem::take(&mut self.membership.inventory.started);
+        for group in &started {
             self.compare(*group);
         }
-        self.tell_deleted();
-        self.ask_for_stamps(&adopted);
+        self.report_deleted();
+        self.ask_for_stamps(&started);
     }
 
-    fn compare(&mut self, group: GroupId) {
-        let Some(hosted) = self.groups.get_mut(&group) else {
+    fn compare(&mut self, id: GroupId) {
+        let Some(group) = self.groups.get_mut(&id) else {
             return;
         };
-        let origin = hosted.identity.description.origin();
-        match self.membership.origins.standing_of(group, origin) {
+        let origin = group.identity.description.origin();
+        match self.membership.inventory.standing_of(id, origin) {
             Some(Standing::Living) | None => {}
-            Some(Standing::Deleted) => self.remove_replica(group),
-            Some(Standing::Unknown) if hosted.kin.is_aside() => {}
+            Some(Standing::Deleted) => self.remove_replica(id),
+            Some(Standing::Unknown) if group.is_set_aside() => {}
             Some(Standing::Unknown) => {
-                hosted.set_aside(&mut self.means);
-                self.means.news.tell(News::of_aside(group));
+                group.set_aside(&mut self.context);
+                self.context.news.tell(News::of_aside(id));
             }
         }
     }
 
     /// Removes the replica of a deleted group. The record of that must be in the log before anybody is told.
     fn remove_replica(&mut self, group: GroupId) {
-        if !self.means.log.make_room_for_upkeep(record::record_bytes(0)) {
-            self.membership.origins.is_behind = true;
+        if !self
+            .context
+            .log
+            .make_room_for_upkeep(record::record_bytes(0))
+        {
+            self.membership.inventory.is_behind = true;
             return;
         }
         #[cfg(feature = "mutants")]
         if mutant::is(Mutant::DeletionUnrecorded) {
             return self.drop_replica(group);
         }
-        match self.means.log.remove_group(group) {
+        match self.context.log.remove_group(group) {
             Ok(removed) => {
-                self.membership.origins.removing.insert(group, removed);
+                self.membership.inventory.removing.insert(group, removed);
                 self.drop_replica(group);
             }
             Err(error) => self.fail(error.into()),
         }
     }
 
-    fn drop_replica(&mut self, group: GroupId) {
-        self.membership.births.forget_interrupted(group);
-        self.repairs.forget(group);
-        if let Some(hosted) = self.groups.remove(&group) {
-            hosted.end(&mut self.means);
+    fn drop_replica(&mut self, id: GroupId) {
+        self.membership.pending.forget_interrupted(id);
+        self.repairs.forget(id);
+        if let Some(group) = self.groups.remove(&id) {
+            group.end(&mut self.context);
         }
-        self.membership.origins.deleted += 1;
+        self.membership.inventory.deleted += 1;
     }
 }

@@ -9,9 +9,9 @@
 //! nothing, and a creation is done once its `created` record is in a log. Several creations share one write of the
 //! manifest.
 
-use crate::shard::group::Hosted;
+use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::identity::Birth;
+use crate::shard::membership::identity::NewReplica;
 use crate::shard::shard::{Shard, ShardError};
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::record;
@@ -25,85 +25,91 @@ use margay_wire::genesis::Genesis;
 use std::sync::Arc;
 
 impl<S: Seams> Shard<S> {
-    /// Appends the record of a birth to the log.
-    pub(super) fn log_birth(&mut self, birth: Birth) {
-        match self.means.log.create_group(birth.group, &birth.created) {
-            Ok(sequence) => self.membership.births.on_logging(sequence, birth),
+    /// Appends the record of a creation to the log.
+    pub(super) fn log_creation(&mut self, new_replica: NewReplica) {
+        match self
+            .context
+            .log
+            .create_group(new_replica.group, &new_replica.created)
+        {
+            Ok(sequence) => self.membership.pending.on_logging(sequence, new_replica),
             Err(error) => self.fail(error.into()),
         }
     }
 
-    /// Makes room for a birth. Returns whether it can be carried out now. A group that this binary cannot run is
+    /// Makes space for a creation. Returns whether it can be carried out now. A group that this binary cannot run is
     /// created, too, as a stopped one that the status names: other groups must not wait for it.
-    pub(super) fn make_room_for(&mut self, birth: &Birth) -> bool {
-        let bytes = record::record_bytes(birth.created.encode().len());
-        let is_replaced = self.groups.contains_key(&birth.group);
+    pub(super) fn make_space_for(&mut self, new_replica: &NewReplica) -> bool {
+        let bytes = record::record_bytes(new_replica.created.encode().len());
+        let is_replaced = self.groups.contains_key(&new_replica.group);
         // The end of a damaged replica frees segments, so it may use the reserve.
-        let frees_room = self.is_damaged(birth.group);
-        let log = &mut self.means.log;
+        let frees_room = self.is_damaged(new_replica.group);
+        let log = &mut self.context.log;
         (is_replaced || log.group_count() < log.groups_max())
             && (log.make_room(bytes) || (frees_room && log.make_room_for_upkeep(bytes)))
     }
 
-    /// Carries out the new creations in group 0 that have this node as a member. If there is no room for one, it and
+    /// Carries out the new creations in group 0 that have this node as a member. If there is no space for one, it and
     /// those after it are tried again in a later turn.
     pub(super) fn carry_out_creations(&mut self) {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
         };
         let applied = system.machine.host.applied_index();
-        if applied <= self.membership.births.taken_up_to || self.membership.origins.barred.is_some()
+        if applied <= self.membership.pending.taken_up_to
+            || self.membership.inventory.barred.is_some()
         {
             return;
         }
-        let above = self.membership.births.taken_up_to;
+        let above = self.membership.pending.taken_up_to;
         let Ok(list) = self.ask_system(&Creations { above }) else {
             return;
         };
-        self.membership.births.is_stalled = false;
+        self.membership.pending.is_stalled = false;
         let mut elsewhere = Vec::new();
         let mut settings: Option<(String, Option<Vec<u8>>)> = None;
         for creation in list.creations {
             let is_here = self.groups.contains_key(&creation.group)
                 || self.is_damaged(creation.group)
-                || self.membership.births.has(creation.group);
-            if is_here || self.membership.births.resume(creation.group) {
+                || self.membership.pending.has(creation.group);
+            if is_here || self.membership.pending.resume(creation.group) {
                 continue;
             }
-            let Some(mut birth) = Birth::of_creation(&creation, self.means.node) else {
+            let Some(mut new_replica) = NewReplica::of_creation(&creation, self.context.node)
+            else {
                 continue;
             };
-            birth.stamp(self.membership.origins.stamp_of(birth.group));
+            new_replica.stamp(self.membership.inventory.stamp_of(new_replica.group));
             let keyspace = creation.keyspace;
             match &settings {
-                Some((known, settings)) if *known == keyspace => birth.put_in_force(settings),
+                Some((known, settings)) if *known == keyspace => new_replica.put_in_force(settings),
                 Some(_) | None => {
                     let asked = BirthSettings { keyspace };
                     let found = self.ask_system(&asked).unwrap_or_default();
-                    birth.put_in_force(&found);
+                    new_replica.put_in_force(&found);
                     settings = Some((asked.keyspace, found));
                 }
             }
-            if self.home_of(birth.group) != self.facts.shard {
-                elsewhere.push(birth);
-            } else if self.make_room_for(&birth) {
-                self.log_birth(birth);
+            if self.home_of(new_replica.group) != self.facts.shard {
+                elsewhere.push(new_replica);
+            } else if self.make_space_for(&new_replica) {
+                self.log_creation(new_replica);
             } else {
-                self.membership.births.is_stalled = true;
+                self.membership.pending.is_stalled = true;
                 break;
             }
         }
-        self.tell_births(elsewhere);
-        if !self.membership.births.is_stalled {
-            self.membership.births.taken_up_to = applied;
-            self.record_births();
+        self.send_creations(elsewhere);
+        if !self.membership.pending.is_stalled {
+            self.membership.pending.taken_up_to = applied;
+            self.record_creations();
         }
     }
 
-    /// Writes the manifest once the records of all births are durable.
-    pub(super) fn record_births(&mut self) {
+    /// Writes the manifest once the records of all creations are durable.
+    pub(super) fn record_creations(&mut self) {
         #[cfg(feature = "mutants")]
-        self.bear_unrecorded();
+        self.start_unrecorded();
         if self.facts.shard != ShardId::FIRST {
             self.report_logged();
             return;
@@ -111,15 +117,15 @@ impl<S: Seams> Shard<S> {
         if self.membership.manifest_files.is_none() {
             return;
         }
-        let Some(created) = self.membership.births.begin_recording() else {
+        let Some(created) = self.membership.pending.begin_recording() else {
             return;
         };
         let mut manifest = self.membership.manifest.clone();
         if created > manifest.created_up_to {
             manifest.created_up_to = created;
-            manifest.created_stamp = self.membership.origins.stamp_at(created);
+            manifest.created_stamp = self.membership.inventory.stamp_at(created);
         }
-        if let Some(genesis) = &self.membership.founding
+        if let Some(genesis) = &self.membership.forming
             && let Some(member) = genesis.member(self.facts.incarnation)
         {
             manifest.cluster = genesis.cluster_id();
@@ -136,75 +142,76 @@ impl<S: Seams> Shard<S> {
     /// Breaks the rule on purpose: replicas act as soon as their records are durable, even before the manifest is
     /// written.
     #[cfg(feature = "mutants")]
-    fn bear_unrecorded(&mut self) {
-        if !mutant::is(Mutant::ActsBeforeManifest) || self.membership.founding.is_some() {
+    fn start_unrecorded(&mut self) {
+        if !mutant::is(Mutant::ActsBeforeManifest) || self.membership.forming.is_some() {
             return;
         }
-        for (_, birth) in self.membership.births.logged.clone() {
-            if let Err(error) = self.bear(&birth) {
+        for (_, new_replica) in self.membership.pending.logged.clone() {
+            if let Err(error) = self.start_replica(&new_replica) {
                 self.fail(error);
             }
         }
     }
 
     /// The manifest is durable, so the new replicas may act.
-    pub(super) fn on_births_recorded(&mut self, manifest: NodeManifest) {
-        self.means.node = manifest.node;
+    pub(super) fn on_creations_recorded(&mut self, manifest: NodeManifest) {
+        self.context.node = manifest.node;
         self.membership.manifest = manifest;
-        for birth in self.membership.births.take_recorded() {
-            if let Err(error) = self.bear(&birth) {
+        for new_replica in self.membership.pending.take_recorded() {
+            if let Err(error) = self.start_replica(&new_replica) {
                 self.fail(error);
             }
         }
-        self.tell_recorded();
+        self.send_recorded();
         if !self.membership.manifest.cluster.is_zero() {
-            if self.membership.founding.take().is_some() {
+            if self.membership.forming.take().is_some() {
                 self.update_peers();
             }
             self.answer_founders();
         }
-        self.record_births();
+        self.record_creations();
     }
 
-    pub(super) fn bear(&mut self, birth: &Birth) -> Result<(), ShardError> {
-        let group = birth.group;
+    pub(super) fn start_replica(&mut self, new_replica: &NewReplica) -> Result<(), ShardError> {
+        let id = new_replica.group;
         #[cfg(feature = "mutants")]
-        if mutant::is(Mutant::ActsBeforeManifest) && self.groups.contains_key(&group) {
+        if mutant::is(Mutant::ActsBeforeManifest) && self.groups.contains_key(&id) {
             return Ok(());
         }
-        let configuration = birth
+        let configuration = new_replica
             .description
             .configuration()
-            .ok_or(ShardError::Birth { group })?;
-        let host = birth
+            .ok_or(ShardError::Birth { group: id })?;
+        let host = new_replica
             .description
-            .host_of(&self.means.registry, &birth.created);
-        let host =
-            host.unwrap_or_else(|error| Host::refused(&birth.created.machine, Index::ZERO, &error));
+            .host_of(&self.context.registry, &new_replica.created);
+        let host = host.unwrap_or_else(|error| {
+            Host::refused(&new_replica.created.machine, Index::ZERO, &error)
+        });
         let recovered = margay_raft::Recovered {
             configurations: vec![(Index::ZERO, configuration.clone())],
             ..margay_raft::Recovered::default()
         };
         let mut replica = Replica::new(
-            birth.created.replica,
+            new_replica.created.replica,
             Arc::clone(&self.raft_options),
             recovered,
-            self.seed_of(group),
+            self.seed_of(id),
         );
         replica.note_birth();
-        let hosted = Hosted::new(
-            birth.identity(),
+        let group = Group::new(
+            new_replica.identity(),
             replica,
             host,
             (Index::ZERO, configuration),
             LogTime::ZERO,
         );
-        self.adopt(hosted);
+        self.add_group(group);
         Ok(())
     }
 
     /// Continues the formation of a cluster if the genesis became durable in an earlier life, but the manifest did not.
-    pub(crate) fn adopt_founding(&mut self) {
+    pub(crate) fn resume_bootstrap(&mut self) {
         if !self.membership.manifest.cluster.is_zero() {
             return;
         }
@@ -215,14 +222,14 @@ impl<S: Seams> Shard<S> {
         let Ok(genesis) = Genesis::decode(options) else {
             return;
         };
-        if let Some(birth) =
-            Birth::of_genesis(&genesis, self.facts.incarnation, &self.means.registry)
+        if let Some(new_replica) =
+            NewReplica::of_genesis(&genesis, self.facts.incarnation, &self.context.registry)
         {
-            self.membership.founding = Some(genesis);
-            let durable = self.means.log.durable();
-            self.membership.births.on_logging(durable, birth);
-            self.membership.births.on_durable(durable);
-            self.record_births();
+            self.membership.forming = Some(genesis);
+            let durable = self.context.log.durable();
+            self.membership.pending.on_logging(durable, new_replica);
+            self.membership.pending.on_durable(durable);
+            self.record_creations();
         }
     }
 }

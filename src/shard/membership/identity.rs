@@ -1,4 +1,4 @@
-//! What a replica is born with: its `created` record, made from the genesis or from a creation in group 0.
+//! What a replica is created with: its `created` record, made from the genesis or from a creation in group 0.
 
 use crate::storage::payload::Created;
 use margay_machine::{Host, HostError, Limits, Registry, Settings};
@@ -59,7 +59,7 @@ impl Description {
         Some(known)
     }
 
-    /// The host of a newborn group.
+    /// The host of a new group.
     ///
     /// # Errors
     /// If this binary cannot run the group.
@@ -125,13 +125,13 @@ impl Description {
         Configuration::decode(&self.configuration).ok()
     }
 
-    /// Can a group begin with it? A checkpoint repeats the birth without its settings.
+    /// Can a group begin with it? A checkpoint repeats the creation without its settings.
     fn is_whole(&self) -> bool {
         let settings = self.settings.as_ref();
         self.format == FORMAT || settings.is_some_and(|settings| !settings.is_empty())
     }
 
-    /// Was this replica there from the start? Others are born when the leader of the group asks for them.
+    /// Was this replica there from the start? Others are created when the leader of the group asks for them.
     pub(super) fn is_first_member(&self, replica: ReplicaNumber) -> bool {
         let configuration = self.configuration();
         configuration.is_some_and(|first| first.is_member(replica))
@@ -148,9 +148,9 @@ impl Description {
     }
 }
 
-/// A replica that is being born.
+/// A replica that is being created.
 #[derive(Clone, Debug)]
-pub(crate) struct Birth {
+pub(crate) struct NewReplica {
     /// The group of the replica.
     pub(super) group: GroupId,
     /// The record that creates the replica.
@@ -159,7 +159,7 @@ pub(crate) struct Birth {
     pub(super) description: Description,
 }
 
-impl Birth {
+impl NewReplica {
     /// This node's replica of group 0, if the genesis names this data directory.
     pub(super) fn of_genesis(
         genesis: &Genesis,
@@ -183,18 +183,18 @@ impl Birth {
         };
         let machine = margay_wire::admin::system::MACHINE;
         let number = own.replica;
-        let mut birth = Self::new(GroupId::SYSTEM, number, incarnation, machine, description);
+        let mut new_replica = Self::new(GroupId::SYSTEM, number, incarnation, machine, description);
         let rules = genesis.rules();
         if rules > Rules::FIRST {
             // The version of group 0's machine follows the rules.
             let wanted = (rules, u32::from(rules.number()));
             let settings = registry.first_settings(machine, &genesis.encode(), wanted);
-            birth.put_in_force(&settings.ok()?);
+            new_replica.put_in_force(&settings.ok()?);
         }
-        Some(birth)
+        Some(new_replica)
     }
 
-    /// Records the settings that are in force from the group's birth. There are none under the first rules.
+    /// Records the settings that are in force from the group's creation. There are none under the first rules.
     pub(super) fn put_in_force(&mut self, settings: &Option<Vec<u8>>) {
         if let Some(settings) = settings {
             let format = self.description.format.max(FORMAT_WITH_SETTINGS);
@@ -293,7 +293,7 @@ impl Birth {
     }
 }
 
-/// Limits of groups that were born under the first rules, whatever the defaults are today. Old logs must be replayed
+/// Limits of groups that were created under the first rules, whatever the defaults are today. Old logs must be replayed
 /// with them.
 const fn limits_of_first_rules() -> Limits {
     Limits {
@@ -318,12 +318,12 @@ fn configuration_of(members: impl Iterator<Item = (ReplicaNumber, NodeId)>) -> V
     bytes
 }
 
-/// The facts of a replica's birth. Only a forced recovery changes one: its number.
+/// The facts of a replica's creation. Only a forced recovery changes one: its number.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
-    /// The group that was born.
+    /// The group that was created.
     pub(super) group: GroupId,
-    /// The record of its birth.
+    /// The record of its creation.
     pub(super) created: Created,
     /// The decoded description of that record, which only the shard reads.
     pub(super) description: Description,

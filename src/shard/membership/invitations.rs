@@ -1,16 +1,16 @@
-//! Gives birth to replicas that the leader of their group asks for.
+//! Creates replicas that the leader of their group asks for.
 //!
 //! ```text
 //!   invitation ──> greater than the number here? ──> old replica ends ──> `created` record durable ──> first message
 //!                   no: ignored                       └── one batch has both ──┘
 //! ```
 //!
-//! No number is born twice. The log never has less than one replica of the group, and only a greater number takes its
-//! place. So an invitation that is repeated, late, or from a leader that was deposed long ago changes nothing.
+//! No number is created twice. The log never has less than one replica of the group, and only a greater number takes
+//! its place. So an invitation that is repeated, late, or from a leader that was deposed long ago changes nothing.
 
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::identity::Birth;
+use crate::shard::membership::identity::NewReplica;
 use crate::shard::membership::replica_replacement::is_overtaken;
 use crate::shard::shard::Shard;
 #[cfg(feature = "mutants")]
@@ -26,61 +26,64 @@ impl<S: Seams> Shard<S> {
             return;
         };
         let group = invitation.envelope.group;
-        let is_its_way = self.means.peers.peer_of(peer.node, group) == peer;
+        let is_its_way = self.context.peers.peer_of(peer.node, group) == peer;
         if !is_its_way {
             return;
         }
         // Leaders invite under later rules only. A node that has just joined does not know them yet.
-        if !self.means.format.demand(Rules::HEALING) {
+        if !self.context.format.demand(Rules::HEALING) {
             return;
         }
-        let birth = Birth::of_invitation(&invitation, self.facts.incarnation);
-        let birth = birth.filter(|birth| self.is_replaced_by(birth));
-        let Some(birth) = birth.filter(|birth| self.make_room_for(birth)) else {
+        let new_replica = NewReplica::of_invitation(&invitation, self.facts.incarnation);
+        let new_replica = new_replica.filter(|new_replica| self.is_replaced_by(new_replica));
+        let Some(new_replica) = new_replica.filter(|new_replica| self.make_space_for(new_replica))
+        else {
             return;
         };
         self.repairs.on_replaced(group);
         if let Some(ended) = self.groups.remove(&group) {
-            ended.end(&mut self.means);
+            ended.end(&mut self.context);
         }
-        match self.means.log.replace_group(group, &birth.created) {
-            Ok(sequence) => self.membership.births.on_invited(sequence, birth),
+        match self.context.log.replace_group(group, &new_replica.created) {
+            Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
             Err(error) => self.fail(error.into()),
         }
     }
 
-    /// May this replica take the place of the one that this node has, or had? Not while one is being born.
-    fn is_replaced_by(&self, birth: &Birth) -> bool {
-        let (group, number) = (birth.group, birth.created.replica);
-        if self.membership.births.has(group) || self.membership.births.is_interrupted(group) {
+    /// May this replica take the place of the one that this node has, or had? Not while one is being created.
+    fn is_replaced_by(&self, new_replica: &NewReplica) -> bool {
+        let (id, number) = (new_replica.group, new_replica.created.replica);
+        if self.membership.pending.has(id) || self.membership.pending.is_interrupted(id) {
             return false;
         }
-        let damaged = self.repairs.find(group);
-        let whole = self.groups.get(&group);
+        let damaged = self.repairs.find(id);
+        let intact = self.groups.get(&id);
         // A replica of another group by this number may have the only copy of its data.
-        let origin = birth.description.origin();
-        let known = whole.map(|hosted| hosted.identity.description.origin());
+        let origin = new_replica.description.origin();
+        let known = intact.map(|group| group.identity.description.origin());
         let known = known.or_else(|| damaged?.origin);
         if known.is_some_and(|known| known != origin) {
             return false;
         }
         // A late invitation must not end a voter that the replacement of another one counts on.
-        if let Some(hosted) = whole
-            && is_overtaken(hosted.replica.configuration(), number)
+        if let Some(group) = intact
+            && is_overtaken(group.replica.configuration(), number)
         {
             return false;
         }
         // If the number of the last one is lost, any may follow: only learners are invited, and what a learner promised
         // counts for nothing.
-        let known = match (whole, damaged) {
-            (Some(hosted), _) => hosted.replica.number(),
+        let known = match (intact, damaged) {
+            (Some(group), _) => group.replica.number(),
             (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
             // Group 0 has not created the first replica yet, and would do it later.
-            (None, None) if birth.description.created > self.membership.manifest.created_up_to => {
+            (None, None)
+                if new_replica.description.created > self.membership.manifest.created_up_to =>
+            {
                 return false;
             }
             // An old leader may ask for a replica of a deleted group.
-            (None, None) if !self.is_living(group, origin) => return false,
+            (None, None) if !self.is_living(id, origin) => return false,
             (None, None) => ReplicaNumber::default(),
         };
         #[cfg(feature = "mutants")]
@@ -92,22 +95,22 @@ impl<S: Seams> Shard<S> {
 
     fn is_living(&self, group: GroupId, origin: (Index, Stamp)) -> bool {
         group == GroupId::SYSTEM
-            || self.membership.origins.standing_of(group, origin) == Some(Standing::Living)
+            || self.membership.inventory.standing_of(group, origin) == Some(Standing::Living)
     }
 
     /// The records of invited replicas are durable, so they may act.
-    pub(crate) fn bear_invited(&mut self) {
-        for birth in self
+    pub(crate) fn start_invited(&mut self) {
+        for new_replica in self
             .membership
-            .births
-            .take_invited(self.means.log.durable())
+            .pending
+            .take_invited(self.context.log.durable())
         {
-            if let Err(error) = self.bear(&birth) {
+            if let Err(error) = self.start_replica(&new_replica) {
                 self.fail(error);
             }
         }
-        if self.repairs.damaged().is_empty() && !self.membership.births.has_invited() {
-            self.means.log.let_go_of_damage();
+        if self.repairs.damaged().is_empty() && !self.membership.pending.has_invited() {
+            self.context.log.let_go_of_damage();
         }
     }
 }

@@ -24,7 +24,7 @@ impl<S: Seams> Shard<S> {
             *created <= created_up_to
                 && answered.contains(&self.home_of(*group))
                 && !known.contains(group)
-                && !self.membership.births.has(*group)
+                && !self.membership.pending.has(*group)
         });
         missing
             .map(|(group, _)| {
@@ -38,12 +38,12 @@ impl<S: Seams> Shard<S> {
     /// cached, because every page of a status needs it and the list of all creations is long. It is read again after
     /// group 0 has applied an entry.
     fn created_here(&mut self) -> Rc<[(GroupId, Index)]> {
-        let Ok((hosted, _)) = self.enter_system() else {
+        let Ok((group, _)) = self.enter_system() else {
             return Rc::default();
         };
-        let applied = hosted.machine.host.applied_index();
+        let applied = group.machine.host.applied_index();
         if self.membership.created_here.0 != applied {
-            let node = self.means.node;
+            let node = self.context.node;
             let list = self.ask_system(&Creations { above: Index::ZERO });
             let Ok(list) = list else { return Rc::default() };
             let is_here = |creation: &Creation| creation.members.iter().any(|it| it.node == node);

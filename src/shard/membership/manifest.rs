@@ -29,8 +29,8 @@ impl<S: Seams> Shard<S> {
         if let Some(places) = self.membership.places_to_keep.take() {
             manifest.places = places;
         }
-        let inbox = self.means.cold.clone();
-        self.means.log.disk().clone().spawn(Box::pin(async move {
+        let inbox = self.context.cold.clone();
+        self.context.log.disk().clone().spawn(Box::pin(async move {
             let result = files.replace(manifest.encode()).await;
             inbox.push(ColdDone::Recorded {
                 files,
@@ -51,17 +51,17 @@ impl<S: Seams> Shard<S> {
         match result {
             Ok(()) => {
                 self.follow_format();
-                self.on_births_recorded(manifest);
+                self.on_creations_recorded(manifest);
             }
             Err(error) => self.fail(error.into()),
         }
     }
 
     /// Writes the manifest if it lacks something that the node needs to find its peers without group 0.
-    pub(crate) fn keep_nodes(&mut self) {
+    pub(crate) fn persist_peers(&mut self) {
         let lacks_genesis =
             || self.membership.manifest.genesis.is_empty() && self.genesis_known().is_some();
-        if self.means.format.knows(Rules::HEALING)
+        if self.context.format.knows(Rules::HEALING)
             && (self.membership.places_to_keep.is_some() || lacks_genesis())
             && let Some(files) = self.membership.manifest_files.take()
         {
@@ -69,7 +69,7 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    /// The genesis that group 0 was born with. It still names the nodes when group 0 is damaged or stopped, so the
+    /// The genesis that group 0 was created with. It still names the nodes when group 0 is damaged or stopped, so the
     /// other groups need not wait for its repair.
     fn genesis_found(&self) -> Option<Genesis> {
         let damaged = self.repairs.find(GroupId::SYSTEM);
@@ -86,8 +86,8 @@ impl<S: Seams> Shard<S> {
     /// The genesis, for the manifest.
     fn genesis_known(&self) -> Option<Vec<u8>> {
         let system = self.groups.get(&GroupId::SYSTEM);
-        let born = system.map(|system| system.identity.description.options.clone());
-        let genesis = born.or_else(|| self.membership.founding.as_ref().map(Genesis::encode));
+        let own = system.map(|system| system.identity.description.options.clone());
+        let genesis = own.or_else(|| self.membership.forming.as_ref().map(Genesis::encode));
         genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
     }
 
@@ -111,7 +111,7 @@ impl<S: Seams> Shard<S> {
             .iter()
             .find(|node| node.node == self.membership.manifest.node);
         if let Some(text) = own.and_then(|own| self.facts.listens_elsewhere(&own.address)) {
-            self.means.news.tell(News::of_other_address(text));
+            self.context.news.tell(News::of_other_address(text));
         }
         let manifest = self.membership.manifest.clone();
         self.tell_siblings(|| Word::Membership {
@@ -133,7 +133,7 @@ impl<S: Seams> Shard<S> {
 impl<S: Seams> Shard<S> {
     /// From shard 0: the identity of this node, and the nodes of the cluster.
     pub(crate) fn on_membership(&mut self, manifest: NodeManifest, nodes: Vec<MapNode>) {
-        self.means.node = manifest.node;
+        self.context.node = manifest.node;
         self.membership.manifest = manifest;
         self.set_nodes(nodes);
     }

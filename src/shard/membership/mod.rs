@@ -29,32 +29,32 @@ use crate::shard::shard::Shard;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, Sequence};
-use bootstrap::Held;
-use census::Origins;
+use bootstrap::Reservation;
+use census::Inventory;
 use margay_types::{ClusterId, GroupId, Index};
 use margay_wire::admin::Formation;
 use margay_wire::admin::system::Placed;
 use margay_wire::genesis::Genesis;
 use margay_wire::refusal::Refusal;
-use pending::Births;
+use pending::PendingReplicas;
 use std::rc::Rc;
 
-pub(crate) use identity::{Birth, Description, Identity};
+pub(crate) use identity::{Description, Identity, NewReplica};
 pub(crate) use replica_replacement::Invitations;
 pub use restart::refusal_of;
-pub(crate) use stamps::Kin;
+pub(crate) use stamps::PeerStamps;
 
 /// What a shard knows about its node, and about the replicas that it should have.
 pub(crate) struct Membership<D: Disk> {
     manifest: NodeManifest,
     /// Only shard 0 has them, and not while it writes them.
     manifest_files: Option<ManifestFiles<D>>,
-    births: Births,
-    origins: Origins,
+    pending: PendingReplicas,
+    inventory: Inventory,
     /// The genesis of the cluster that is being formed.
-    founding: Option<Genesis>,
+    forming: Option<Genesis>,
     /// The attempt to form a cluster that this blank node is reserved for.
-    claimed: Option<Held>,
+    claimed: Option<Reservation>,
     /// The groups of this node according to group 0, with the index of that state.
     created_here: (Index, Rc<[(GroupId, Index)]>),
     /// The nodes with another data directory than at first, from group 0 and from peers that know more of it.
@@ -66,11 +66,11 @@ pub(crate) struct Membership<D: Disk> {
 impl<D: Disk> Membership<D> {
     pub(crate) fn new(manifest: NodeManifest, manifest_files: Option<ManifestFiles<D>>) -> Self {
         Self {
-            births: Births::after(manifest.created_up_to),
+            pending: PendingReplicas::after(manifest.created_up_to),
             manifest,
             manifest_files,
-            origins: Origins::default(),
-            founding: None,
+            inventory: Inventory::default(),
+            forming: None,
             claimed: None,
             created_here: Default::default(),
             places: Vec::new(),
@@ -103,7 +103,7 @@ impl<D: Disk> Membership<D> {
 
     /// The answer to requests for a group that has no replica here.
     pub(crate) fn refusal_of(&self, group: GroupId) -> Refusal {
-        self.origins.refusal_of(group)
+        self.inventory.refusal_of(group)
     }
 }
 
@@ -116,7 +116,7 @@ impl<S: Seams> Shard<S> {
         let has_system =
             self.groups.contains_key(&GroupId::SYSTEM) || self.is_damaged(GroupId::SYSTEM);
         if self.membership.manifest_files.is_some() && self.membership().is_some() && !has_system {
-            self.means.news.tell(News::of_lost_system());
+            self.context.news.tell(News::of_lost_system());
         }
     }
 
@@ -129,37 +129,37 @@ impl<S: Seams> Shard<S> {
 
     /// Everything up to this batch is durable, so creations and removals may take their next step.
     pub(crate) fn on_records_durable(&mut self, durable: Sequence) {
-        self.membership.births.on_durable(durable);
-        self.membership.origins.on_durable(durable);
-        self.record_births();
+        self.membership.pending.on_durable(durable);
+        self.membership.inventory.on_durable(durable);
+        self.record_creations();
     }
 
-    /// Periodic: removes the deleted replicas for whose removal the log had no room.
+    /// Periodic: removes the deleted replicas for whose removal the log had no space.
     pub(crate) fn retry_removals(&mut self) {
-        if self.membership.origins.is_behind {
+        if self.membership.inventory.is_behind {
             self.compare_all();
         }
     }
 
-    /// Periodic: creates the replicas for which the log had no room.
+    /// Periodic: creates the replicas for which the log had no space.
     pub(crate) fn retry_creations(&mut self) {
-        if !self.membership.births.waiting.is_empty() {
-            self.bear_waiting();
-        } else if self.membership.births.is_stalled {
+        if !self.membership.pending.waiting.is_empty() {
+            self.create_waiting();
+        } else if self.membership.pending.is_stalled {
             self.carry_out_creations();
         }
     }
 
     /// Where the history of this node differs from that of group 0 or of its peers, for `health`.
     pub(crate) fn history_problems(&self) -> impl Iterator<Item = News> {
-        let barred = self.membership.origins.barred.clone();
-        let others = self.groups.iter().flat_map(|(group, hosted)| {
-            let kin = &hosted.kin;
-            let aside = kin.is_aside().then(|| News::of_aside(group));
-            let others = kin.others().iter();
+        let barred = self.membership.inventory.barred.clone();
+        let others = self.groups.iter().flat_map(|(id, group)| {
+            let stamps = &group.stamps;
+            let aside = stamps.is_aside().then(|| News::of_aside(id));
+            let others = stamps.others().iter();
             aside
                 .into_iter()
-                .chain(others.map(move |other| News::of_other_group(group, kin.stamp(), *other)))
+                .chain(others.map(move |other| News::of_other_group(id, stamps.stamp(), *other)))
         });
         barred.map(News::of_other_history).into_iter().chain(others)
     }

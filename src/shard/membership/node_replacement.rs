@@ -15,7 +15,7 @@ use crate::shard::links::address::PeerId;
 use crate::shard::links::message::Word;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::bootstrap::Held;
+use crate::shard::membership::bootstrap::Reservation;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use crate::storage::node_manifest::format_of;
@@ -75,7 +75,7 @@ impl<S: Seams> Shard<S> {
         }
         // A node that is connected is not lost: it was named by mistake.
         if new.node == self.membership.manifest.node
-            || self.means.peers.offer_of(new.node).is_some()
+            || self.context.peers.offer_of(new.node).is_some()
         {
             return Ok(NodeReplaced::Connected);
         }
@@ -109,7 +109,7 @@ impl<S: Seams> Shard<S> {
             return Ok(NodeReplaced::OtherCluster { cluster, name });
         }
         // Until the manifest says it, nobody may form another cluster with this node.
-        self.membership.claimed = Some(Held {
+        self.membership.claimed = Some(Reservation {
             cluster: welcome.cluster,
             name: welcome.name.clone(),
             until_ns: u64::MAX,
@@ -130,7 +130,7 @@ impl<S: Seams> Shard<S> {
     /// Tells all shards of this node who it is, and where the others are.
     fn introduce(&mut self, nodes: Vec<MapNode>) {
         let manifest = self.membership.manifest.clone();
-        self.membership.births.begin_after(manifest.created_up_to);
+        self.membership.pending.begin_after(manifest.created_up_to);
         self.tell_siblings(|| Word::Membership {
             manifest: Box::new(manifest.clone()),
             nodes: nodes.clone(),
@@ -185,12 +185,12 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Tells a peer that has just connected.
-    pub(crate) fn tell_places(&mut self, to: PeerId) {
+    pub(crate) fn send_places(&mut self, to: PeerId) {
         let mut frame = Vec::new();
         if !self.membership.places.is_empty()
             && peer::write_places(&mut frame, &self.membership.places).is_ok()
         {
-            self.means.outbox.send_peer(to, &frame);
+            self.context.outbox.send_peer(to, &frame);
         }
     }
 

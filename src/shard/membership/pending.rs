@@ -1,7 +1,7 @@
-//! Births under way, in the order of their steps.
+//! Creations under way, in the order of their steps.
 
-use crate::shard::membership::identity::Birth;
-use crate::shard::membership::sibling_creation::SiblingBirths;
+use crate::shard::membership::identity::NewReplica;
+use crate::shard::membership::sibling_creation::SiblingCreations;
 use crate::shard::requests::requester::Requester;
 use crate::storage::Sequence;
 #[cfg(feature = "mutants")]
@@ -9,36 +9,36 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Stamp};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Births under way, in the order of their steps.
+/// Creations under way, in the order of their steps.
 #[derive(Debug, Default)]
-pub(super) struct Births {
+pub(super) struct PendingReplicas {
     /// Their `created` records were found in the log, but the manifest does not cover them: an earlier life ended
     /// between the two steps. They continue when group 0 has listed its creations again.
-    interrupted: BTreeMap<GroupId, Birth>,
+    interrupted: BTreeMap<GroupId, NewReplica>,
     /// Their `created` records are in batches that are not durable yet.
-    logging: BTreeMap<GroupId, (Sequence, Birth)>,
+    logging: BTreeMap<GroupId, (Sequence, NewReplica)>,
     /// Their records are durable in the log, but the manifest does not cover them yet.
-    pub(super) logged: BTreeMap<GroupId, Birth>,
-    /// The births that the current write of the manifest covers.
-    recording: BTreeMap<GroupId, Birth>,
+    pub(super) logged: BTreeMap<GroupId, NewReplica>,
+    /// The creations that the current write of the manifest covers.
+    recording: BTreeMap<GroupId, NewReplica>,
     /// All creations of group 0 up to this entry are in `logging` or a later step, or finished.
     pub(super) taken_up_to: Index,
-    /// The log has no room for everything that group 0 created. The manifest must not pass those creations.
+    /// The log has no space for everything that group 0 created. The manifest must not pass those creations.
     pub(super) is_stalled: bool,
     /// Groups in `logged` that a sibling has not reported to shard 0 yet.
     unreported: Vec<GroupId>,
-    /// Births that a sibling received from shard 0 and could not log yet.
-    pub(super) waiting: VecDeque<Birth>,
-    /// The births on the siblings, as shard 0 knows them.
-    pub(super) siblings: SiblingBirths,
+    /// Creations that a sibling received from shard 0 and could not log yet.
+    pub(super) waiting: VecDeque<NewReplica>,
+    /// The creations on the siblings, as shard 0 knows them.
+    pub(super) siblings: SiblingCreations,
     /// Replicas that the leader of their group asked for. Their records are in batches that are not durable yet. They
     /// need no manifest: group 0 never creates them.
-    invited: BTreeMap<GroupId, (Sequence, Birth)>,
+    invited: BTreeMap<GroupId, (Sequence, NewReplica)>,
     /// Operators that wait until the cluster is formed.
     pub(super) founders: Vec<Requester>,
 }
 
-impl Births {
+impl PendingReplicas {
     /// Everything that group 0 created up to this entry was finished in earlier lives.
     pub(super) fn after(created_up_to: Index) -> Self {
         #[cfg(feature = "mutants")]
@@ -57,7 +57,7 @@ impl Births {
         self.taken_up_to = self.taken_up_to.max(created_up_to);
     }
 
-    /// Whether a birth of this group is under way.
+    /// Whether a creation of this group is under way.
     pub(crate) fn has(&self, group: GroupId) -> bool {
         self.logging.contains_key(&group)
             || self.logged.contains_key(&group)
@@ -66,17 +66,19 @@ impl Births {
             || self.siblings.has(group)
     }
 
-    /// Whether an earlier life has begun the birth of this group's first member, and group 0 has not listed it again.
+    /// Whether an earlier life has begun the creation of this group's first member, and group 0 has not listed it
+    /// again.
     pub(super) fn is_interrupted(&self, group: GroupId) -> bool {
         self.interrupted.contains_key(&group)
     }
 
     /// The record of an invited replica went into the batch with this sequence.
-    pub(super) fn on_invited(&mut self, sequence: Sequence, birth: Birth) {
-        self.invited.insert(birth.group, (sequence, birth));
+    pub(super) fn on_invited(&mut self, sequence: Sequence, new_replica: NewReplica) {
+        self.invited
+            .insert(new_replica.group, (sequence, new_replica));
     }
 
-    /// Whether an invited replica of this group is being born.
+    /// Whether an invited replica of this group is being created.
     pub(super) fn has_invited_of(&self, group: GroupId) -> bool {
         self.invited.contains_key(&group)
     }
@@ -87,23 +89,23 @@ impl Births {
     }
 
     /// Takes the invited replicas whose records are durable. They may act now.
-    pub(super) fn take_invited(&mut self, durable: Sequence) -> Vec<Birth> {
+    pub(super) fn take_invited(&mut self, durable: Sequence) -> Vec<NewReplica> {
         let returned = self.invited.extract_if(.., |_, (at, _)| *at <= durable);
-        returned.map(|(_, (_, birth))| birth).collect()
+        returned.map(|(_, (_, new_replica))| new_replica).collect()
     }
 
     /// A `created` record was found, but the manifest does not cover it. So the replica has never acted.
-    pub(super) fn on_interrupted(&mut self, birth: Birth) {
-        self.interrupted.insert(birth.group, birth);
+    pub(super) fn on_interrupted(&mut self, new_replica: NewReplica) {
+        self.interrupted.insert(new_replica.group, new_replica);
     }
 
-    /// The groups whose births an earlier life did not finish, each with its origin.
+    /// The groups whose creations an earlier life did not finish, each with its origin.
     pub(super) fn interrupted(&self) -> impl Iterator<Item = (GroupId, (Index, Stamp))> {
-        let births = self.interrupted.values();
-        births.map(|birth| (birth.group, birth.description.origin()))
+        let pending = self.interrupted.values();
+        pending.map(|new_replica| (new_replica.group, new_replica.description.origin()))
     }
 
-    /// The group was deleted before its birth was finished.
+    /// The group was deleted before its creation was finished.
     pub(super) fn forget_interrupted(&mut self, group: GroupId) {
         self.interrupted.remove(&group);
     }
@@ -118,8 +120,9 @@ impl Births {
     }
 
     /// The `created` record went into the batch with this sequence.
-    pub(super) fn on_logging(&mut self, sequence: Sequence, birth: Birth) {
-        self.logging.insert(birth.group, (sequence, birth));
+    pub(super) fn on_logging(&mut self, sequence: Sequence, new_replica: NewReplica) {
+        self.logging
+            .insert(new_replica.group, (sequence, new_replica));
     }
 
     /// Everything up to this batch is durable.
@@ -127,7 +130,7 @@ impl Births {
         let returned = self
             .logging
             .extract_if(.., |_, (sequence, _)| *sequence <= durable);
-        let returned: Vec<Birth> = returned.map(|(_, (_, birth))| birth).collect();
+        let returned: Vec<NewReplica> = returned.map(|(_, (_, new_replica))| new_replica).collect();
         self.on_logged_here(returned);
     }
 
@@ -137,16 +140,16 @@ impl Births {
         self.unreported.push(group);
     }
 
-    fn on_logged_here(&mut self, births: impl IntoIterator<Item = Birth>) {
-        for birth in births {
-            self.unreported.push(birth.group);
-            self.logged.insert(birth.group, birth);
+    fn on_logged_here(&mut self, pending: impl IntoIterator<Item = NewReplica>) {
+        for new_replica in pending {
+            self.unreported.push(new_replica.group);
+            self.logged.insert(new_replica.group, new_replica);
         }
     }
 
     /// Starts a write of the manifest, unless a record is missing or another write is under way. The write covers all
-    /// births whose records are durable. Returns the last entry of group 0 that created one of them. All groups that an
-    /// entry created must be durable before the manifest passes that entry.
+    /// creations whose records are durable. Returns the last entry of group 0 that created one of them. All groups that
+    /// an entry created must be durable before the manifest passes that entry.
     pub(super) fn begin_recording(&mut self) -> Option<Index> {
         let is_settled = self.logging.is_empty()
             && self.recording.is_empty()
@@ -158,7 +161,9 @@ impl Births {
         self.recording = std::mem::take(&mut self.logged);
         self.unreported.clear();
         let here = self.recording.values();
-        let here = here.map(|birth| birth.description.created).max();
+        let here = here
+            .map(|new_replica| new_replica.description.created)
+            .max();
         here.max(self.siblings.begin_recording())
     }
 
@@ -169,13 +174,13 @@ impl Births {
 
     /// The manifest is durable: takes these replicas of a sibling, which may act now. Those that were damaged, or have
     /// been replaced meanwhile, are not there.
-    pub(super) fn take_logged(&mut self, groups: &[GroupId]) -> Vec<Birth> {
+    pub(super) fn take_logged(&mut self, groups: &[GroupId]) -> Vec<NewReplica> {
         let recorded = groups.iter().filter_map(|group| self.logged.remove(group));
         recorded.collect()
     }
 
     /// The manifest is durable: takes the replicas that it covers, which may act now.
-    pub(super) fn take_recorded(&mut self) -> impl Iterator<Item = Birth> + use<> {
+    pub(super) fn take_recorded(&mut self) -> impl Iterator<Item = NewReplica> + use<> {
         std::mem::take(&mut self.recording).into_values()
     }
 }

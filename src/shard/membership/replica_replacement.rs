@@ -1,7 +1,7 @@
 //! Replaces a replica that is damaged, has stopped or is lost by a new one on the same node.
 //!
 //! ```text
-//!   operator ─> leader: the new one is a learner ── invitation ─> its node: the old one ends, the new one is born
+//!   operator ─> leader: the new one is a learner ── invitation ─> its node: the old one ends, the new one is created
 //!                         ├─ sends it the log, or the state and the log from there ─> stores, acknowledges
 //!                         └─ once it has everything: one joint step. The new one votes, and the old one does not.
 //! ```
@@ -11,12 +11,12 @@
 //! with a dead voter because somebody closed a terminal.
 //!
 //! A new replica gets the greatest number in the configuration plus one. That number is new, because the greatest one
-//! leaves the configuration only when a greater one takes its place. No node gives birth to a replica before the entry
+//! leaves the configuration only when a greater one takes its place. No node creates a replica before the entry
 //! that names it is committed.
 
 use crate::limits::{INVITATION_PAUSE_NS, NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::upkeep::Task;
@@ -98,25 +98,25 @@ pub(crate) struct Invitations {
 
 /// A leader takes the next step while a new replica waits for the place of another one.
 impl Task for Invitations {
-    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
-        hosted.is_leading() && !hosted.replica.configuration().learners.is_empty()
+    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+        group.is_leading() && !group.replica.configuration().learners.is_empty()
     }
 
-    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
-        hosted.go_on_replacing(means);
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        group.continue_replacement(context);
     }
 }
 
-impl Hosted {
+impl Group {
     /// An operator wants the replica on a node replaced, or asks how far that is.
     pub(crate) fn replace<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         asked: &ReplicaReplace,
     ) -> Result<Replacement, Refusal> {
-        match self.leading()?.plan_replacement(means, asked)? {
+        match self.leading()?.plan_replacement(context, asked)? {
             Plan::Answer(answer) => Ok(answer),
-            Plan::Begin(exchange) => self.begin_replacing(means, exchange),
+            Plan::Begin(exchange) => self.begin_replacing(context, exchange),
         }
     }
 
@@ -124,7 +124,7 @@ impl Hosted {
     /// begins to replace it. Refusals do not matter: the node asks again.
     pub(crate) fn replace_damaged<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         node: NodeId,
         replica: Option<ReplicaNumber>,
     ) {
@@ -132,33 +132,33 @@ impl Hosted {
             .as_leader()
             .is_some_and(|leader| leader.is_silent_at(node))
         {
-            // The number in a damaged log may be out of date. Only a learner has the same one from birth to death.
+            // The number in a damaged log may be out of date. Only a learner has the same one from creation to death.
             let learners = &self.replica.configuration().learners;
             let replica = replica.filter(|it| learners.iter().any(|learner| learner.number == *it));
             let asked = ReplicaReplace {
-                group: self.group(),
+                group: self.id(),
                 node,
                 replica,
                 intent: Intent::Begin,
             };
-            let _ = self.replace(means, &asked);
+            let _ = self.replace(context, &asked);
         }
     }
 
     /// A leader cannot replace itself. If its machine has stopped, any other member leads as well as it does.
-    fn make_way<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn make_way<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let is_stopped = self.machine.stopped.is_some();
-        self.hand_over(means, |member| member.applies);
-        self.hand_over(means, |_| is_stopped);
+        self.hand_over(context, |member| member.applies);
+        self.hand_over(context, |_| is_stopped);
     }
 
     fn begin_replacing<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         exchange: Exchange,
     ) -> Result<Replacement, Refusal> {
         if exchange.old_number() == self.replica.number() {
-            self.make_way(means);
+            self.make_way(context);
             return Err(NOT_READY);
         }
         let configuration = self.replica.configuration();
@@ -166,7 +166,7 @@ impl Hosted {
             learners: exchanged(&configuration.learners, exchange),
             voters: configuration.voters.clone(),
         };
-        match self.change_to(means, target) {
+        match self.change_to(context, target) {
             Ok(()) => Ok(self.leading()?.progress_of(exchange)),
             Err(ChangeError::Invalid(_)) => {
                 Ok(Replacement::Refused(ReplaceRefusal::TooManyMembers))
@@ -176,7 +176,7 @@ impl Hosted {
     }
 
     /// Takes the next step of a replacement, if this replica leads and the last step is committed.
-    fn go_on_replacing<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn continue_replacement<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let Some(mut leader) = self.as_leader() else {
             return;
         };
@@ -189,12 +189,12 @@ impl Hosted {
         }
         let is_own = |exchange: &Exchange| exchange.old_number() == replica.number();
         if all.last().is_some_and(is_own) {
-            return self.make_way(means);
+            return self.make_way(context);
         }
         let mut ready = all.iter();
         let ready = ready.find(|exchange| leader.step_of(**exchange) == ReplaceStep::Voters);
         let Some(exchange) = ready else {
-            return leader.invite_all(means, &all);
+            return leader.invite_all(context, &all);
         };
         let mut learners = configuration.learners.clone();
         learners.retain(|learner| *learner != exchange.new);
@@ -203,16 +203,16 @@ impl Hosted {
             learners,
         };
         // If the change cannot begin now, the next visit tries again.
-        let _ = self.change_to(means, target);
+        let _ = self.change_to(context, target);
     }
 
     fn change_to<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         target: Target,
     ) -> Result<(), ChangeError> {
         let expected = self.replica.configuration_index();
-        let changed = self.ask_core(means, |core, effects| {
+        let changed = self.ask_core(context, |core, effects| {
             core.change_members(expected, target, effects)
         });
         changed.map(|_| ())
@@ -222,7 +222,7 @@ impl Hosted {
 impl Leader<'_> {
     fn plan_replacement<S: Seams>(
         &self,
-        means: &Means<S>,
+        context: &ShardContext<S>,
         asked: &ReplicaReplace,
     ) -> Result<Plan, Refusal> {
         let configuration = self.replica.configuration();
@@ -250,7 +250,7 @@ impl Leader<'_> {
                 )));
             }
         };
-        if let Err(refusal) = self.check_replaceable(means, asked.node)? {
+        if let Err(refusal) = self.check_replaceable(context, asked.node)? {
             return Ok(Plan::Answer(Replacement::Refused(refusal)));
         }
         let greatest = configuration.members().map(|member| member.number).max();
@@ -290,11 +290,11 @@ impl Leader<'_> {
     /// Checks that the group can do without the voter on this node until a new one has its place.
     fn check_replaceable<S: Seams>(
         &self,
-        means: &Means<S>,
+        context: &ShardContext<S>,
         node: NodeId,
     ) -> Result<Result<(), ReplaceRefusal>, Refusal> {
         let configuration = self.replica.configuration();
-        if means.versions.rules() < Rules::HEALING {
+        if context.versions.rules() < Rules::HEALING {
             return Ok(Err(ReplaceRefusal::RulesNeeded(Rules::HEALING)));
         }
         // A voter that still answers cannot be replaced while another one is lost. So the lost one goes first.
@@ -402,27 +402,27 @@ impl Leader<'_> {
         }
     }
 
-    /// Asks nodes for the births of new replicas that do not answer yet.
-    fn invite_all<S: Seams>(&mut self, means: &mut Means<S>, all: &[Exchange]) {
+    /// Asks nodes for the creations of new replicas that do not answer yet.
+    fn invite_all<S: Seams>(&mut self, context: &mut ShardContext<S>, all: &[Exchange]) {
         // Only one voter ends at a time.
-        let unborn = all
+        let missing = all
             .iter()
             .filter(|it| !is_overtaken(self.replica.configuration(), it.new.number))
             .filter(|it| self.step_of(**it) == ReplaceStep::Birth);
-        let unborn: Vec<Exchange> = unborn.copied().collect();
+        let missing: Vec<Exchange> = missing.copied().collect();
         let invited_ns = self.state.invitations.sent_ns;
-        let is_early = |invited_ns: u64| means.now_ns < invited_ns + INVITATION_PAUSE_NS;
-        if unborn.is_empty() || invited_ns.is_some_and(is_early) {
+        let is_early = |invited_ns: u64| context.now_ns < invited_ns + INVITATION_PAUSE_NS;
+        if missing.is_empty() || invited_ns.is_some_and(is_early) {
             return;
         }
-        self.state.invitations.sent_ns = Some(means.now_ns);
-        for exchange in unborn {
-            self.invite(means, exchange);
+        self.state.invitations.sent_ns = Some(context.now_ns);
+        for exchange in missing {
+            self.invite(context, exchange);
         }
     }
 
-    /// Asks the node for the birth of the new replica. That ends the old one, so the others must be a quorum.
-    fn invite<S: Seams>(&self, means: &mut Means<S>, exchange: Exchange) {
+    /// Asks the node for the creation of the new replica. That ends the old one, so the others must be a quorum.
+    fn invite<S: Seams>(&self, context: &mut ShardContext<S>, exchange: Exchange) {
         let node = exchange.new.node;
         // The old one may have helped to commit the change, just after another voter died.
         let (others, needed) = self.voters_without(node, self.replica.configuration_index());
@@ -437,7 +437,7 @@ impl Leader<'_> {
             machine: &created.machine,
             description: &created.description,
         };
-        means.peers.invite(node, &invitation, &mut means.outbox);
+        context.peers.invite(node, &invitation, &mut context.outbox);
     }
 }
 

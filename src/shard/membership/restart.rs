@@ -1,9 +1,9 @@
 //! Replicas from an earlier life of the process. Each continues where it ended, or is refused by name.
 
 use crate::shard::disk::recovery::{Base, RecoveredReplica};
-use crate::shard::group::Hosted;
+use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::identity::{Birth, Description, Identity};
+use crate::shard::membership::identity::{Description, Identity, NewReplica};
 use crate::shard::shard::Shard;
 use crate::storage::payload::Created;
 use margay_machine::{Host, HostError, Registry, Stream};
@@ -15,19 +15,19 @@ use std::sync::Arc;
 impl<S: Seams> Shard<S> {
     /// Adds a replica that recovery found on the disk.
     pub(crate) fn add_recovered(&mut self, found: RecoveredReplica) {
-        let group = found.group;
+        let id = found.group;
         let is_first = found.description.is_first_member(found.created.replica);
         if is_first && found.description.created > self.membership.manifest.created_up_to {
-            self.membership.births.on_interrupted(Birth {
-                group,
+            self.membership.pending.on_interrupted(NewReplica {
+                group: id,
                 created: found.created,
                 description: found.description,
             });
             return;
         }
         let machine = found.created.machine.clone();
-        let birth = (&found.created, &found.description);
-        let host = host_of(&self.means.registry, birth, found.host);
+        let new_replica = (&found.created, &found.description);
+        let host = host_of(&self.context.registry, new_replica, found.host);
         // If this binary lacks what the group needs, it refuses only this group and serves the others. The replica
         // still stores entries and votes.
         let host =
@@ -42,42 +42,42 @@ impl<S: Seams> Shard<S> {
             .unwrap_or_default();
         let number = found.created.replica;
         let options = Arc::clone(&self.raft_options);
-        let replica = Replica::new(number, options, found.raft, self.seed_of(group));
+        let replica = Replica::new(number, options, found.raft, self.seed_of(id));
         let identity = Identity {
-            group,
+            group: id,
             created: found.created,
             description: found.description,
         };
-        let mut hosted = Hosted::new(
+        let mut group = Group::new(
             identity,
             replica,
             host,
             applied_configuration,
             found.log_time_max,
         );
-        hosted
+        group
             .checkpoints
             .on_restored(checkpoint, found.checkpoint_bytes);
-        self.adopt(hosted);
+        self.add_group(group);
     }
 
     /// Adds a replica to the shard, and starts its time and its upkeep.
-    pub(super) fn adopt(&mut self, mut hosted: Hosted) {
-        if let Some(stopped) = hosted.machine.host.stopped().cloned() {
-            hosted.on_stopped(&mut self.means, stopped);
+    pub(super) fn add_group(&mut self, mut group: Group) {
+        if let Some(stopped) = group.machine.host.stopped().cloned() {
+            group.on_stopped(&mut self.context, stopped);
         }
-        hosted.count_ticks_from(self.means.alarms.tick());
-        if let Some(home) = hosted.home() {
-            hosted.replica.prefer(home);
+        group.count_ticks_from(self.context.alarms.tick());
+        if let Some(preferred) = group.preferred_leader() {
+            group.replica.prefer(preferred);
         }
-        hosted.begin_healing(&mut self.means);
-        hosted.set_alarm(&mut self.means);
-        if hosted.replica.commit_index() > hosted.machine.host.applied_index() {
-            hosted.touch(&mut self.means);
+        group.begin_healing(&mut self.context);
+        group.set_alarm(&mut self.context);
+        if group.replica.commit_index() > group.machine.host.applied_index() {
+            group.touch(&mut self.context);
         }
-        hosted.arrange_upkeep(&mut self.means);
-        self.membership.origins.adopted.push(hosted.group());
-        self.groups.insert(hosted.group(), Box::new(hosted));
+        group.arrange_upkeep(&mut self.context);
+        self.membership.inventory.started.push(group.id());
+        self.groups.insert(group.id(), Box::new(group));
     }
 
     /// A random seed that is different for each replica of a group.
@@ -86,7 +86,7 @@ impl<S: Seams> Shard<S> {
     }
 }
 
-/// Makes the host of a replica from its checkpoint, or else from its birth.
+/// Makes the host of a replica from its checkpoint, or else from its creation.
 ///
 /// # Errors
 /// If this binary cannot run the group.
@@ -102,7 +102,7 @@ fn host_of(
 }
 
 /// Why this binary would refuse an undamaged group, if it would. Checks the stream of its checkpoint or, without one,
-/// its birth.
+/// its creation.
 #[must_use]
 pub fn refusal_of(
     registry: &Registry,

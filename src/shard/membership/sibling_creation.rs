@@ -1,36 +1,36 @@
 //! Creates replicas on the other shards of the node. Shard 0 has group 0 and the manifest; each shard has its own log.
 //!
 //! ```text
-//!   shard 0   Bear(births) ──────┐                 ┌──> manifest ──> Recorded(groups) ──┐
+//!   shard 0   Bear(creations) ──────┐                 ┌──> manifest ──> Recorded(groups) ──┐
 //!   sibling                      └──> log ──> Logged(groups)                            └──> the replicas act
 //! ```
 //!
-//! The order in `births` also holds across shards. The manifest passes an entry of group 0 only when everything that
+//! The order in `pending` also holds across shards. The manifest passes an entry of group 0 only when everything that
 //! the entry created is durable in some log of this node, and no replica acts before the manifest is durable. If the
 //! process ends in between, the next one starts again from group 0, and does not write existing records a second time.
 
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::identity::Birth;
+use crate::shard::membership::identity::NewReplica;
 use crate::shard::shard::Shard;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Births on the other shards, as shard 0 knows them.
+/// Creations on the other shards, as shard 0 knows them.
 #[derive(Debug, Default)]
-pub(super) struct SiblingBirths {
+pub(super) struct SiblingCreations {
     /// Sent to their shards, but their records are not durable yet. With the entries of group 0 that created them.
     told: BTreeMap<GroupId, Index>,
     /// Durable in the log of their shard, but the manifest does not cover them yet.
     logged: BTreeMap<GroupId, Index>,
-    /// The births that the current write of the manifest covers.
+    /// The creations that the current write of the manifest covers.
     pub(super) recording: BTreeSet<GroupId>,
 }
 
-impl SiblingBirths {
-    /// Whether a birth of this group is under way on another shard.
+impl SiblingCreations {
+    /// Whether a creation of this group is under way on another shard.
     pub(crate) fn has(&self, group: GroupId) -> bool {
         self.told.contains_key(&group)
             || self.logged.contains_key(&group)
@@ -45,8 +45,8 @@ impl SiblingBirths {
         is_durable && self.recording.is_empty()
     }
 
-    /// A write of the manifest starts, and covers all logged births. Returns the last entry of group 0 that created one
-    /// of them.
+    /// A write of the manifest starts, and covers all logged creations. Returns the last entry of group 0 that created
+    /// one of them.
     pub(super) fn begin_recording(&mut self) -> Option<Index> {
         let logged = std::mem::take(&mut self.logged);
         let created = logged.values().copied().max();
@@ -62,61 +62,61 @@ impl SiblingBirths {
 }
 
 impl<S: Seams> Shard<S> {
-    /// Shard 0 sends births to the shards that they belong to.
-    pub(super) fn tell_births(&mut self, births: Vec<Birth>) {
-        let mut by_shard: BTreeMap<ShardId, Vec<Birth>> = BTreeMap::new();
-        for birth in births {
-            let created = birth.description.created;
+    /// Shard 0 sends creations to the shards that they belong to.
+    pub(super) fn send_creations(&mut self, pending: Vec<NewReplica>) {
+        let mut by_shard: BTreeMap<ShardId, Vec<NewReplica>> = BTreeMap::new();
+        for new_replica in pending {
+            let created = new_replica.description.created;
             self.membership
-                .births
+                .pending
                 .siblings
                 .told
-                .insert(birth.group, created);
+                .insert(new_replica.group, created);
             by_shard
-                .entry(self.home_of(birth.group))
+                .entry(self.home_of(new_replica.group))
                 .or_default()
-                .push(birth);
+                .push(new_replica);
         }
-        for (shard, births) in by_shard {
-            self.means
-                .send_sibling(shard, SiblingMessage(Word::Bear(births)));
+        for (shard, pending) in by_shard {
+            self.context
+                .send_sibling(shard, SiblingMessage(Word::Create(pending)));
         }
     }
 
-    /// This shard receives births from shard 0.
-    pub(crate) fn on_bear(&mut self, births: Vec<Birth>) {
-        self.membership.births.waiting.extend(births);
-        self.bear_waiting();
+    /// This shard receives creations from shard 0.
+    pub(crate) fn on_create(&mut self, pending: Vec<NewReplica>) {
+        self.membership.pending.waiting.extend(pending);
+        self.create_waiting();
     }
 
-    /// Carries out the births from shard 0, as far as the log has room now.
-    pub(super) fn bear_waiting(&mut self) {
-        self.membership.births.is_stalled = false;
-        while let Some(birth) = self.membership.births.waiting.pop_front() {
-            if self.membership.births.resume(birth.group) {
+    /// Carries out the creations from shard 0, as far as the log has space now.
+    pub(super) fn create_waiting(&mut self) {
+        self.membership.pending.is_stalled = false;
+        while let Some(new_replica) = self.membership.pending.waiting.pop_front() {
+            if self.membership.pending.resume(new_replica.group) {
                 continue;
             }
-            let is_replaced = self.groups.contains_key(&birth.group)
-                || self.membership.births.has_invited_of(birth.group);
-            if is_replaced || self.is_damaged(birth.group) {
-                self.membership.births.on_damaged_here(birth.group);
+            let is_replaced = self.groups.contains_key(&new_replica.group)
+                || self.membership.pending.has_invited_of(new_replica.group);
+            if is_replaced || self.is_damaged(new_replica.group) {
+                self.membership.pending.on_damaged_here(new_replica.group);
                 continue;
             }
-            self.membership.births.is_stalled = !self.make_room_for(&birth);
-            if self.membership.births.is_stalled {
-                self.membership.births.waiting.push_front(birth);
+            self.membership.pending.is_stalled = !self.make_space_for(&new_replica);
+            if self.membership.pending.is_stalled {
+                self.membership.pending.waiting.push_front(new_replica);
                 break;
             }
-            self.log_birth(birth);
+            self.log_creation(new_replica);
         }
         self.report_logged();
     }
 
     /// Reports to shard 0 which records are durable.
     pub(super) fn report_logged(&mut self) {
-        let groups = self.membership.births.take_unreported();
+        let groups = self.membership.pending.take_unreported();
         if !groups.is_empty() {
-            self.means
+            self.context
                 .send_sibling(ShardId::FIRST, SiblingMessage(Word::Logged(groups)));
         }
     }
@@ -124,29 +124,29 @@ impl<S: Seams> Shard<S> {
     /// Shard 0 learns which records of another shard are durable.
     pub(crate) fn on_logged(&mut self, groups: &[GroupId]) {
         for group in groups {
-            self.membership.births.siblings.on_logged(*group);
+            self.membership.pending.siblings.on_logged(*group);
         }
-        self.record_births();
+        self.record_creations();
     }
 
     /// The manifest is durable. Shard 0 informs the shards that have new replicas.
-    pub(super) fn tell_recorded(&mut self) {
+    pub(super) fn send_recorded(&mut self) {
         let mut by_shard: BTreeMap<ShardId, Vec<GroupId>> = BTreeMap::new();
-        for group in std::mem::take(&mut self.membership.births.siblings.recording) {
+        for group in std::mem::take(&mut self.membership.pending.siblings.recording) {
             by_shard.entry(self.home_of(group)).or_default().push(group);
         }
         for (shard, groups) in by_shard {
-            self.means
+            self.context
                 .send_sibling(shard, SiblingMessage(Word::Recorded(groups)));
         }
     }
 
     /// The manifest is durable, so these replicas of this shard may act.
     pub(crate) fn on_recorded(&mut self, groups: &[GroupId]) {
-        let whole = groups.iter().filter(|group| !self.is_damaged(**group));
-        let whole: Vec<GroupId> = whole.copied().collect();
-        for birth in self.membership.births.take_logged(&whole) {
-            if let Err(error) = self.bear(&birth) {
+        let intact = groups.iter().filter(|group| !self.is_damaged(**group));
+        let intact: Vec<GroupId> = intact.copied().collect();
+        for new_replica in self.membership.pending.take_logged(&intact) {
+            if let Err(error) = self.start_replica(&new_replica) {
                 self.fail(error);
             }
         }
@@ -160,13 +160,13 @@ mod tests {
     #[test]
     fn the_manifest_waits_for_the_records_on_all_shards() {
         let (one, other, created) = (GroupId::new(1), GroupId::new(2), Index::new(9));
-        let mut births = SiblingBirths::default();
-        births.told.extend([(one, created), (other, created)]);
-        births.on_logged(one);
-        assert!(!births.is_settled(), "the other record may be lost");
-        births.on_logged(other);
-        assert!(births.is_settled());
-        assert_eq!(births.begin_recording(), Some(created));
-        assert!(!births.is_settled(), "the manifest is being written");
+        let mut pending = SiblingCreations::default();
+        pending.told.extend([(one, created), (other, created)]);
+        pending.on_logged(one);
+        assert!(!pending.is_settled(), "the other record may be lost");
+        pending.on_logged(other);
+        assert!(pending.is_settled());
+        assert_eq!(pending.begin_recording(), Some(created));
+        assert!(!pending.is_settled(), "the manifest is being written");
     }
 }

@@ -4,11 +4,11 @@
 //!
 //! ```text
 //!   connected   stamps of all common groups ──>        <── stamps of all common groups
-//!   born        stamp, asks ──>                        <── stamp, if the peer has the group already
+//!   created        stamp, asks ──>                        <── stamp, if the peer has the group already
 //! ```
 
 use crate::limits::STAMPS_PER_FRAME_MAX;
-use crate::shard::group::Hosted;
+use crate::shard::group::Group;
 use crate::shard::health::News;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::outbox::Outbox;
@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 
 /// What the other nodes say about the group of this replica.
 #[derive(Debug)]
-pub(crate) struct Kin {
+pub(crate) struct PeerStamps {
     own: Stamp,
     /// The nodes that have the same group by this number.
     same: SmallVec<[NodeId; 4]>,
@@ -34,7 +34,7 @@ pub(crate) struct Kin {
     is_aside: bool,
 }
 
-impl Kin {
+impl PeerStamps {
     /// Nobody has told anything yet.
     pub(crate) fn of(identity: &Identity) -> Self {
         Self::new(identity.description.stamp)
@@ -112,48 +112,55 @@ impl Kin {
     }
 }
 
+impl Group {
+    /// Does group 0 know no such group? The replica then takes part in nothing.
+    pub(crate) fn is_set_aside(&self) -> bool {
+        self.stamps.is_aside
+    }
+}
+
 impl<S: Seams> Shard<S> {
     /// A peer is connected: tells it the stamps of the groups that this shard shares with it.
-    pub(crate) fn tell_stamps(&mut self, peer: PeerId) {
+    pub(crate) fn send_stamps_to(&mut self, peer: PeerId) {
         let is_known = self.rules() >= Rules::HEALING;
         let mut words = Vec::new();
-        for (group, hosted) in self.groups.iter_mut() {
-            let stamp = hosted.kin.stamp();
+        for (id, group) in self.groups.iter_mut() {
+            let stamp = group.stamps.stamp();
             // Groups without a stamp are compared only if the peer may know a group that has one.
-            let is_compared = group != GroupId::SYSTEM && (is_known || stamp != Stamp::new(0));
+            let is_compared = id != GroupId::SYSTEM && (is_known || stamp != Stamp::new(0));
             if is_compared
-                && has_member_at(hosted, peer.node)
-                && self.means.peers.peer_of(peer.node, group) == peer
+                && has_member_at(group, peer.node)
+                && self.context.peers.peer_of(peer.node, id) == peer
             {
-                words.push(word(hosted, false));
+                words.push(word(group, false));
             }
         }
         self.send_stamps(peer, &words);
     }
 
     /// The rules by which stamps are compared are in force.
-    pub(crate) fn tell_all_stamps(&mut self) {
+    pub(crate) fn send_all_stamps(&mut self) {
         if self.rules() >= Rules::HEALING {
-            for peer in self.means.peers.connected() {
-                self.tell_stamps(peer);
+            for peer in self.context.peers.connected() {
+                self.send_stamps_to(peer);
             }
         }
     }
 
-    /// Replicas were born: tells the peers of their groups the stamps, and asks for theirs.
+    /// Replicas were created: tells the peers of their groups the stamps, and asks for theirs.
     pub(crate) fn ask_for_stamps(&mut self, groups: &[GroupId]) {
         let mut words: BTreeMap<PeerId, Vec<StampWord>> = BTreeMap::new();
-        for group in groups {
-            let Some(hosted) = self.groups.get(group) else {
+        for id in groups {
+            let Some(group) = self.groups.get(id) else {
                 continue;
             };
-            if hosted.kin.stamp() == Stamp::new(0) {
+            if group.stamps.stamp() == Stamp::new(0) {
                 continue;
             }
-            for member in hosted.replica.configuration().members() {
-                let peer = self.means.peers.peer_of(member.node, *group);
+            for member in group.replica.configuration().members() {
+                let peer = self.context.peers.peer_of(member.node, *id);
                 let words = words.entry(peer).or_default();
-                words.push(word(hosted, true));
+                words.push(word(group, true));
             }
         }
         for (peer, words) in words {
@@ -162,13 +169,13 @@ impl<S: Seams> Shard<S> {
     }
 
     fn send_stamps(&mut self, peer: PeerId, words: &[StampWord]) {
-        if self.means.peers.offer_of(peer.node) < Some(Rules::HEALING) {
+        if self.context.peers.offer_of(peer.node) < Some(Rules::HEALING) {
             return;
         }
         for words in words.chunks(STAMPS_PER_FRAME_MAX) {
             let mut frame = Vec::new();
             write_stamps(&mut frame, words);
-            self.means.outbox.send_peer(peer, &frame);
+            self.context.outbox.send_peer(peer, &frame);
         }
     }
 
@@ -177,37 +184,37 @@ impl<S: Seams> Shard<S> {
         let Ok(told) = stamps(body) else { return };
         let mut answers = Vec::new();
         for told in told {
-            let Some(hosted) = self.groups.get_mut(&told.group) else {
+            let Some(group) = self.groups.get_mut(&told.group) else {
                 continue;
             };
-            let is_its_way = self.means.peers.peer_of(peer.node, told.group) == peer;
+            let is_its_way = self.context.peers.peer_of(peer.node, told.group) == peer;
             if told.group == GroupId::SYSTEM || !is_its_way {
                 continue;
             }
-            let is_news = hosted.kin.on_told(peer.node, told.stamp);
+            let is_news = group.stamps.on_told(peer.node, told.stamp);
             if is_news {
-                let own = hosted.kin.stamp();
+                let own = group.stamps.stamp();
                 let news = News::of_other_group(told.group, own, (peer.node, told.stamp));
-                self.means.news.tell(news);
+                self.context.news.tell(news);
             }
             if told.asks || is_news {
-                answers.push(word(hosted, false));
+                answers.push(word(group, false));
             }
         }
         self.send_stamps(peer, &answers);
     }
 }
 
-fn word(hosted: &Hosted, asks: bool) -> StampWord {
+fn word(group: &Group, asks: bool) -> StampWord {
     StampWord {
-        group: hosted.group(),
-        stamp: hosted.kin.stamp(),
+        group: group.id(),
+        stamp: group.stamps.stamp(),
         asks,
     }
 }
 
-fn has_member_at(hosted: &Hosted, node: NodeId) -> bool {
-    let mut members = hosted.replica.configuration().members();
+fn has_member_at(group: &Group, node: NodeId) -> bool {
+    let mut members = group.replica.configuration().members();
     members.any(|member| member.node == node)
 }
 
@@ -220,24 +227,24 @@ mod tests {
 
     #[test]
     fn a_stamped_group_hears_only_who_told_the_same_stamp() {
-        let mut kin = Kin::new(Stamp::new(7));
-        assert!(!kin.is_same(ONE) && kin.is_untold(ONE));
-        assert!(!kin.on_told(ONE, Stamp::new(7)));
-        assert!(kin.on_told(TWO, Stamp::new(8)));
-        assert!(!kin.on_told(TWO, Stamp::new(8)), "it is known");
-        assert!(kin.is_same(ONE) && !kin.is_same(TWO));
-        assert_eq!(kin.others(), [(TWO, Stamp::new(8))]);
-        kin.forget(ONE);
-        assert!(!kin.is_same(ONE));
+        let mut stamps = PeerStamps::new(Stamp::new(7));
+        assert!(!stamps.is_same(ONE) && stamps.is_untold(ONE));
+        assert!(!stamps.on_told(ONE, Stamp::new(7)));
+        assert!(stamps.on_told(TWO, Stamp::new(8)));
+        assert!(!stamps.on_told(TWO, Stamp::new(8)), "it is known");
+        assert!(stamps.is_same(ONE) && !stamps.is_same(TWO));
+        assert_eq!(stamps.others(), [(TWO, Stamp::new(8))]);
+        stamps.forget(ONE);
+        assert!(!stamps.is_same(ONE));
     }
 
     #[test]
     fn a_group_older_than_stamps_hears_everybody_but_another_group() {
-        let mut kin = Kin::new(Stamp::new(0));
-        assert!(kin.is_same(ONE));
-        assert!(kin.on_told(ONE, Stamp::new(7)));
-        assert!(!kin.is_same(ONE) && kin.is_same(TWO));
-        kin.set_aside();
-        assert!(!kin.is_same(TWO));
+        let mut stamps = PeerStamps::new(Stamp::new(0));
+        assert!(stamps.is_same(ONE));
+        assert!(stamps.on_told(ONE, Stamp::new(7)));
+        assert!(!stamps.is_same(ONE) && stamps.is_same(TWO));
+        stamps.set_aside();
+        assert!(!stamps.is_same(TWO));
     }
 }

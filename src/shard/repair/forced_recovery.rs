@@ -3,8 +3,8 @@
 //! A damaged replica can be kept, too. Its log then ends before the first gap.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
@@ -30,10 +30,10 @@ impl<S: Seams> Shard<S> {
         let stands_aside = matches!(asked.step, RecoverStep::StandAside { .. });
         // The kept replica takes over after this answer. No crash may bring the vote back then.
         if stands_aside && answer == ReplicaRecovered::Done {
-            let (newest, durable) = (self.means.log.newest(), self.means.log.durable());
+            let (newest, durable) = (self.context.log.newest(), self.context.log.durable());
             if !self
                 .repairs
-                .mendings
+                .pending
                 .on_standing_aside(asked.group, newest, durable)
             {
                 return Err(not_ready());
@@ -43,54 +43,53 @@ impl<S: Seams> Shard<S> {
     }
 
     fn take_recover_step(&mut self, asked: ReplicaRecover) -> Result<ReplicaRecovered, Refusal> {
-        let ReplicaRecover { group, step } = asked;
+        let ReplicaRecover { group: id, step } = asked;
         if self.membership.cluster().is_zero() {
             return Err(Refusal::NotFormed);
         }
-        if !self.means.format.knows(Rules::HEALING) {
+        if !self.context.format.knows(Rules::HEALING) {
             return Ok(ReplicaRecovered::RulesNeeded(Rules::HEALING));
         }
-        if let Some(hosted) = self.groups.get_mut(&group) {
-            if hosted.kin.is_aside() {
+        if let Some(group) = self.groups.get_mut(&id) {
+            if group.is_set_aside() {
                 return Ok(ReplicaRecovered::NoReplica);
             }
             let is_taking_over = matches!(step, RecoverStep::TakeOver { .. });
             let record = record::record_bytes(0);
-            if is_taking_over && !self.means.log.make_room_for_upkeep(record) {
+            if is_taking_over && !self.context.log.make_room_for_upkeep(record) {
                 return Err(not_ready());
             }
-            hosted.catch_up(&mut self.means);
-            return Ok(hosted.recover(&mut self.means, step));
+            group.advance_ticks(&mut self.context);
+            return Ok(group.recover(&mut self.context, step));
         }
-        let Some(remains) = self.remains_of_damaged(group) else {
+        let Some(remains) = self.remains_of_damaged(id) else {
             return Ok(ReplicaRecovered::NoReplica);
         };
         match step {
             RecoverStep::Look => Ok(ReplicaRecovered::Found(remains)),
             RecoverStep::StandAside { .. } => {
-                if self.repairs.mendings.is_reading(group)
-                    || !self.means.log.make_room_for_upkeep(0)
+                if self.repairs.pending.is_reading(id) || !self.context.log.make_room_for_upkeep(0)
                 {
                     return Err(not_ready());
                 }
-                self.set_damaged_aside(group);
+                self.set_damaged_aside(id);
                 Ok(ReplicaRecovered::Done)
             }
-            RecoverStep::TakeOver { .. } if self.repairs.mendings.taken_over(group).is_some() => {
+            RecoverStep::TakeOver { .. } if self.repairs.pending.taken_over(id).is_some() => {
                 Err(not_ready())
             }
             RecoverStep::TakeOver { last, .. } if last != remains.last => {
                 Ok(ReplicaRecovered::Changed(remains))
             }
-            RecoverStep::TakeOver { greatest, .. } => self.take_over_damaged(group, greatest),
+            RecoverStep::TakeOver { greatest, .. } => self.take_over_damaged(id, greatest),
         }
     }
 
     /// Makes sure that a damaged replica does not vote, even if others repair it.
     fn set_damaged_aside(&mut self, group: GroupId) {
         if let Some(mut wound) = self.take_wound(group) {
-            let written = wound.stand_aside(&mut self.means.log);
-            self.means.note(written);
+            let written = wound.stand_aside(&mut self.context.log);
+            self.context.note(written);
             if let Some(damaged) = self.repairs.find_mut(group) {
                 damaged.wound = Some(wound);
             }
@@ -102,21 +101,21 @@ impl<S: Seams> Shard<S> {
         group: GroupId,
         greatest: ReplicaNumber,
     ) -> Result<ReplicaRecovered, Refusal> {
-        if !self.means.log.make_room_for_upkeep(0) {
+        if !self.context.log.make_room_for_upkeep(0) {
             return Err(not_ready());
         }
         let Some(wound) = self.take_wound(group) else {
             return Ok(ReplicaRecovered::TooDamaged);
         };
-        match wound.keep(&mut self.means.log) {
+        match wound.keep(&mut self.context.log) {
             Ok(found) if found.status == GroupStatus::Serves => {
-                self.repairs.mendings.on_taking_over(group, greatest);
-                self.read_mended(&found);
+                self.repairs.pending.on_taking_over(group, greatest);
+                self.read_repaired(&found);
                 Err(not_ready())
             }
             Ok(_) => Ok(ReplicaRecovered::TooDamaged),
             Err(error) => {
-                self.means.note::<()>(Err(error));
+                self.context.note::<()>(Err(error));
                 Err(not_ready())
             }
         }
@@ -127,17 +126,13 @@ impl<S: Seams> Shard<S> {
         damaged
             .wound
             .take()
-            .or_else(|| self.repairs.mendings.take_wound(group))
+            .or_else(|| self.repairs.pending.take_wound(group))
     }
 
     fn remains_of_damaged(&self, group: GroupId) -> Option<Remains> {
         let damaged = self.repairs.find(group)?;
-        let mended = self
-            .repairs
-            .mendings
-            .find(group)
-            .map(|mending| &mending.wound);
-        let wound = damaged.wound.as_ref().or(mended);
+        let repairing = self.repairs.pending.find(group).map(|repair| &repair.wound);
+        let wound = damaged.wound.as_ref().or(repairing);
         let end = wound.map(|wound| wound.end()).unwrap_or_default();
         let members = damaged.members.as_ref();
         let voters = members.iter().flat_map(|members| &members.voters);
@@ -145,7 +140,7 @@ impl<S: Seams> Shard<S> {
         let known = members.iter().flat_map(|members| members.members());
         let known = known.map(|member| member.number).chain(damaged.replica);
         Some(Remains {
-            node: self.means.node,
+            node: self.context.node,
             replica: damaged.replica,
             state: RemainsState::Damaged,
             last: LogEnd {
@@ -168,16 +163,16 @@ const fn not_ready() -> Refusal {
     }
 }
 
-impl Hosted {
+impl Group {
     /// Does what the operator says, unless the group has a leader.
     pub(crate) fn recover<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         step: RecoverStep,
     ) -> ReplicaRecovered {
-        let remains = self.remains(means);
+        let remains = self.remains(context);
         let own = self.replica.number();
-        let is_alone = remains.voters == [(own, means.node)] && remains.outgoing.is_empty();
+        let is_alone = remains.voters == [(own, context.node)] && remains.outgoing.is_empty();
         let is_done = is_alone && remains.state == RemainsState::Whole;
         match step {
             RecoverStep::Look => ReplicaRecovered::Found(remains),
@@ -189,7 +184,7 @@ impl Hosted {
                 ReplicaRecovered::Led
             }
             RecoverStep::StandAside { kept } => {
-                self.step(means, |core, effects| core.stand_aside(kept, effects));
+                self.step(context, |core, effects| core.stand_aside(kept, effects));
                 ReplicaRecovered::Done
             }
             RecoverStep::TakeOver { .. } if !self.has_vote() => ReplicaRecovered::NoVote,
@@ -197,7 +192,7 @@ impl Hosted {
                 ReplicaRecovered::Changed(remains)
             }
             RecoverStep::TakeOver { greatest, .. } => {
-                self.take_over(means, greatest);
+                self.take_over(context, greatest);
                 ReplicaRecovered::Done
             }
         }
@@ -211,15 +206,19 @@ impl Hosted {
 
     /// Continues the group alone, with new replicas in the places of all others. Its sessions end: others may have had
     /// commands of theirs that were answered.
-    pub(super) fn take_over<S: Seams>(&mut self, means: &mut Means<S>, greatest: ReplicaNumber) {
+    pub(super) fn take_over<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        greatest: ReplicaNumber,
+    ) {
         let number = self.recovery_number() + 1;
-        let written = means.log.recover_group(self.group(), number);
-        means.note(written);
+        let written = context.log.recover_group(self.id(), number);
+        context.note(written);
         self.identity.on_recovered(number);
-        means.attachments.on_replica_ended(self.group());
-        let learners = self.successors(means.node, greatest);
-        means.news.tell(News::of_taking_over(self.group()));
-        self.step(means, |core, effects| core.take_over(learners, effects));
+        context.attachments.on_replica_ended(self.id());
+        let learners = self.successors(context.node, greatest);
+        context.news.tell(News::of_taking_over(self.id()));
+        self.step(context, |core, effects| core.take_over(learners, effects));
     }
 
     /// A new replica for each other node that has one.
@@ -239,7 +238,7 @@ impl Hosted {
         new.collect()
     }
 
-    fn remains<S: Seams>(&self, means: &Means<S>) -> Remains {
+    fn remains<S: Seams>(&self, context: &ShardContext<S>) -> Remains {
         let replica = &self.replica;
         let voters = replica.configuration().voters.iter();
         let outgoing = replica.configuration().outgoing_voters.iter();
@@ -250,7 +249,7 @@ impl Hosted {
             .map(|member| member.number);
         let last = replica.last_index();
         Remains {
-            node: means.node,
+            node: context.node,
             replica: Some(replica.number()),
             state: match replica.standing() {
                 Standing::Whole => RemainsState::Whole,
@@ -266,7 +265,7 @@ impl Hosted {
             voters: voters.map(|voter| (voter.number, voter.node)).collect(),
             outgoing: outgoing.map(|voter| (voter.number, voter.node)).collect(),
             greatest: known.fold(replica.number(), Ord::max),
-            reason: News::of_standing(self.group(), replica, None).map(|news| news.text),
+            reason: News::of_standing(self.id(), replica, None).map(|news| news.text),
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   damaged here ── what is missing, each second ──> all members
-//!                <── entries ── who has them          written again ──> durable ──> whole: it starts like any other
+//!                <── entries ── who has them          written again ──> durable ──> intact: it starts like any other
 //! ```
 //!
 //! If nobody has them, the replica needs a new one in its place.
@@ -24,13 +24,13 @@ use margay_wire::peer::{self, Missing};
 impl<S: Seams> Shard<S> {
     /// Asks all members for the entries that damaged replicas lack.
     pub(super) fn ask_for_missing(&mut self) {
-        if self.means.peers.connected().is_empty() {
-            // A question that nobody hears is no try.
+        if self.context.peers.connected().is_empty() {
+            // With no peer connected, this does not count as an attempt.
             return;
         }
-        for group in self.repairs.mendings.take_turn() {
-            for peer in self.means.peers.connected() {
-                if self.means.peers.peer_of(peer.node, group) == peer {
+        for group in self.repairs.pending.take_turn() {
+            for peer in self.context.peers.connected() {
+                if self.context.peers.peer_of(peer.node, group) == peer {
                     self.ask_peer_for_missing(peer, group);
                 }
             }
@@ -38,20 +38,20 @@ impl<S: Seams> Shard<S> {
     }
 
     fn ask_peer_for_missing(&mut self, peer: PeerId, group: GroupId) {
-        let Some(mending) = self.repairs.mendings.find(group) else {
+        let Some(repair) = self.repairs.pending.find(group) else {
             return;
         };
-        if let Some(Hole { first, last }) = mending.wound.hole() {
+        if let Some(Hole { first, last }) = repair.wound.hole() {
             let missing = Missing {
                 group,
-                origin: mending.origin,
+                origin: repair.origin,
                 first,
                 last,
             };
-            let means = &mut self.means;
-            means
+            let context = &mut self.context;
+            context
                 .peers
-                .send_missing(peer, &missing, &[], &mut means.outbox);
+                .send_missing(peer, &missing, &[], &mut context.outbox);
         }
     }
 
@@ -60,7 +60,7 @@ impl<S: Seams> Shard<S> {
         let Ok((missing, records)) = peer::missing(body) else {
             return;
         };
-        if self.means.peers.peer_of(peer.node, missing.group) != peer {
+        if self.context.peers.peer_of(peer.node, missing.group) != peer {
             return;
         }
         match records.is_empty() {
@@ -72,24 +72,27 @@ impl<S: Seams> Shard<S> {
     /// Reads entries for a member, if they are here. Otherwise says nothing: the member asks everybody.
     fn lend_entries(&mut self, peer: PeerId, missing: Missing) {
         let Missing {
-            group, first, last, ..
+            group: id,
+            first,
+            last,
+            ..
         } = missing;
-        let log = &self.means.log;
-        let hosted = self.groups.get(&group);
-        let hosted = hosted.filter(|it| it.identity.description().origin() == missing.origin);
-        let damaged = self.repairs.mendings.find(group);
-        let damaged = damaged.filter(|mending| mending.origin == missing.origin);
-        let whole = hosted.filter(|_| log.term(group, last.index) == Some(last.term));
-        let whole = whole.map(|_| log.load(group, first, last.index, MISSING_BYTES_MAX));
+        let log = &self.context.log;
+        let group = self.groups.get(&id);
+        let group = group.filter(|it| it.identity.description().origin() == missing.origin);
+        let damaged = self.repairs.pending.find(id);
+        let damaged = damaged.filter(|repair| repair.origin == missing.origin);
+        let intact = group.filter(|_| log.term(id, last.index) == Some(last.term));
+        let intact = intact.map(|_| log.load(id, first, last.index, MISSING_BYTES_MAX));
         let hole = Hole { first, last };
         let lent = damaged.and_then(|it| it.wound.lend(log, hole, MISSING_BYTES_MAX));
-        if (whole.is_none() && lent.is_none()) || !self.repairs.mendings.begin_lending() {
+        if (intact.is_none() && lent.is_none()) || !self.repairs.pending.begin_lending() {
             return;
         }
-        let inbox = self.means.cold.clone();
-        self.means.log.disk().spawn(Box::pin(async move {
-            let result = match (whole, lent) {
-                (Some(whole), _) => whole.await,
+        let inbox = self.context.cold.clone();
+        self.context.log.disk().spawn(Box::pin(async move {
+            let result = match (intact, lent) {
+                (Some(intact), _) => intact.await,
                 (None, Some(lent)) => lent.await,
                 (None, None) => unreachable!("one of them was there"),
             };
@@ -108,31 +111,31 @@ impl<S: Seams> Shard<S> {
         missing: &Missing,
         result: Result<Loaded, StorageError>,
     ) {
-        self.repairs.mendings.end_lending();
+        self.repairs.pending.end_lending();
         if let Ok(loaded) = result {
-            let means = &mut self.means;
-            means
+            let context = &mut self.context;
+            context
                 .peers
-                .send_missing(peer, missing, &loaded.bytes, &mut means.outbox);
+                .send_missing(peer, missing, &loaded.bytes, &mut context.outbox);
         }
     }
 
     /// A member sent missing entries. Those that came already are passed over.
     fn on_entries(&mut self, peer: PeerId, missing: Missing, records: &[u8]) {
         let group = missing.group;
-        let Some(mending) = self.repairs.mendings.find_mut(group) else {
+        let Some(repair) = self.repairs.pending.find_mut(group) else {
             return;
         };
-        let is_asked = missing.origin == mending.origin;
-        let Some(mut hole) = mending
+        let is_asked = missing.origin == repair.origin;
+        let Some(mut hole) = repair
             .wound
             .hole()
             .filter(|it| is_asked && it.last == missing.last)
         else {
             return;
         };
-        let mut before = mending.wound.end().term;
-        let behind = mending.wound.open(hole);
+        let mut before = repair.wound.end().term;
+        let behind = repair.wound.open(hole);
         let (mut filled, mut failure) = (None, None);
         for record in record::records(records).map_while(Result::ok) {
             if record.index() < hole.first {
@@ -141,10 +144,10 @@ impl<S: Seams> Shard<S> {
             let is_entry = matches!(record.kind(), RecordKind::Entry(_));
             let is_next = hole.takes(record.index(), record.term(), before);
             let is_expected = record.group() == group && is_entry && is_next;
-            if !is_expected || !self.means.log.make_room_for_mending(record.bytes().len()) {
+            if !is_expected || !self.context.log.make_room_for_mending(record.bytes().len()) {
                 break;
             }
-            match mending.wound.store(&mut self.means.log, &record) {
+            match repair.wound.store(&mut self.context.log, &record) {
                 Ok(sequence) => filled = Some(sequence),
                 Err(error) => {
                     failure = Some(error);
@@ -157,27 +160,27 @@ impl<S: Seams> Shard<S> {
                 break;
             }
         }
-        mending.wound.close(&behind);
+        repair.wound.close(&behind);
         if let Some(error) = failure {
-            return self.means.note::<()>(Err(error));
+            return self.context.note::<()>(Err(error));
         }
         if let Some(sequence) = filled {
-            mending.on_filled(sequence);
+            repair.on_filled(sequence);
             self.ask_peer_for_missing(peer, group);
         }
     }
 
     /// Takes up the replicas whose missing entries are durable.
-    pub(crate) fn take_up_mended(&mut self) {
-        for mending in self.repairs.mendings.take_whole(self.means.log.durable()) {
-            let found = mending.wound.heal(&mut self.means.log);
+    pub(crate) fn start_repaired(&mut self) {
+        for repair in self.repairs.pending.take_intact(self.context.log.durable()) {
+            let found = repair.wound.heal(&mut self.context.log);
             match &found.status {
-                GroupStatus::Serves => self.read_mended(&found),
+                GroupStatus::Serves => self.read_repaired(&found),
                 GroupStatus::Damaged { range, reason } => {
                     let text = format!("entries {} to {}: {reason}", range.start(), range.end());
                     self.on_still_damaged(found.group, text);
                     if let Some(wound) = found.wound {
-                        self.wait_for_others(wound, mending.origin);
+                        self.wait_for_others(wound, repair.origin);
                     }
                 }
             }
@@ -186,7 +189,7 @@ impl<S: Seams> Shard<S> {
 
     fn wait_for_others(&mut self, wound: Box<Wound>, origin: (Index, Stamp)) {
         if wound.lacks_only_entries {
-            self.repairs.mendings.wait(wound, origin);
+            self.repairs.pending.wait(wound, origin);
         } else if let Some(damaged) = self.repairs.find_mut(wound.group) {
             damaged.wound = Some(wound);
         }
@@ -198,57 +201,57 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    pub(super) fn read_mended(&mut self, found: &RecoveredGroup) {
+    pub(super) fn read_repaired(&mut self, found: &RecoveredGroup) {
         let group = found.group;
-        let reading = read_group(&self.means.log, found);
-        let inbox = self.means.cold.clone();
-        self.repairs.mendings.on_reading(group);
-        self.means.log.disk().spawn(Box::pin(async move {
+        let reading = read_group(&self.context.log, found);
+        let inbox = self.context.cold.clone();
+        self.repairs.pending.on_reading(group);
+        self.context.log.disk().spawn(Box::pin(async move {
             let result = reading.await.map(Box::new);
-            inbox.push(ColdDone::Mended { group, result });
+            inbox.push(ColdDone::Repaired { group, result });
         }));
     }
 
     /// A replica that was repaired was read, and starts.
-    pub(crate) fn on_mended(
+    pub(crate) fn on_repaired(
         &mut self,
-        group: GroupId,
+        id: GroupId,
         result: Result<Box<RecoveredReplica>, ReplicaError>,
     ) {
-        if !self.repairs.mendings.on_read(group) {
+        if !self.repairs.pending.on_read(id) {
             return;
         }
         match result {
             Ok(found) => {
-                let greatest = self.repairs.mendings.taken_over(group);
-                self.repairs.forget(group);
+                let greatest = self.repairs.pending.taken_over(id);
+                self.repairs.forget(id);
                 if greatest.is_none() {
-                    self.means.news.tell(News::of_mended(group));
+                    self.context.news.tell(News::of_repaired(id));
                 }
                 self.add_recovered(*found);
-                if let (Some(hosted), Some(greatest)) = (self.groups.get_mut(&group), greatest)
-                    && hosted.has_vote()
+                if let (Some(group), Some(greatest)) = (self.groups.get_mut(&id), greatest)
+                    && group.has_vote()
                 {
-                    hosted.take_over(&mut self.means, greatest);
+                    group.take_over(&mut self.context, greatest);
                 }
-                self.connect_members(group);
+                self.connect_members(id);
             }
             Err(error) => {
-                self.repairs.mendings.forget(group);
-                self.on_still_damaged(group, error.to_string());
+                self.repairs.pending.forget(id);
+                self.on_still_damaged(id, error.to_string());
             }
         }
     }
 
     /// The members of a replica that starts late are connected already.
-    fn connect_members(&mut self, group: GroupId) {
-        let Some(hosted) = self.groups.get_mut(&group) else {
+    fn connect_members(&mut self, id: GroupId) {
+        let Some(group) = self.groups.get_mut(&id) else {
             return;
         };
-        let members: Vec<_> = hosted.replica.configuration().members().collect();
+        let members: Vec<_> = group.replica.configuration().members().collect();
         for member in members {
-            if self.means.peers.is_up(member.node, group) {
-                hosted.on_connected(&mut self.means, member.number);
+            if self.context.peers.is_up(member.node, id) {
+                group.on_connected(&mut self.context, member.number);
             }
         }
     }

@@ -19,8 +19,8 @@ use crate::shard::disk::recovery::DamagedGroup;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use margay_types::GroupId;
-use pending::Mendings;
-use scrub::Checks;
+use pending::PendingRepairs;
+use scrub::Scrub;
 
 pub(crate) use skip::{AppendedSkips, Skips};
 
@@ -28,16 +28,16 @@ pub(crate) use skip::{AppendedSkips, Skips};
 pub(crate) struct Repairs {
     /// Replicas that must be repaired first. They take part in nothing.
     damaged: Vec<DamagedGroup>,
-    mendings: Mendings,
-    checks: Checks,
+    pending: PendingRepairs,
+    scrub: Scrub,
 }
 
 impl Repairs {
     /// Begins with the replicas that recovery found damaged.
     pub(crate) fn new(mut damaged: Vec<DamagedGroup>) -> Self {
         Self {
-            mendings: Mendings::of(&mut damaged),
-            checks: Checks::default(),
+            pending: PendingRepairs::of(&mut damaged),
+            scrub: Scrub::default(),
             damaged,
         }
     }
@@ -59,18 +59,18 @@ impl Repairs {
     /// The replica needs no repair any more: it is intact again, or its group was deleted.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.damaged.retain(|damaged| damaged.group != group);
-        self.mendings.forget(group);
+        self.pending.forget(group);
     }
 
     /// A member spoke to a later replica than the one here, which an older copy of the disk must have brought back.
     pub(crate) fn on_outdated(&mut self, group: GroupId) {
-        self.mendings.outdated.insert(group);
+        self.pending.outdated.insert(group);
     }
 
     /// A new replica takes the place of the one here.
     pub(crate) fn on_replaced(&mut self, group: GroupId) {
         self.forget(group);
-        self.mendings.outdated.remove(&group);
+        self.pending.outdated.remove(&group);
     }
 }
 

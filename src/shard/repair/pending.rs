@@ -9,21 +9,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica that lacks entries.
 #[derive(Debug)]
-pub(super) struct Mending {
+pub(super) struct PendingRepair {
     pub(super) wound: Box<Wound>,
     /// The entry of group 0 that created the group, and the group's stamp.
     pub(super) origin: (Index, Stamp),
     /// How often the others were asked since the last entry came.
     asked: u32,
     /// The batch with the last missing entry. `None` while some are missing.
-    whole_at: Option<Sequence>,
+    intact_at: Option<Sequence>,
 }
 
 /// All of them.
 #[derive(Debug, Default)]
-pub(super) struct Mendings {
-    waiting: BTreeMap<GroupId, Mending>,
-    /// Groups that are whole again. Their checkpoints are being read.
+pub(super) struct PendingRepairs {
+    waiting: BTreeMap<GroupId, PendingRepair>,
+    /// Groups that are intact again. Their checkpoints are being read.
     reading: BTreeSet<GroupId>,
     /// Those of them with which an operator lets the group continue. New replicas get numbers above these.
     taking_over: BTreeMap<GroupId, ReplicaNumber>,
@@ -35,35 +35,35 @@ pub(super) struct Mendings {
     pub(super) outdated: BTreeSet<GroupId>,
 }
 
-impl Mendings {
+impl PendingRepairs {
     /// Takes over the replicas that lack only entries.
     pub(crate) fn of(damaged: &mut [DamagedGroup]) -> Self {
-        let mut mendings = Self::default();
+        let mut pending = Self::default();
         for damaged in damaged {
             let wound = damaged.wound.take_if(|wound| wound.lacks_only_entries);
             if let (Some(wound), Some(origin)) = (wound, damaged.origin) {
-                mendings.wait(wound, origin);
+                pending.wait(wound, origin);
             }
         }
-        mendings
+        pending
     }
 
     /// This replica waits for entries.
     pub(crate) fn wait(&mut self, wound: Box<Wound>, origin: (Index, Stamp)) {
-        let mending = Mending {
+        let repair = PendingRepair {
             origin,
             asked: 0,
-            whole_at: None,
+            intact_at: None,
             wound,
         };
-        self.waiting.insert(mending.wound.group, mending);
+        self.waiting.insert(repair.wound.group, repair);
     }
 
-    pub(crate) fn find(&self, group: GroupId) -> Option<&Mending> {
+    pub(crate) fn find(&self, group: GroupId) -> Option<&PendingRepair> {
         self.waiting.get(&group)
     }
 
-    pub(super) fn find_mut(&mut self, group: GroupId) -> Option<&mut Mending> {
+    pub(super) fn find_mut(&mut self, group: GroupId) -> Option<&mut PendingRepair> {
         self.waiting.get_mut(&group)
     }
 
@@ -71,12 +71,12 @@ impl Mendings {
     pub(super) fn take_turn(&mut self) -> Vec<GroupId> {
         let waiting = self.waiting.iter_mut();
         let mut waiting: Vec<_> = waiting
-            .filter(|(_, mending)| mending.whole_at.is_none())
+            .filter(|(_, repair)| repair.intact_at.is_none())
             .collect();
-        waiting.sort_by_key(|(_, mending)| mending.asked);
+        waiting.sort_by_key(|(_, repair)| repair.asked);
         let chosen = waiting.into_iter().take(MENDINGS_MAX);
-        let chosen = chosen.map(|(group, mending)| {
-            mending.asked = mending.asked.saturating_add(1);
+        let chosen = chosen.map(|(group, repair)| {
+            repair.asked = repair.asked.saturating_add(1);
             *group
         });
         chosen.collect()
@@ -85,15 +85,18 @@ impl Mendings {
     /// Can others probably still repair this replica? Otherwise it needs a new one in its place.
     pub(super) fn is_hopeful(&self, group: GroupId) -> bool {
         let waiting = self.waiting.get(&group);
-        waiting.is_some_and(|mending| mending.asked < MENDING_TRIES) || self.is_reading(group)
+        waiting.is_some_and(|repair| repair.asked < MENDING_TRIES) || self.is_reading(group)
     }
 
     /// Takes the replicas whose missing entries are all durable.
-    pub(super) fn take_whole(&mut self, durable: Sequence) -> Vec<Mending> {
-        let is_whole =
-            |mending: &Mending| mending.whole_at.is_some_and(|whole_at| whole_at <= durable);
-        let whole = self.waiting.extract_if(.., |_, mending| is_whole(mending));
-        whole.map(|(_, mending)| mending).collect()
+    pub(super) fn take_intact(&mut self, durable: Sequence) -> Vec<PendingRepair> {
+        let is_intact = |repair: &PendingRepair| {
+            repair
+                .intact_at
+                .is_some_and(|intact_at| intact_at <= durable)
+        };
+        let intact = self.waiting.extract_if(.., |_, repair| is_intact(repair));
+        intact.map(|(_, repair)| repair).collect()
     }
 
     /// The checkpoint of this group is being read.
@@ -136,7 +139,7 @@ impl Mendings {
 
     /// Takes what is known of a replica that waits for entries.
     pub(super) fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
-        self.waiting.remove(&group).map(|mending| mending.wound)
+        self.waiting.remove(&group).map(|repair| repair.wound)
     }
 
     /// Another replica took the place of this one, it was read, or its group was deleted.
@@ -159,9 +162,9 @@ impl Mendings {
     }
 }
 
-impl Mending {
+impl PendingRepair {
     pub(super) fn on_filled(&mut self, sequence: Sequence) {
         self.asked = 0;
-        self.whole_at = self.wound.hole().is_none().then_some(sequence);
+        self.intact_at = self.wound.hole().is_none().then_some(sequence);
     }
 }

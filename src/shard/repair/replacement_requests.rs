@@ -2,11 +2,11 @@
 //! nobody has them, it is replaced: it takes part in nothing, so its node asks the leader for a new one.
 //!
 //! ```text
-//!   damaged here ── plea, each second ──> leader: that voter is silent, and the others are enough ──> replacing
+//!   damaged here ── request, each second ──> leader: that voter is silent, and the others are enough ──> replacing
 //! ```
 //!
 //! The new replica has a number of its own, so nothing depends on what the old one promised and forgot. If too few
-//! others are whole, the damaged replica stays as it is: it may have what they lack.
+//! others are intact, the damaged replica stays as it is: it may have what they lack.
 //!
 //! An older copy of a disk may bring back a replica that was replaced since. Its successor is lost then, and the node
 //! asks for a new one in the same way.
@@ -18,42 +18,42 @@ use crate::shard::shard::Shard;
 use margay_types::Rules;
 use margay_wire::peer::{Plea, pleas};
 
-/// Ticks between two pleas for the same replica.
-const PLEA_TICKS: u64 = 100;
+/// Ticks between two requests for the same replica.
+const REQUEST_TICKS: u64 = 100;
 
 impl<S: Seams> Shard<S> {
     /// Asks the leaders for new replicas instead of those here that are of no use.
-    pub(crate) fn plead(&mut self) {
-        if self.means.alarms.tick().is_multiple_of(PLEA_TICKS) {
-            self.plead_for_outdated();
-            self.plead_for_damaged();
+    pub(crate) fn request_replacements(&mut self) {
+        if self.context.alarms.tick().is_multiple_of(REQUEST_TICKS) {
+            self.request_for_outdated();
+            self.request_for_damaged();
         }
     }
 
     /// The members keep speaking, so groups that find no place now have their turn later.
-    fn plead_for_outdated(&mut self) {
-        let groups = std::mem::take(&mut self.repairs.mendings.outdated).into_iter();
+    fn request_for_outdated(&mut self) {
+        let groups = std::mem::take(&mut self.repairs.pending.outdated).into_iter();
         let pleas = groups.take(PLEAS_MAX).map(|group| Plea {
             group,
             replica: None,
         });
         let pleas: Vec<Plea> = pleas.collect();
         if !pleas.is_empty() {
-            self.means.peers.plead(&pleas, &mut self.means.outbox);
+            self.context.peers.plead(&pleas, &mut self.context.outbox);
         }
     }
 
-    fn plead_for_damaged(&mut self) {
-        if self.repairs.damaged.is_empty() || !self.means.format.knows(Rules::HEALING) {
+    fn request_for_damaged(&mut self) {
+        if self.repairs.damaged.is_empty() || !self.context.format.knows(Rules::HEALING) {
             return;
         }
-        let means = &mut self.means;
-        let is_hopeless = |group| !self.repairs.mendings.is_hopeful(group);
+        let context = &mut self.context;
+        let is_hopeless = |group| !self.repairs.pending.is_hopeful(group);
         let lost = self.repairs.damaged.iter();
         let lost = lost.filter(|damaged| damaged.is_lost && is_hopeless(damaged.group));
         let lost: Vec<_> = lost.collect();
         // All have their turn, also if the first ones cannot be replaced.
-        let turn = means.alarms.tick() / PLEA_TICKS;
+        let turn = context.alarms.tick() / REQUEST_TICKS;
         let first = usize::try_from(turn).unwrap_or(0).wrapping_mul(PLEAS_MAX) % lost.len().max(1);
         let pleas = lost
             .iter()
@@ -66,20 +66,20 @@ impl<S: Seams> Shard<S> {
         });
         let pleas: Vec<Plea> = pleas.collect();
         if !pleas.is_empty() {
-            means.peers.plead(&pleas, &mut means.outbox);
+            context.peers.plead(&pleas, &mut context.outbox);
         }
         // Last, so that each question has its second.
         self.ask_for_missing();
     }
 
     /// A node asks for new replicas.
-    pub(crate) fn on_pleas(&mut self, peer: PeerId, body: &[u8]) {
+    pub(crate) fn on_replacement_requests(&mut self, peer: PeerId, body: &[u8]) {
         let Ok(pleas) = pleas(body) else { return };
         for plea in pleas {
-            if self.means.peers.peer_of(peer.node, plea.group) == peer
-                && let Some(hosted) = self.groups.get_mut(&plea.group)
+            if self.context.peers.peer_of(peer.node, plea.group) == peer
+                && let Some(group) = self.groups.get_mut(&plea.group)
             {
-                hosted.replace_damaged(&mut self.means, peer.node, plea.replica);
+                group.replace_damaged(&mut self.context, peer.node, plea.replica);
             }
         }
     }

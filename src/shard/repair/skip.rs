@@ -10,9 +10,9 @@
 //! for that, it gets the state of the others.
 
 use crate::limits::{APPLY_BYTES_PER_TURN, STREAM_USELESS_NS};
-use crate::shard::checkpoint::{Arrived, NotRead};
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::checkpoint::{DecodedState, NotRead};
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
@@ -51,12 +51,12 @@ impl Skips {
 
 /// A replica whose callback has failed searches for its skip, and rebuilds the machine when it is found.
 impl Task for Skips {
-    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
-        hosted.awaits_skip()
+    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+        group.awaits_skip()
     }
 
-    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
-        hosted.look_after_skips(means);
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        group.run_skips(context);
     }
 }
 
@@ -76,7 +76,7 @@ impl AppendedSkips {
     }
 }
 
-impl Hosted {
+impl Group {
     /// The first callback that this host has carried out, or has failed at, although a committed entry skips it.
     fn missed_skip(&self) -> Option<Callback> {
         let failed = self
@@ -102,7 +102,7 @@ impl Hosted {
     }
 
     /// Searches for the skip of the callback that has failed, and rebuilds the machine when it is found.
-    fn look_after_skips<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn run_skips<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let (Some(failed), Some(stopped)) =
             (self.machine.host.failed_callback(), &self.machine.stopped)
         else {
@@ -112,30 +112,33 @@ impl Hosted {
             self.skips.found.insert(failed);
         }
         self.skips.searched = self.skips.searched.max(stopped.index);
-        if !self.awaits_skip() || self.skips.is_reading || means.now_ns < self.skips.again_ns {
+        if !self.awaits_skip() || self.skips.is_reading || context.now_ns < self.skips.again_ns {
             return;
         }
         if self.missed_skip().is_none() {
-            self.search_skips(means);
+            self.search_skips(context);
         } else if self.is_writing_checkpoint() {
             // It may hold what the skipped callback did.
-            self.give_up_checkpoint(means);
+            self.give_up_checkpoint(context);
         } else if !self.is_loading() {
-            self.begin_rebuilding(means);
+            self.begin_rebuilding(context);
         }
     }
 
-    fn search_skips<S: Seams>(&mut self, means: &mut Means<S>) {
+    fn search_skips<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let (group, first, last) = (
-            self.group(),
+            self.id(),
             self.skips.searched.next(),
             self.replica.commit_index(),
         );
-        match means.log.entries(group, first, last, APPLY_BYTES_PER_TURN) {
+        match context
+            .log
+            .entries(group, first, last, APPLY_BYTES_PER_TURN)
+        {
             Lent::Memory(lent) => lent.pieces().for_each(|piece| self.note_skips(piece)),
-            Lent::OnDisk if means.loads.try_begin() => {
+            Lent::OnDisk if context.loads.try_begin() => {
                 self.skips.is_reading = true;
-                self.load(means, (first, last), LoadFor::Skips);
+                self.load(context, (first, last), LoadFor::Skips);
             }
             Lent::OnDisk | Lent::Absent => {}
         }
@@ -144,15 +147,15 @@ impl Hosted {
     /// Entries for the search were read from disk.
     pub(crate) fn on_skips_loaded<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         result: Result<Loaded, StorageError>,
     ) {
         self.skips.is_reading = false;
         match result {
             Ok(loaded) => self.note_skips(&loaded.bytes),
-            Err(_) => self.skips.again_ns = means.now_ns + STREAM_USELESS_NS,
+            Err(_) => self.skips.again_ns = context.now_ns + STREAM_USELESS_NS,
         }
-        self.look_after_skips(means);
+        self.run_skips(context);
     }
 
     fn note_skips(&mut self, records: &[u8]) {
@@ -168,16 +171,18 @@ impl Hosted {
         }
     }
 
-    fn begin_rebuilding<S: Seams>(&mut self, means: &mut Means<S>) {
-        let (group, replica) = (self.group(), self.replica.number());
+    fn begin_rebuilding<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let (group, replica) = (self.id(), self.replica.number());
         if self.checkpoints.index() == Index::ZERO {
-            let birth = self.identity.description();
-            let host = birth.host_of(&means.registry, self.identity.created()).ok();
-            let members = birth.configuration().map(|it| (Index::ZERO, it));
-            self.go_back_to(means, host.zip(members));
-        } else if let Some(chunks) = means.log.read_newest_checkpoint(group) {
+            let description = self.identity.description();
+            let host = description
+                .host_of(&context.registry, self.identity.created())
+                .ok();
+            let members = description.configuration().map(|it| (Index::ZERO, it));
+            self.go_back_to(context, host.zip(members));
+        } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
             self.skips.is_reading = true;
-            means.thaw(chunks, move |result| ColdDone::Rebuilt {
+            context.decode_checkpoint(chunks, move |result| ColdDone::Rebuilt {
                 group,
                 replica,
                 result,
@@ -188,36 +193,36 @@ impl Hosted {
     /// The replica's own checkpoint was read. The state of another replica may have come first.
     pub(crate) fn on_rebuilt<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
-        result: Result<Box<Arrived>, NotRead>,
+        context: &mut ShardContext<S>,
+        result: Result<Box<DecodedState>, NotRead>,
     ) {
         self.skips.is_reading = false;
         if !self.awaits_skip() || self.is_loading() {
             return;
         }
         let arrived = result.ok().filter(|it| it.is_at(self.checkpoints.index()));
-        let base = arrived.and_then(|it| it.restore(&means.registry).ok());
-        self.go_back_to(means, base);
+        let base = arrived.and_then(|it| it.restore(&context.registry).ok());
+        self.go_back_to(context, base);
     }
 
     /// Goes on with a host that has applied less than the one before. Without one, tries again later.
     fn go_back_to<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         base: Option<(Host, (Index, Configuration))>,
     ) {
         let Some((host, configuration)) = base.filter(|(host, _)| host.stopped().is_none()) else {
-            self.skips.again_ns = means.now_ns + STREAM_USELESS_NS;
+            self.skips.again_ns = context.now_ns + STREAM_USELESS_NS;
             return;
         };
         let missed = self.missed_skip();
-        self.end_reads(means);
-        self.replace_host(means, host, configuration);
+        self.end_reads(context);
+        self.replace_host(context, host, configuration);
         if let Some(mut leader) = self.as_leader() {
             leader.wait_for_replay();
             leader.state.skips.repeat = missed;
         }
-        self.touch(means);
+        self.touch(context);
     }
 }
 
@@ -225,7 +230,7 @@ impl Leader<'_> {
     /// An operator wants a callback skipped, or asks which one has failed.
     pub(crate) fn skip<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         asked: &GroupSkip,
     ) -> Result<SkipState, Refusal> {
         let Some(stopped) = self.machine.stopped.as_deref() else {
@@ -248,8 +253,8 @@ impl Leader<'_> {
             && asked.callback == callback
             && self.state.skips.last != Some(failed)
         {
-            self.admit_skip(means)?;
-            self.append(means, EntryKind::Skip, failed.as_bytes())?;
+            self.admit_skip(context)?;
+            self.append(context, EntryKind::Skip, failed.as_bytes())?;
             self.state.skips.last = Some(failed);
         }
         Ok(state)
@@ -269,9 +274,9 @@ impl Leader<'_> {
     }
 
     /// Admits a skip regardless of the backlog, from the log's reserve if needed.
-    fn admit_skip<S: Seams>(&self, means: &mut Means<S>) -> Result<(), Refusal> {
+    fn admit_skip<S: Seams>(&self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
         let bytes = record::record_bytes(size_of::<Callback>());
-        match means.log.make_room(bytes) || means.log.make_room_for_upkeep(bytes) {
+        match context.log.make_room(bytes) || context.log.make_room_for_upkeep(bytes) {
             true => Ok(()),
             false => Err(Refusal::NoSpace {
                 retry_after_ms: crate::limits::NO_SPACE_RETRY_MS,

@@ -7,8 +7,8 @@
 //! wait in order. Some places are reserved for reads for the machines of this shard.
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
-use crate::shard::catch_up::FeedId;
-use crate::shard::checkpoint::{Arrived, NotRead, Piece};
+use crate::shard::catch_up::CatchUpId;
+use crate::shard::checkpoint::{DecodedState, NotRead, Piece};
 use crate::shard::disk::recovery::{RecoveredReplica, ReplicaError};
 use crate::shard::links::address::PeerId;
 use crate::storage::manifest::ManifestFiles;
@@ -65,7 +65,7 @@ pub(crate) enum ColdDone<D: Disk> {
         /// The replica that receives it.
         replica: ReplicaNumber,
         /// The state, or why there is none.
-        result: Result<Box<Arrived>, NotRead>,
+        result: Result<Box<DecodedState>, NotRead>,
     },
     /// A replica's own checkpoint was read, so that it can apply the log again.
     Rebuilt {
@@ -74,7 +74,7 @@ pub(crate) enum ColdDone<D: Disk> {
         /// The replica that asked.
         replica: ReplicaNumber,
         /// The state, or why there is none.
-        result: Result<Box<Arrived>, NotRead>,
+        result: Result<Box<DecodedState>, NotRead>,
     },
     /// Entries that a damaged replica of a member lacks were read.
     Lent {
@@ -86,14 +86,14 @@ pub(crate) enum ColdDone<D: Disk> {
         result: Result<Loaded, StorageError>,
     },
     /// A replica that was repaired was read.
-    Mended {
+    Repaired {
         /// Its group.
         group: GroupId,
         /// The replica, ready to start.
         result: Result<Box<RecoveredReplica>, ReplicaError>,
     },
     /// A segment of the log was read again.
-    Checked {
+    Scrubbed {
         /// The segment.
         segment: SegmentName,
         /// Is it as it was written? `None` if nobody can say.
@@ -109,7 +109,7 @@ pub(crate) enum ColdDone<D: Disk> {
         piece: Piece,
     },
     /// The pause between two pieces for followers that are far behind is over.
-    FeedsDue,
+    CatchUpsDue,
     /// The log can grow by this many bytes.
     Free(u64),
     /// The write of the node's manifest ended.
@@ -130,7 +130,7 @@ pub(crate) struct Loads {
     /// Groups whose machines wait for entries.
     waiting: VecDeque<GroupId>,
     /// Followers that wait for entries.
-    waiting_to_feed: VecDeque<FeedId>,
+    waiting_catch_ups: VecDeque<CatchUpId>,
 }
 
 impl Loads {
@@ -167,8 +167,8 @@ impl Loads {
     }
 
     /// Adds a follower that waits for a place.
-    pub(crate) fn wait_to_feed(&mut self, feed: FeedId) {
-        self.waiting_to_feed.push_back(feed);
+    pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
+        self.waiting_catch_ups.push_back(catch_up);
     }
 
     /// A read ended and its place is free. Returns the groups that should try again: as many as there are free places,
@@ -184,9 +184,9 @@ impl Loads {
     }
 
     /// The next follower that waits for a place, if there is a place for it.
-    pub(crate) fn next_to_feed(&mut self) -> Option<FeedId> {
+    pub(crate) fn next_catch_up(&mut self) -> Option<CatchUpId> {
         let has_place = self.under_way < LOADS_FOR_FOLLOWERS_MAX;
-        has_place.then(|| self.waiting_to_feed.pop_front())?
+        has_place.then(|| self.waiting_catch_ups.pop_front())?
     }
 }
 

@@ -66,7 +66,7 @@ impl LogClock {
     pub(crate) fn now(self, observed: Observed) -> LogTime {
         assert!(
             observed.passed_ns >= self.since_ns,
-            "a reign began before it was observed"
+            "a leader began before it was observed"
         );
         self.inherited.plus_ns(observed.passed_ns - self.since_ns)
     }

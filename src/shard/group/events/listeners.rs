@@ -3,8 +3,8 @@
 //! Nothing here is replicated: after a restart or a change of leader, clients say again what they have received, and
 //! repeat the commands that wait.
 
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
@@ -137,14 +137,14 @@ impl Listeners {
 
 /// Events go on where a connection was full, and commands give up the receivers that take too long.
 impl Task for Listeners {
-    fn is_due<S: Seams>(hosted: &Hosted, _: &Means<S>) -> bool {
-        hosted.listeners.waiting_count() > 0 || !hosted.listeners.behind.is_empty()
+    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+        group.listeners.waiting_count() > 0 || !group.listeners.behind.is_empty()
     }
 
-    fn run<S: Seams>(hosted: &mut Hosted, means: &mut Means<S>) {
-        hosted.send_events_behind(means);
-        if let Some(mut leader) = hosted.as_leader() {
-            leader.end_late_waits(means);
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        group.send_events_behind(context);
+        if let Some(mut leader) = group.as_leader() {
+            leader.end_late_waits(context);
         }
     }
 }

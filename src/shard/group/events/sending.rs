@@ -2,8 +2,8 @@
 //!
 //! Events leave right after their entry. If a connection is full they stay in the host, whose bounds then decide.
 
-use crate::shard::context::Means;
-use crate::shard::group::Hosted;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
@@ -18,40 +18,44 @@ const SPARE_BYTES: usize = 64 << 10;
 /// Events that a session has not acknowledged. Only this holds events back if another shard has the connection.
 const UNDER_WAY_BYTES: u64 = 8 << 20;
 
-impl Hosted {
+impl Group {
     /// A client says where it listens, and what it has received.
     pub(crate) fn on_listen<S: Seams>(
         &mut self,
-        means: &mut Means<S>,
+        context: &mut ShardContext<S>,
         connection: ConnectionId,
         session: SessionId,
         listen: &Listen,
     ) {
         self.listeners.on_listen(connection, session, listen);
-        self.send_events(means, session);
-        self.on_received(means, session, listen.received);
+        self.send_events(context, session);
+        self.on_received(context, session, listen.received);
     }
 
     /// Sends a session the events that it lacks, as far as its connection has room.
-    pub(crate) fn send_events<S: Seams>(&mut self, means: &mut Means<S>, session: SessionId) {
-        let group = self.group();
+    pub(crate) fn send_events<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        session: SessionId,
+    ) {
+        let group = self.id();
         let Some(listener) = self.listeners.sessions.get_mut(&session) else {
             return;
         };
         // A host that stopped within an entry has events of that entry, which may never count.
-        if self.machine.stopped.is_some() || !means.attachments.is_open(listener.connection) {
+        if self.machine.stopped.is_some() || !context.attachments.is_open(listener.connection) {
             return;
         }
         for (number, event) in self.machine.host.events_after(session, listener.sent) {
             if listener.under_way_bytes >= UNDER_WAY_BYTES {
                 return;
             }
-            if !means
+            if !context
                 .outbox
                 .has_room(listener.connection, event.bytes.len() + SPARE_BYTES)
             {
                 self.listeners.behind.insert(session);
-                return means.upkeep.add(group);
+                return context.upkeep.add(group);
             }
             let lost = number - 1 - listener.sent;
             #[cfg(feature = "mutants")]
@@ -65,9 +69,9 @@ impl Hosted {
                 index: event.index,
                 payload: event.bytes,
             };
-            means
+            context
                 .responses
-                .send(listener.connection, &mut means.outbox, |out| {
+                .send(listener.connection, &mut context.outbox, |out| {
                     event.write_after(out, lost)
                 });
             if lost > 0 {
@@ -79,9 +83,9 @@ impl Hosted {
     }
 
     /// Goes on with the sessions whose connections were full. Their own receipts usually do that sooner.
-    pub(crate) fn send_events_behind<S: Seams>(&mut self, means: &mut Means<S>) {
+    pub(crate) fn send_events_behind<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         for session in std::mem::take(&mut self.listeners.behind) {
-            self.send_events(means, session);
+            self.send_events(context, session);
         }
     }
 

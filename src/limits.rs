@@ -1,4 +1,4 @@
-//! Every limit of the server that is not a setting, with the relations that must hold between them.
+//! The server's limits that are not settings, with the relations that must hold between them.
 //!
 //! Every queue, batch, window, table and cache that outlives a turn has a limit. The comment of a constant says what
 //! happens at the limit, and names the test that shows it. Names such as `Overloaded` are refusals that `margay_wire`

@@ -7,6 +7,7 @@
 //! * `source` — what is looked at: files of the tree, and their text with comments and literals blanked.
 //! * `layers` — who may import whom: the table of the architecture, as data.
 //! * `rooms` — the same inside a module: which of its files and folders may import which.
+//! * `subjects` — the state of a subject of the shard is private to it.
 //! * `confined` — words that belong to one folder: sockets, files, clocks, `unsafe`.
 //! * `layout` — headers, lengths, columns, leftovers.
 //! * `codes` — a code in a message can be looked up.
@@ -24,6 +25,9 @@ mod layers;
 
 #[path = "tidy/rooms.rs"]
 mod rooms;
+
+#[path = "tidy/subjects.rs"]
+mod subjects;
 
 #[path = "tidy/confined.rs"]
 mod confined;

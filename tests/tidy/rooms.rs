@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 62] = [
+const ROOMS: [Room; 54] = [
     room("command", "arguments", &["verbs", "terminal"]),
     room("command", "verbs", &["cluster", "local", "terminal"]),
     room("command", "cluster", &["terminal"]),
@@ -47,29 +47,22 @@ const ROOMS: [Room; 62] = [
     // A cluster on one machine is made of what operators do by hand for a real one.
     room("command/verbs", "dev", &["bootstrap", "format"]),
     room("command/verbs", "*", &[]),
-    // What reaches the shard: each calls the others through it.
-    room("shard", "input", SHARD_FLOORS),
-    room("shard", "creation", SHARD_FLOORS),
-    room("shard", "care", SHARD_FLOORS),
-    room("shard", "reports", SHARD_FLOORS),
-    room("shard", "invariants", SHARD_FLOORS),
-    room("shard", "shard", SHARD_FLOORS.split_at(1).1),
+    // Subjects and the structs that hold their state call each other: `subjects` checks that the state is private.
+    // The parts below them know no shard and no group, only the data of some subjects.
     room(
         "shard",
-        "group",
-        &["watch", "schedule", "requests", "links", "disk", "node"],
+        "*",
+        &["*", "schedule", "requests", "links", "disk", "facts"],
     ),
     room(
         "shard",
-        "under_way",
-        &["watch", "requests", "links", "disk", "node"],
+        "schedule",
+        &["links", "disk", "checkpoint", "catch_up"],
     ),
-    room("shard", "watch", &["disk"]),
-    room("shard", "schedule", &["links", "disk"]),
     room("shard", "requests", &["links"]),
-    room("shard", "links", &["node"]),
-    room("shard", "disk", &["node"]),
-    room("shard", "*", &[]),
+    room("shard", "links", &["membership", "versions"]),
+    room("shard", "disk", &["membership", "checkpoint"]),
+    room("shard", "facts", &[]),
     room(
         "runtime",
         "cores",
@@ -166,21 +159,8 @@ const ROOMS: [Room; 62] = [
     room("loadgen", "*", &["options", "*"]),
 ];
 
-/// The floors of a shard, from the top: itself, one group, books, and facts below.
-const SHARD_FLOORS: &[&str] = &[
-    "shard",
-    "group",
-    "under_way",
-    "watch",
-    "schedule",
-    "requests",
-    "links",
-    "disk",
-    "node",
-];
-
 /// Modules in which files import each other in one direction only.
-const WITHOUT_CIRCLES: [&str; 12] = [
+const WITHOUT_CIRCLES: [&str; 11] = [
     "client",
     "command",
     "config",
@@ -189,7 +169,6 @@ const WITHOUT_CIRCLES: [&str; 12] = [
     "raft",
     "resources",
     "runtime",
-    "shard",
     "simulation",
     "storage",
     "wire",

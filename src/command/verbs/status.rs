@@ -3,7 +3,7 @@
 //! Each node reports only its own state. This verb finds the problems that show only in the whole: a group without a
 //! leader, a node that cannot be reached, the lag of a replica.
 //!
-//! To add a new fact, change `shard/reports/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
+//! To add a new fact, change `shard/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
 use crate::codes::Exit;
 use crate::command::cluster::{NodeOverview, Overview, Survey, rows};

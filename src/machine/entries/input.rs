@@ -25,6 +25,10 @@ mod kind {
 }
 
 /// A committed entry, decoded for the host.
+///
+/// Programs match it without a `_` arm, so it gets neither a new variant nor `non_exhaustive`. A new kind of entry goes
+/// into a `non_exhaustive` enum beside this one, with a method of the host that applies it. [`Self::decode`] goes on
+/// refusing that kind with [`InputError::Kind`].
 #[derive(Clone, Copy, Debug)]
 pub enum Input<'a> {
     /// First entry of a term: every session counts as heard from.

@@ -36,6 +36,9 @@ use margay_types::{Index, LogTime, OperationId, Rules, SessionId, Term};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A host that cannot be made.
+///
+/// Programs match it without a `_` arm, so it gets neither a new variant nor `non_exhaustive`. A new cause takes the
+/// variant with the same remedy, or goes into a `non_exhaustive` error of the new function that can meet it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
     /// This binary has no machine of that name.
@@ -87,6 +90,10 @@ pub struct Stopped {
 }
 
 /// The kinds of failures that stop a host.
+///
+/// Programs match it without a `_` arm, so it gets neither a new variant nor `non_exhaustive`. A new cause takes the
+/// variant with the same remedy, and names itself in [`Stopped::message`]. If code must tell it apart, give [`Host`] a
+/// method that returns a `non_exhaustive` type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StopReason {
     /// The machine panicked. An operator may have the entry skipped.

@@ -5,17 +5,21 @@
 mod host;
 #[path = "cluster/sandbox.rs"]
 mod sandbox;
+#[path = "cluster/harness/skips.rs"]
+mod skips;
 #[path = "cluster/harness/waiting.rs"]
 #[allow(dead_code, reason = "other tests need more of it")]
 mod waiting;
 
-use margay::testing::Cluster;
+use margay::testing::{Cluster, Node, Process};
 use margay_client::QueryLevel;
 use margay_client::resources::map::{Get, Map, Put};
 use margay_client::sync::Client;
+use margay_wire::admin::Formation;
 use std::io::Read;
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
 use std::thread;
@@ -27,15 +31,33 @@ margay::testing::server!(margay::Server::new().ready_machines());
 /// Says to a test that it is run by another one.
 const CALLED: &str = "CALLED_BY_A_TEST";
 
-/// The folder in which the nodes live: the first line of a node's log names the directory of the node.
-fn folder(cluster: &mut Cluster) -> PathBuf {
-    let log = cluster.log(1);
-    let mut words = log.split_whitespace().skip_while(|word| *word != "data");
-    let data = words.nth(1).expect("the log names the directory");
-    PathBuf::from(data)
-        .parent()
-        .expect("it lies in a folder")
-        .to_owned()
+/// The folder in which the nodes live.
+fn folder(cluster: &Cluster) -> PathBuf {
+    let folder = cluster.node(1).data().parent();
+    folder.expect("it lies in a folder").to_owned()
+}
+
+fn directory() -> tempfile::TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("the build folder is writable")
+}
+
+/// A cluster of three nodes whose keyspace `orders` has one key.
+fn with_an_order() -> Cluster {
+    let cluster = Cluster::start(3);
+    cluster.create_keyspace("orders", "map", 1);
+    cluster.margay(&["kv", "put", "orders", "first", "sent"]);
+    cluster
+}
+
+/// The third node is a member with all data: without the first, nothing could be answered otherwise.
+fn demand_third_member(cluster: &mut Cluster) {
+    cluster.wait_until_healthy();
+    cluster.kill_node(1);
+    assert_eq!(cluster.margay(&["kv", "get", "orders", "first"]), "sent");
+}
+
+fn is_blank(node: &Node) -> bool {
+    node.status().expect("it answers").formation == Formation::Blank
 }
 
 fn demand_nothing_left(endpoints: &str) {
@@ -109,6 +131,120 @@ fn what_was_written_outlives_the_leader_and_a_stop_of_each_node() {
 }
 
 #[test]
+fn a_paused_node_answers_nothing_until_it_is_resumed_or_stopped() {
+    let mut cluster = with_an_order();
+    let leader = cluster.leader("orders");
+    let life = cluster.node(leader).status().expect("it answers").life;
+    cluster.node(leader).pause();
+    assert_ne!(cluster.leader("orders"), leader);
+    assert!(cluster.node(leader).is_running() && cluster.node(leader).status().is_err());
+    cluster.node(leader).resume();
+    cluster.wait_until_healthy();
+    assert_eq!(cluster.node(leader).status().map(|it| it.life), Ok(life));
+    cluster.node(leader).pause();
+    cluster.stop_node(leader);
+    assert!(!cluster.node(leader).is_running());
+    assert!(cluster.log(leader).contains("listening"));
+}
+
+#[test]
+fn a_wiped_node_is_blank_and_takes_its_own_place_at_a_new_address() {
+    let mut cluster = with_an_order();
+    let third = cluster.node_mut(3);
+    let old = third.address();
+    third.wipe();
+    third.change_port();
+    third.start();
+    assert!(is_blank(third));
+    let new = third.address();
+    demand_nothing_left(&old);
+    assert!(cluster.endpoints().ends_with(&new));
+    cluster.margay(&["node", "replace", "3", &new]);
+    demand_third_member(&mut cluster);
+}
+
+#[test]
+fn a_node_that_was_added_is_blank_until_it_replaces_a_member() {
+    let mut cluster = with_an_order();
+    assert_eq!(cluster.add_node(), 4);
+    assert!(is_blank(cluster.node(4)));
+    cluster.wait_until_healthy();
+    let lost = cluster.node(3).number();
+    cluster.kill_node(3);
+    cluster.margay(&["node", "replace", "3", &cluster.node(4).address()]);
+    assert_eq!(cluster.node(4).number(), lost);
+    demand_third_member(&mut cluster);
+}
+
+#[test]
+fn more_nodes_can_be_added_than_can_found_a_cluster() {
+    let mut cluster = Cluster::start(1);
+    for number in 2..=9 {
+        assert_eq!(cluster.add_node(), number);
+    }
+    assert_eq!(cluster.endpoints().split(',').count(), 9);
+    assert!((2..=9).all(|number| is_blank(cluster.node(number))));
+    cluster.wait_until_healthy();
+}
+
+#[test]
+fn one_node_of_a_cluster_runs_another_binary() {
+    let mut cluster = with_an_order();
+    let program = |node: &Node| std::fs::read_link(format!("/proc/{}/exe", node.process().id()));
+    let binary = Path::new(env!("CARGO_BIN_EXE_margay"));
+    cluster.stop_node(3);
+    cluster.node_mut(3).set_binary(binary);
+    cluster.start_node(3);
+    assert_eq!(program(cluster.node(3)).ok(), binary.canonicalize().ok());
+    assert_eq!(program(cluster.node(2)).ok(), std::env::current_exe().ok());
+    demand_third_member(&mut cluster);
+}
+
+#[test]
+fn a_node_by_itself_runs_with_its_cores_settings_and_wrapper() {
+    let directory = directory();
+    let mut node = Node::new(env!("CARGO_BIN_EXE_margay"), directory.path().join("n1"));
+    node.format();
+    node.set_cores("anywhere:2");
+    node.start_through(vec!["env".to_owned(), "WRAPPED=yes".to_owned()]);
+    node.start();
+    assert_eq!(node.status().map(|it| it.shards.len()), Ok(2));
+    let variables = std::fs::read(format!("/proc/{}/environ", node.process().id()));
+    assert!(String::from_utf8_lossy(&variables.expect("it runs")).contains("WRAPPED=yes"));
+    assert!(node.stop().success());
+    node.add_setting("log.no_such_setting=1");
+    node.spawn();
+    assert_eq!(node.wait().code(), Some(3));
+    assert!(node.log().contains("no_such_setting"), "{}", node.log());
+}
+
+#[test]
+#[should_panic(expected = "the nodes are 1 to 1, so there is no node 0")]
+fn a_node_that_is_not_there_is_named() {
+    Cluster::start(1).node(0).pause();
+}
+
+#[test]
+fn a_process_takes_signals_tells_how_it_ended_and_goes_with_its_owner() {
+    let directory = directory();
+    let shell = |script: &str| {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]);
+        Process::start(command, directory.path().join("log"))
+    };
+    let failed = shell("echo last words >&2; exit 3");
+    assert_eq!(failed.wait().code(), Some(3));
+    assert_eq!(failed.log(), "last words\n");
+    let [told, dropped] = ["exec sleep 600"; 2].map(shell);
+    told.signal(libc::SIGTERM);
+    assert_eq!(told.wait().signal(), Some(libc::SIGTERM));
+    assert_eq!(dropped.ended(), None);
+    let entry = PathBuf::from(format!("/proc/{}", dropped.id()));
+    drop(dropped);
+    assert!(!entry.exists());
+}
+
+#[test]
 fn several_clusters_live_side_by_side_and_leave_nothing() {
     let clusters = [1, 2].map(|nodes| thread::spawn(move || Cluster::start(nodes)));
     // The threads that started them have ended, and the nodes go on.
@@ -116,8 +252,8 @@ fn several_clusters_live_side_by_side_and_leave_nothing() {
     for cluster in &mut clusters {
         cluster.create_keyspace("own", "map", 1);
     }
-    for mut cluster in clusters {
-        let (endpoints, folder) = (cluster.endpoints(), folder(&mut cluster));
+    for cluster in clusters {
+        let (endpoints, folder) = (cluster.endpoints(), folder(&cluster));
         assert!(folder.exists());
         drop(cluster);
         demand_nothing_left(&endpoints);
@@ -151,12 +287,8 @@ fn a_test_that_fails_shows_the_logs_and_leaves_nothing() {
 #[test]
 fn tests_that_are_killed_leave_nothing() {
     if is_called() {
-        let mut cluster = Cluster::start(2);
-        println!(
-            "<{}|{}>",
-            cluster.endpoints(),
-            folder(&mut cluster).display()
-        );
+        let cluster = Cluster::start(2);
+        println!("<{}|{}>", cluster.endpoints(), folder(&cluster).display());
         thread::park();
     }
     let mut command = this_program("tests_that_are_killed_leave_nothing");

@@ -72,7 +72,7 @@ impl Faults {
             let processes = cluster.processes_mut().expect(SPAWNED);
             match away.harm {
                 Harm::Kill => processes.start_node(away.node)?,
-                Harm::Pause => processes.signal_node(away.node, Signal::CONT)?,
+                Harm::Pause => processes.signal_node(away.node, Signal::CONT),
             }
         }
         while let Some(fault) = self.planned.front().copied().filter(|it| it.at <= now()) {
@@ -93,8 +93,8 @@ impl Faults {
             };
             let processes = cluster.processes_mut().expect(SPAWNED);
             match fault.harm {
-                Harm::Kill => processes.kill_node(node)?,
-                Harm::Pause => processes.signal_node(node, Signal::STOP)?,
+                Harm::Kill => processes.kill_node(node),
+                Harm::Pause => processes.signal_node(node, Signal::STOP),
             }
             let until = fault.length.map_or(self.end, |it| self.end.min(at + it));
             self.planned.pop_front();

@@ -5,6 +5,10 @@ pub(crate) mod faults;
 #[path = "../../src/testing/left_over.rs"]
 pub(crate) mod left_over;
 #[path = "../../src/testing/port.rs"]
+#[allow(unreachable_pub, reason = "the library offers it to tests")]
 pub(crate) mod port;
+#[path = "../../src/testing/process.rs"]
+#[allow(unreachable_pub, dead_code, reason = "the library offers it to tests")]
+mod process;
 pub(crate) mod processes;
 pub(crate) mod usage;

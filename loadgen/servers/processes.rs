@@ -5,10 +5,11 @@
 
 use super::left_over::{own, remove_left_over};
 use super::port::Port;
+use super::process::{Process, last_lines};
 use crate::failure::{Exit, Failure};
 use crate::servers::usage;
-use rustix::process::{Pid, Signal, getpid, kill_process};
-use std::fs::{self, File};
+use rustix::process::{Signal, getpid};
+use std::fs::File;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,7 @@ struct Node {
     data: PathBuf,
     output: PathBuf,
     port: Port,
-    child: Option<Child>,
+    process: Option<Process>,
 }
 
 /// All nodes, and the directory with their data.
@@ -39,7 +40,7 @@ struct Node {
 pub(crate) struct Processes {
     nodes: Vec<Node>,
     program: PathBuf,
-    // Removed after the processes have ended, because fields are dropped after `drop` has run.
+    // Removed after the processes have ended, because fields are dropped in this order.
     directory: TempDir,
     /// Marks the directory as in use while this process lives.
     _owner: File,
@@ -63,7 +64,7 @@ impl Processes {
             data: directory.path().join(format!("n{number}")),
             output: directory.path().join(format!("n{number}.log")),
             port,
-            child: None,
+            process: None,
         };
         Ok(Self {
             nodes: (1..).zip(ports).map(node).collect(),
@@ -113,29 +114,21 @@ impl Processes {
                 .spawn()
         };
         let child = start().map_err(|error| Failure::of_path("start a node", &program, &error))?;
-        node.child = Some(child);
+        node.process = Some(Process::of(child, &node.output));
         Ok(())
     }
 
     /// Kills a node and waits until it is gone.
-    pub(crate) fn kill_node(&mut self, at: usize) -> Result<(), Failure> {
-        self.signal_node(at, Signal::KILL)?;
-        if let Some(mut child) = self.nodes[at].child.take() {
-            child
-                .wait()
-                .map_err(|error| Failure::of_io("wait for a killed node", &error))?;
-        }
-        Ok(())
+    pub(crate) fn kill_node(&mut self, at: usize) {
+        self.nodes[at].process = None;
     }
 
-    /// Sends a signal to a node. Its process is not reaped yet, so no other process can have its id.
-    pub(crate) fn signal_node(&self, at: usize, signal: Signal) -> Result<(), Failure> {
-        let child = self.nodes[at]
-            .child
-            .as_ref()
-            .expect("only nodes that were started get signals");
-        kill_process(Pid::from_child(child), signal)
-            .map_err(|error| Failure::of_io("send a signal to a node", &error.into()))
+    /// Sends a signal to a node.
+    pub(crate) fn signal_node(&self, at: usize, signal: Signal) {
+        let process = self.nodes[at].process.as_ref();
+        process
+            .expect("only nodes that were started get signals")
+            .send(signal);
     }
 
     /// Forms one cluster of all nodes.
@@ -189,13 +182,10 @@ impl Processes {
     /// Fails if a node has ended by itself.
     pub(crate) fn check_alive(&self) -> Result<(), Failure> {
         for (node, name) in self.nodes.iter().zip(1..) {
-            let Some(child) = &node.child else { continue };
-            if is_running(child.id()) {
-                continue;
+            if let Some(process) = node.process.as_ref().filter(|it| it.ended().is_some()) {
+                let failure = Failure::new(Exit::NotReached, format!("node n{name} has ended"));
+                return Err(failure.with("it said", last_lines(&process.log(), LINES_SHOWN)));
             }
-            let said = fs::read_to_string(&node.output).unwrap_or_default();
-            let failure = Failure::new(Exit::NotReached, format!("node n{name} has ended"));
-            return Err(failure.with("it said", last_lines(&said)));
         }
         Ok(())
     }
@@ -219,22 +209,18 @@ impl Processes {
     }
 
     fn ids(&self) -> impl Iterator<Item = String> + '_ {
-        self.nodes
-            .iter()
-            .filter_map(|node| node.child.as_ref().map(|child| child.id().to_string()))
+        self.started().map(|process| process.id().to_string())
+    }
+
+    fn started(&self) -> impl Iterator<Item = &Process> {
+        self.nodes.iter().filter_map(|node| node.process.as_ref())
     }
 }
 
 impl Drop for Processes {
     fn drop(&mut self) {
         // All processes are killed before the first is waited for.
-        for child in self.nodes.iter_mut().filter_map(|node| node.child.as_mut()) {
-            // A process that has already ended only has to be reaped.
-            let _ = child.kill();
-        }
-        for child in self.nodes.iter_mut().filter_map(|node| node.child.as_mut()) {
-            let _ = child.wait();
-        }
+        self.started().for_each(|it| it.send(Signal::KILL));
     }
 }
 
@@ -295,19 +281,6 @@ fn no_server(own: &Path) -> Failure {
     failure.remedy("or drive a cluster that runs: loadgen run --endpoints HOST:PORT")
 }
 
-/// Whether a child process still runs. False if it waits to be reaped.
-fn is_running(id: u32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
-    let state = stat.rsplit_once(") ").map(|(_, behind)| behind);
-    state.is_some_and(|state| !state.starts_with('Z'))
-}
-
-fn last_lines(text: &str) -> String {
-    let lines: Vec<&str> = text.lines().collect();
-    let from = lines.len().saturating_sub(LINES_SHOWN);
-    lines.get(from..).unwrap_or_default().join("\n")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -322,9 +295,9 @@ mod tests {
             .expect("a shell can be started");
         let node = Node {
             data: directory.path().join("n1"),
+            process: Some(Process::of(child, &output)),
             output,
             port: Port::draw(1).expect("a port is free").remove(0),
-            child: Some(child),
         };
         Processes {
             nodes: vec![node],
@@ -348,9 +321,8 @@ mod tests {
 
     #[test]
     fn a_node_that_ended_is_named_with_its_last_words() {
-        let mut processes = processes("echo M114 another cluster");
-        let child = processes.nodes[0].child.as_mut().expect("it was started");
-        child.wait().expect("it ends");
+        let processes = processes("echo M114 another cluster");
+        processes.started().next().expect("it was started").wait();
         let failure = processes.check_alive().expect_err("it has ended");
         assert!(failure.to_string().contains("M114 another cluster"));
     }

@@ -1,11 +1,10 @@
 //! A cluster that belongs to a test.
 
-use super::node::{Node, PATIENCE};
+use super::node::{ANSWER_TIME, Node};
 use super::place::{self, Place};
-use super::port::Port;
+use super::process::{PATIENCE, PAUSE};
 use super::program::Program;
-use crate::codes::Code;
-use margay_client::operator::{self, Deadline, PAUSE};
+use margay_client::operator::{self, Deadline};
 use margay_types::GroupId;
 use margay_wire::admin::{ReplicaRole, StatusRequest};
 use margay_wire::genesis::NODES_MAX;
@@ -13,9 +12,6 @@ use serde_json::Value;
 use std::ffi::OsStr;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Stdio;
-use std::thread;
-use std::time::Duration;
 
 /// What each cluster is called.
 const NAME: &str = "test";
@@ -23,11 +19,6 @@ const NAME: &str = "test";
 const WELL: [&str; 2] = ["health", "--wait"];
 /// How long a command of an operator may take: the machine may be busy with other tests.
 const TIMEOUT: &str = "60s";
-/// What is wrong when the program of the tests did not become a server.
-const NO_SERVER: &str = "no test of this program is a server for the nodes; write this beside your tests:\n\n    \
-    margay::testing::server!(margay::Server::new().ready_machines());\n";
-/// One question to a node.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 /// Nodes on this machine that form one cluster, until this is dropped. See [the module](super).
 ///
@@ -43,18 +34,18 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts a cluster of so many nodes, one to seven. They run the server that
-    /// [`server!`](crate::testing::server) names. Returns when all is well.
+    /// [`server!`](crate::testing::server) names. Returns when all is well. [`add_node`](Self::add_node) gives more.
     #[must_use]
     #[track_caller]
     pub fn start(nodes: u16) -> Self {
-        demand(Self::form(Program::OfTests, nodes))
+        Self::form(Program::OfTests, nodes)
     }
 
     /// The same with nodes that run this binary, which has the command line of `margay`.
     #[must_use]
     #[track_caller]
     pub fn of(binary: impl Into<PathBuf>, nodes: u16) -> Self {
-        demand(Self::form(Program::Built(binary.into()), nodes))
+        Self::form(Program::Built(binary.into()), nodes)
     }
 
     /// The addresses of all nodes, as `Client::connect`, `--endpoints` and `MARGAY_ENDPOINTS` take them.
@@ -88,31 +79,57 @@ impl Cluster {
     /// Runs a command of `margay` against the cluster, such as `["group", "list"]`, and gives what it prints.
     #[track_caller]
     pub fn margay(&self, arguments: &[&str]) -> String {
-        demand(self.ask(arguments))
+        let endpoints = self.endpoints();
+        let options = ["--endpoints", &endpoints, "--timeout", TIMEOUT];
+        self.program.run(&[&options[..], arguments].concat())
+    }
+
+    /// A node, to look at it or to pause it.
+    #[must_use]
+    #[track_caller]
+    pub fn node(&self, number: usize) -> &Node {
+        &self.nodes[self.index(number)]
+    }
+
+    /// A node, to wipe it or to give it another address or binary.
+    #[must_use]
+    #[track_caller]
+    pub fn node_mut(&mut self, number: usize) -> &mut Node {
+        let index = self.index(number);
+        &mut self.nodes[index]
+    }
+
+    /// Starts one more node, and gives its number here. It is blank, and among the [`endpoints`](Self::endpoints). It
+    /// becomes a member when a command says so, such as `node replace`; [`Node::number`] then tells as which.
+    #[track_caller]
+    pub fn add_node(&mut self) -> usize {
+        let mut node = self.next_node();
+        node.format();
+        node.start();
+        self.nodes.push(node);
+        self.nodes.len()
     }
 
     /// Kills a node, as a power cut would. Its data stays.
     #[track_caller]
     pub fn kill_node(&mut self, number: usize) {
-        self.node(number).kill();
+        self.node_mut(number).kill();
     }
 
     /// Stops a node in good order: first it hands over what it leads.
     #[track_caller]
     pub fn stop_node(&mut self, number: usize) {
-        demand(self.node(number).stop());
+        let node = self.node_mut(number);
+        if node.has_process() {
+            let status = node.stop();
+            assert!(status.success(), "node n{number} ended with {status}");
+        }
     }
 
     /// Starts a node that was killed or stopped, with the data that it had, and waits until it answers.
     #[track_caller]
     pub fn start_node(&mut self, number: usize) {
-        let program = self.program.clone();
-        let node = self.node(number);
-        assert!(!node.is_running(), "node {number} runs already");
-        demand(
-            node.begin(&program)
-                .and_then(|()| node.wait_until_it_answers()),
-        );
+        self.node_mut(number).start();
     }
 
     /// The number of the node that leads a keyspace; of one with several groups, the first group.
@@ -143,91 +160,65 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn form(program: Program, count: u16) -> Result<Self, String> {
-        if !(1..=NODES_MAX).contains(&usize::from(count)) {
-            return Err(format!("a cluster has 1 to {NODES_MAX} nodes, not {count}"));
-        }
+    fn form(program: Program, count: u16) -> Self {
+        assert!(
+            (1..=NODES_MAX).contains(&usize::from(count)),
+            "a cluster has 1 to {NODES_MAX} nodes, not {count}"
+        );
         let parent = place::parent();
-        let place = Place::make(&parent);
+        let place = match Place::make(&parent) {
+            Ok(place) => place,
+            Err(error) => panic!("no folder in {}: {error}", parent.display()),
+        };
         let mut cluster = Self {
             nodes: Vec::new(),
             program,
-            place: place.map_err(|error| format!("no folder in {}: {error}", parent.display()))?,
+            place,
         };
-        cluster.format(count)?;
-        // From here on a failure shows the logs of the nodes.
-        demand(cluster.begin());
-        Ok(cluster)
+        cluster.format(count);
+        cluster.nodes.iter_mut().for_each(Node::spawn);
+        cluster.nodes.iter().for_each(Node::wait_until_it_answers);
+        cluster.margay(&["bootstrap", "--name", NAME, "--nodes", &cluster.endpoints()]);
+        cluster.wait_until_healthy();
+        cluster
     }
 
     /// Makes the directories of the nodes. A cluster numbers its nodes in the order of their incarnations, so the nodes
     /// get their names here in this order, too: node 1 is the same in the test and in what Margay prints.
-    fn format(&mut self, count: u16) -> Result<(), String> {
-        let folder = self.place.path().to_owned();
+    #[track_caller]
+    fn format(&mut self, count: u16) {
         let mut blank = Vec::new();
         for number in 1..=count {
-            let data = folder.join(format!("blank-{number}"));
+            let data = self.place.path().join(format!("blank-{number}"));
             let words = ["format", "-o", "json", "--data"].map(OsStr::new);
-            let report = self.run(&[&words[..], &[data.as_os_str()]].concat())?;
+            let report = self
+                .program
+                .run(&[&words[..], &[data.as_os_str()]].concat());
             let report: Value = serde_json::from_str(&report).unwrap_or_default();
             blank.push((report["incarnation"].to_string(), data));
         }
         blank.sort();
-        let ports = Port::draw(count).map_err(|error| format!("no port is free: {error}"))?;
-        for ((number, (_, data)), port) in (1..).zip(blank).zip(ports) {
-            let node = Node::new(&folder, number, port);
-            fs::rename(data, node.data()).map_err(|error| error.to_string())?;
+        for (_, data) in blank {
+            let node = self.next_node();
+            fs::rename(data, node.data()).expect("the folder is ours");
             self.nodes.push(node);
         }
-        Ok(())
-    }
-
-    /// Starts all nodes, and forms a cluster of them.
-    fn begin(&mut self) -> Result<(), String> {
-        for node in &mut self.nodes {
-            node.begin(&self.program)?;
-        }
-        for node in &mut self.nodes {
-            node.wait_until_it_answers()?;
-        }
-        let nodes = self.endpoints();
-        self.ask(&["bootstrap", "--name", NAME, "--nodes", &nodes])?;
-        self.ask(&WELL).map(|_| ())
-    }
-
-    /// Runs a command line against the cluster.
-    fn ask(&self, arguments: &[&str]) -> Result<String, String> {
-        let endpoints = self.endpoints();
-        let options = ["--endpoints", &endpoints, "--timeout", TIMEOUT];
-        let words: Vec<&str> = options.iter().chain(arguments).copied().collect();
-        self.run(&words)
-    }
-
-    /// Runs a command line to its end.
-    fn run(&self, arguments: &[impl AsRef<OsStr>]) -> Result<String, String> {
-        let mut command = self.program.command(arguments);
-        let output = command.stdin(Stdio::null()).output();
-        let output = output.map_err(|error| format!("cannot run {}: {error}", self.program))?;
-        let all = String::from_utf8_lossy(&output.stdout);
-        let printed = self.program.printed(&all).ok_or(NO_SERVER)?;
-        if output.status.success() {
-            return Ok(printed.to_owned());
-        }
-        let words = arguments.iter().map(|word| word.as_ref().to_string_lossy());
-        let words = words.collect::<Vec<_>>().join(" ");
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        let mut told = format!("margay {words}\n{}\n{printed}{complaint}", output.status);
-        if complaint.contains(&Code::DirectIoUnavailable.to_string()) {
-            told.push_str("  here: TMPDIR names another folder for the nodes of tests\n");
-        }
-        Err(told)
     }
 
     #[track_caller]
-    fn node(&mut self, number: usize) -> &mut Node {
+    fn next_node(&self) -> Node {
+        let name = format!("n{}", self.nodes.len() + 1);
+        Node::of(self.program.clone(), self.place.path().join(name))
+    }
+
+    #[track_caller]
+    fn index(&self, number: usize) -> usize {
         let count = self.nodes.len();
-        let node = number.checked_sub(1).and_then(|at| self.nodes.get_mut(at));
-        node.unwrap_or_else(|| panic!("the nodes are 1 to {count}, so there is no node {number}"))
+        assert!(
+            (1..=count).contains(&number),
+            "the nodes are 1 to {count}, so there is no node {number}"
+        );
+        number - 1
     }
 
     fn addresses(&self) -> Vec<String> {
@@ -247,23 +238,6 @@ impl Cluster {
         };
         let leaders = (1..).zip(&self.nodes).filter_map(leads);
         leaders.max().map(|(_, number)| number)
-    }
-}
-
-/// Fails the test at the line that asked for it.
-#[track_caller]
-fn demand<T>(done: Result<T, String>) -> T {
-    match done {
-        Ok(done) => done,
-        Err(reason) => panic!("{reason}"),
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        if thread::panicking() {
-            self.nodes.iter_mut().for_each(Node::show);
-        }
     }
 }
 

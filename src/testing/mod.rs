@@ -21,6 +21,31 @@
 //! of each node's log is printed. However the tests end, the nodes end with them. Their folder is removed, at the
 //! latest by the next run.
 //!
+//! # Faults and changes
+//!
+//! [`Cluster`] kills, stops and starts a node by its number. The rest is on the [`Node`]:
+//!
+//! ```no_run
+//! # let mut cluster = margay::testing::Cluster::start(3);
+//! cluster.node(1).pause(); // its machine hangs
+//! cluster.node(1).resume();
+//!
+//! cluster.stop_node(2);
+//! cluster.node_mut(2).set_binary("next/my-server"); // an upgrade
+//! cluster.start_node(2);
+//!
+//! let third = cluster.node_mut(3);
+//! third.wipe(); // a new disk
+//! third.change_port(); // and a new address
+//! third.start();
+//! cluster.margay(&["node", "replace", "3", &cluster.node(3).address()]);
+//!
+//! let fourth = cluster.add_node(); // blank, until a command makes it a member
+//! ```
+//!
+//! [`Node::new`] makes a node by itself, for a test that forms the cluster in its own way. [`Process`] runs any other
+//! program until the test ends, and [`Port`] finds a port for it.
+//!
 //! # What the nodes run
 //!
 //! Each node is a process, as in production, so [`Cluster::kill_node`] is a real kill. A process costs three
@@ -53,11 +78,16 @@ mod left_over;
 mod node;
 mod place;
 mod port;
+mod process;
 mod program;
+mod starter;
 
 #[doc(inline)]
 pub use crate::testing_server as server;
 pub use cluster::Cluster;
+pub use node::Node;
+pub use port::Port;
+pub use process::Process;
 #[doc(hidden)]
 pub use program::become_server;
 

@@ -1,180 +1,297 @@
-//! One node: its folder and port as long as the cluster lives, its process for now.
+//! One node: its directory as long as it lives, its process for now.
 
 use super::port::Port;
-use super::program::{self, Program};
-use margay_client::operator::{Deadline, PAUSE, node_info};
-use rustix::process::{Pid, Signal, kill_process};
-use std::ffi::OsString;
-use std::fs::{self, OpenOptions};
-use std::io;
+use super::process::{self, PATIENCE, PAUSE, Process};
+use super::program::Program;
+use margay_client::operator::{self, Deadline};
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{Formation, Status, StatusRequest};
+use rustix::process::{Signal, getpid};
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
+use std::thread;
 use std::time::Duration;
 
-/// How long anything may take that a healthy node does within a second: the machine may be busy with other tests.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// One question to a node.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
+pub(super) const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Replicas in one answer.
+const PAGE_GROUPS: u32 = 1_000;
 /// Lines of a log that a failing test shows.
 const LINES_SHOWN: usize = 40;
-/// Nodes of tests share the machine, and fill little of a disk.
-const SHARED_MACHINE: [&str; 4] = ["--cores", "anywhere:1", "--profile", "laptop"];
 
-/// A node. Its process is killed when this is dropped.
+/// A node on this machine, of a [`Cluster`](super::Cluster) or by itself. Its process is killed when this is dropped;
+/// if the test is failing, the end of its log is printed first.
+///
+/// A change of its binary, address, cores or settings takes effect at its next start. All functions panic when the node
+/// does not do what the test asks for.
 #[derive(Debug)]
-pub(super) struct Node {
-    /// `n1`, `n2`, ...
-    name: String,
-    port: Port,
+pub struct Node {
+    program: Program,
     data: PathBuf,
-    log: PathBuf,
-    process: Option<Child>,
-}
-
-/// What has become of its process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    /// It runs.
-    Runs,
-    /// It ended by itself.
-    Ended(ExitStatus),
-    /// It was never started, or the test ended it.
-    Down,
+    address: String,
+    /// Those that it had before stay claimed: other nodes may still dial them, and it may return to one.
+    ports: Vec<Port>,
+    cores: String,
+    settings: Vec<String>,
+    wrapper: Vec<String>,
+    process: Option<Process>,
 }
 
 impl Node {
-    /// The node of this number on a directory that was formatted. It does not run yet.
-    pub(super) fn new(folder: &Path, number: usize, port: Port) -> Self {
-        let name = format!("n{number}");
-        Self {
-            data: folder.join(&name),
-            log: folder.join(format!("{name}.log")),
-            name,
-            port,
+    /// A node that runs this binary on the directory `data`, with one shard, the profile `laptop` and a free port of
+    /// loopback. Its log is the file beside the directory, with `.log` added. Nothing is formatted or started yet, and
+    /// the caller removes both.
+    #[must_use]
+    #[track_caller]
+    pub fn new(binary: impl Into<PathBuf>, data: impl Into<PathBuf>) -> Self {
+        Self::of(Program::Built(binary.into()), data.into())
+    }
+
+    #[track_caller]
+    pub(super) fn of(program: Program, data: PathBuf) -> Self {
+        let mut node = Self {
+            program,
+            data,
+            address: String::new(),
+            ports: Vec::new(),
+            cores: "anywhere:1".to_owned(),
+            settings: Vec::new(),
+            wrapper: Vec::new(),
             process: None,
-        }
+        };
+        node.change_port();
+        node
     }
 
-    /// Where it listens.
-    pub(super) fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port.number())
-    }
-
-    /// Its directory.
-    pub(super) fn data(&self) -> &Path {
+    /// Its data directory.
+    #[must_use]
+    pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// How it is: it runs, it ended by itself, or the test ended it.
-    fn state(&mut self) -> State {
-        match self.process.as_mut().map(Child::try_wait) {
-            None => State::Down,
-            Some(Ok(Some(status))) => State::Ended(status),
-            Some(Ok(None) | Err(_)) => State::Runs,
+    /// Where it listens.
+    #[must_use]
+    pub fn address(&self) -> String {
+        self.address.clone()
+    }
+
+    /// Gives it a new address: another free port of loopback.
+    #[track_caller]
+    pub fn change_port(&mut self) {
+        let port = Port::draw(1).expect("a port is free").remove(0);
+        self.address = format!("127.0.0.1:{}", port.number());
+        self.ports.push(port);
+    }
+
+    /// Gives it this address, such as one that it had before.
+    pub fn set_address(&mut self, address: &str) {
+        address.clone_into(&mut self.address);
+    }
+
+    /// Lets it run another binary, as in an upgrade.
+    pub fn set_binary(&mut self, binary: impl Into<PathBuf>) {
+        self.program = Program::Built(binary.into());
+    }
+
+    /// Sets `--cores`: `anywhere:3` gives it three shards.
+    pub fn set_cores(&mut self, cores: &str) {
+        cores.clone_into(&mut self.cores);
+    }
+
+    /// Adds a `--set`, such as `log.segment_bytes=4MiB`.
+    pub fn add_setting(&mut self, setting: &str) {
+        self.settings.push(setting.to_owned());
+    }
+
+    /// Puts these words in front of its command line, in place of earlier ones. They name a program that becomes the
+    /// server and does not fork, such as `prlimit --nofile=600`.
+    pub fn start_through(&mut self, wrapper: Vec<String>) {
+        self.wrapper = wrapper;
+    }
+
+    /// Makes its directory.
+    #[track_caller]
+    pub fn format(&self) {
+        let words = ["format", "--data"].map(OsStr::new);
+        self.program
+            .run(&[&words[..], &[self.data.as_os_str()]].concat());
+    }
+
+    /// Kills it, and gives it a new, blank directory, as if its disk was replaced. It keeps its address and its log.
+    #[track_caller]
+    pub fn wipe(&mut self) {
+        self.kill();
+        if let Err(error) = fs::remove_dir_all(&self.data) {
+            let data = self.data.display();
+            assert!(error.kind() == ErrorKind::NotFound, "{data}: {error}");
         }
+        self.format();
     }
 
-    /// Does a process of it run?
-    pub(super) fn is_running(&mut self) -> bool {
-        self.state() == State::Runs
+    /// Starts it, and waits until it answers.
+    #[track_caller]
+    pub fn start(&mut self) {
+        self.spawn();
+        self.wait_until_it_answers();
     }
 
-    /// Starts its process.
-    ///
-    /// # Errors
-    /// When there is none to be had.
-    pub(super) fn begin(&mut self, program: &Program) -> Result<(), String> {
-        let failed = |error: io::Error| format!("cannot start node {}: {error}", self.name);
-        let log = OpenOptions::new().create(true).append(true).open(&self.log);
-        let mut arguments = program::tie().to_vec();
-        arguments.extend(["run", "--set"].map(OsString::from));
-        arguments.push(format!("listen={}", self.address()).into());
-        arguments.extend(SHARED_MACHINE.map(OsString::from));
-        arguments.extend(["--data".into(), self.data.clone().into()]);
-        let mut command = program.command(&arguments);
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log.map_err(failed)?);
-        self.process = Some(program::start(command).map_err(failed)?);
-        Ok(())
+    /// Starts it, and waits for nothing.
+    #[track_caller]
+    pub fn spawn(&mut self) {
+        assert!(!self.is_running(), "node {} runs already", self.name());
+        let mut command = self.command();
+        // Ctrl-C is for the tests, and their nodes end with them.
+        command.process_group(0);
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+        self.process = Some(self.program.starter().start(command, &self.log_file()));
     }
 
-    /// Waits until it answers.
-    ///
-    /// # Errors
-    /// What has happened instead.
-    pub(super) fn wait_until_it_answers(&mut self) -> Result<(), String> {
-        let deadline = Deadline::after(PATIENCE);
-        while let Err(error) = node_info(&self.address(), ANSWER_TIME) {
-            if let State::Ended(status) = self.state() {
-                return Err(format!("node {} ended with {status}", self.name));
+    /// The command line that runs it, for a test that starts the process itself. That process ends with the thread
+    /// that starts it.
+    #[must_use]
+    pub fn command(&self) -> Command {
+        let parent = getpid().as_raw_nonzero().to_string();
+        let listen = format!("listen={}", self.address);
+        let mut words = vec!["--parent", &parent, "run", "--profile", "laptop"];
+        words.extend(["--cores", &self.cores, "--set", &listen]);
+        words.extend(self.settings.iter().flat_map(|it| ["--set", it]));
+        let mut words: Vec<OsString> = words.into_iter().map(OsString::from).collect();
+        words.extend(["--data".into(), self.data.clone().into()]);
+        self.program.command(&self.wrapper, &words)
+    }
+
+    /// Waits until it answers, after [`spawn`](Self::spawn).
+    #[track_caller]
+    pub fn wait_until_it_answers(&self) {
+        let (deadline, name) = (Deadline::after(PATIENCE), self.name());
+        while let Err(error) = operator::node_info(&self.address, ANSWER_TIME) {
+            if let Some(status) = self.process().ended() {
+                panic!("node {name} ended with {status}");
             }
-            if !deadline.pause(PAUSE) {
-                return Err(format!("node {} does not answer: {error}", self.name));
-            }
-        }
-        Ok(())
-    }
-
-    /// Ends it as a power cut would; it need not run.
-    pub(super) fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            // One that has ended meanwhile is only reaped.
-            let _ = process.kill();
-            let _ = process.wait();
+            assert!(
+                deadline.pause(PAUSE),
+                "node {name} does not answer: {error}"
+            );
         }
     }
 
-    /// Tells it to end in good order, and waits until it has.
-    ///
-    /// # Errors
-    /// When it does not, or ends otherwise.
-    pub(super) fn stop(&mut self) -> Result<(), String> {
-        let Some(mut process) = self.process.take() else {
-            return Ok(());
+    /// Stops its time, as a machine that hangs: its connections stay open, and nothing is answered.
+    #[track_caller]
+    pub fn pause(&self) {
+        self.process().send(Signal::STOP);
+    }
+
+    /// Lets it go on after a [`pause`](Self::pause).
+    #[track_caller]
+    pub fn resume(&self) {
+        self.process().send(Signal::CONT);
+    }
+
+    /// Ends it as a power cut would. It need not run.
+    pub fn kill(&mut self) {
+        self.process = None;
+    }
+
+    /// Tells it to end in good order, also if it is paused, and gives what it ended with.
+    #[track_caller]
+    pub fn stop(&mut self) -> ExitStatus {
+        self.process().send(Signal::TERM);
+        self.resume();
+        self.wait()
+    }
+
+    /// Waits until it has ended by itself.
+    #[track_caller]
+    pub fn wait(&mut self) -> ExitStatus {
+        let status = self.process().wait();
+        self.process = None;
+        status
+    }
+
+    /// Whether it was started and has not ended. A paused node counts as running.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.process.as_ref().is_some_and(|it| it.ended().is_none())
+    }
+
+    /// Its process, from its start until it is killed, stopped or waited for.
+    #[must_use]
+    #[track_caller]
+    pub fn process(&self) -> &Process {
+        let Some(process) = &self.process else {
+            panic!("node {} does not run", self.name());
         };
-        // A child that has ended and was not reaped keeps its number, so no other process is meant.
-        let _ = kill_process(Pid::from_child(&process), Signal::TERM);
-        let deadline = Deadline::after(PATIENCE);
-        loop {
-            match process.try_wait() {
-                Ok(Some(ended)) if ended.success() => return Ok(()),
-                Ok(Some(ended)) => return Err(format!("node {} ended with {ended}", self.name)),
-                Ok(None) if deadline.pause(PAUSE) => {}
-                Ok(None) | Err(_) => {
-                    self.process = Some(process);
-                    return Err(format!("node {} does not stop", self.name));
-                }
-            }
-        }
+        process
     }
 
-    /// All that it has printed.
-    pub(super) fn log(&self) -> String {
-        let log = fs::read(&self.log).unwrap_or_default();
-        String::from_utf8_lossy(&log).into_owned()
-    }
-
-    /// The end of its log, for a test that fails.
-    pub(super) fn show(&mut self) {
-        let state = match self.state() {
-            State::Runs => "runs".to_owned(),
-            State::Ended(status) => format!("ended with {status}"),
-            State::Down => "was stopped or killed by the test".to_owned(),
+    /// What it says of itself, with all of its replicas.
+    ///
+    /// # Errors
+    /// Why it does not answer.
+    pub fn status(&self) -> Result<Status, String> {
+        let page = |from_group| {
+            let request = StatusRequest {
+                from_group,
+                groups_max: PAGE_GROUPS,
+            };
+            operator::status(&self.address, &request, ANSWER_TIME).map_err(|it| it.to_string())
         };
-        let log = self.log();
-        let lines: Vec<&str> = log.lines().collect();
-        let from = lines.len().saturating_sub(LINES_SHOWN);
-        eprintln!("--- node {} at {} {state}", self.name, self.address());
-        for line in lines.get(from..).unwrap_or_default() {
-            eprintln!("{line}");
+        let mut status = page(GroupId::SYSTEM)?;
+        while let Some(from_group) = status.more_from {
+            let next = page(from_group)?;
+            status.groups.extend(next.groups);
+            status.more_from = next.more_from.filter(|more| *more > from_group);
         }
+        Ok(status)
+    }
+
+    /// Its number in its cluster, as the verbs of `margay` take it. It must run.
+    #[must_use]
+    #[track_caller]
+    pub fn number(&self) -> NodeId {
+        match operator::node_info(&self.address, PATIENCE).map(|info| info.formation) {
+            Ok(Formation::Member { node, .. }) => node,
+            Ok(Formation::Blank) => panic!("node {} belongs to no cluster", self.name()),
+            Err(error) => panic!("node {} does not answer: {error}", self.name()),
+        }
+    }
+
+    /// All that it has printed, in all of its lives.
+    #[must_use]
+    pub fn log(&self) -> String {
+        process::read(&self.log_file())
+    }
+
+    /// Whether it was started, and neither killed, stopped nor waited for since. It may have ended by itself.
+    pub(super) fn has_process(&self) -> bool {
+        self.process.is_some()
+    }
+
+    fn name(&self) -> String {
+        let name = self.data.file_name().unwrap_or_default();
+        name.to_string_lossy().into_owned()
+    }
+
+    fn log_file(&self) -> PathBuf {
+        self.data.with_added_extension("log")
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.kill();
+        if !thread::panicking() {
+            return;
+        }
+        let state = match self.process.as_ref().map(Process::ended) {
+            Some(None) => "runs".to_owned(),
+            Some(Some(status)) => format!("ended with {status}"),
+            None => "was stopped or killed by the test".to_owned(),
+        };
+        eprintln!("--- node {} at {} {state}", self.name(), self.address);
+        eprintln!("{}", process::last_lines(&self.log(), LINES_SHOWN));
     }
 }

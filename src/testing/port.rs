@@ -18,9 +18,9 @@ const PORT_END: u16 = 32_768;
 /// Draws before a host counts as having no free port.
 const DRAWS_MAX: usize = 1_000;
 
-/// A port of our own.
+/// A free port of loopback. While this is held, no other test on this machine is given it, and no outgoing connection.
 #[derive(Debug)]
-pub(crate) struct Port {
+pub struct Port {
     number: u16,
     _claim: UnixListener,
 }
@@ -30,7 +30,7 @@ impl Port {
     ///
     /// # Errors
     /// Why the last attempt failed, when none of many finds any.
-    pub(crate) fn draw(count: u16) -> io::Result<Vec<Self>> {
+    pub fn draw(count: u16) -> io::Result<Vec<Self>> {
         let mut last = io::Error::other("none was tried");
         for _ in 0..DRAWS_MAX {
             let first = drawn(count)?;
@@ -43,7 +43,8 @@ impl Port {
     }
 
     /// Its number.
-    pub(crate) fn number(&self) -> u16 {
+    #[must_use]
+    pub fn number(&self) -> u16 {
         self.number
     }
 
@@ -73,9 +74,13 @@ fn probe(number: u16) -> io::Result<()> {
 
 /// The first of so many ports.
 fn drawn(count: u16) -> io::Result<u16> {
+    let choices = (PORT_END - PORT_MIN).saturating_sub(count);
+    if choices == 0 {
+        return Err(io::Error::other("there are not so many ports"));
+    }
     let mut bytes = [0; 2];
     getrandom(&mut bytes, GetRandomFlags::empty())?;
-    Ok(PORT_MIN + u16::from_le_bytes(bytes) % (PORT_END - PORT_MIN - count))
+    Ok(PORT_MIN + u16::from_le_bytes(bytes) % choices)
 }
 
 #[cfg(test)]
@@ -89,6 +94,7 @@ mod tests {
         assert_eq!(numbers, [numbers[0], numbers[0] + 1, numbers[0] + 2]);
         assert!(numbers.iter().all(|it| (PORT_MIN..PORT_END).contains(it)));
         assert!(Port::claim(numbers[1]).is_err());
+        assert!(Port::draw(u16::MAX).is_err());
         drop(row);
         // A child that another test is starting may still have a copy of the claim.
         assert!((0..6_000).any(|_| {

@@ -1,18 +1,13 @@
-//! What the nodes run, and how a process of it is started.
+//! What the nodes run, and its command lines.
 
+use super::starter::{self, Starter};
 use crate::Server;
-use crate::runtime::Signals;
-use rustix::process::getpid;
+use crate::codes::Code;
 use std::ffi::{OsStr, OsString};
-use std::fmt;
 use std::io::{self, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command};
-use std::sync::LazyLock;
-use std::sync::mpsc::{Sender, channel};
-use std::thread;
+use std::process::{Command, Stdio};
 
 /// The test that [`server!`](super::server) writes.
 const TEST: &str = "margay_server";
@@ -24,6 +19,9 @@ const SEPARATOR: u8 = 0x1f;
 const BEGINNING: &str = "\u{2}";
 /// What the variables begin with that a server reads.
 const SETTINGS: &[u8] = b"MARGAY_";
+/// What is wrong when the program of the tests did not become a server.
+const NO_SERVER: &str = "no test of this program is a server for the nodes; write this beside your tests:\n\n    \
+    margay::testing::server!(margay::Server::new().ready_machines());\n";
 
 /// A program with the command line of a server.
 #[derive(Clone, Debug)]
@@ -35,21 +33,18 @@ pub(super) enum Program {
 }
 
 impl Program {
-    /// This command line, without variables of whoever runs the tests that would change what it does.
-    pub(super) fn command(&self, arguments: &[impl AsRef<OsStr>]) -> Command {
-        let mut command = match self {
-            Self::Built(path) => {
-                let mut command = Command::new(path);
-                command.args(arguments);
-                command
-            }
-            Self::OfTests => {
-                let own = std::env::current_exe().expect("the kernel knows what runs here");
-                let mut command = Command::new(own);
-                command.args([TEST, "--nocapture", "--test-threads=1"]);
-                command.env(VARIABLE, joined(arguments));
-                command
-            }
+    /// This command line behind the words of a wrapper, without variables of whoever runs the tests that would change
+    /// what it does.
+    pub(super) fn command(&self, wrapper: &[String], arguments: &[impl AsRef<OsStr>]) -> Command {
+        let path = self.path();
+        let mut words = wrapper.iter().map(OsStr::new).chain([path.as_os_str()]);
+        let mut command = Command::new(words.next().expect("the path is among them"));
+        command.args(words);
+        match self {
+            Self::Built(_) => command.args(arguments),
+            Self::OfTests => command
+                .args([TEST, "--nocapture", "--test-threads=1"])
+                .env(VARIABLE, joined(arguments)),
         };
         for (name, _) in std::env::vars_os() {
             if name.as_bytes().starts_with(SETTINGS) {
@@ -59,55 +54,52 @@ impl Program {
         command
     }
 
+    /// Runs a command line to its end, demands that it succeeds, and gives what it printed.
+    #[track_caller]
+    pub(super) fn run(&self, arguments: &[impl AsRef<OsStr>]) -> String {
+        let output = match self.command(&[], arguments).stdin(Stdio::null()).output() {
+            Ok(output) => output,
+            Err(error) => panic!("cannot run {}: {error}", self.path().display()),
+        };
+        let all = String::from_utf8_lossy(&output.stdout);
+        let Some(printed) = self.printed(&all) else {
+            panic!("{NO_SERVER}");
+        };
+        if output.status.success() {
+            return printed.to_owned();
+        }
+        let words = arguments.iter().map(|word| word.as_ref().to_string_lossy());
+        let words = words.collect::<Vec<_>>().join(" ");
+        let complaint = String::from_utf8_lossy(&output.stderr);
+        let mut told = format!("margay {words}\n{}\n{printed}{complaint}", output.status);
+        if complaint.contains(&Code::DirectIoUnavailable.to_string()) {
+            told.push_str("  here: TMPDIR names another folder for the nodes of tests\n");
+        }
+        panic!("{told}")
+    }
+
+    /// What starts its nodes.
+    pub(super) fn starter(&self) -> &'static Starter {
+        match self {
+            Self::Built(_) => &starter::PLAIN,
+            Self::OfTests => &starter::BLOCKING,
+        }
+    }
+
+    fn path(&self) -> PathBuf {
+        match self {
+            Self::Built(path) => path.clone(),
+            Self::OfTests => std::env::current_exe().expect("the kernel knows what runs here"),
+        }
+    }
+
     /// What the server itself has printed; `None` when the program has not become one.
-    pub(super) fn printed<'a>(&self, all: &'a str) -> Option<&'a str> {
+    fn printed<'a>(&self, all: &'a str) -> Option<&'a str> {
         match self {
             Self::Built(_) => Some(all),
             Self::OfTests => all.split_once(BEGINNING).map(|(_, own)| own),
         }
     }
-}
-
-impl fmt::Display for Program {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OfTests => formatter.write_str("the program of these tests"),
-            Self::Built(path) => write!(formatter, "{}", path.display()),
-        }
-    }
-}
-
-/// Starts a process that ends with this one, even when this one is killed outright.
-///
-/// The kernel ties it to the *thread* that starts it, and the thread of a test ends with the test, while a cluster
-/// may serve several of them. So one thread that never ends starts them all. SIGTERM and SIGINT are blocked there,
-/// and so in every process that it starts: a test that becomes a server is not the first thread of its process, and
-/// could not block them for the others.
-pub(super) fn start(mut command: Command) -> io::Result<Child> {
-    type Order = (Command, Sender<io::Result<Child>>);
-    static STARTER: LazyLock<Sender<Order>> = LazyLock::new(|| {
-        let (orders, taken) = channel::<Order>();
-        thread::spawn(move || {
-            let _signals = Signals::block();
-            for (mut command, started) in taken {
-                // Whoever gave the order waits for it.
-                let _ = started.send(command.spawn());
-            }
-        });
-        orders
-    });
-    // Ctrl-C is for the tests, and their nodes end with them.
-    command.process_group(0);
-    let (started, child) = channel();
-    let gone = || io::Error::other("the thread that starts processes has ended");
-    STARTER.send((command, started)).map_err(|_| gone())?;
-    child.recv().map_err(|_| gone())?
-}
-
-/// The option by which a server ends with this process.
-pub(super) fn tie() -> [OsString; 2] {
-    let own = getpid().as_raw_nonzero().to_string();
-    ["--parent".into(), own.into()]
 }
 
 /// Becomes the server if this process was started for that, and never returns then.

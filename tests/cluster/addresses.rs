@@ -1,6 +1,6 @@
 //! Nodes that are not where they are looked for, and endpoints that do not belong together: operators are told which.
 
-use crate::harness::{Cluster, Port, demand_printed, eventually, margay};
+use crate::harness::{Cluster, demand_printed, eventually, margay};
 use std::process::Output;
 
 /// What an operator's command prints, whatever it ends with.
@@ -15,8 +15,7 @@ fn a_node_that_listens_on_another_port_names_both_addresses() {
     let mut cluster = Cluster::with_groups(1);
     let known = cluster.nodes[2].address();
     cluster.nodes[2].kill();
-    let other = Port::draw(1).expect("a port is free").remove(0);
-    let port = cluster.nodes[2].change_port(other);
+    cluster.nodes[2].change_port();
     cluster.nodes[2].start();
     let actual = cluster.nodes[2].address();
     demand_printed(&cluster.nodes[2], &["M146", &known, &actual]);
@@ -30,7 +29,7 @@ fn a_node_that_listens_on_another_port_names_both_addresses() {
         assert!(is_named, "{verb}: {told}");
     }
     cluster.nodes[2].kill();
-    cluster.nodes[2].change_port(port);
+    cluster.nodes[2].set_address(&known);
     cluster.nodes[2].start();
     cluster.succeeds(&["health", "--wait"]);
     cluster.finish();

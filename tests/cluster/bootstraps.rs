@@ -3,7 +3,7 @@
 //! The coordinator keeps nothing, and a node that said yes keeps the genesis: so no moment is a bad one. The moments
 //! are spread over the few milliseconds in which nodes take the genesis, one after the other.
 
-use crate::harness::{Cluster, margay, pass};
+use crate::harness::{Cluster, margay, pass, take_turn_alone};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
@@ -41,6 +41,7 @@ fn demand_service(cluster: &Cluster) {
 
 #[test]
 fn a_bootstrap_whose_coordinator_is_killed_again_and_again_can_be_repeated() {
+    take_turn_alone();
     let mut killed = 0;
     for step in [Duration::from_millis(1), Duration::from_millis(4)] {
         let cluster = Cluster::blank(3);
@@ -60,6 +61,7 @@ fn a_bootstrap_whose_coordinator_is_killed_again_and_again_can_be_repeated() {
 
 #[test]
 fn a_bootstrap_in_which_nodes_are_killed_can_be_repeated() {
+    take_turn_alone();
     for (victims, delay_ms) in [(&[0][..], 3), (&[1], 8), (&[2, 0], 15), (&[0, 1, 2], 30)] {
         let mut cluster = Cluster::blank(3);
         let mut coordinator = begin(&cluster);
@@ -82,7 +84,7 @@ fn a_bootstrap_in_which_nodes_are_killed_can_be_repeated() {
 fn a_bootstrap_waits_for_a_node_that_starts_for_the_first_time() {
     let cluster = Cluster::blank(3);
     let slow = &cluster.nodes[1];
-    slow.freeze();
+    slow.pause();
     let nodes = cluster.endpoints().join(",");
     let mut bootstrap = margay(&["bootstrap", "--name", "prod", "--nodes", &nodes]);
     let mut bootstrap = bootstrap.stderr(Stdio::piped()).spawn();
@@ -91,7 +93,7 @@ fn a_bootstrap_waits_for_a_node_that_starts_for_the_first_time() {
     let told = told.lines().next().expect("it says whom it waits for");
     let told = told.expect("it prints text");
     assert!(told.contains(&slow.address()), "{told}");
-    slow.thaw();
+    slow.resume();
     let ended = bootstrap.wait().expect("it is our child");
     assert!(ended.success(), "{ended}");
     demand_service(&cluster);

@@ -1,6 +1,6 @@
 //! Much at once: large answers, and clients that all come back in the same moment.
 
-use crate::harness::{Cluster, Node, demand_printed, eventually, now, pass};
+use crate::harness::{Cluster, Node, demand_printed, eventually, now, pass, take_turn_alone};
 use margay_client::Options;
 use margay_client::blocking::Client;
 use margay_client::typed::Session;
@@ -49,6 +49,7 @@ fn get_large() -> Vec<u8> {
 /// a client. Look at the lines: nobody is taken for deaf who reads.
 #[test]
 fn answers_of_many_mebibytes_at_once_cost_no_connection() {
+    take_turn_alone();
     let (cluster, client, group) = with_large_value();
     let threads: Vec<_> = (0..100)
         .map(|_| {
@@ -64,7 +65,7 @@ fn answers_of_many_mebibytes_at_once_cost_no_connection() {
         assert!(thread.join().expect("it only asks") > VALUE_BYTES);
     }
     for node in &cluster.nodes {
-        let printed = node.printed();
+        let printed = node.log();
         assert!(!printed.contains("M405"), "{printed}");
     }
     drop(client);
@@ -88,6 +89,7 @@ fn say_hello(socket: &mut TcpStream) {
 
 #[test]
 fn a_client_that_asks_and_never_reads_is_closed_and_named() {
+    take_turn_alone();
     let (cluster, client, group) = with_large_value();
     let leader = &cluster.nodes[cluster.leader(group)];
     let mut deaf = connect(leader);
@@ -150,6 +152,7 @@ impl Member {
 /// Look at the answers: none of ten thousand sessions is lost, because each finds its way back in time.
 #[test]
 fn ten_thousand_sessions_that_come_back_at_once_are_all_served() {
+    take_turn_alone();
     // These clients follow no leader, so there must be no other.
     let cluster = Cluster::with_groups_on(1, &[1]);
     let group = cluster.groups()[0];

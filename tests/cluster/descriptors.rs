@@ -1,6 +1,6 @@
 //! Few descriptors: connections take what is theirs, and never what files and peers need.
 
-use crate::harness::{Cluster, Load, Node, Shape, demand_printed, eventually};
+use crate::harness::{Cluster, Load, Node, Shape, demand_printed, eventually, take_turn_alone};
 use margay_types::ClusterId;
 use margay_wire::Code;
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
@@ -92,9 +92,9 @@ fn a_process_with_too_few_descriptors_is_told_how_many_it_needs() {
     let cluster = Cluster::blank(0);
     let mut node = cluster.stranger("n1");
     node.start_through(with_descriptors(500));
-    node.begin();
+    node.spawn();
     let ended = node.wait();
-    let printed = node.printed();
+    let printed = node.log();
     assert_eq!(ended.code(), Some(3), "{printed}");
     for word in ["M104", "500", "528", "ulimit -n"] {
         assert!(printed.contains(word), "{word} is missing: {printed}");
@@ -104,6 +104,7 @@ fn a_process_with_too_few_descriptors_is_told_how_many_it_needs() {
 /// Look at the end: the log has switched segments, a peer was let in through the flood, and nothing failed.
 #[test]
 fn clients_and_silent_strangers_take_no_descriptor_from_files_and_peers() {
+    take_turn_alone();
     let mut cluster = Cluster::with_groups(1);
     for node in &mut cluster.nodes {
         assert!(node.stop().success());
@@ -140,7 +141,7 @@ fn clients_and_silent_strangers_take_no_descriptor_from_files_and_peers() {
     });
     load.finish();
     for node in &cluster.nodes {
-        let printed = node.printed();
+        let printed = node.log();
         for word in ["M201", "M408"] {
             assert!(!printed.contains(word), "{printed}");
         }

@@ -2,8 +2,10 @@
 //! place and the remedy, and what it had acknowledged is on the others.
 
 use crate::harness::{
-    Cluster, Load, Node, Shape, after, eventually, is_root, margay, name_spaces, skip, text,
+    Cluster, Load, Node, Shape, after, eventually, is_root, margay, name_spaces, node_on, skip,
+    text,
 };
+use margay::testing::Process;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
@@ -12,7 +14,7 @@ use std::process::{Command, Output};
 /// The node ends by itself, says which code it was and where.
 fn demand_end(node: &mut Node, exit: i32, words: &[&str]) {
     let ended = node.wait();
-    let printed = node.printed();
+    let printed = node.log();
     assert_eq!(ended.code(), Some(exit), "{printed}");
     for word in words.iter().chain(&["  do  "]) {
         assert!(printed.contains(word), "{word:?} is missing: {printed}");
@@ -21,14 +23,13 @@ fn demand_end(node: &mut Node, exit: i32, words: &[&str]) {
 
 /// A start that must be refused: it is ended after a while, should it not be.
 fn run(node: &Node) -> Output {
-    let command = node.command();
-    let mut bounded = Command::new("timeout");
-    bounded.arg("30").arg(command.get_program());
-    bounded.args(command.get_args());
-    for (name, _) in command.get_envs() {
-        bounded.env_remove(name);
+    let log = tempfile::NamedTempFile::new().expect("there is room");
+    let process = Process::start(node.command(), log.path());
+    Output {
+        status: process.wait(),
+        stdout: Vec::new(),
+        stderr: process.log().into(),
     }
-    bounded.output().expect("timeout is there")
 }
 
 fn demand(output: &Output, exit: i32, words: &[&str]) {
@@ -178,7 +179,7 @@ fn opened_by_a_start(data: &Path) -> Vec<(PathBuf, PathBuf)> {
 #[test]
 fn a_directory_that_refuses_a_file_is_told_from_a_bad_device() {
     if !is_root() {
-        skip("becoming another user takes root");
+        skip("root", "becoming another user takes root");
         return;
     }
     let cluster = Cluster::blank(0);
@@ -230,7 +231,7 @@ fn a_file_that_is_read_only_is_told_from_a_bad_device() {
 /// seen by the node alone, and goes with it.
 fn node_on_its_own_device(cluster: &Cluster) -> Option<Node> {
     if !is_root() {
-        skip("a file system on a loop device takes root");
+        skip("root", "a file system on a loop device takes root");
         return None;
     }
     let (image, mounted) = (
@@ -242,7 +243,7 @@ fn node_on_its_own_device(cluster: &Cluster) -> Option<Node> {
         .args(["-c", "truncate -s 256M \"$0\" && mkfs.ext4 -q \"$0\""])
         .arg(&image)
         .status();
-    let mut node = Node::on(&mounted, "n1", &["log.segment_bytes=8388608"]);
+    let mut node = node_on(&mounted.join("n1"));
     let (image, margay) = (text(&image), env!("CARGO_BIN_EXE_margay"));
     let shell = format!(
         "mount -o loop,errors=remount-ro {image} {} && {margay} format --data \"$0\"",
@@ -252,7 +253,7 @@ fn node_on_its_own_device(cluster: &Cluster) -> Option<Node> {
     words.extend(after(&shell, text(node.data())));
     node.start_through(words);
     if !made.is_ok_and(|made| made.success()) {
-        skip("mkfs.ext4 makes no file system here");
+        skip("loop", "mkfs.ext4 makes no file system here");
         return None;
     }
     Some(node)
@@ -260,7 +261,7 @@ fn node_on_its_own_device(cluster: &Cluster) -> Option<Node> {
 
 /// Tells the file system below a node that it has found an error.
 fn break_file_system(node: &Node) {
-    let mounts = fs::read_to_string(format!("/proc/{}/mounts", node.process()));
+    let mounts = fs::read_to_string(format!("/proc/{}/mounts", node.process().id()));
     let mounts = mounts.expect("it runs");
     let line = mounts
         .lines()

@@ -1,6 +1,6 @@
 //! Sessions watch a key while nodes are killed and stopped, and connections are cut.
 
-use crate::harness::{Cluster, PATIENCE, Verb, eventually};
+use crate::harness::{Cluster, PATIENCE, Verb, eventually, take_turn_alone};
 use margay_client::resources::map::{Change, Map, Put, Reach, Watch};
 use margay_client::typed::Session;
 use margay_client::{EventError, Options, Overflow, blocking, sync};
@@ -52,6 +52,7 @@ fn cut_connections(cluster: &Cluster) -> usize {
 /// Each fault comes while events are on their way.
 #[test]
 fn two_thousand_sessions_get_each_event_once_and_in_order() {
+    take_turn_alone();
     let mut cluster = Cluster::with_ready_machines();
     let options = Options {
         session_timeout_ms: 300_000,
@@ -84,7 +85,7 @@ fn two_thousand_sessions_get_each_event_once_and_in_order() {
             versions.push(call.wait(PATIENCE).into_result().unwrap().unwrap().version);
             match (count, fault) {
                 (1, "kill") => cluster.nodes[leader].kill(),
-                (1, "stop") => cluster.nodes[leader].freeze(),
+                (1, "stop") => cluster.nodes[leader].pause(),
                 (1, _) => assert!(cut_connections(&cluster) > 0),
                 _ => {}
             }
@@ -92,7 +93,7 @@ fn two_thousand_sessions_get_each_event_once_and_in_order() {
         versions.push(writer.call(&mut client, &PUT).unwrap().unwrap().version);
         match fault {
             "kill" => cluster.nodes[leader].start(),
-            _ => cluster.nodes[leader].thaw(),
+            _ => cluster.nodes[leader].resume(),
         }
     }
     for mut events in listeners {

@@ -55,7 +55,7 @@ fn every_ring_that_writes_holds_on_to_the_lock_of_the_directory() {
     let lock = node.data().join("lock");
     let lock = lock.to_str().expect("a path of this test");
     let holding = || {
-        let rings = fs::read_dir(format!("/proc/{}/fdinfo", node.process()));
+        let rings = fs::read_dir(format!("/proc/{}/fdinfo", node.process().id()));
         // A descriptor that was closed meanwhile is no ring.
         let told = rings
             .expect("it runs")

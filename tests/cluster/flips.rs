@@ -1,10 +1,12 @@
 //! The files of all three nodes are damaged, each at another place. Everything that was answered must survive.
 
-use crate::harness::{Cluster, Node, eventually, pass};
+use crate::harness::{
+    Cluster, Node, copy_data, eventually, put_copy_back, segments, wait_for_witness,
+};
+use margay_types::GroupId;
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::time::Duration;
 
 const KEYS: [&str; 3] = ["ada", "grace", "edsger"];
 
@@ -17,7 +19,7 @@ const LINE_BYTES: usize = 32;
 /// Every byte of its log that is in use: file, offset and value.
 fn used_bytes(node: &Node) -> Vec<(PathBuf, u64, u8)> {
     let mut used = Vec::new();
-    for path in node.segments() {
+    for path in segments(node) {
         let bytes = fs::read(&path).expect("a segment");
         let lines = (0..).step_by(LINE_BYTES).zip(bytes.chunks(LINE_BYTES));
         for (start, line) in lines.filter(|(_, line)| **line != [0; LINE_BYTES]) {
@@ -53,16 +55,19 @@ fn three_directories_with_one_flipped_bit_each_lose_nothing() {
         cluster.succeeds(&["kv", "put", "kv", key, "here"]);
     }
     cluster.succeeds(&["health", "--wait"]);
-    // Damage in the very last write looks like a torn one: the nodes get time to write their witnesses.
-    pass(Duration::from_millis(500));
+    for group in [GroupId::SYSTEM, GroupId::new(1)] {
+        cluster.demand_agreement(group);
+    }
+    // Damage in the very last write looks like a torn one.
+    cluster.nodes.iter().for_each(wait_for_witness);
     cluster.nodes.iter_mut().for_each(Node::kill);
-    cluster.nodes.iter().for_each(Node::copy_data);
+    cluster.nodes.iter().for_each(copy_data);
     let used: Vec<_> = cluster.nodes.iter().map(used_bytes).collect();
     let step = used[0].len() / ROUNDS;
     // The three damages are a third of the log apart, so a third of the way covers all of it.
     for at in (0..used[0].len() / 3).step_by(step.div_ceil(3)) {
         for (place, (node, used)) in cluster.nodes.iter_mut().zip(&used).enumerate() {
-            node.put_copy_back();
+            put_copy_back(node);
             let (path, offset, byte) = &used[(at + place * used.len() / 3) % used.len()];
             println!(
                 "round {at} of {}: {} at {offset}",
@@ -73,7 +78,7 @@ fn three_directories_with_one_flipped_bit_each_lose_nothing() {
             file.write_all_at(&[byte ^ (1 << (at % 8))], *offset)
                 .expect("ours");
             drop(file);
-            node.begin();
+            node.spawn();
         }
         let listed = eventually("the keys are listed", || {
             let listed = cluster.operator_within(&["kv", "list", "kv"], "8s");

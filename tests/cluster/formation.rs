@@ -36,7 +36,7 @@ fn three_nodes_form_a_cluster_and_a_keyspace_made_at_run_time_serves() {
     // A busy machine causes these: a slow entry, a slow disk, a late hello.
     let is_noise = |line: &str| ["M216", "M217", "M403"].iter().any(|it| line.contains(it));
     for node in &cluster.nodes {
-        let printed = node.printed();
+        let printed = node.log();
         let mut warnings = printed.lines().filter(|line| line.contains("WARN"));
         assert!(warnings.all(is_noise), "{printed}");
     }

@@ -2,13 +2,14 @@
 //! sees mounted.
 
 use crate::harness::{
-    Cluster, Load, Node, Shape, after, eventually, is_root, name_spaces, replica, skip, text,
+    Cluster, Load, Node, Shape, after, bytes_below, eventually, is_root, name_spaces, replica,
+    skip, take_turn_alone, text,
 };
 use margay_types::GroupId;
 use margay_wire::admin::SpaceMark;
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 /// Commands that fill segments quickly, though not before a mark is seen.
@@ -39,7 +40,7 @@ impl SmallDisk {
     /// Moves a node that does not run onto a small disk; nothing, and a line that says so, where the host has none.
     fn under(node: &mut Node) -> Option<Self> {
         if !is_root() {
-            skip("a loop device takes root");
+            skip("root", "a loop device takes root");
             return None;
         }
         let spaces = name_spaces(&["--mount"])?;
@@ -60,7 +61,7 @@ impl SmallDisk {
         let made = made.expect("unshare is there");
         if !made.status.success() {
             let why = String::from_utf8_lossy(&made.stderr).into_owned();
-            skip(&format!("no file system in a file: {why}"));
+            skip("loop", &format!("no file system in a file: {why}"));
             return None;
         }
         let mounted = beside("disk");
@@ -77,7 +78,7 @@ impl SmallDisk {
 
     /// As the node sees it.
     fn ballast(&self, node: &Node) -> PathBuf {
-        let root = PathBuf::from(format!("/proc/{}/root", node.process()));
+        let root = PathBuf::from(format!("/proc/{}/root", node.process().id()));
         let inside = self.mounted.strip_prefix("/").expect("paths are absolute");
         root.join(inside).join("ballast")
     }
@@ -96,16 +97,6 @@ impl SmallDisk {
     }
 }
 
-fn bytes_below(directory: &Path) -> u64 {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let sizes = entries.map(|entry| match entry.metadata() {
-        Ok(found) if found.is_dir() => bytes_below(&entry.path()),
-        Ok(found) => found.len(),
-        Err(_) => 0,
-    });
-    sizes.sum()
-}
-
 fn space(node: &Node) -> Result<SpaceMark, String> {
     let status = node.status()?;
     let shard = status.shards.first().ok_or("a node has a shard")?;
@@ -122,6 +113,7 @@ fn applied(node: &Node, group: GroupId) -> Result<margay_types::Index, String> {
 /// room.
 #[test]
 fn a_node_on_a_full_disk_restarts_and_makes_room_by_itself() {
+    take_turn_alone();
     let mut cluster = Cluster::with_groups(1);
     let group = cluster.groups()[0];
     let leader = cluster.leader(group);

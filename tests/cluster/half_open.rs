@@ -9,10 +9,18 @@ use crate::harness::{
 };
 use margay_types::{ClientId, NodeId, ShardId};
 use std::fs;
+use std::net::Ipv4Addr;
+
+/// A blank node that is to listen on an address of the wire.
+fn node_at(cluster: &Cluster, name: &str, host: Ipv4Addr) -> Node {
+    let mut node = cluster.stranger(name);
+    node.set_address(&node.address().replace("127.0.0.1", &host.to_string()));
+    node
+}
 
 /// Sockets that the process of a node has open.
 fn sockets(node: &Node) -> usize {
-    let names = fs::read_dir(format!("/proc/{}/fd", node.process())).expect("it runs");
+    let names = fs::read_dir(format!("/proc/{}/fd", node.process().id())).expect("it runs");
     let targets = names.filter_map(|name| fs::read_link(name.ok()?.path()).ok());
     targets
         .filter(|target| target.to_string_lossy().starts_with("socket:"))
@@ -24,10 +32,10 @@ fn sockets(node: &Node) -> usize {
 fn a_client_whose_machine_vanished_loses_its_place() {
     let Some(wire) = Wire::lay() else { return };
     let cluster = Cluster::blank(0);
-    let mut node = cluster.stranger("n1").listening_on(wire.there());
+    let mut node = node_at(&cluster, "n1", wire.there());
     node.start_through(wire.inside());
     // Nobody asks it anything before, who would be counted.
-    node.begin();
+    node.spawn();
     demand_printed(&node, &["listening"]);
     let before = sockets(&node);
     let client = ClientId::new(*b"to be forgotten ");
@@ -51,7 +59,7 @@ fn nodes_over(wire: &Wire, inside: &[String]) -> Cluster {
         ("n2", wire.here()),
         ("n3", wire.there()),
     ] {
-        let mut node = cluster.stranger(name).listening_on(host);
+        let mut node = node_at(&cluster, name, host);
         if host == wire.there() {
             node.start_through(inside.to_vec());
         }
@@ -131,16 +139,16 @@ fn a_peer_whose_process_stands_still_is_named_as_one_that_does_not_read() {
         for group in cluster.groups() {
             cluster.demand_agreement(group);
         }
-        cluster.nodes[2].freeze();
+        cluster.nodes[2].pause();
     });
     let deaf = format!("peer {}", cluster.nodes[2].address());
     eventually("a line about the node that does not read", || {
-        let mut printed = cluster.nodes[..2].iter().map(Node::printed);
+        let mut printed = cluster.nodes[..2].iter().map(Node::log);
         let is_named = |line: &str| line.contains("M413") && line.contains(&deaf);
         let is_named = printed.any(|printed| printed.lines().any(is_named));
         is_named.then_some(()).ok_or("nobody names it")
     });
-    cluster.nodes[2].thaw();
+    cluster.nodes[2].resume();
     load.advance(300);
     load.finish();
     cluster.finish();

@@ -44,14 +44,14 @@ fn a_wait_that_runs_out_names_the_node_that_is_away_and_no_other() {
 #[test]
 fn a_node_that_hangs_is_named_and_hides_nobody() {
     let cluster = Cluster::with_groups(1);
-    cluster.nodes[0].freeze();
+    cluster.nodes[0].pause();
     let hanging = vec![cluster.nodes[0].address()];
     eventually("the others to lead", || match named(&cluster, "2s") {
         Ok(nodes) if nodes == hanging => Ok(()),
         other => Err(other),
     });
     cluster.succeeds(&["keyspace", "list"]);
-    cluster.nodes[0].thaw();
+    cluster.nodes[0].resume();
     cluster.succeeds(&["health", "--wait"]);
     cluster.finish();
 }

@@ -133,12 +133,12 @@ fn whoever_passes_for_a_peer_is_refused_with_the_reason_and_named_with_both_side
 fn say_until_printed(node: &Node, hello: &Hello, words: &[&str]) {
     let end = now() + TIMEOUT;
     let is_printed = || {
-        let printed = node.printed();
+        let printed = node.log();
         let mut lines = printed.lines();
         lines.any(|line| words.iter().all(|word| line.contains(word)))
     };
     while !is_printed() {
-        assert!(now() < end, "{words:?} is missing: {}", node.printed());
+        assert!(now() < end, "{words:?} is missing: {}", node.log());
         let (socket, _) = say(node, &hello.encode());
         demand_hangup(socket);
     }
@@ -155,7 +155,7 @@ fn a_hello_of_a_later_version_is_not_taken_for_a_stranger() {
     assert_eq!(answer.refusal, Some(Code::VersionRefused));
     demand_hangup(socket);
     demand_printed(node, &["M402", "127.0.0.1", "version 2"]);
-    assert!(!node.printed().contains("M401"), "{}", node.printed());
+    assert!(!node.log().contains("M401"), "{}", node.log());
 }
 
 /// A peer that was let in and then sends what no peer sends is hung up on; the true one takes its place again.
@@ -231,7 +231,7 @@ fn a_node_whose_replica_of_group_0_is_outvoted_ends_with_24() {
     assert_eq!(answer.refusal, None, "it has the right names");
     let outvoted = &mut cluster.nodes[2];
     let ended = outvoted.wait();
-    assert_eq!(ended.code(), Some(24), "{}", outvoted.printed());
+    assert_eq!(ended.code(), Some(24), "{}", outvoted.log());
     demand_printed(outvoted, &["M202", "differ from those of most"]);
     // Its log is right: it computes everything again.
     outvoted.start();

@@ -1,8 +1,8 @@
 //! The files of nodes that real servers wrote, looked at while these do not run: whole, torn and damaged.
 
-use crate::harness::is_root;
 use crate::harness::{
-    Cluster, Load, Node, Shape, demand_printed, eventually, margay, replica, text,
+    Cluster, Load, Node, Shape, demand_printed, eventually, is_root, margay, replica, segments,
+    settle, skip, text,
 };
 use crate::refusals::{behind_mount, demand};
 use margay_types::GroupId;
@@ -139,7 +139,7 @@ fn what_stopped_nodes_wrote_is_shown_and_nothing_of_it_changes() {
     load.finish();
     let data = cluster.nodes[0].data().to_owned();
     cluster.nodes[0].kill();
-    cluster.nodes[0].settle();
+    settle(&cluster.nodes[0]);
     let before = everything(&data);
     for verb in VERBS {
         assert!(inspect(verb, &data, &[]).status.success(), "{verb}");
@@ -283,7 +283,7 @@ fn a_member_that_has_lost_all_segments_says_so_and_is_not_clean() {
     let mut cluster = Cluster::with_groups(1);
     let node = &mut cluster.nodes[0];
     node.kill();
-    for segment in node.segments() {
+    for segment in segments(node) {
         fs::remove_file(segment).expect("it is ours");
     }
     node.start();
@@ -340,7 +340,7 @@ fn damage_in_a_cluster_of_one_is_told_as_what_a_start_refuses() {
     assert!(printed.contains("there is no other copy"), "{printed}");
     let before = everything(&data.join("log-0"));
     let refused = cluster.nodes[0].command().output();
-    let refused = refused.expect("setpriv is there");
+    let refused = refused.expect("the binary was built");
     assert_eq!(refused.status.code(), Some(3), "{refused:?}");
     assert!(before == everything(&data.join("log-0")), "the start wrote");
 }
@@ -365,7 +365,7 @@ fn a_read_only_file_system_is_looked_at_like_any_other() {
 #[test]
 fn a_file_of_another_user_is_named_and_not_taken_for_damage() {
     if !is_root() {
-        eprintln!("SKIPPED: becoming another user takes root");
+        skip("root", "becoming another user takes root");
         return;
     }
     let mut cluster = Cluster::blank(1);

@@ -101,7 +101,10 @@ fn build_checker(program: &Path) -> bool {
             .output()
     };
     if !go(&["mod", "download"]).is_ok_and(|it| it.status.success()) {
-        skip("Go is not installed, or cannot get Porcupine: the history of the lock is not judged");
+        skip(
+            "go",
+            "Go is not installed, or cannot get Porcupine: the history of the lock is not judged",
+        );
         return false;
     }
     let built = go(&[

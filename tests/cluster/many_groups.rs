@@ -2,7 +2,7 @@
 //!
 //! How long things take is printed, not demanded: a test run shares its machine.
 
-use crate::harness::{Cluster, Node, eventually, now};
+use crate::harness::{Cluster, Node, eventually, now, take_turn_alone};
 use margay_types::{GroupId, Term};
 use margay_wire::admin::ReplicaRole;
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ fn look(cluster: &Cluster) -> Result<View, String> {
     let mut terms: BTreeMap<GroupId, Term> = BTreeMap::new();
     let mut leaders: BTreeMap<GroupId, (Term, usize)> = BTreeMap::new();
     for (at, node) in cluster.nodes.iter().enumerate() {
-        let replicas = node.replicas()?;
+        let replicas = node.status()?.groups;
         if replicas.len() < REPLICAS {
             return Err(format!("{} replicas on {}", replicas.len(), node.address()));
         }
@@ -95,6 +95,7 @@ fn evenly_led() -> (Cluster, View) {
 
 #[test]
 fn a_thousand_groups_survive_the_restart_of_one_node_and_of_all() {
+    take_turn_alone();
     let (mut cluster, created) = evenly_led();
 
     cluster.nodes[1].kill();

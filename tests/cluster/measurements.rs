@@ -60,9 +60,9 @@ fn an_outage_at_the_end_of_a_run_is_in_its_report() {
         replica(node, GROUP).is_ok_and(|it| it.role == margay_wire::admin::ReplicaRole::Leader)
     };
     let followers: Vec<_> = cluster.nodes.iter().filter(|node| !leads(*node)).collect();
-    followers.iter().for_each(|node| node.freeze());
+    followers.iter().for_each(|node| node.pause());
     pass(Duration::from_secs(7));
-    followers.iter().for_each(|node| node.thaw());
+    followers.iter().for_each(|node| node.resume());
     let (ended, report) = run.finish();
     let longest_us = report["operations"]["write"]["latency_us"]["max"].as_f64();
     assert!(longest_us >= Some(6_500_000.0), "{ended}: {report}");

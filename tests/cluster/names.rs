@@ -75,7 +75,7 @@ fn cluster_by_names() -> Option<(Cluster, Names)> {
 
 /// Lines of a node that name a code and a place.
 fn lines(node: &Node, words: [&str; 2]) -> usize {
-    let printed = node.printed();
+    let printed = node.log();
     let lines = printed.lines();
     lines
         .filter(|line| words.iter().all(|word| line.contains(word)))
@@ -99,7 +99,7 @@ fn a_peer_whose_name_does_not_resolve_any_more_is_told_once_and_found_where_it_w
     pass(Duration::from_secs(4));
     load.advance(300);
     for node in &cluster.nodes[..2] {
-        assert_eq!(lines(node, ["M410", &name]), 1, "{}", node.printed());
+        assert_eq!(lines(node, ["M410", &name]), 1, "{}", node.log());
     }
     cluster.nodes[2].start();
     for node in &cluster.nodes[..2] {

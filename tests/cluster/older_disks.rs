@@ -1,7 +1,9 @@
 //! A node gets an older copy of its data directory back.
 
-use crate::harness::{Cluster, Node, eventually, pass};
-use std::time::Duration;
+use crate::harness::{
+    Cluster, Node, copy_data, eventually, put_copy_back, replica, wait_for_written_commit,
+};
+use margay_types::GroupId;
 
 /// The third node is away while a keyspace is created and written. Then the first one forgets both, and leads with the
 /// third while the second, which remembers, is away. When that returns, the cluster must say what happened, and an
@@ -10,26 +12,30 @@ use std::time::Duration;
 fn a_majority_that_forgot_is_named_and_the_history_with_the_answers_can_be_kept() {
     let mut cluster = Cluster::with_groups(1);
     cluster.nodes[0].stop();
-    cluster.nodes[0].copy_data();
+    copy_data(&cluster.nodes[0]);
     cluster.nodes[0].start();
     cluster.succeeds(&["health", "--wait"]);
     cluster.nodes[2].stop();
     cluster.succeeds(&["keyspace", "create", "paid", "--machine", "map"]);
     cluster.succeeds(&["kv", "put", "paid", "invoice", "42"]);
     let remembers = cluster.nodes[1].number().to_string();
-    // A node writes down what is committed at most a second late.
-    pass(Duration::from_secs(2));
+    // A node writes down what is committed up to a second late.
+    for group in [GroupId::SYSTEM, GroupId::new(2)] {
+        let leader = &cluster.nodes[cluster.leader(group)];
+        let last = eventually("its replica", || replica(leader, group)).last;
+        wait_for_written_commit(&cluster.nodes[1], group, last);
+    }
     cluster.nodes[0].stop();
     cluster.nodes[1].stop();
-    cluster.nodes[0].put_copy_back();
+    put_copy_back(&cluster.nodes[0]);
     cluster.nodes[0].start();
     cluster.nodes[2].start();
     cluster.succeeds(&["keyspace", "create", "other", "--machine", "map"]);
     // If both histories have the same terms, only their results tell them apart, and the node ends. That may be
     // before it has answered anybody.
-    cluster.nodes[1].begin();
+    cluster.nodes[1].spawn();
     eventually("the two histories are named", || {
-        let said = cluster.nodes[1].printed();
+        let said = cluster.nodes[1].log();
         (said.contains("M205") || said.contains("M202"))
             .then_some(())
             .ok_or(said)

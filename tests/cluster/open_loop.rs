@@ -1,34 +1,35 @@
 //! The load generator at a given rate, as a process against real nodes.
 //!
 //! It is a binary of another package, which Cargo does not build for the tests of this one: so the test asks it to,
-//! into the same folder.
+//! into the same folder. It asks for the generator's own test, `tests/loadgen_usage.rs`, because that has the features
+//! of `cargo test --workspace`: after that command nothing is left to build.
 
 use crate::harness::{Cluster, KEYSPACE, text};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::sync::LazyLock;
 
 /// What a run ends with whose generator was late.
 const INVALID: i32 = 11;
 
-/// Builds the generator beside the server.
+/// The generator, beside the server.
 pub(crate) fn generator() -> PathBuf {
+    static BUILT: LazyLock<PathBuf> = LazyLock::new(build_generator);
+    BUILT.clone()
+}
+
+fn build_generator() -> PathBuf {
     let beside = Path::new(env!("CARGO_BIN_EXE_margay")).parent();
     let profile = beside.expect("a binary lies in a folder");
     let target = profile.parent().expect("a profile has a folder of its own");
     let profile_name = match text(profile).rsplit('/').next() {
-        Some("debug") | None => "dev",
+        Some("debug") | None => "test",
         Some(other) => other,
     };
     let built = Command::new(env!("CARGO"))
-        .args([
-            "build",
-            "--locked",
-            "--package",
-            "loadgen",
-            "--bin",
-            "loadgen",
-        ])
+        .args(["test", "--no-run", "--locked"])
+        .args(["--workspace", "--test", "loadgen_usage"])
         .args(["--profile", profile_name, "--target-dir", text(target)])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
@@ -97,19 +98,4 @@ fn a_rate_is_offered_as_it_was_asked_for_and_all_of_it_is_told() {
         assert!(!kept.is_empty(), "{name} is empty");
     }
     cluster.finish();
-}
-
-#[test]
-fn options_that_make_no_sense_together_are_usage_errors() {
-    let generator = generator();
-    for (arguments, told) in [
-        (["--arrival", "poisson"], "--rate 5000"),
-        (["--rate", "0"], "closed loop"),
-        (["--rate", "fast"], "200k"),
-    ] {
-        let output = run(&generator, &arguments);
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(2), "{arguments:?}: {said}");
-        assert!(said.contains(told), "{arguments:?}: {said}");
-    }
 }

@@ -1,6 +1,6 @@
 //! What operators are told while nodes come and go: health, nodes, groups.
 
-use crate::harness::{Cluster, Load, Shape, eventually, margay, pass, text};
+use crate::harness::{Cluster, Load, Shape, eventually, margay, pass};
 use margay_machine::Machine;
 use margay_resources::map::Map;
 use serde_json::Value;
@@ -47,12 +47,12 @@ fn a_healthy_cluster_says_so_and_each_verb_shows_it() {
 #[test]
 fn a_node_that_pauses_does_not_give_a_new_keyspace_the_first_version() {
     let cluster = Cluster::with_groups(1);
-    cluster.nodes[2].freeze();
+    cluster.nodes[2].pause();
     let created = std::thread::scope(|scope| {
         let node = &cluster.nodes[2];
         scope.spawn(move || {
             pass(Duration::from_secs(2));
-            node.thaw();
+            node.resume();
         });
         json(&cluster, &["keyspace", "create", "kv", "--machine", "map"])
     });
@@ -160,7 +160,7 @@ fn a_node_that_is_gone_is_named_and_a_quorum_that_is_gone_too() {
 #[test]
 fn a_node_that_stands_still_does_not_take_the_turn_of_the_others() {
     let cluster = Cluster::with_groups(1);
-    cluster.nodes[1].freeze();
+    cluster.nodes[1].pause();
     let frozen = cluster.nodes[1].address();
     // Asked in another order, the frozen one would be the first that is asked for the map.
     let mut ask = margay(&["health", "-e", &cluster.nodes[0].address()]);
@@ -171,7 +171,7 @@ fn a_node_that_stands_still_does_not_take_the_turn_of_the_others() {
     assert_eq!(output.status.code(), Some(10), "{output:?}");
     let told = printed(&output);
     assert!(told.contains("M142") && told.contains(&frozen), "{told}");
-    cluster.nodes[1].thaw();
+    cluster.nodes[1].resume();
     cluster.succeeds(&["health", "--wait"]);
     cluster.finish();
 }
@@ -219,9 +219,7 @@ fn a_blank_node_at_the_address_of_a_member_is_no_member() {
     cluster.nodes[2].kill();
     let aside = data.with_extension("aside");
     std::fs::rename(&data, &aside).expect("it is ours");
-    let format = ["format", "--data", text(&data)];
-    let formatted = margay(&format).output();
-    assert!(formatted.expect("the binary was built").status.success());
+    cluster.nodes[2].format();
     cluster.nodes[2].start();
     let told = eventually("health that names it", || {
         let output = cluster.operator(&["health"]);

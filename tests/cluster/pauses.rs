@@ -81,7 +81,7 @@ fn a_leader_that_was_stopped_answers_nothing_old() {
         reader.ask(level);
         assert!(reader.answers(1)[0] > 0);
     }
-    cluster.nodes[stopped].freeze();
+    cluster.nodes[stopped].pause();
     cluster.leader_among(group, |at| at != stopped);
     pass(PAUSE);
     load.advance(200);
@@ -89,7 +89,7 @@ fn a_leader_that_was_stopped_answers_nothing_old() {
     for level in [QueryLevel::Linearizable, QueryLevel::BoundedLinearizable] {
         reader.ask(level);
     }
-    cluster.nodes[stopped].thaw();
+    cluster.nodes[stopped].resume();
     for total in reader.answers(2) {
         assert!(
             total >= acknowledged,
@@ -107,10 +107,10 @@ fn a_follower_that_was_stopped_catches_up() {
     let group = cluster.groups()[0];
     let mut load = Load::start(&cluster, Shape::default());
     let stopped = (cluster.leader(group) + 1) % cluster.nodes.len();
-    cluster.nodes[stopped].freeze();
+    cluster.nodes[stopped].pause();
     pass(PAUSE / 2);
     load.advance(200);
-    cluster.nodes[stopped].thaw();
+    cluster.nodes[stopped].resume();
     load.advance(200);
     load.finish();
     cluster.finish();

@@ -3,7 +3,7 @@
 //! Mounts are made in a name space of the child's own, so that nothing of them stays. Where the host allows no mount,
 //! or no other user, the test says so and passes.
 
-use crate::harness::{Cluster, Node, after, is_root, margay, name_spaces, skip, text};
+use crate::harness::{Cluster, after, formatted, is_root, margay, name_spaces, skip, text};
 use std::fs::{self, Permissions};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
@@ -54,7 +54,7 @@ fn a_file_system_without_direct_io_is_refused() {
 #[test]
 fn a_read_only_file_system_is_refused() {
     let directory = directory();
-    let node = Node::format(directory.path(), "n1", &[]);
+    let node = formatted(directory.path(), "n1");
     let new = directory.path().join("n2");
     let mount = "mount --bind \"$0\" \"$0\" && mount -o remount,bind,ro \"$0\"";
     for arguments in [
@@ -71,11 +71,11 @@ fn a_read_only_file_system_is_refused() {
 #[test]
 fn a_directory_of_another_user_is_refused() {
     if !is_root() {
-        skip("becoming another user takes root");
+        skip("root", "becoming another user takes root");
         return;
     }
     let directory = directory();
-    let node = Node::format(directory.path(), "n1", &[]);
+    let node = formatted(directory.path(), "n1");
     let new = directory.path().join("n2");
     let as_nobody = |verb: &str, data: &Path| {
         let mut command = Command::new("setpriv");
@@ -102,7 +102,7 @@ fn a_directory_of_another_user_is_refused() {
 #[test]
 fn a_process_without_io_uring_is_told_so() {
     let directory = directory();
-    let node = Node::format(directory.path(), "n1", &[]);
+    let node = formatted(directory.path(), "n1");
     let refused = super::sandbox::without_io_uring(node.command());
     demand(&refused, 23, &["M101", "seccomp"]);
 }

@@ -97,7 +97,7 @@ fn a_blank_node_takes_the_place_of_one_that_is_lost() {
             "{done}"
         );
     }
-    old.begin();
+    old.spawn();
     load.advance(200);
     demand_health_under_load(&cluster);
     cluster.nodes[0].kill();

@@ -1,6 +1,6 @@
 //! Two bootstraps at once that want the same node: one forms its cluster, and the other changes nothing.
 
-use crate::harness::{Cluster, margay};
+use crate::harness::{Cluster, margay, take_turn_alone};
 use margay_client::operator;
 use margay_wire::admin::Formation;
 use std::process::{Child, Stdio};
@@ -28,6 +28,7 @@ fn cluster_of(cluster: &Cluster, node: usize) -> Option<String> {
 
 #[test]
 fn of_two_bootstraps_that_share_a_node_one_leaves_no_trace() {
+    take_turn_alone();
     for round in 0..ROUNDS {
         let cluster = Cluster::blank(3);
         let mut attempts = [

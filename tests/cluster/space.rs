@@ -1,6 +1,6 @@
 //! Much data in small segments: checkpoints are taken, old segments are used again, and nothing depends on them.
 
-use crate::harness::{Cluster, Load, Shape, eventually, replica};
+use crate::harness::{Cluster, Load, Shape, bytes_below, eventually, replica, take_turn_alone};
 use margay_client::Options;
 use margay_client::blocking::Client;
 use margay_client::typed::Session;
@@ -31,6 +31,7 @@ fn checkpoint(cluster: &Cluster, at: usize, group: GroupId) -> Result<Index, Str
 fn a_log_does_not_grow_with_what_was_ever_written_and_restarts_from_its_checkpoint() {
     const WRITTEN_MEBIBYTES: u64 = 480;
     const KEPT_BYTES_MAX: u64 = 160 << 20;
+    take_turn_alone();
     let mut cluster = Cluster::with_groups(1);
     let group = cluster.groups()[0];
     for _ in 0..WRITTEN_MEBIBYTES / 20 {
@@ -39,7 +40,7 @@ fn a_log_does_not_grow_with_what_was_ever_written_and_restarts_from_its_checkpoi
         load.finish();
         cluster.demand_agreement(group);
         for node in &cluster.nodes {
-            let bytes = node.disk_bytes();
+            let bytes = bytes_below(node.data());
             assert!(
                 bytes <= KEPT_BYTES_MAX,
                 "{bytes} bytes in {}",
@@ -73,6 +74,7 @@ fn a_log_does_not_grow_with_what_was_ever_written_and_restarts_from_its_checkpoi
 /// Look at the leader: what it sends is no longer in its memory.
 #[test]
 fn a_node_that_was_away_catches_up_from_the_disks_of_the_others() {
+    take_turn_alone();
     let mut cluster = Cluster::with_groups(1);
     let group = cluster.groups()[0];
     let mut load = Load::start(&cluster, LARGE);
@@ -93,6 +95,7 @@ const CHECKPOINT_MEGABYTES: u8 = 68;
 /// Their encoders take turns, and one waits when its node is told to stop.
 #[test]
 fn a_node_stops_while_it_writes_checkpoints_of_large_states() {
+    take_turn_alone();
     let mut node = Cluster::with_groups_on(1, &[1]);
     let mut client = Client::connect(&node.endpoints(), Options::default(), PATIENCE);
     let client = client.as_mut().expect("it answers");

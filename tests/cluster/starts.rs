@@ -4,8 +4,8 @@
 //! on a slow one: the making of a blank node's log, the wait for a bootstrap, the recovery of a log with data.
 
 use crate::harness::{
-    Cluster, Lease, Load, Node, Shape, after, demand_printed, eventually, margay, name_spaces, now,
-    pass, text,
+    Cluster, Lease, Load, Node, Shape, after, demand_printed, eventually, margay, name_spaces,
+    node_on, now, pass, take_turn_alone, text,
 };
 use margay_types::{ClusterId, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
@@ -23,12 +23,12 @@ const MOMENTS: u32 = 16;
 /// Did the process take its directory? From here on it must end by itself; before, it may not even be Margay yet.
 fn has_taken_its_directory(node: &Node) -> bool {
     let holder = fs::read_to_string(node.data().join("lock")).unwrap_or_default();
-    holder.trim() == node.process().to_string()
+    holder.trim() == node.process().id().to_string()
 }
 
 /// Starts a node, stops it after `delay`, and demands that it ends well. False if it was killed before it began.
 fn stop_after(node: &mut Node, delay: Duration) -> bool {
-    node.begin();
+    node.spawn();
     pass(delay);
     let must_end_well = has_taken_its_directory(node);
     let ended = node.stop();
@@ -36,7 +36,7 @@ fn stop_after(node: &mut Node, delay: Duration) -> bool {
     assert!(
         ended.success() || (was_killed && !must_end_well),
         "stopped after {delay:?}: {ended} {}",
-        node.printed()
+        node.log()
     );
     ended.success()
 }
@@ -63,15 +63,16 @@ fn stop_at_every_moment(whole: Duration, mut stop: impl FnMut(u32, Duration) -> 
 /// The signal is sent as soon as the directory is taken: nothing of a start is done before it is heard.
 #[test]
 fn a_node_is_stopped_in_good_order_from_the_moment_when_it_takes_its_directory() {
+    take_turn_alone();
     let cluster = Cluster::blank(0);
     let mut node = cluster.stranger("n1");
     for _ in 0..MOMENTS {
-        node.begin();
+        node.spawn();
         while !has_taken_its_directory(&node) {
             assert!(node.is_running());
         }
         let ended = node.stop();
-        assert!(ended.success(), "{ended} {}", node.printed());
+        assert!(ended.success(), "{ended} {}", node.log());
     }
     node.start();
     assert!(node.stop().success());
@@ -79,10 +80,15 @@ fn a_node_is_stopped_in_good_order_from_the_moment_when_it_takes_its_directory()
 
 #[test]
 fn a_blank_node_that_is_stopped_while_it_makes_its_logs_ends_well_and_starts_again() {
+    take_turn_alone();
     let cluster = Cluster::blank(0);
     for shards in [1, 3] {
         let name = |number: u32| format!("n{shards}-{number}");
-        let fresh = |number| cluster.stranger(&name(number)).with_shards(shards);
+        let fresh = |number| {
+            let mut node = cluster.stranger(&name(number));
+            node.set_cores(&format!("anywhere:{shards}"));
+            node
+        };
         let whole = time_of_start(&mut fresh(MOMENTS));
         stop_at_every_moment(whole, |moment, delay| {
             let mut node = fresh(moment);
@@ -97,6 +103,7 @@ fn a_blank_node_that_is_stopped_while_it_makes_its_logs_ends_well_and_starts_aga
 
 #[test]
 fn a_member_that_is_stopped_while_it_recovers_ends_well_and_catches_up() {
+    take_turn_alone();
     let mut cluster = Cluster::with_groups(2);
     let large = Shape {
         command_bytes: 32 << 10,
@@ -126,7 +133,8 @@ fn a_node_with_a_shard_on_each_core_starts_without_being_told_their_topology() {
     };
     words.extend(after("mount -t tmpfs none /sys", "sh"));
     let cluster = Cluster::blank(0);
-    let mut node = cluster.stranger("n1").on_all_cores();
+    let mut node = cluster.stranger("n1");
+    node.set_cores("auto");
     node.start_through(words);
     node.start();
     assert!(node.stop().success());
@@ -135,6 +143,7 @@ fn a_node_with_a_shard_on_each_core_starts_without_being_told_their_topology() {
 /// Look at what the second `format` says: the directory is a node's, or becomes one, however the first one ended.
 #[test]
 fn a_format_that_is_killed_leaves_a_directory_that_can_be_formatted_or_run() {
+    take_turn_alone();
     let cluster = Cluster::blank(0);
     let mut formatted = 0;
     for moment in 0..MOMENTS {
@@ -152,7 +161,7 @@ fn a_format_that_is_killed_leaves_a_directory_that_can_be_formatted_or_run() {
         let is_node = said.contains("M115") && said.contains("start the node that is in it");
         assert!(again.status.success() || is_node, "{said}");
         formatted += u32::from(is_node);
-        let mut node = cluster.existing(&name, 1);
+        let mut node = node_on(&data);
         node.start();
         assert!(node.stop().success());
     }
@@ -167,13 +176,14 @@ const WAITING_MAX: usize = 256;
 #[test]
 fn a_shard_that_still_starts_lets_connections_wait_and_one_too_many_is_closed_and_named() {
     let cluster = Cluster::blank(0);
-    let mut node = cluster.stranger("n1").with_shards(2);
+    let mut node = cluster.stranger("n1");
+    node.set_cores("anywhere:2");
     node.start();
     assert!(node.stop().success());
     let Some(lease) = Lease::take(&node.data().join("log-1/manifest.a")) else {
         return;
     };
-    node.begin();
+    node.spawn();
     let hello = Hello {
         to_shard: ShardId::new(1),
         ..Hello::of_client(HelloKind::Client, ClusterId::ZERO)

@@ -1,6 +1,8 @@
 //! Nodes that lost something get it back from the others, while clients write.
 
-use crate::harness::{Cluster, Load, Node, Shape, eventually, replica};
+use crate::harness::{
+    Cluster, Load, Node, Shape, bytes_below, eventually, replica, segments, take_turn_alone,
+};
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
@@ -15,6 +17,7 @@ const LARGE: Shape = Shape {
 /// The others would keep 200 MiB for the node that is away. They keep some segments of 8 MiB, and it gets the state.
 #[test]
 fn a_node_that_was_away_for_long_gets_the_state_and_nobody_keeps_its_log() {
+    take_turn_alone();
     let mut cluster = Cluster::with_groups(1);
     let group = cluster.groups()[0];
     let away = (cluster.leader(group) + 1) % 3;
@@ -24,7 +27,7 @@ fn a_node_that_was_away_for_long_gets_the_state_and_nobody_keeps_its_log() {
     load.advance(3_200);
     let there = cluster.nodes.iter().filter(|node| node.is_running());
     for node in there {
-        let used = node.disk_bytes() >> 20;
+        let used = bytes_below(node.data()) >> 20;
         assert!(used < 150, "{used} MiB are in use");
     }
     cluster.nodes[away].start();
@@ -37,7 +40,7 @@ fn a_node_that_was_away_for_long_gets_the_state_and_nobody_keeps_its_log() {
 
 /// The newest segment of a node with one log.
 fn newest_segment(node: &Node) -> PathBuf {
-    let used = node.segments().max_by_key(|path| {
+    let used = segments(node).max_by_key(|path| {
         let bytes = fs::read(path).expect("a segment");
         // The sequence of its first batch is the greatest where the log ends.
         // A spare is empty if the node stopped just after it had created the file.

@@ -8,7 +8,6 @@ use serde_json::Value;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::MutexGuard;
 use tempfile::TempDir;
 
 const USAGE: i32 = 2;
@@ -20,15 +19,14 @@ const INVALID: i32 = 11;
 struct Desk {
     generator: PathBuf,
     directory: TempDir,
-    _turn: MutexGuard<'static, ()>,
 }
 
 impl Desk {
     fn new() -> Self {
+        take_turn();
         Self {
             generator: generator(),
             directory: tempfile::tempdir().expect("a directory can be made"),
-            _turn: take_turn(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! What `format` makes, and what `format` and `run` refuse.
 
 use super::{Run, margay, text};
+use margay::testing::Node;
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
@@ -172,14 +173,20 @@ fn run_goes_on_with_one_good_manifest_and_refuses_two_bad_ones() {
 
 #[test]
 fn a_directory_of_somebody_else_is_refused() {
-    if rustix::process::geteuid().is_root() {
-        // Root may do everything, so there is nothing to see.
-        return;
-    }
     let parent = directory();
     let data = formatted(&parent);
     fs::set_permissions(&data, fs::Permissions::from_mode(0o000)).expect("it is ours");
-    let refused = run(&data);
+    // Root may do everything, unless it gives that up.
+    let without = "-dac_override,-dac_read_search";
+    let wrapper = match rustix::process::geteuid().is_root() {
+        true => &["setpriv", "--bounding-set", without, "--inh-caps", without][..],
+        false => &[],
+    };
+    let mut node = Node::new(env!("CARGO_BIN_EXE_margay"), &data);
+    node.start_through(wrapper.iter().map(ToString::to_string).collect());
+    node.spawn();
+    let refused = node.wait();
     fs::set_permissions(&data, fs::Permissions::from_mode(0o755)).expect("it is ours");
-    refused.fails_with(3, &["M116"]);
+    assert_eq!(refused.code(), Some(3));
+    assert!(node.log().contains("M116"), "{}", node.log());
 }

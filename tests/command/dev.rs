@@ -1,6 +1,7 @@
 //! What `dev` refuses before it starts anything. What it does is told by `tests/cluster`.
 
 use super::{margay, text};
+use margay::testing::Port;
 use std::fs;
 use std::net::TcpListener;
 use tempfile::TempDir;
@@ -28,14 +29,12 @@ fn a_folder_of_a_node_is_refused_with_the_verb_that_runs_it() {
 #[test]
 fn a_port_in_use_is_refused_and_the_folder_stays_free_for_another() {
     let folder = directory();
-    let held = TcpListener::bind("127.0.0.1:0").expect("any free port");
+    // A port of the kernel's choice may be too high to be the first of a row, which is another refusal.
+    let free = Port::draw(1).expect("a port is free");
+    let held = TcpListener::bind(("127.0.0.1", free[0].number())).expect("it is free");
     let address = held.local_addr().expect("it listens");
     let port = address.port().to_string();
     let data = folder.path().join("dev");
-    // Above the last port that can be the first of a row, it is another refusal.
-    if address.port() > u16::MAX - 7 {
-        return;
-    }
     let run = margay(&["dev", "--data", text(&data), "--port", &port]);
     run.fails_with(
         3,

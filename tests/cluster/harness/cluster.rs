@@ -1,38 +1,26 @@
 //! Three nodes on this machine, formed into a cluster by the command line.
-//!
-//! Clusters of one test run take turns: three processes and a load are all that a small machine can run in time.
 
-use super::node::{Node, margay, text};
+use super::node::{Node, formatted, margay};
+use super::turns::take_turn;
 use super::waiting::eventually;
 use margay_client::operator;
 use margay_types::{GroupId, Index};
 use margay_wire::admin::{Chain, GroupStatus, ReplicaRole};
 use std::path::Path;
 use std::process::Output;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tempfile::TempDir;
 
 /// How long one question to a node may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Small segments, so that a test sees many of them.
-const SETTINGS: [&str; 1] = ["log.segment_bytes=8388608"];
 /// What `bench` keyspaces are called here.
 pub(crate) const KEYSPACE: &str = "bench";
-
-static TURN: Mutex<()> = Mutex::new(());
-
-/// Waits until no other cluster of this run is there.
-pub(crate) fn take_turn() -> MutexGuard<'static, ()> {
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Nodes, and the directory that all of theirs lie in.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     directory: TempDir,
-    _turn: MutexGuard<'static, ()>,
 }
 
 impl Cluster {
@@ -43,20 +31,18 @@ impl Cluster {
 
     /// Nodes that run with so many shards each, and belong to nothing.
     pub(crate) fn blank_with_shards(shards: &[usize]) -> Self {
-        let turn = take_turn();
+        take_turn();
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"));
         let directory = directory.expect("the build folder is writable");
         let nodes = (1..).zip(shards).map(|(number, shards)| {
-            let name = format!("n{number}");
-            let node = Node::format(directory.path(), &name, &SETTINGS);
-            let mut node = node.with_shards(*shards);
+            let mut node = formatted(directory.path(), &format!("n{number}"));
+            node.set_cores(&format!("anywhere:{shards}"));
             node.start();
             node
         });
         Self {
             nodes: nodes.collect(),
             directory,
-            _turn: turn,
         }
     }
 
@@ -194,23 +180,9 @@ impl Cluster {
         }
     }
 
-    /// A node on a directory beside the cluster that was formatted before; it does not run yet.
-    pub(crate) fn existing(&self, name: &str, shards: usize) -> Node {
-        Node::on(self.directory(), name, &SETTINGS).with_shards(shards)
-    }
-
     /// A blank node beside the cluster, which does not run yet.
     pub(crate) fn stranger(&self, name: &str) -> Node {
-        Node::format(self.directory(), name, &SETTINGS)
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("data of the nodes: {}", text(self.directory()));
-            self.nodes.iter().for_each(Node::show);
-        }
+        formatted(self.directory(), name)
     }
 }
 

@@ -3,16 +3,12 @@
 //! A name space takes root, or a user name space in which the process is called root. Where neither is allowed a test
 //! says `SKIPPED` with the reason and passes: it has shown nothing there, and says so.
 
+use super::skips::skip;
 use std::process::{Command, Stdio};
 
 /// Are we root outside of any name space of our own?
 pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
-}
-
-/// Says that a test shows nothing on this host, and why.
-pub(crate) fn skip(why: &str) {
-    eprintln!("SKIPPED: {why}");
 }
 
 /// The words in front of a program that give it name spaces of its own, such as `--mount`; nothing, and a line that
@@ -28,9 +24,14 @@ pub(crate) fn name_spaces(wanted: &[&str]) -> Option<Vec<String>> {
     if tried.status().is_ok_and(|ended| ended.success()) {
         return Some(words.into_iter().map(str::to_owned).collect());
     }
-    skip(&format!(
-        "name spaces {wanted:?} take root, or user name spaces"
-    ));
+    let need = match wanted.contains(&"--time") {
+        true => "time-namespace",
+        false => "namespaces",
+    };
+    skip(
+        need,
+        &format!("name spaces {wanted:?} take root, or user name spaces"),
+    );
     None
 }
 

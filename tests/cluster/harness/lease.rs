@@ -1,7 +1,7 @@
 //! A file that cannot be opened for a while, as on a disk that hangs. While somebody has a lease on a file, the kernel
 //! lets others wait, up to `/proc/sys/fs/lease-break-time`.
 
-use super::host::skip;
+use super::skips::skip;
 use std::io::Read;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -36,7 +36,10 @@ impl Lease {
             return Some(Self { holder });
         }
         let _ = holder.wait();
-        skip("a lease on a file takes perl, and a file system that has them");
+        skip(
+            "lease",
+            "a lease on a file takes perl, and a file system that has them",
+        );
         None
     }
 }

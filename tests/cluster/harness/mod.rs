@@ -1,7 +1,7 @@
 //! Real nodes, a load that checks every answer, and faults.
 //!
 //! ```text
-//!   test ──> Cluster ──> Node, Node, Node     processes: kill, stop, freeze, start again
+//!   test ──> Cluster ──> Node, Node, Node     processes: kill, stop, pause, start again
 //!     │                    ▲   ▲   ▲
 //!     ├────> Dev                              a process that starts nodes of its own
 //!     └────> Load ─────────┴───┴───┘          a thread: sessions, outputs, what they prove
@@ -14,36 +14,42 @@
 //! * A test does not sleep; it asks until the answer is there. The only pauses are faults that last.
 //! * Ports are below 32768, where the kernel takes none for outgoing connections. A socket in the abstract name space
 //!   claims each, so two runs at once do not collide, and a killed run leaves nothing behind.
-//! * Nodes die with the test (`setpriv --pdeathsig`, of util-linux). Clusters of one run take turns, so the whole takes
-//!   a minute or two on two cores.
+//! * Nodes are those of `margay::testing`, and die with the tests. A few clusters run at once, and a test that measures
+//!   or floods runs alone: see `turns`.
 //! * Mounts (`ramfs`, a read-only bind, a table of names) and clocks are made in a name space of the child, by root or
 //!   in a user name space. A loop device, another user, and `Wire`, a network name space behind a virtual wire that can
 //!   be cut silently, need root.
 
 mod cluster;
 mod dev;
+mod files;
 mod host;
 mod lease;
 mod load;
 mod node;
-#[path = "../../../src/testing/port.rs"]
-mod port;
 mod raw_client;
 mod session_check;
 mod signs;
+mod skips;
+mod turns;
 mod verb;
 mod waiting;
 mod wire;
 
-pub(crate) use cluster::{Cluster, KEYSPACE, replica, take_turn};
+pub(crate) use cluster::{Cluster, KEYSPACE, replica};
 pub(crate) use dev::Dev;
-pub(crate) use host::{after, is_root, name_spaces, skip};
+pub(crate) use files::{
+    bytes_below, copy_data, put_copy_back, segments, settle, wait_for_witness,
+    wait_for_written_commit,
+};
+pub(crate) use host::{after, is_root, name_spaces};
 pub(crate) use lease::Lease;
 pub(crate) use load::{Load, Shape};
-pub(crate) use node::{Node, margay, text};
-pub(crate) use port::Port;
+pub(crate) use node::{Node, formatted, margay, node_on, text};
 pub(crate) use raw_client::RawClient;
 pub(crate) use signs::{demand_hangup, demand_printed};
+pub(crate) use skips::skip;
+pub(crate) use turns::{take_turn, take_turn_alone};
 pub(crate) use verb::Verb;
 pub(crate) use waiting::{PATIENCE, eventually, now, pass};
 pub(crate) use wire::Wire;

@@ -6,7 +6,7 @@ use margay_resources::bench::{Append, Appended, Bench};
 use margay_types::{ClientId, ClusterId, GroupId, SequenceNumber, SessionId, ShardId};
 use margay_wire::client::{self, Answer, Attached, Attachment, Command, Open};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
-use margay_wire::{Refusal, Splitter};
+use margay_wire::{FrameKind, Refusal, Splitter};
 use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -19,8 +19,8 @@ pub(crate) struct RawClient {
     client: ClientId,
     socket: TcpStream,
     splitter: Splitter,
-    /// Bodies of answers that were not looked at.
-    arrived: VecDeque<Vec<u8>>,
+    /// Frames that were not looked at: kind, request and body.
+    arrived: VecDeque<(FrameKind, u64, Vec<u8>)>,
     requests: u64,
 }
 
@@ -52,27 +52,38 @@ impl RawClient {
         write: impl FnOnce(&mut Vec<u8>, u64),
         take: impl Fn(Answer<'_>) -> T,
     ) -> T {
+        self.send(write);
+        self.answer(&take)
+    }
+
+    /// Sends a request, and waits for nothing.
+    pub(crate) fn send(&mut self, write: impl FnOnce(&mut Vec<u8>, u64)) {
         self.requests += 1;
         let mut bytes = Vec::new();
         write(&mut bytes, self.requests);
         self.socket.write_all(&bytes).expect("it reads");
-        self.answer(&take)
     }
 
     /// Takes one more answer to the last request.
     pub(crate) fn answer<T>(&mut self, take: &impl Fn(Answer<'_>) -> T) -> T {
+        let (_, request, body) = self.frame();
+        assert_eq!(request, self.requests, "one request is under way");
+        take(client::response(&body).expect("it decodes").answer)
+    }
+
+    /// Takes the next frame, whatever it is: its kind, its request and its body.
+    pub(crate) fn frame(&mut self) -> (FrameKind, u64, Vec<u8>) {
         while self.arrived.is_empty() {
             let mut bytes = [0; 4096];
             let count = self.socket.read(&mut bytes).expect("it answers");
             assert!(count > 0, "it hung up");
             for frame in self.splitter.split(&bytes[..count]) {
                 let frame = frame.expect("a good frame");
-                assert_eq!(frame.request, self.requests, "one request is under way");
-                self.arrived.push_back(frame.body.to_vec());
+                self.arrived
+                    .push_back((frame.kind, frame.request, frame.body.to_vec()));
             }
         }
-        let body = self.arrived.pop_front().expect("one has arrived");
-        take(client::response(&body).expect("it decodes").answer)
+        self.arrived.pop_front().expect("one has arrived")
     }
 
     /// Sends a request that must be refused.

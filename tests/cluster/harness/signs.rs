@@ -23,7 +23,7 @@ pub(crate) fn demand_hangup(mut socket: TcpStream) {
 /// Waits until a line of the node's log has all these words.
 pub(crate) fn demand_printed(node: &Node, words: &[&str]) {
     eventually("a line in the log of the node", || {
-        let printed = node.printed();
+        let printed = node.log();
         let found = printed
             .lines()
             .any(|line| words.iter().all(|word| line.contains(word)));

@@ -10,7 +10,8 @@
 //!
 //! The name space lives as long as the process that holds it, which ends with the test, and the interfaces go with it.
 
-use super::host::{is_root, skip};
+use super::host::is_root;
+use super::skips::skip;
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::io::Read;
 use std::net::Ipv4Addr;
@@ -32,7 +33,7 @@ impl Wire {
     /// Lays one; nothing, and a line that says so, where the host does not allow it.
     pub(crate) fn lay() -> Option<Self> {
         if !is_root() {
-            skip("a network name space with a wire to it takes root");
+            skip("root", "a network name space with a wire to it takes root");
             return None;
         }
         let wire = (0..DRAWS_MAX).find_map(|_| {
@@ -43,7 +44,10 @@ impl Wire {
             wire.connect().then_some(wire)
         });
         if wire.is_none() {
-            skip("this host makes no network name spaces, or no virtual interfaces");
+            skip(
+                "network",
+                "this host makes no network name spaces, or no virtual interfaces",
+            );
         }
         wire
     }

@@ -2,7 +2,7 @@
 
 use super::keyspaces::KEYSPACES;
 use super::node::{Node, text};
-use super::port::Port;
+use super::turns::take_turn;
 use super::version::{Version, demand_done};
 use super::waiting::eventually;
 use margay_client::operator;
@@ -20,27 +20,21 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The keyspace that loads write to.
 pub(crate) const KEYSPACE: &str = "bench";
 
-/// Clusters of one test run take turns: they are all that a small machine can run in time.
-static TURN: Mutex<()> = Mutex::new(());
+/// Kept directories name their addresses, so only one cluster at a time can have those.
+static KEPT_ADDRESSES: Mutex<()> = Mutex::new(());
 
 /// Nodes, and the directory that all of theirs lie in.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     directory: TempDir,
-    _ports: Vec<Port>,
-    _turn: MutexGuard<'static, ()>,
+    _addresses: Option<MutexGuard<'static, ()>>,
 }
 
 impl Cluster {
     /// Nodes of one shard, each started by its version, with ports that are free. The first version forms the cluster.
     pub(crate) fn form(versions: &[Version]) -> Self {
-        let count = u16::try_from(versions.len()).expect("a cluster has few nodes");
-        let ports = Port::draw(count).expect("ports are free");
-        let address = |port: &Port| format!("127.0.0.1:{}", port.number());
-        let addresses: Vec<String> = ports.iter().map(address).collect();
-        let mut cluster = Self::existing(&addresses, 1);
-        cluster._ports = ports;
+        let mut cluster = Self::at(versions.iter().map(|_| None), 1);
         for (node, version) in cluster.nodes.iter_mut().zip(versions) {
             node.format(*version);
             node.start(*version);
@@ -51,18 +45,24 @@ impl Cluster {
 
     /// Nodes at these addresses, with so many shards each, that do not run, and whose directories are to be filled.
     pub(crate) fn existing(addresses: &[String], shards: usize) -> Self {
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cluster = Self::at(addresses.iter().map(|it| Some(it.as_str())), shards);
+        let held = KEPT_ADDRESSES.lock();
+        cluster._addresses = Some(held.unwrap_or_else(PoisonError::into_inner));
+        cluster
+    }
+
+    fn at<'a>(addresses: impl Iterator<Item = Option<&'a str>>, shards: usize) -> Self {
+        take_turn();
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"));
         let directory = directory.expect("the build folder is writable");
-        let node = |(number, address): (usize, &String)| {
-            let name = format!("n{number}");
-            Node::new(directory.path(), &name, address.clone(), shards)
+        let node = |(number, address): (usize, _)| {
+            let data = directory.path().join(format!("n{number}"));
+            Node::new(&data, address, shards)
         };
         Self {
             nodes: (1..).zip(addresses).map(node).collect(),
             directory,
-            _ports: Vec::new(),
-            _turn: turn,
+            _addresses: None,
         }
     }
 
@@ -148,7 +148,10 @@ impl Cluster {
 
     /// Waits until all replicas of every group have applied the same entries, and demands that they computed the same.
     pub(crate) fn demand_agreement(&self) {
-        let groups = KEYSPACES.iter().flat_map(|it| self.groups_of(it.name));
+        // After this, the map of any node has all keyspaces.
+        eventually("replicas at one index", || self.chains(GroupId::SYSTEM));
+        let map = eventually("a map", || operator::map(&self.endpoints(), ANSWER_TIMEOUT));
+        let groups = map.keyspaces.into_iter().flat_map(|it| it.groups);
         for group in groups.chain([GroupId::SYSTEM]) {
             let chains = eventually("replicas at one index", || self.chains(group));
             for pair in chains.windows(2) {

@@ -15,13 +15,16 @@ mod keyspaces;
 #[allow(dead_code, reason = "other tests need more of it")]
 mod load;
 mod node;
-#[path = "../../../src/testing/port.rs"]
-mod port;
 #[path = "../../cluster/harness/raw_client.rs"]
 #[allow(dead_code, reason = "other tests need more of it")]
 mod raw_client;
 #[path = "../../cluster/harness/session_check.rs"]
 mod session_check;
+#[path = "../../cluster/harness/skips.rs"]
+mod skips;
+#[path = "../../cluster/harness/turns.rs"]
+#[allow(dead_code, reason = "other tests need more of it")]
+mod turns;
 mod version;
 #[path = "../../cluster/harness/waiting.rs"]
 #[allow(dead_code, reason = "other tests need more of it")]

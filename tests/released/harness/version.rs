@@ -1,5 +1,6 @@
 //! Whose programs are run: those of the released version, or today's.
 
+use super::skips::skip;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -22,13 +23,22 @@ impl Version {
         if std::env::var_os(RELEASED_PROGRAMS).is_some() {
             return Some([Self::Released, Self::Today]);
         }
-        eprintln!("SKIPPED: it takes programs of the released version; .ci/released builds them");
+        skip(
+            "released",
+            "it takes programs of the released version; .ci/released builds them",
+        );
         None
     }
 
     /// A run of one of its programs, without variables that would change what it does.
     pub(crate) fn program(self, name: &str) -> Command {
-        clean(Command::new(self.folder().join(name)))
+        let mut command = Command::new(self.folder().join(name));
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("MARGAY_") {
+                command.env_remove(name);
+            }
+        }
+        command
     }
 
     /// A run of its server's command line.
@@ -38,12 +48,9 @@ impl Version {
         command
     }
 
-    /// The same, through a program that becomes it and dies with this test.
-    pub(crate) fn server(self) -> Command {
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL"]);
-        command.arg(self.folder().join(SERVER));
-        clean(command)
+    /// The binary of its server.
+    pub(crate) fn server(self) -> PathBuf {
+        self.folder().join(SERVER)
     }
 
     /// Runs one of its clients against these nodes, and demands that all went well.
@@ -79,13 +86,4 @@ pub(crate) fn demand_done(what: &str, output: &Output) {
         "{what} ended {}:\n{stdout}{stderr}",
         output.status
     );
-}
-
-fn clean(mut command: Command) -> Command {
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("MARGAY_") {
-            command.env_remove(name);
-        }
-    }
-    command
 }

@@ -1,18 +1,20 @@
 //! Both versions at once: clients with servers, nodes with nodes, servers with directories.
 //!
-//! Nobody raises the cluster's version here, so each step can be taken back. `.ci/released` runs these tests; without
-//! programs of the released version they say so, and pass.
+//! `.ci/released` runs these tests with the newest release, or with one that it is given. Without programs of a release
+//! they are skipped. `events` has what the first release cannot do.
 
-use crate::directories::{ONE, THREE};
+mod events;
+
+use crate::directories::{COMMANDS, ONE, THREE};
 use crate::harness::{Cluster, Load, Shape, Version};
 use crate::programs::demand_clients;
+use margay_client::operator::{self, Deadline};
+use margay_types::Rules;
 use std::path::Path;
+use std::time::Duration;
 
 /// Names the folder that files of the released server are to be kept in, if any.
 const KEPT_IN: &str = "MARGAY_RELEASED_KEPT_IN";
-
-/// Commands that must be answered after each change: the cluster goes on.
-const COMMANDS: u64 = 200;
 
 #[test]
 fn clients_that_were_built_then_work_with_todays_servers() {
@@ -63,7 +65,8 @@ fn nodes_change_their_version_and_back_one_by_one_under_load() {
     cluster.demand_agreement();
 }
 
-/// Nothing is raised before all nodes have the new version, and then there is no way back.
+/// Nothing is raised before all nodes have the new version, and then there is no way back. If the release has
+/// today's rules, there is nothing to raise, and the way back stays open.
 #[test]
 fn a_cluster_is_raised_under_load_once_all_its_nodes_are_new() {
     let Some([released, today]) = Version::both() else {
@@ -72,18 +75,28 @@ fn a_cluster_is_raised_under_load_once_all_its_nodes_are_new() {
     let mut cluster = Cluster::form(&[released, released, today]);
     let mut load = Load::start(&cluster, Shape::default());
     load.advance(COMMANDS);
+    let deadline = Deadline::after(Duration::from_secs(30));
+    let rules = operator::newest_rules(&cluster.nodes[0].address(), deadline).expect("it runs");
     let finalize = ["upgrade", "finalize", "--yes"];
-    cluster.demand_refusal(today, &finalize);
-    let later = ["kv", "delete", "map", "key", "--if-version", "1"];
-    cluster.demand_refusal(today, &later);
+    if rules < Rules::NEWEST {
+        cluster.demand_refusal(today, &finalize);
+    }
+    let demand_no_later_command = |cluster: &Cluster| {
+        if rules == Rules::FIRST {
+            cluster.demand_refusal(today, &["kv", "delete", "map", "key", "--if-version", "1"]);
+        }
+    };
+    demand_no_later_command(&cluster);
     for at in [0, 1] {
         cluster.nodes[at].stop();
         cluster.nodes[at].start(today);
         load.advance(COMMANDS);
     }
     load.hold(|| cluster.demand_health(today));
-    cluster.demand_refusal(today, &later);
-    cluster.succeeds(today, &finalize);
+    demand_no_later_command(&cluster);
+    let first = cluster.succeeds(today, &finalize);
+    let is_raised = !first.contains("nothing to raise");
+    assert!(is_raised || rules == Rules::NEWEST, "{first}");
     let again = cluster.succeeds(today, &finalize);
     assert!(again.contains("nothing to raise"), "{again}");
     load.advance(COMMANDS);
@@ -91,7 +104,12 @@ fn a_cluster_is_raised_under_load_once_all_its_nodes_are_new() {
     demand_clients(released, &cluster);
     cluster.demand_agreement();
     cluster.nodes[0].stop();
-    cluster.nodes[0].demand_refusal(released);
+    if is_raised {
+        cluster.nodes[0].demand_refusal(released);
+    } else {
+        cluster.nodes[0].start(released);
+        cluster.demand_health(released);
+    }
 }
 
 #[test]
@@ -104,7 +122,7 @@ fn the_released_server_opens_what_todays_has_written() {
     }
 }
 
-/// The files in `format-1` come from here, when they are asked for.
+/// The kept files of a release come from here, when they are asked for.
 #[test]
 fn todays_server_opens_what_the_released_one_has_written() {
     let Some([released, today]) = Version::both() else {

@@ -3,11 +3,11 @@
 
 use crate::harness::{Cluster, RawClient, eventually};
 use crate::recorded::{Exchange, Session};
-use margay_machine::CommandHeader;
+use margay_machine::{CommandHeader, DecodeOwned};
 use margay_types::{ClientId, GroupId, Index, OperationId, SequenceNumber, ShardId};
-use margay_wire::Refusal;
-use margay_wire::client::QueryLevel;
 use margay_wire::client::{self, Answer, Attach, Attached, Attachment, Command, Open, Query};
+use margay_wire::client::{Listen, QueryLevel};
+use margay_wire::{FrameKind, Refusal};
 
 /// As long as a session may be silent.
 const TIMEOUT_MS: u32 = 600_000;
@@ -97,6 +97,25 @@ impl<'a> Conversation<'a> {
             let write = |out: &mut Vec<u8>, request| command.write(out, request);
             let answer = self.connection.ask(write, output);
             answer.inspect_err(|_| *self = Self::resume(self.cluster, &self.session))
+        })
+    }
+
+    /// All events that the session ever got, and those to come, each with its index. None may be lost. The leader
+    /// must not change meanwhile.
+    pub(crate) fn events<E: DecodeOwned>(mut self) -> impl Iterator<Item = (Index, E)> {
+        let listen = Listen {
+            attachment: self.attached.attachment,
+            binding: 1,
+            received: 0,
+        };
+        self.connection
+            .send(|out, request| listen.write(out, request));
+        (1..).map(move |number| {
+            let (kind, lost, body) = self.connection.frame();
+            assert_eq!((kind, lost), (FrameKind::Event, 0), "{body:?}");
+            let event = client::event(&body).expect("an event");
+            assert_eq!(event.number, number);
+            (event.index, E::decode(event.payload).expect("it decodes"))
         })
     }
 }

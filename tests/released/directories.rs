@@ -1,4 +1,4 @@
-//! Data directories that the released version has written open whole, and their sessions go on.
+//! Data directories that older versions have written open whole, and their sessions go on.
 //!
 //! ```text
 //!   format-N/one.files      packed        ──> a temporary folder ──> today's server ──┐
@@ -9,13 +9,17 @@
 //! loopback that nobody else uses.
 
 use crate::conversation::{Conversation, ask};
-use crate::harness::{Cluster, KEYSPACES, Version, eventually, text};
-use crate::programs::demand_clients;
+use crate::harness::{Cluster, KEYSPACES, Load, Shape, Version, eventually, text};
+use crate::programs::{demand_clients, demand_short_client};
 use crate::recorded::{Exchange, Recorded};
 use crate::{packed, workload};
+use margay::storage::manifest::FILE_NAMES;
 use margay_types::{ClientId, GroupId, Index};
 use std::fs;
 use std::path::{Path, PathBuf};
+
+/// Commands that must be answered after each change: the cluster goes on.
+pub(crate) const COMMANDS: u64 = 200;
 
 /// A cluster whose files are kept.
 pub(crate) struct Kept {
@@ -36,6 +40,13 @@ pub(crate) const THREE: Kept = Kept {
     name: "three",
     addresses: &["127.64.3.1:17400", "127.64.3.2:17400", "127.64.3.3:17400"],
     shards: 1,
+};
+
+/// As [`ONE`], with events that were not received and timers that have not fired: see `pending`.
+pub(crate) const PENDING: Kept = Kept {
+    name: "pending",
+    addresses: &["127.64.1.2:17400"],
+    shards: 2,
 };
 
 /// The groups with checkpoints are those of the second shard.
@@ -101,6 +112,13 @@ impl Kept {
 
     /// Makes the files: one version forms the cluster, and one writes.
     pub(crate) fn make(&self, founder: Version, writer: Version) -> Written {
+        let cluster = self.form(founder, writer);
+        let recorded = self.fill(&cluster);
+        Written::left_by(cluster, &recorded)
+    }
+
+    /// A new cluster that one version has formed, and one runs.
+    pub(crate) fn form(&self, founder: Version, writer: Version) -> Cluster {
         let mut cluster = self.cluster();
         for node in &mut cluster.nodes {
             node.format(founder);
@@ -114,31 +132,25 @@ impl Kept {
             });
             cluster.demand_health(writer);
         }
-        let recorded = self.fill(&cluster).text();
-        let is_one = cluster.nodes.len() == 1;
-        for node in &mut cluster.nodes {
-            if is_one { node.stop() } else { node.kill() }
-        }
-        let folders = ["n1", "n2", "n3"];
-        let folders = &folders[..cluster.nodes.len()];
-        Written {
-            files: packed::pack(cluster.directory(), folders),
-            recorded,
-        }
+        cluster
     }
 
-    /// Opens the files with a server of this version, and demands everything that was recorded.
-    pub(crate) fn demand(&self, version: Version, written: &Written) {
-        let (recorded, mut cluster) = (Recorded::parse(&written.recorded), self.cluster());
+    /// A cluster of this version that runs on the files.
+    pub(crate) fn open(&self, version: Version, written: &Written) -> Cluster {
+        let mut cluster = self.cluster();
         packed::unpack(&written.files, cluster.directory());
-        for node in &cluster.nodes {
-            cluster.succeeds(version, &["inspect", "verify", "--data", text(node.data())]);
-        }
+        verify(&cluster, version);
         cluster
             .nodes
             .iter_mut()
             .for_each(|node| node.start(version));
         cluster.demand_health(version);
+        cluster
+    }
+
+    /// Opens the files with a server of this version, and demands everything that was recorded.
+    pub(crate) fn demand(&self, version: Version, written: &Written) {
+        let (recorded, mut cluster) = (written.recorded(), self.open(version, written));
         cluster.succeeds(version, &["status"]);
         demand_answers(&cluster, &recorded);
         demand_sessions(&cluster, &recorded);
@@ -146,14 +158,38 @@ impl Kept {
         cluster.demand_agreement();
         demand_clients(version, &cluster);
         cluster.nodes.iter_mut().for_each(|node| node.stop());
-        for node in &cluster.nodes {
-            cluster.succeeds(version, &["inspect", "verify", "--data", text(node.data())]);
-        }
+        verify(&cluster, version);
+    }
+}
+
+/// Demands that the directories are intact. The nodes must not run.
+pub(crate) fn verify(cluster: &Cluster, version: Version) {
+    for node in &cluster.nodes {
+        cluster.succeeds(version, &["inspect", "verify", "--data", text(node.data())]);
     }
 }
 
 impl Written {
-    fn read(folder: &Path, name: &str) -> Self {
+    /// Stops a single node in good order, or kills all of a larger cluster, and takes their files.
+    pub(crate) fn left_by(mut cluster: Cluster, recorded: &Recorded) -> Self {
+        let is_one = cluster.nodes.len() == 1;
+        for node in &mut cluster.nodes {
+            if is_one { node.stop() } else { node.kill() }
+        }
+        let folders = ["n1", "n2", "n3"];
+        Self {
+            files: packed::pack(cluster.directory(), &folders[..cluster.nodes.len()]),
+            recorded: recorded.text(),
+        }
+    }
+
+    /// What the cluster was asked.
+    pub(crate) fn recorded(&self) -> Recorded {
+        Recorded::parse(&self.recorded)
+    }
+
+    /// Reads both from a folder.
+    pub(crate) fn read(folder: &Path, name: &str) -> Self {
         let path = |ending| folder.join(format!("{name}.{ending}"));
         Self {
             files: fs::read(path("files")).expect("it is there"),
@@ -169,14 +205,14 @@ impl Written {
     }
 }
 
-/// The folders of what released versions wrote.
-fn formats() -> [PathBuf; 3] {
+/// The folders of the kept files, oldest first.
+pub(crate) fn formats() -> [PathBuf; 3] {
     ["format-1", "format-2", "format-3"]
         .map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join(name))
 }
 
 /// Writes to the first group until its shard has no room for old entries, so that all of its groups make checkpoints.
-fn write_until_there_are_checkpoints(cluster: &Cluster) {
+pub(crate) fn write_until_there_are_checkpoints(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let client = ClientId::new([u8::MAX; 16]);
     let mut conversation = Conversation::open(cluster, client, cluster.groups_of("map")[0]);
@@ -203,7 +239,7 @@ fn demand_answers(cluster: &Cluster, recorded: &Recorded) {
 }
 
 /// Every session goes on, and every command that is sent again gets its first output.
-fn demand_sessions(cluster: &Cluster, recorded: &Recorded) {
+pub(crate) fn demand_sessions(cluster: &Cluster, recorded: &Recorded) {
     for session in &recorded.sessions {
         let mut conversation = Conversation::resume(cluster, session);
         let issued = session.commands.len() as u64;
@@ -237,12 +273,7 @@ fn a_command_that_came_later_waits_until_the_cluster_is_raised() {
         .iter()
         .flat_map(|it| [(it, ONE), (it, THREE)])
     {
-        let mut cluster = kept.cluster();
-        let written = Written::read(format, kept.name);
-        packed::unpack(&written.files, cluster.directory());
-        let nodes = cluster.nodes.iter_mut();
-        nodes.for_each(|node| node.start(Version::Today));
-        cluster.demand_health(Version::Today);
+        let cluster = kept.open(Version::Today, &Written::read(format, kept.name));
         let succeeds = |words: &[&str]| cluster.succeeds(Version::Today, words);
         // Keyspaces can be created meanwhile, and begin with the version that all nodes have.
         succeeds(&["keyspace", "create", "new", "--machine", "map"]);
@@ -261,6 +292,44 @@ fn a_command_that_came_later_waits_until_the_cluster_is_raised() {
         }
         cluster.demand_agreement();
     }
+}
+
+/// The formats in all manifests of a cluster. A server refuses a directory by them.
+fn manifest_formats(cluster: &Cluster) -> Vec<u16> {
+    let folders = cluster.nodes.iter().map(|node| node.data());
+    let folders = folders.flat_map(|data| [data.to_owned(), data.join("log-0")]);
+    let copies = folders.flat_map(|folder| FILE_NAMES.map(|name| folder.join(name)));
+    let format = |copy| {
+        let bytes = fs::read(copy).expect("each folder has both copies");
+        u16::from_le_bytes([bytes[12], bytes[13]])
+    };
+    copies.map(format).collect()
+}
+
+/// The first release reads format 1 alone, so a node can go back to it until the cluster is raised, and no longer.
+#[test]
+fn a_cluster_of_the_first_release_keeps_its_format_until_it_is_raised_under_load() {
+    let today = Version::Today;
+    let mut cluster = THREE.open(today, &Written::read(&formats()[0], THREE.name));
+    let mut load = Load::start(&cluster, Shape::default());
+    for at in 0..3 {
+        cluster.nodes[at].stop();
+        load.advance(COMMANDS);
+        cluster.nodes[at].start(today);
+        load.hold(|| cluster.demand_health(today));
+    }
+    assert_eq!(manifest_formats(&cluster), [1; 12]);
+    let finalize = ["upgrade", "finalize", "--yes"];
+    cluster.succeeds(today, &finalize);
+    let again = cluster.succeeds(today, &finalize);
+    assert!(again.contains("nothing to raise"), "{again}");
+    load.advance(COMMANDS);
+    load.finish();
+    demand_clients(today, &cluster);
+    demand_short_client(today, &cluster);
+    cluster.demand_agreement();
+    let formats = manifest_formats(&cluster);
+    assert!(formats.chunks(4).all(|node| node[0] > 1), "{formats:?}");
 }
 
 #[test]

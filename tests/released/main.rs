@@ -1,13 +1,17 @@
-//! What was written with the released version, and stored by it, stays usable.
+//! What was written with a release, and stored by it, stays usable.
 //!
-//! * `program` — a program of those days, which is never edited. It is a package of its own, with these tests.
+//! * `program`, `0c491be` — a program for each release, which is never edited. They are one package with these tests.
 //! * `harness` — nodes and programs of both versions.
-//! * `programs` — its clients, built today.
-//! * `directories` — files that the released version wrote, and what it had answered.
+//! * `programs` — their clients, built today.
+//! * `directories` — files that older versions wrote, and what they had answered.
+//! * `pending` — the same with events and timers.
 //! * `both` — what takes programs that were built then: both versions meet.
 //! * `machine_versions` — the version that a keyspace begins with.
 //! * `workload`, `conversation`, `recorded`, `packed` — what it was asked, by whom, and how both are kept.
 
+#[path = "0c491be/alarms.rs"]
+#[allow(warnings, unreachable_pub, reason = "it is never edited")]
+mod alarms;
 mod harness;
 
 mod programs;
@@ -18,5 +22,6 @@ mod conversation;
 mod directories;
 mod machine_versions;
 mod packed;
+mod pending;
 mod recorded;
 mod workload;

@@ -4,11 +4,12 @@
 //!   session GROUP CLIENT SESSION INCARNATION     an open session
 //!   command OPERATION PAYLOAD OUTPUT             its commands, numbered from 1; none was acknowledged
 //!   query GROUP OPERATION PAYLOAD ANSWER         outside of any session, when all was done
+//!   applied GROUP INDEX                          how far a group was just before its node stopped
 //! ```
 //!
 //! Bytes are in hexadecimal digits behind an `x`.
 
-use margay_types::{ClientId, GroupId, OperationId, SessionId};
+use margay_types::{ClientId, GroupId, Index, OperationId, SessionId};
 use std::fmt::Write;
 
 /// Something that was sent, and what came back.
@@ -34,6 +35,7 @@ pub(crate) struct Session {
 pub(crate) struct Recorded {
     pub(crate) sessions: Vec<Session>,
     pub(crate) queries: Vec<(GroupId, Exchange)>,
+    pub(crate) applied: Vec<(GroupId, Index)>,
 }
 
 impl Recorded {
@@ -62,6 +64,10 @@ impl Recorded {
                 format_args!("query {group} {}", exchange_text(query)),
             );
         }
+        for (group, index) in &self.applied {
+            let (group, index) = (group.number(), index.number());
+            push(&mut text, format_args!("applied {group} {index}"));
+        }
         text
     }
 
@@ -88,6 +94,10 @@ impl Recorded {
                 ["query", group, rest @ ..] => {
                     let group = GroupId::new(number(group));
                     recorded.queries.push((group, exchange(rest)));
+                }
+                ["applied", group, index] => {
+                    let group = GroupId::new(number(group));
+                    recorded.applied.push((group, Index::new(number(index))));
                 }
                 _ => panic!("no line of ours: {line}"),
             }
@@ -155,6 +165,7 @@ fn what_is_read_is_what_was_written() {
             commands: vec![exchange(b""), exchange(b"ab")],
         }],
         queries: vec![(GroupId::new(4), exchange(b"c"))],
+        applied: vec![(GroupId::new(4), Index::new(8))],
     };
     assert_eq!(Recorded::parse(&recorded.text()), recorded);
 }

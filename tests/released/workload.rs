@@ -13,7 +13,8 @@ use released_program::stamp::{Mark, Stamper};
 /// Keys of every map.
 const KEYS: [&[u8]; 4] = [b"", b"a", b"bee", b"long enough to be a key of its own"];
 
-fn call<M: Machine, C: Command<M>>(command: &C) -> Operation {
+/// A command as bytes.
+pub(crate) fn call<M: Machine, C: Command<M>>(command: &C) -> Operation {
     let mut bytes = Vec::new();
     command.encode(&mut bytes);
     (C::OPERATION, bytes)

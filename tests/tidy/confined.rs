@@ -113,6 +113,7 @@ const CONFINED: [Confined; 13] = [
             "src/client/examples/",
             "src/doors/",
             "tests/authors.rs",
+            "tests/released/0c491be/",
             "tests/template/",
         ],
         reason: "a shard never waits for another executor; the client has a driver for its users",

@@ -228,10 +228,13 @@ fn fill(kept: &mut Vec<u8>, want: usize, rest: &mut &[u8]) {
     *rest = behind;
 }
 
+/// A frame that began in an earlier piece, with all its bytes.
+type Completed<'a, K> = (Checked<K>, &'a [u8]);
+
 /// The frames of one piece, in order.
 #[derive(Debug)]
 pub struct Frames<'a, K = FrameKind> {
-    first: Option<Result<(Checked<K>, &'a [u8]), FrameError>>,
+    first: Option<Result<Completed<'a, K>, FrameError>>,
     rest: &'a [u8],
     partial: &'a mut Vec<u8>,
     frame_bytes_max: usize,

@@ -29,18 +29,19 @@ use crate::shard::requests::waiters::Waiters;
 use crate::shard::schedule::log_clock::{LogClock, Observed};
 use crate::storage::{Lent, record};
 use margay_machine::{CommandView, KeepAlives};
-use margay_raft::{MemberProgress, Replica};
+use margay_raft::{EntryKind, MemberProgress, ProposeError, Proposed, Replica};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, LogTime, NodeId, SequenceNumber, SessionId, Term};
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
+use std::ops::Deref;
 
 /// A replica that leads, borrowed from its [`Group`].
 pub(crate) struct Leader<'a> {
     id: GroupId,
     pub(crate) state: &'a mut LeaderState,
-    pub(crate) replica: &'a mut Replica,
+    pub(crate) replica: LeadingCore<'a>,
     pub(crate) machine: &'a mut MachineInstance,
     pub(crate) checkpoints: &'a Checkpoints,
     pub(crate) identity: &'a Identity,
@@ -49,6 +50,27 @@ pub(crate) struct Leader<'a> {
     pub(super) tail: &'a mut LogTail,
     pub(super) listeners: &'a mut Listeners,
     pub(super) on_agenda: &'a mut OnAgenda,
+}
+
+/// The core of a leader. It can be read and take proposals, but not be stepped: a step might end the leadership.
+pub(crate) struct LeadingCore<'a>(&'a mut Replica);
+
+impl Deref for LeadingCore<'_> {
+    type Target = Replica;
+
+    fn deref(&self) -> &Replica {
+        self.0
+    }
+}
+
+impl LeadingCore<'_> {
+    pub(super) fn propose(
+        &mut self,
+        kind: EntryKind,
+        size_bytes: u32,
+    ) -> Result<Proposed, ProposeError> {
+        self.0.propose(kind, size_bytes)
+    }
 }
 
 /// The state of a leader in one term.
@@ -72,7 +94,7 @@ pub(crate) struct LeaderState {
     /// The last upkeep entry (expiry, checkpoint, settings) that this leader appended. The next one waits until this
     /// one is applied.
     pub(super) housekeeping: Index,
-    /// The last tick. It has its own place, so that busy timers hold up no checkpoint.
+    /// The last tick entry. It is tracked apart from `housekeeping`, so that busy timers hold up no checkpoint.
     pub(super) tick: Index,
     /// The last refresh entry, for the same reason.
     pub(super) refresh: Index,
@@ -94,7 +116,7 @@ impl Group {
             Some(ref mut state) => Ok(Leader {
                 id: self.id,
                 state,
-                replica: &mut self.replica,
+                replica: LeadingCore(&mut self.replica),
                 machine: &mut self.machine,
                 checkpoints: &self.checkpoints,
                 identity: &self.identity,
@@ -262,7 +284,7 @@ impl Leader<'_> {
     pub(crate) fn routing(&self) -> Routing<'_> {
         Routing {
             group: self.id,
-            replica: self.replica,
+            replica: &self.replica,
             members: self.members,
             stamps: self.stamps,
         }
@@ -296,7 +318,7 @@ impl Leader<'_> {
         stamped
     }
 
-    /// Remembers the commit index. Members that lack it at the call after the next one count as behind.
+    /// Remembers the commit index. After the next call, members that still lack it count as behind.
     pub(crate) fn note_commit(&mut self) {
         self.state.committed.look(self.replica.commit_index());
     }

@@ -153,7 +153,7 @@ def disk(it):
 
 def growth(it):
     changed = it["leaders_changed"]
-    yield Row("failures", "changes of leader while 1,000 groups go on without a killed node", [str(changed)], "0",
+    yield Row("failures", "changes of leader in 1,000 groups while one node is down", [str(changed)], "0",
               [changed == 0])
     yield Row("resources", f"disk space of a node after {it['gib']} GiB of 100-byte commands, with another node away",
               [f"{it['log_mib']:,} MiB"])

@@ -1,5 +1,5 @@
 //! Operators create, delete and list keyspaces. The leader of group 0 checks a request, and the machine of group 0
-//! decides it.
+//! (`src/admin/system.rs`) decides it.
 
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
@@ -73,8 +73,8 @@ impl<S: Seams> Shard<S> {
         self.send_answer::<KeyspaceDelete>(to, &needed)
     }
 
-    /// The settings for the groups of a new keyspace. Refuses if there is no space for the groups, or if a different
-    /// keyspace has the same name.
+    /// The settings for the groups of a new keyspace. Refuses if the shards cannot hold that many groups, or if a
+    /// different keyspace has the same name.
     fn settings_of_new(
         &mut self,
         asked: &KeyspaceCreate,
@@ -111,7 +111,7 @@ impl<S: Seams> Shard<S> {
             .versions(&asked.machine)
             .map_err(unknown)?;
         let in_force = self.context.versions.of(&asked.machine);
-        // Other nodes may have an older binary. Who asks can look, and then names the version that all have.
+        // Other nodes may have an older binary. A caller that has checked them names a version that all have.
         let is_safe = self.context.registry.can_begin_with(&asked.machine, oldest);
         let first = if is_safe { oldest } else { newest };
         // Clients send 1 if no version was named.

@@ -219,7 +219,7 @@ mod tests {
 
     /// Chooses members as group 0 does: consecutive nodes, starting with a different one for each group.
     #[test]
-    fn homes_are_even_over_the_nodes() {
+    fn preferred_leaders_are_spread_evenly() {
         for (node_count, replicas) in [(3, 3), (4, 3), (5, 3), (5, 5), (6, 3), (9, 3), (2, 1)] {
             let mut homes = vec![0_u32; node_count];
             for group in 1..=1_000_u16 {
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_without_voters_has_no_home() {
+    fn a_group_without_voters_has_no_preferred_leader() {
         assert_eq!(preferred_among(GroupId::new(7), &[]), None);
     }
 }

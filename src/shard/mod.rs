@@ -23,14 +23,14 @@
 //! | `keyspaces`, `cluster_map` | what operators and clients ask of group 0, by way of `system_group` |
 //!
 //! A subject has its state, its rules and its handlers in one file or folder. [`Shard`], `Group`, `LeaderState` and
-//! `ShardContext` hold that state and cannot look inside it; subjects and holders call each other. `upkeep` lists the
-//! periodic work of all subjects. `links`, `requests`, `schedule` and `disk` are parts that call none of the holders.
+//! `ShardContext` hold that state and cannot look inside it; subjects and holders call each other. `input::ticks`
+//! starts all periodic work, and `upkeep` lists what runs every `HOUSE_TICKS`. `links`, `requests`, `schedule` and
+//! `disk` are parts that call none of the holders.
 //!
 //! The end of a turn sends appends to followers, then submits the open batch, then sends answers. Nothing here blocks,
 //! and the time comes only from `links::clock`.
 //!
 //! Not done: adding and removing nodes; reads by lease.
-
 
 mod catch_up;
 mod checkpoint;

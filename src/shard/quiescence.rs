@@ -6,8 +6,9 @@
 //!   waking    on any input, or after three missed beats; the last beat counts as the last message of the group
 //! ```
 //!
-//! If a replica is quiescent although it should not be, it only notices changes late; see `rest` in the core. So a lost
-//! or crossing message costs at most the time after which beats count as missed.
+//! If a replica is quiescent although it should not be, it only notices changes late; see
+//! `src/raft/leadership/rest.rs`. So a lost or crossing message costs at most the time after which beats count as
+//! missed.
 
 use crate::limits::{REST_AFTER_TICKS, REST_SILENCE_TICKS};
 use crate::shard::context::ShardContext;
@@ -157,7 +158,7 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    /// A beat of a peer arrived. It may carry words about single groups.
+    /// A beat of a peer arrived. It may carry messages about individual groups.
     pub(crate) fn on_peer_beat(&mut self, peer: PeerId, body: &[u8]) {
         let tick = self.context.alarms.tick();
         self.context.peers.on_beat(peer, tick);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   the leader's log is full        a member with space takes over, if a quorum has space
-//!   no quorum has space              commands are refused at once, because they could not be committed
+//!   no quorum has space             commands are refused at once, because they could not be committed
 //! ```
 //!
 //! Before rules 2, nodes do not exchange these reports, and a leader considers only its own log.
@@ -117,7 +117,7 @@ impl<S: Seams> Shard<S> {
 
 impl<S: Seams> ShardContext<S> {
     /// Makes space for entries from a leader. Returns whether they may be accepted. At the hard mark, the rest of the
-    /// log is reserved for the writes that free space. Those of group 0 may do that: they delete keyspaces.
+    /// log is reserved for the writes that free space. Entries of group 0 count as such: they can delete keyspaces.
     pub(crate) fn make_space_for_append(
         &mut self,
         group: GroupId,

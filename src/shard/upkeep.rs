@@ -1,7 +1,7 @@
 //! Periodic work that no message triggers. Groups without such work are not visited, so idle ones cost nothing.
 //!
 //! * **By time**: the sessions of a group that is led here must be refreshed, or expire. Each such group is listed with
-//!   the time at which the first of this is due.
+//!   the time at which the first refresh or expiry is due.
 //! * **At intervals**: a group with a [`Task`] that is due is visited every [`HOUSE_TICKS`], until none is.
 //!
 //! The end of a turn adds a group after it has visited the group's machine, because this work changes with the applied
@@ -38,7 +38,8 @@ pub(crate) trait Task {
     fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>);
 }
 
-/// Derives the questions and the visit from one list, so that they cannot disagree. The calls stay direct.
+/// Generates `has_due_task`, `needs_upkeep` and `run_tasks` from one list, so that they cannot disagree. The calls stay
+/// direct.
 macro_rules! tasks {
     ($($task:ty),+ $(,)?) => {
         impl Group {

@@ -33,7 +33,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster of so many nodes, one to seven. They run the server that
+    /// Starts a cluster of this many nodes, one to seven. They run the server that
     /// [`server!`](crate::testing::server) names. Returns when all is well. [`add_node`](Self::add_node) gives more.
     #[must_use]
     #[track_caller]
@@ -54,7 +54,7 @@ impl Cluster {
         self.addresses().join(",")
     }
 
-    /// Creates a keyspace of so many groups with this machine, and waits until they can be used.
+    /// Creates a keyspace of this many groups with this machine, and waits until they can be used.
     #[track_caller]
     pub fn create_keyspace(&self, name: &str, machine: &str, groups: u32) {
         let groups = groups.to_string();
@@ -110,7 +110,7 @@ impl Cluster {
         self.nodes.len()
     }
 
-    /// Kills a node, as a power cut would. Its data stays.
+    /// Kills a node with SIGKILL. Its data stays, including what a power cut would lose.
     #[track_caller]
     pub fn kill_node(&mut self, number: usize) {
         self.node_mut(number).kill();

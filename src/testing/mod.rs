@@ -48,8 +48,8 @@
 //!
 //! # What the nodes run
 //!
-//! Each node is a process, as in production, so [`Cluster::kill_node`] is a real kill. A process costs three
-//! milliseconds; nodes within the process of the test would save no more than that, and nobody could kill them.
+//! Each node is a process, as in production, so [`Cluster::kill_node`] is a real kill. Starting one takes
+//! about three milliseconds.
 //!
 //! The processes run the program of the tests itself: Cargo has already built it, with your machines in it, in whatever
 //! package the tests are. [`server!`] adds a test named `margay_server` to the program. In an ordinary run it does

@@ -191,7 +191,7 @@ impl Node {
         self.process().send(Signal::CONT);
     }
 
-    /// Ends it as a power cut would. It need not run.
+    /// Kills it with SIGKILL. Does nothing if it is not running.
     pub fn kill(&mut self) {
         self.process = None;
     }

@@ -26,7 +26,7 @@ pub struct Port {
 }
 
 impl Port {
-    /// Draws so many that follow each other and are all free.
+    /// Claims this many consecutive free ports.
     ///
     /// # Errors
     /// Why the last attempt failed, when none of many finds any.

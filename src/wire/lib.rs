@@ -36,11 +36,11 @@
 //! | field of the map | [`admin::Map`] | [`admin::ClusterMap`] | refuses to send it, and cannot read it |
 //!
 //! A server first refuses an unknown kind of a client or an operator as `BadRequest`, with request number 0. All other
-//! requests of that connection are lost with it. So these are the rules for sending:
+//! requests of that connection are lost with it. So take care what you send:
 //!
 //! * **A kind** comes with a new protocol, and is sent only to a side whose hello offers that protocol. Between peers
-//!   it is enough that the rules of that number are in force, because every node has offered them by then. An
-//!   operator's request names that protocol in the client's `Question::SINCE`.
+//!   it is enough that the rules version with the same number is in force, because every node has offered it by then.
+//!   An operator's request names that protocol in the client's `Question::SINCE`.
 //! * **A request** in a kind that the server knows may be sent to any server. `BadRequest` means that it is too old.
 //! * **A code** may be sent to anybody if the nearest code makes the receiver do the right thing. Otherwise it may only
 //!   answer a request or a hello that shows that its sender knows the code. The answer to a keep-alive has no added

@@ -109,7 +109,7 @@ fn what_the_core_counts_is_sent_in_however_many_pieces() {
 }
 
 #[test]
-fn a_feed_waits_when_enough_is_under_way() {
+fn a_catch_up_waits_when_enough_is_under_way() {
     let mut catch_up = feed_of(request(0, 1_000));
     let pieces = FEED_PIECES_MAX as u64;
     (1..=pieces).for_each(|last| catch_up.on_sent(position(last)));

@@ -10,6 +10,8 @@
 //! If a large request were read and sent at once, it would block disks and nodes for other commands for milliseconds.
 //! So a catch-up has only one read under way, and continues by itself. Requests that the core makes in the meantime
 //! join it.
+//!
+//! `follower` chooses the next piece, `pacer` decides whose turn it is, and `rate` adapts the speed.
 
 mod follower;
 mod pacer;
@@ -222,7 +224,9 @@ impl Leader<'_> {
     ) {
         let (group, id) = (self.id(), self.catch_up_id(to));
         let replica = self.replica.number();
-        let catch_up = self.catch_up_of(to).expect("a piece is read for a catch-up");
+        let catch_up = self
+            .catch_up_of(to)
+            .expect("a piece is read for a catch-up");
         catch_up.is_waiting = true;
         if !context.loads.try_begin_for_follower() {
             context.loads.queue_catch_up(id);

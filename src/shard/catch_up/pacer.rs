@@ -5,7 +5,7 @@
 //!
 //! * The log of the group grows meanwhile. For each new entry two are sent; otherwise the follower would fall further
 //!   behind.
-//! * Others wait for the follower, because nothing is committed without it or no space is made.
+//! * Others wait for the follower, because nothing can be committed, or no log space freed, without it.
 //! * The log writes nothing, so there is no foreground work to protect. This applies to all catch-ups.
 
 use crate::limits::{FEED_LATE_NS, FEED_PATIENCE_NS, FEED_PIECE_BYTES};
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn feeds_keep_to_the_pace_however_late_turns_come() {
+    fn catch_ups_keep_to_the_pace_however_late_turns_come() {
         let few = 5 * FEED_PIECE_BYTES as u64;
         for turn_ns in [100_000, 3_000_000, 9_000_000] {
             for piece_bytes in [FEED_PIECE_BYTES, FEED_PIECE_BYTES / 9] {

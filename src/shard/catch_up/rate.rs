@@ -22,7 +22,7 @@ struct Look {
     since_ns: u64,
     writes: u64,
     took_ns: u64,
-    /// Whether a follower was caught up in this time.
+    /// Whether a catch-up was active in this time.
     is_catching_up: bool,
 }
 
@@ -30,7 +30,7 @@ struct Look {
 #[derive(Debug)]
 pub(super) struct Rate {
     bytes_per_second: u64,
-    /// The mean duration of a write while no follower is caught up.
+    /// The mean duration of a write while no catch-up is active.
     calm_ns: Option<u64>,
     look: Look,
     /// The write that is being timed, and when it began. One write is timed at a time.
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn feeds_go_faster_until_writes_take_longer() {
+    fn catch_ups_go_faster_until_writes_take_longer() {
         let (mut rate, mut now_ns) = (Rate::default(), 0);
         let least_ns = rate.cost_ns(1 << 20);
         write(&mut rate, &mut now_ns, 300_000, false);

@@ -13,8 +13,8 @@ const FORMAT: u16 = 1;
 /// The version in which the stamp of the group follows the [`Preamble`].
 const FORMAT_WITH_STAMP: u16 = 2;
 
-/// The part of the stream before the machine's host part. It repeats the whole creation, because the log may have
-/// forgotten the creation when the stream is read.
+/// The part of the stream before the machine's host part. It repeats the `created` record, because the log may have
+/// released that record by the time the stream is read.
 #[derive(Debug, Serialize, Deserialize)]
 struct Preamble {
     format: u16,

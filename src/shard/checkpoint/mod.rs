@@ -51,8 +51,8 @@ pub(crate) struct Checkpoints {
     newest_bytes: u64,
     /// The size at which a checkpoint was given up for lack of space. The next one needs more than this.
     outgrew_bytes: u64,
-    /// Does the checkpoint or creation that a start begins with record the versions that are in force? Under the first
-    /// rules it records none.
+    /// Does the checkpoint or `created` record that a restart would load contain the versions that are in force? Under
+    /// the first rules it records none.
     is_versioned: bool,
     /// Do entries of this group prevent the log from freeing a segment? Holds for one visit.
     holds_space: bool,
@@ -151,7 +151,7 @@ impl Checkpoints {
         self.newest_bytes.max(self.outgrew_bytes)
     }
 
-    /// The state of a replica without a checkpoint: a start begins with its creation.
+    /// The state of a replica without a checkpoint: a restart begins from its `created` record.
     pub(crate) fn new(is_versioned: bool) -> Self {
         Self {
             is_versioned,

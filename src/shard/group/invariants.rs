@@ -115,7 +115,10 @@ impl Group {
         let (group, now) = (self.id(), context.alarms.tick());
         if self.quiescence.is_quiescent() {
             let is_calm = self.replica.last_index() == self.replica.commit_index();
-            assert!(is_calm, "group {group} is quiescent, and has entries to commit");
+            assert!(
+                is_calm,
+                "group {group} is quiescent, and has entries to commit"
+            );
             return;
         }
         assert!(

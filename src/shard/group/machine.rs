@@ -1,7 +1,7 @@
 //! One instance of a group's machine, with everything that lives and dies with it.
 //!
 //! A replica gets another instance when it installs the state of a member, or goes back to its own checkpoint. What
-//! must not outlive the old one belongs into [`MachineInstance`], so that nobody has to remember to reset it.
+//! must not outlive the old one belongs in [`MachineInstance`], so that nobody has to remember to reset it.
 
 use crate::limits::DROPPED_AT_ONCE_BYTES_MAX;
 use crate::shard::checkpoint::Triggers;
@@ -75,7 +75,7 @@ impl MachineInstance {
     }
 }
 
-/// A leader whose machine has stopped hands over, as soon as there is somebody to take it.
+/// A leader whose machine has stopped hands over leadership as soon as another member can take it.
 impl Task for MachineInstance {
     fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
         group.is_leading() && group.machine.stopped.is_some()
@@ -151,7 +151,7 @@ impl Group {
 }
 
 impl<S: Seams> ShardContext<S> {
-    /// Drops a state. What was frozen shares it, so a large one can be dropped on another thread.
+    /// Drops a state. A frozen copy shares its data, so a large state can be freed on another thread.
     pub(super) fn drop_apart(&mut self, host: Host, bytes: u64) {
         if bytes < DROPPED_AT_ONCE_BYTES_MAX {
             return;

@@ -1,4 +1,4 @@
-//! Builds the reasons in `health`, and the texts for durations in them.
+//! Helpers for the reasons in `health`. `health_reasons` in `mod.rs` collects the reasons.
 
 use crate::codes::Code;
 use margay_types::{GroupId, ShardId};

@@ -107,7 +107,7 @@ impl<S: Seams> Shard<S> {
         self.follow_census(census);
     }
 
-    /// Does the entry of group 0 up to which creations are done still have the groups that this node created?
+    /// Checks that group 0, up to the manifest's `created_up_to`, still has the groups that this node created.
     fn compare_history(&mut self, census: &Census) {
         let (created, stamp) = (
             self.membership.manifest.created_up_to,

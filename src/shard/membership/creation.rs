@@ -1,4 +1,4 @@
-//! Creates replicas, from the genesis or from the creations in group 0.
+//! Creates replicas, as the genesis or an entry of group 0 orders.
 //!
 //! ```text
 //!   creation ──> `created` record durable ──> index in the node's manifest ──> first message of the replica
@@ -49,7 +49,7 @@ impl<S: Seams> Shard<S> {
             && (log.make_room(bytes) || (frees_room && log.make_room_for_upkeep(bytes)))
     }
 
-    /// Carries out the new creations in group 0 that have this node as a member. If there is no space for one, it and
+    /// Creates this node's replicas of the groups that group 0 has added. If there is no space for one, it and
     /// those after it are tried again in a later turn.
     pub(super) fn carry_out_creations(&mut self) {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {

@@ -7,6 +7,8 @@
 //!             leader: replica_replacement ──> invitations ─┼──> it runs ──> census: it is deleted, or set aside
 //!             an earlier life of the process: restart ─────┘    stamps: do the peers mean the same group?
 //! ```
+//!
+//! Learners exist only while a replica is replaced: `replica_replacement` adds and promotes them.
 
 mod bootstrap;
 mod census;

@@ -132,7 +132,7 @@ impl Group {
             .as_leader()
             .is_some_and(|leader| leader.is_silent_at(node))
         {
-            // The number in a damaged log may be out of date. Only a learner has the same one from creation to death.
+            // The number in a damaged log may be out of date. Only a learner keeps its number as long as it exists.
             let learners = &self.replica.configuration().learners;
             let replica = replica.filter(|it| learners.iter().any(|learner| learner.number == *it));
             let asked = ReplicaReplace {
@@ -402,7 +402,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Asks nodes for the creations of new replicas that do not answer yet.
+    /// Asks nodes to create the new replicas that do not answer yet.
     fn invite_all<S: Seams>(&mut self, context: &mut ShardContext<S>, all: &[Exchange]) {
         // Only one voter ends at a time.
         let missing = all
@@ -421,7 +421,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Asks the node for the creation of the new replica. That ends the old one, so the others must be a quorum.
+    /// Asks the node to create the new replica. That ends the old one, so the others must be a quorum.
     fn invite<S: Seams>(&self, context: &mut ShardContext<S>, exchange: Exchange) {
         let node = exchange.new.node;
         // The old one may have helped to commit the change, just after another voter died.

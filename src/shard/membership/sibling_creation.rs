@@ -1,7 +1,7 @@
 //! Creates replicas on the other shards of the node. Shard 0 has group 0 and the manifest; each shard has its own log.
 //!
 //! ```text
-//!   shard 0   Bear(creations) ──────┐                 ┌──> manifest ──> Recorded(groups) ──┐
+//!   shard 0   Create(replicas) ──┐                 ┌──> manifest ──> Recorded(groups) ──┐
 //!   sibling                      └──> log ──> Logged(groups)                            └──> the replicas act
 //! ```
 //!

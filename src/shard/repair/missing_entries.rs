@@ -1,12 +1,12 @@
 //! A replica that lacks nothing but entries gets them from any member that has them. No leader is needed, so members
-//! with different damages repair each other.
+//! with different damage repair each other.
 //!
 //! ```text
 //!   damaged here ── what is missing, each second ──> all members
 //!                <── entries ── who has them          written again ──> durable ──> intact: it starts like any other
 //! ```
 //!
-//! If nobody has them, the replica needs a new one in its place.
+//! If nobody has them, the replica must be replaced.
 
 use crate::limits::MISSING_BYTES_MAX;
 use crate::shard::disk::recovery::{RecoveredReplica, ReplicaError, read_group};

@@ -5,6 +5,7 @@ use crate::harness::{
     settle, skip, text,
 };
 use crate::refusals::{behind_mount, demand};
+use margay::storage::manifest::{FILE_NAMES, ManifestCopy, ManifestKind};
 use margay_types::GroupId;
 use serde_json::Value;
 use std::fs::{self, OpenOptions, Permissions};
@@ -102,6 +103,21 @@ fn everything(below: &Path) -> Vec<(PathBuf, u32, i64, i64)> {
     }
     found.sort();
     found
+}
+
+/// A kill may fall between the writes of the two copies of a log's manifest. Every start completes such a change, even
+/// one that then refuses the log.
+fn finish_manifest(log: &Path) {
+    let paths = FILE_NAMES.map(|name| log.join(name));
+    let copies = paths.iter().map(|path| fs::read(path).expect("it is ours"));
+    let counter = |bytes: &Vec<u8>| {
+        let copy = ManifestCopy::parse(ManifestKind::Log, bytes);
+        copy.ok().map(|it| it.counter)
+    };
+    let newest = copies.max_by_key(counter).expect("there are two");
+    for path in &paths {
+        fs::write(path, &newest).expect("it is ours");
+    }
 }
 
 /// A cluster with a keyspace of one group that took some commands.
@@ -329,6 +345,8 @@ fn damage_in_a_cluster_of_one_is_told_as_what_a_start_refuses() {
     cluster.succeeds(&["keyspace", "create", "solo", "--machine", "bench"]);
     let data = cluster.nodes[0].data().to_owned();
     cluster.nodes[0].kill();
+    settle(&cluster.nodes[0]);
+    finish_manifest(&data.join("log-0"));
     let whole = batches(&data);
     let mut entries = records(&whole, GroupId::SYSTEM, "command");
     let (batch, record) = entries.next().expect("a keyspace was created");

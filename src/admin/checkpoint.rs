@@ -9,9 +9,15 @@ use margay_wire::admin::system::{Creation, Placed};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
-/// The format of version 4, the newest.
+/// The format of version 6, the newest.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
+    first: FrozenSystem4,
+}
+
+/// The format of versions 4 and 5.
+#[derive(Clone, Serialize, Deserialize)]
+struct FrozenSystem4 {
     first: FrozenSystem3,
     stamps: shared::Map<String, Stamp>,
     deletions: Deletions,
@@ -49,31 +55,18 @@ impl Residual for System {
 
     fn freeze(&self) -> FrozenSystem {
         FrozenSystem {
-            first: FrozenSystem3 {
-                keyspaces: self.keyspaces.clone(),
-                groups: self.groups.clone(),
-                founded: self.founded.clone(),
-                machines: self.machines.clone(),
-                slots: self.slots.clone(),
-            },
-            stamps: self.stamps.clone(),
-            deletions: self.deletions.clone(),
-            places: self.places.clone(),
+            first: self.freeze_4(),
         }
     }
 
     fn restore(options: Founding, frozen: FrozenSystem) -> Self {
-        let mut system = Self {
-            stamps: frozen.stamps,
-            deletions: frozen.deletions,
-            places: frozen.places,
-            ..Self::restore_3(options, frozen.first)
-        };
-        system.follow_places();
-        system
+        Self::restore_4(options, frozen.first)
     }
 
     fn restore_old(version: u32, options: Founding, bytes: &[u8]) -> Result<Self, DecodeError> {
+        if version > 3 {
+            return Ok(Self::restore_4(options, FrozenSystem4::decode(bytes)?));
+        }
         if version > 2 {
             return Ok(Self::restore_3(options, FrozenSystem3::decode(bytes)?));
         }
@@ -98,7 +91,10 @@ impl Residual for System {
     }
 
     fn write_old(version: u32, frozen: &FrozenSystem, sink: &mut dyn Sink) {
-        let frozen = &frozen.first;
+        if version > 3 {
+            return frozen.first.encode_to(sink);
+        }
+        let frozen = &frozen.first.first;
         if version > 2 {
             return frozen.encode_to(sink);
         }
@@ -126,6 +122,32 @@ impl Residual for System {
 }
 
 impl System {
+    fn freeze_4(&self) -> FrozenSystem4 {
+        FrozenSystem4 {
+            first: FrozenSystem3 {
+                keyspaces: self.keyspaces.clone(),
+                groups: self.groups.clone(),
+                founded: self.founded.clone(),
+                machines: self.machines.clone(),
+                slots: self.slots.clone(),
+            },
+            stamps: self.stamps.clone(),
+            deletions: self.deletions.clone(),
+            places: self.places.clone(),
+        }
+    }
+
+    fn restore_4(options: Founding, frozen: FrozenSystem4) -> Self {
+        let mut system = Self {
+            stamps: frozen.stamps,
+            deletions: frozen.deletions,
+            places: frozen.places,
+            ..Self::restore_3(options, frozen.first)
+        };
+        system.follow_places();
+        system
+    }
+
     fn restore_3(options: Founding, frozen: FrozenSystem3) -> Self {
         Self {
             keyspaces: frozen.keyspaces,

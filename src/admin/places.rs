@@ -2,9 +2,15 @@
 
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View};
+use margay_wire::admin::NodeRow;
 use margay_wire::admin::system::{PlaceChange, Placed, Places};
 
 impl System {
+    /// The row of each node, by number.
+    pub fn rows(&self) -> Vec<NodeRow> {
+        self.nodes.iter().map(NodeRow::from).collect()
+    }
+
     /// Puts the nodes in force that replaced those of the genesis.
     pub(super) fn follow_places(&mut self) {
         for (_, placed) in self.places.iter() {

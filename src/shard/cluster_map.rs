@@ -70,7 +70,7 @@ impl<S: Seams> Shard<S> {
 
     pub(crate) fn map(&mut self, leaders: &BTreeMap<GroupId, LeaderHint>) -> Result<Map, Refusal> {
         let directory: DirectoryAnswer = self.ask_system(&Directory)?;
-        let version = self.enter_system()?.0.machine.host.applied_index();
+        let version = self.enter_system()?.0.applied_revision().flat();
         let all_nodes: Vec<NodeId> = directory.nodes.iter().map(|node| node.node).collect();
         let system = MapGroup {
             group: GroupId::SYSTEM,

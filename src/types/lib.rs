@@ -5,6 +5,7 @@
 //! | [`Index`], [`Term`] | a position in a log, and the term of a leader |
 //! | [`GroupId`], [`NodeId`], [`ShardId`], [`ReplicaNumber`], [`SessionId`] | numbers that identify something |
 //! | [`Stamp`] | tells groups apart that have the same number |
+//! | [`History`], [`Ballot`], [`Revision`] | the forced recoveries of a group, and an index in one history |
 //! | [`SequenceNumber`], [`OperationId`], [`Rules`] | numbers of commands, operations and versions |
 //! | [`LogTime`], [`Ticks`] | times |
 //! | [`ClientId`], [`ClusterId`], [`Incarnation`], [`ReplicaId`] | 128-bit identities, random or hashed |
@@ -15,9 +16,11 @@
 
 #![no_std]
 
+extern crate alloc;
 #[cfg(feature = "mutants")]
 extern crate std;
 
+mod history;
 mod identity;
 #[cfg(feature = "mutants")]
 pub mod mutant;
@@ -25,6 +28,7 @@ mod number;
 mod overflow;
 mod random;
 
+pub use history::{Ballot, History, RECOVERIES_MAX, Recovery, Revision};
 pub use identity::{ClientId, ClusterId, Incarnation, ReplicaId};
 pub use number::{
     GroupId, Index, LogTime, NodeId, OperationId, ProcessLife, ReplicaNumber, Rules,

@@ -90,8 +90,10 @@ impl Rules {
     pub const HEALING: Self = Self::new(4);
     /// The first rules by which machines publish events and set timers.
     pub const EVENTS: Self = Self::new(5);
+    /// The first rules by which nodes join and leave, replicas move, and recoveries are recorded.
+    pub const MEMBERS: Self = Self::new(6);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::EVENTS;
+    pub const NEWEST: Self = Self::MEMBERS;
 }
 
 number! {

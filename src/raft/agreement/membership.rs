@@ -168,6 +168,7 @@ impl Replica {
             voters,
             outgoing_voters,
             learners,
+            ..current.clone()
         };
         next.check().map(|()| next).map_err(ChangeError::Invalid)
     }

@@ -9,6 +9,8 @@
 //!                  (count)  (count)    (count)   number u16 · node u16, little endian
 //! ```
 //!
+//! In version 2 the history of the group follows. It is written only if version 1 cannot say the same.
+//!
 //! Invariants of a configuration that was decoded or checked:
 //! * Each list is sorted by number without duplicates, and a number names one node in all lists.
 //! * There is at least one voter; there are at most [`VOTERS_MAX`] in each half and [`MEMBERS_MAX`] members.
@@ -16,14 +18,15 @@
 
 use alloc::vec::Vec;
 use core::fmt;
-use margay_types::{NodeId, ReplicaNumber};
+use margay_types::{History, NodeId, ReplicaNumber};
 
 /// Most voters in one half of a configuration.
 pub const VOTERS_MAX: usize = 7;
 /// Most members of a group, learners included.
 pub const MEMBERS_MAX: usize = 16;
 
-const VERSION: u8 = 1;
+const VERSION_FIRST: u8 = 1;
+const VERSION: u8 = 2;
 const HEADER_BYTES: usize = 4;
 const MEMBER_BYTES: usize = 4;
 
@@ -50,6 +53,8 @@ pub struct Configuration {
     pub outgoing_voters: Vec<Member>,
     /// Members that receive entries but do not vote.
     pub learners: Vec<Member>,
+    /// The forced recoveries of the group up to this configuration.
+    pub history: History,
 }
 
 /// Why a list of members is not a valid configuration.
@@ -148,9 +153,8 @@ impl Configuration {
             "only a joint configuration has a final one: {self:?}"
         );
         let last = Self {
-            voters: self.voters.clone(),
             outgoing_voters: Vec::new(),
-            learners: self.learners.clone(),
+            ..self.clone()
         };
         assert!(
             last.check() == Ok(()),
@@ -200,7 +204,8 @@ impl Configuration {
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         assert_eq!(self.check(), Ok(()), "only what can be decoded is encoded");
         let start = bytes.len();
-        bytes.push(VERSION);
+        let is_plain = self.history.is_first();
+        bytes.push(if is_plain { VERSION_FIRST } else { VERSION });
         for list in [&self.voters, &self.outgoing_voters, &self.learners] {
             bytes.push(u8::try_from(list.len()).expect("checked against MEMBERS_MAX"));
         }
@@ -212,6 +217,9 @@ impl Configuration {
         {
             bytes.extend_from_slice(&member.number.number().to_le_bytes());
             bytes.extend_from_slice(&member.node.number().to_le_bytes());
+        }
+        if !is_plain {
+            self.history.encode(bytes);
         }
         debug_assert!(
             bytes.get(start..).map(Self::decode) == Some(Ok(self.clone())),
@@ -228,12 +236,18 @@ impl Configuration {
         let (&[version, voters, outgoing, learners], rest) = bytes
             .split_first_chunk::<HEADER_BYTES>()
             .ok_or(ConfigurationError::Length)?;
-        if version != VERSION {
+        if !(VERSION_FIRST..=VERSION).contains(&version) {
             return Err(ConfigurationError::Version(version));
         }
         let counts = [voters, outgoing, learners].map(usize::from);
         let expected_bytes = counts.iter().sum::<usize>() * MEMBER_BYTES;
-        if rest.len() != expected_bytes {
+        let split = rest.split_at_checked(expected_bytes);
+        let (rest, behind) = split.ok_or(ConfigurationError::Length)?;
+        let (history, behind) = match version {
+            VERSION_FIRST => (History::FIRST, behind),
+            _ => History::decode(behind).ok_or(ConfigurationError::Length)?,
+        };
+        if !behind.is_empty() {
             return Err(ConfigurationError::Length);
         }
         let mut members = rest.chunks_exact(MEMBER_BYTES).filter_map(decode_member);
@@ -243,6 +257,7 @@ impl Configuration {
             voters,
             outgoing_voters,
             learners,
+            history,
         };
         configuration.check().map(|()| configuration)
     }
@@ -278,6 +293,7 @@ mod tests {
             voters: members(voters),
             outgoing_voters: members(outgoing),
             learners: members(learners),
+            ..Configuration::default()
         }
     }
 

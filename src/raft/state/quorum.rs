@@ -99,6 +99,7 @@ mod tests {
             voters: half(voters),
             outgoing_voters: half(outgoing),
             learners: Vec::new(),
+            ..Configuration::default()
         }
     }
 

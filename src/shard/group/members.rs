@@ -191,6 +191,7 @@ mod tests {
                 voters: vec![member(1, 4), member(2, 5)],
                 outgoing_voters: vec![member(1, 4), member(3, 6)],
                 learners: (7..7 + learners).map(|number| member(number, 8)).collect(),
+                ..Configuration::default()
             };
             let members = Members::of(&configuration);
             for number in 0..30 {

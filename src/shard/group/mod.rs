@@ -42,7 +42,7 @@ use leader::LeaderState;
 use machine::MachineInstance;
 use margay_machine::Host;
 use margay_raft::{Configuration, Replica};
-use margay_types::{GroupId, Index, LogTime, NodeId, ProcessLife, Rules};
+use margay_types::{GroupId, History, Index, LogTime, NodeId, ProcessLife, Revision, Rules};
 use margay_wire::client::ResponseHead;
 use members::Members;
 use reads::Reads;
@@ -168,6 +168,20 @@ impl Group {
     /// The number of forced recoveries of the group. Together with the group's id it identifies the incarnation.
     pub(crate) fn recovery_number(&self) -> u32 {
         self.identity.created().recovery_number
+    }
+
+    /// The history that this replica belongs to.
+    pub(crate) fn history(&self) -> &History {
+        &self.replica.configuration().history
+    }
+
+    /// How far the machine is. A new replica goes through the earlier histories of its group, too.
+    pub(crate) fn applied_revision(&self) -> Revision {
+        let (_, configuration) = &self.machine.applied_configuration;
+        Revision::new(
+            configuration.history.clone(),
+            self.machine.host.applied_index(),
+        )
     }
 
     /// Are committed entries being read from disk for the machine?

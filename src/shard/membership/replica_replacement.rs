@@ -473,6 +473,7 @@ mod tests {
             voters: exchanged(&voters, exchange),
             outgoing_voters: voters,
             learners: Vec::new(),
+            ..Configuration::default()
         };
         assert_eq!(Exchange::all_of(&joint), [exchange]);
         assert_eq!(Exchange::all_of(&joint.without_outgoing()), []);

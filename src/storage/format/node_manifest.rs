@@ -24,8 +24,9 @@ use margay_types::{ClusterId, Incarnation, Index, NodeId, ProcessLife, Rules, St
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest format: the logs may contain records of rules 4 and 5. Format 2 means the same for rules 2 and 3.
-pub const FORMAT: u16 = 3;
+/// The newest format: the logs may contain records of rules 6. Format 3 means the same for rules 4 and 5, and format 2
+/// for rules 2 and 3.
+pub const FORMAT: u16 = 4;
 
 /// The format that a manifest must have before records of these rules are written.
 #[must_use]
@@ -33,6 +34,7 @@ pub const fn format_of(rules: Rules) -> u16 {
     match rules.number() {
         0 | 1 => 1,
         2 | 3 => 2,
+        4 | 5 => 3,
         _ => FORMAT,
     }
 }

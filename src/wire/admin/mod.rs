@@ -17,6 +17,7 @@ mod keyspace;
 mod map;
 mod members;
 mod node;
+mod node_table;
 mod places;
 mod recovery;
 mod requests;
@@ -38,6 +39,7 @@ pub use keyspace::{
 pub use map::{LeaderHint, Map, MapGroup, MapNode, MapRequest};
 pub use members::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 pub use node::{Bootstrap, BootstrapAnswer, Formation, NodeInfo, NodeInfoRequest};
+pub use node_table::{NodeRow, NodeState};
 pub use places::{NodeReplace, NodeReplaced, Welcome};
 pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
 #[cfg(test)]

@@ -103,6 +103,7 @@ impl World {
             voters: members(voters),
             outgoing_voters: Vec::new(),
             learners: members(learners),
+            ..Configuration::default()
         };
         let mut cluster = Cluster::new(swarm.options, seed, created);
         cluster.heals = random.chance(700);

@@ -51,6 +51,7 @@ impl Stage {
             voters: members(voters),
             outgoing_voters: Vec::new(),
             learners: members(learners),
+            ..Configuration::default()
         };
         let defaults = Options::default();
         let options = Options {

@@ -26,6 +26,10 @@ impl FromStr for Endpoint {
         if text.contains(|letter: char| letter.is_whitespace() || ",;".contains(letter)) {
             return Err("separate nodes with commas: n1:7400,n2:7400".to_owned());
         }
+        // The resolver would read a number as an IP address.
+        if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Err("a number is no address: write HOST:PORT, such as n1:7400".to_owned());
+        }
         if text.matches(':').count() > 1 && !text.starts_with('[') {
             return bare_ipv6(text)
                 .ok_or_else(|| format!("write an IPv6 address in brackets: [::1]:{PORT}"));
@@ -100,6 +104,8 @@ mod tests {
         for (text, told) in [
             ("", "HOST:PORT"),
             (":7400", "HOST:PORT"),
+            ("2", "a number is no address"),
+            ("7400", "a number is no address"),
             ("n1:", "the port after"),
             ("n1:0", "the port after"),
             ("n1:99999", "the port after"),

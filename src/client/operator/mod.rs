@@ -11,12 +11,14 @@
 mod deadline;
 mod error;
 mod greeter;
+mod leader;
 mod link;
 pub(crate) mod name;
 mod question;
 
 pub use deadline::Deadline;
 pub use error::OperatorError;
+pub use leader::ask_leader;
 pub use margay_wire::admin::{Claim, Claimed};
 pub use question::{Effect, Question};
 
@@ -228,17 +230,33 @@ pub fn ask_cluster<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let mut unknown = None;
+    let mut tries = Tries::default();
     let mut greeter = Greeter::new(endpoints, deadline);
     loop {
         let error = match round(&mut greeter, question, deadline) {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        if Q::EFFECT == Effect::Changes && error.conclusion() == Conclusion::Unknown {
-            unknown.get_or_insert(error.clone());
+        if tries.is_settled_by::<Q>(&error) || !deadline.pause(PAUSE) {
+            return Err(tries.conclude(error));
         }
-        let is_settled = match &error {
+    }
+}
+
+/// What the failed attempts at one request have left behind.
+#[derive(Default)]
+struct Tries {
+    /// The first failure after which the request may have been carried out.
+    unknown: Option<OperatorError>,
+}
+
+impl Tries {
+    /// Notes a failure. Returns whether it is of no use to ask again.
+    fn is_settled_by<Q: Question>(&mut self, error: &OperatorError) -> bool {
+        if Q::EFFECT == Effect::Changes && error.conclusion() == Conclusion::Unknown {
+            self.unknown.get_or_insert(error.clone());
+        }
+        match error {
             OperatorError::Refused { refusal, .. } => !refusal.is_transient(),
             OperatorError::OutcomeUnknown { .. } => false,
             OperatorError::NoAddress
@@ -248,11 +266,12 @@ pub fn ask_cluster<Q: Question>(
             | OperatorError::NotMargay { .. }
             | OperatorError::OtherProtocol { .. }
             | OperatorError::OtherCluster { .. }
-            | OperatorError::TooLarge { .. } => unknown.is_none(),
-        };
-        if is_settled || !deadline.pause(PAUSE) {
-            return Err(unknown.unwrap_or(error));
+            | OperatorError::TooLarge { .. } => self.unknown.is_none(),
         }
+    }
+
+    fn conclude(self, last: OperatorError) -> OperatorError {
+        self.unknown.unwrap_or(last)
     }
 }
 

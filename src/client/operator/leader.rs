@@ -1,0 +1,62 @@
+//! Asks the leader of a group, wherever it is. The endpoints need not have a replica of the group.
+
+use super::greeter::Greeter;
+use super::{Deadline, OperatorError, PAUSE, Question, Tries, ask_cluster, round};
+use margay_types::GroupId;
+use margay_wire::admin::{Map, MapRequest};
+use std::time::Duration;
+
+/// While no leader answers, the map is read again this often: the group may have moved, or be deleted.
+const MAP_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// Asks the leader of a group: the members that the map names, then the endpoints, and the leader that one of them
+/// names. It asks again until the deadline while that can help. Returns `None` if the cluster has no such group.
+///
+/// # Errors
+/// As [`ask_cluster`].
+pub fn ask_leader<Q: Question>(
+    endpoints: &[String],
+    (map, group): (&Map, GroupId),
+    question: &Q,
+    deadline: Deadline,
+) -> Result<Option<Q::Answer>, OperatorError> {
+    let mut tries = Tries::default();
+    let mut members = members_of(map, group);
+    while let Some(known) = members.clone() {
+        let others = endpoints.iter().filter(|it| !known.contains(it));
+        let addresses: Vec<String> = known.iter().chain(others).cloned().collect();
+        let mut greeter = Greeter::new(&addresses, deadline);
+        let mut fresh = Deadline::after(MAP_AGE_MAX);
+        while members.as_ref() == Some(&known) {
+            let error = match round(&mut greeter, question, deadline) {
+                Ok(answer) => return Ok(Some(answer)),
+                Err(error) => error,
+            };
+            let is_last = tries.is_settled_by::<Q>(&error) || !deadline.pause(PAUSE);
+            if is_last {
+                return Err(tries.conclude(error));
+            }
+            if fresh.left().is_none() {
+                let read = ask_cluster(&addresses, &MapRequest, deadline.at_most(MAP_AGE_MAX));
+                let is_newer = |it: &Map| it.cluster == map.cluster && it.version >= map.version;
+                if let Some(newer) = read.ok().filter(is_newer) {
+                    members = members_of(&newer, group);
+                }
+                fresh = Deadline::after(MAP_AGE_MAX);
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// The addresses of the members of a group, beginning with the one that is said to lead.
+fn members_of(map: &Map, group: GroupId) -> Option<Vec<String>> {
+    let group = map.group(group)?;
+    let leader = group.leader.map(|leader| leader.node);
+    let others = group.members.iter().copied();
+    let members = leader
+        .into_iter()
+        .chain(others.filter(|node| Some(*node) != leader));
+    let known = members.filter_map(|node| map.node(node));
+    Some(known.map(|node| node.address.clone()).collect())
+}

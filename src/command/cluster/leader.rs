@@ -1,0 +1,106 @@
+//! Reaches the leader of a group through any one endpoint, and says why if there is none.
+
+use super::named_node::node_names;
+use super::operator_failure::{Named, operator_failure};
+use crate::codes::{Code, Failure};
+use crate::command::terminal::Globals;
+use margay_client::operator::{self, Deadline, OperatorError, Question, ask_cluster};
+use margay_types::GroupId;
+use margay_wire::Refusal;
+use margay_wire::admin::{Map, MapRequest};
+
+/// Why the leader of a group has given no answer.
+#[derive(Debug)]
+pub(crate) enum Unanswered {
+    /// The cluster has no such group, or not any more.
+    Gone(GroupId),
+    /// The node runs a version that does not know the request.
+    NotUnderstood,
+    /// Any other cause, with its remedy.
+    Failed(Failure),
+}
+
+impl From<Unanswered> for Failure {
+    fn from(unanswered: Unanswered) -> Self {
+        match unanswered {
+            Unanswered::Gone(group) => Self::new(Code::Refused)
+                .with("group", group)
+                .with("reason", "the cluster has no such group")
+                .remedy("margay group list   shows all groups"),
+            Unanswered::NotUnderstood => Self::new(Code::Refused)
+                .with("reason", "a node runs a version that cannot do this")
+                .remedy("upgrade all nodes, then: margay upgrade finalize"),
+            Unanswered::Failed(failure) => failure,
+        }
+    }
+}
+
+/// The map, from the first endpoint that has one.
+///
+/// # Errors
+/// Why no endpoint has answered within the timeout.
+pub(crate) fn read_map(globals: &Globals) -> Result<Map, Failure> {
+    let deadline = Deadline::after(globals.timeout());
+    ask_cluster(&globals.addresses(), &MapRequest, deadline)
+        .map_err(|error| operator_failure(error, Named::WithEndpoints))
+}
+
+/// Asks the leader of a group, and waits out an election or a move until the deadline. The map may be old.
+///
+/// # Errors
+/// See [`Unanswered`], which converts into a [`Failure`].
+pub(crate) fn ask_leader<Q: Question>(
+    globals: &Globals,
+    (map, group): (&Map, GroupId),
+    question: &Q,
+    deadline: Deadline,
+) -> Result<Q::Answer, Unanswered> {
+    match operator::ask_leader(&globals.addresses(), (map, group), question, deadline) {
+        Ok(answer) => answer.ok_or(Unanswered::Gone(group)),
+        Err(error) => Err(unanswered((map, group), error)),
+    }
+}
+
+/// That no leader answers says nothing about the data of the group, so the remedy only looks.
+fn unanswered((map, group): (&Map, GroupId), error: OperatorError) -> Unanswered {
+    let is_leaderless = match error.refusal() {
+        Some(Refusal::BadRequest) => return Unanswered::NotUnderstood,
+        Some(refusal) => matches!(refusal, Refusal::NotLeader { .. } | Refusal::UnknownGroup),
+        None => matches!(error, OperatorError::TimedOut { .. }),
+    };
+    if !is_leaderless {
+        return Unanswered::Failed(operator_failure(error, Named::WithEndpoints));
+    }
+    let members = map.group(group).map_or(&[][..], |it| &it.members);
+    let failure = Failure::new(Code::Refused)
+        .with("group", group)
+        .with("reason", "it has no leader that answers")
+        .with("members", node_names(map, members.iter().copied()))
+        .remedy("margay health   shows what the group waits for")
+        .remedy(format!(
+            "if its nodes are lost for good: margay recover plan {group}"
+        ));
+    Unanswered::Failed(failure)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::cluster::samples;
+
+    #[test]
+    fn a_group_without_a_leader_is_named_with_its_members_and_nothing_is_to_be_deleted() {
+        let mut map = samples::map(&[0, 4]);
+        map.keyspaces.push(samples::keyspace("users", &[4]));
+        let error = OperatorError::Refused {
+            address: "n1:7400".to_owned(),
+            refusal: Refusal::UnknownGroup,
+        };
+        let told = Failure::from(unanswered((&map, GroupId::new(4)), error)).to_string();
+        assert!(
+            told.contains("node 1 (n1:7400), node 2 (n2:7400)"),
+            "{told}"
+        );
+        assert!(!told.contains("delete"), "{told}");
+    }
+}

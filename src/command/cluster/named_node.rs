@@ -1,0 +1,125 @@
+//! A node as operators name it, by number or by address, and as it is shown to them, with both.
+
+use crate::codes::{Code, Failure};
+use margay_client::input::Endpoint;
+use margay_client::operator::node_info;
+use margay_types::NodeId;
+use margay_wire::admin::{Map, MapNode};
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+/// How long an address that the map does not have may take to say which node it is.
+const IDENTITY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The value of an argument that names a node of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NamedNode {
+    Number(NodeId),
+    Address(Endpoint),
+}
+
+impl FromStr for NamedNode {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return text.parse().map(Self::Address);
+        }
+        let number = text.parse().map_err(|_| {
+            "name a node by its number or its address, as `margay node list` does".to_owned()
+        });
+        number.map(|number| Self::Number(NodeId::new(number)))
+    }
+}
+
+impl fmt::Display for NamedNode {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(node) => node.fmt(formatter),
+            Self::Address(address) => address.fmt(formatter),
+        }
+    }
+}
+
+impl NamedNode {
+    /// The node that is meant. An address that the map spells otherwise is asked for its incarnation.
+    ///
+    /// # Errors
+    /// The cluster has no such node. The failure lists those that it has.
+    pub(crate) fn resolve<'a>(&self, map: &'a Map) -> Result<&'a MapNode, Failure> {
+        let found = match self {
+            Self::Number(node) => map.node(*node),
+            Self::Address(address) => at_address(map, &address.to_string()),
+        };
+        found.ok_or_else(|| {
+            Failure::new(Code::ValueRefused)
+                .with("node", self)
+                .with("reason", "the cluster has no such node")
+                .with("nodes", node_names(map, map.nodes.iter().map(|it| it.node)))
+                .remedy("name one of these, by its number or its address")
+        })
+    }
+}
+
+fn at_address<'a>(map: &'a Map, address: &str) -> Option<&'a MapNode> {
+    let spelled_so = map.nodes.iter().find(|node| node.address == address);
+    spelled_so.or_else(|| {
+        let incarnation = node_info(address, IDENTITY_TIMEOUT).ok()?.incarnation;
+        map.nodes.iter().find(|it| it.incarnation == incarnation)
+    })
+}
+
+/// `node 2 (10.0.0.2:7400)`.
+pub(crate) fn node_at(node: NodeId, address: &str) -> String {
+    format!("node {node} ({address})")
+}
+
+/// A node with the address that the map has for it, or its number alone.
+pub(crate) fn node_name(map: &Map, node: NodeId) -> String {
+    match map.node(node) {
+        Some(known) => node_at(node, &known.address),
+        None => format!("node {node}"),
+    }
+}
+
+/// Several nodes, separated by commas.
+pub(crate) fn node_names(map: &Map, nodes: impl IntoIterator<Item = NodeId>) -> String {
+    let names: Vec<String> = nodes.into_iter().map(|it| node_name(map, it)).collect();
+    names.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::cluster::samples::{TWO, map};
+
+    fn named(text: &str) -> NamedNode {
+        text.parse().expect("it names a node")
+    }
+
+    #[test]
+    fn a_node_is_found_by_its_number_and_by_its_address() {
+        for text in ["2", " 2", "n2", "n2:7400"] {
+            assert_eq!(named(text).resolve(&map(&[])).map(|it| it.node), Ok(TWO));
+        }
+    }
+
+    #[test]
+    fn an_unknown_node_is_refused_with_the_list_of_nodes() {
+        let refused = named("9").resolve(&map(&[])).expect_err("there are two");
+        let told = refused.to_string();
+        assert!(
+            told.contains("node 1 (n1:7400), node 2 (n2:7400)"),
+            "{told}"
+        );
+    }
+
+    #[test]
+    fn what_is_no_number_of_a_node_is_not_taken_for_a_host() {
+        for text in ["", "65536", "2130706433"] {
+            assert!(text.parse::<NamedNode>().is_err(), "{text}");
+        }
+    }
+}

@@ -168,6 +168,8 @@ kinds! {
         GroupSkip = 0x040C, Operator;
     }
     added {
+        /// What group 0 wants of the members of a group, and the answers (`peer`). Since rules version 6.
+        PeerSteps = 0x0110, Peer;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -23,6 +23,7 @@ mod replica_replacement;
 mod restart;
 mod sibling_creation;
 mod stamps;
+mod steps;
 
 use crate::shard::disk::recovery::RecoveredReplica;
 use crate::shard::health::News;
@@ -52,6 +53,7 @@ pub(crate) struct Membership<D: Disk> {
     /// Only shard 0 has them, and not while it writes them.
     manifest_files: Option<ManifestFiles<D>>,
     pending: PendingReplicas,
+    words: Vec<(margay_types::NodeId, margay_wire::peer::StepWord)>,
     inventory: Inventory,
     /// The genesis of the cluster that is being formed.
     forming: Option<Genesis>,
@@ -72,6 +74,7 @@ impl<D: Disk> Membership<D> {
             manifest,
             manifest_files,
             inventory: Inventory::default(),
+            words: Vec::new(),
             forming: None,
             claimed: None,
             created_here: Default::default(),

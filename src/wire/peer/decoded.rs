@@ -36,6 +36,8 @@ pub enum PeerFrame<'a> {
     Pleas(&'a [u8]),
     /// Which nodes have other data directories than at first.
     Places(&'a [u8]),
+    /// A step towards other members, or the answer to one.
+    Steps(&'a [u8]),
     /// Entries that a damaged replica lacks.
     Missing(&'a [u8]),
 }
@@ -66,6 +68,7 @@ impl<'a> PeerFrame<'a> {
             AnyKind::PeerInvitation => Self::Invitation(body),
             AnyKind::PeerPleas => Self::Pleas(body),
             AnyKind::PeerPlaces => Self::Places(body),
+            AnyKind::PeerSteps => Self::Steps(body),
             AnyKind::PeerMissing => Self::Missing(body),
             other => return Err(other.unexpected()),
         })
@@ -86,6 +89,7 @@ impl<'a> PeerFrame<'a> {
             | Self::Invitation(_)
             | Self::Pleas(_)
             | Self::Places(_)
+            | Self::Steps(_)
             | Self::Missing(_) => None,
         }
     }

@@ -14,6 +14,7 @@
 //!   PeerPleas      │ header 24 │ fixed struct │ fixed struct │ ...
 //!   PeerStream     │ header 24 │ fixed struct │ a chunk, or nothing
 //!   PeerPlaces     │ header 24 │ encoded list │
+//!   PeerSteps      │ header 24 │ encoded word │
 //!   PeerMissing    │ header 24 │ fixed struct │ records as they stand in the log, or nothing
 //! ```
 //!
@@ -32,6 +33,7 @@ mod plea;
 mod rest;
 mod room;
 mod stamps;
+mod steps;
 mod stream;
 
 pub use append::{APPEND_HEAD_BYTES, AppendHead, append};
@@ -46,4 +48,5 @@ pub use plea::{Plea, pleas, write_pleas};
 pub use rest::{RestSays, RestWord, rest, write_rest};
 pub use room::{room, write_room};
 pub use stamps::{StampWord, stamps, write_stamps};
+pub use steps::{Filling, Hint, Hold, Report, Step, StepWord, Wishes, step_word, write_step_word};
 pub use stream::{StreamOffer, StreamSays, StreamWord, stream, write_stream};

@@ -1,7 +1,8 @@
-//! The content of a checkpoint of group 0, in the format of each version of its machine. Of the nodes, it has only
-//! those that took the places of others. The rest come from the genesis.
+//! The content of a checkpoint of group 0, in the format of each version of its machine. Nodes that have never
+//! changed come from the genesis.
 
 use super::deletions::Deletions;
+use super::nodes::Table;
 use super::system::{Founded, Founding, System};
 use margay_machine::{Decode, DecodeError, Encode, Machine, Residual, Sink, shared};
 use margay_types::Stamp;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
     first: FrozenSystem4,
+    table: Option<Table>,
 }
 
 /// The format of versions 4 and 5.
@@ -56,11 +58,16 @@ impl Residual for System {
     fn freeze(&self) -> FrozenSystem {
         FrozenSystem {
             first: self.freeze_4(),
+            table: self.table.clone(),
         }
     }
 
     fn restore(options: Founding, frozen: FrozenSystem) -> Self {
-        Self::restore_4(options, frozen.first)
+        let mut system = Self::restore_4(options, frozen.first);
+        if let Some(table) = frozen.table {
+            system.put_table(table);
+        }
+        system
     }
 
     fn restore_old(version: u32, options: Founding, bytes: &[u8]) -> Result<Self, DecodeError> {

@@ -4,6 +4,8 @@
 
 mod checkpoint;
 mod deletions;
+mod founding;
+mod nodes;
 mod places;
 pub mod system;
 

@@ -1,16 +1,13 @@
 //! Nodes whose data directory was lost, and the ones that took their places.
 
+use super::nodes::Table;
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View};
-use margay_wire::admin::NodeRow;
+use margay_types::{Incarnation, Index};
 use margay_wire::admin::system::{PlaceChange, Placed, Places};
+use margay_wire::admin::{CLUSTER_NODES_MAX, MapNode, NodeEnd, NodeRow, NodeState};
 
 impl System {
-    /// The row of each node, by number.
-    pub fn rows(&self) -> Vec<NodeRow> {
-        self.nodes.iter().map(NodeRow::from).collect()
-    }
-
     /// Puts the nodes in force that replaced those of the genesis.
     pub(super) fn follow_places(&mut self) {
         for (_, placed) in self.places.iter() {
@@ -20,20 +17,63 @@ impl System {
             }
         }
     }
+
+    /// The table of a cluster whose nodes have not changed under version 6.
+    pub(super) fn table_of_places(&self) -> Table {
+        let mut table = Table {
+            changed: Index::ZERO,
+            rows: self.founders.iter().map(NodeRow::from).collect(),
+        };
+        for (_, placed) in self.places.iter() {
+            let rows = table.rows.iter_mut();
+            let rows = rows.filter(|row| row.node == placed.node.node);
+            rows.for_each(|row| row.end_as(NodeEnd::Replaced));
+            let mut row = NodeRow::from(&placed.node);
+            row.since = placed.since;
+            table
+                .rows
+                .retain(|founder| founder.incarnation != row.incarnation);
+            table.add(row);
+            table.changed = table.changed.max(placed.since);
+        }
+        table
+    }
+
+    /// The table in which another data directory has the number and the zone of a lost one. `None` if it cannot.
+    fn table_with(&self, lost: Incarnation, new: &MapNode, since: Index) -> Option<Table> {
+        let mut table = self.table();
+        let old = table.row(lost).ok();
+        let old = old.filter(|old| old.node == new.node && old.has_number())?;
+        old.end_as(NodeEnd::Replaced);
+        let mut row = NodeRow::from(new);
+        (row.zone, row.state, row.since) = (old.zone.clone(), NodeState::Joining, since);
+        let is_free = table.row(new.incarnation).is_err()
+            && table.members().all(|it| it.node != new.node)
+            && table.members().count() < CLUSTER_NODES_MAX;
+        table.add(row);
+        table.changed = since;
+        is_free.then_some(table)
+    }
 }
 
 impl Apply<PlaceChange> for System {
     type Output = ();
     const SINCE: u32 = 4;
 
-    fn apply(&mut self, commit: Commit<PlaceChange>, _: &mut Context<Self>) {
-        let PlaceChange { lost, new } = commit.command;
+    fn apply(&mut self, commit: Commit<PlaceChange>, context: &mut Context<Self>) {
+        let (PlaceChange { lost, new }, since) = (commit.command, commit.index);
+        if context.version() >= 6 {
+            if let Some(table) = self.table_with(lost, &new, since) {
+                self.put_table(table);
+            }
+            return;
+        }
         let mut nodes = self.nodes.iter();
         let is_known = nodes.any(|node| (node.node, node.incarnation) == (new.node, lost));
         let mut nodes = self.nodes.iter();
         let is_placed = nodes.any(|node| node.incarnation == new.incarnation);
         if is_known && !is_placed {
-            let (number, since) = (new.node.number(), commit.index);
+            let number = new.node.number();
             self.places.insert(number, Placed { node: new, since });
             self.follow_places();
         }
@@ -44,7 +84,15 @@ impl Answer<Places> for System {
     type Output<'a> = Vec<Placed>;
 
     fn answer(&self, _: Places, _: &View) -> Vec<Placed> {
-        let places = self.places.iter();
-        places.map(|(_, placed)| placed.clone()).collect()
+        let Some(table) = &self.table else {
+            let places = self.places.iter();
+            return places.map(|(_, placed)| placed.clone()).collect();
+        };
+        let later = table.members().filter(|row| row.since > Index::ZERO);
+        let placed = |row: &NodeRow| Placed {
+            node: row.into(),
+            since: row.since,
+        };
+        later.map(placed).collect()
     }
 }

@@ -17,48 +17,34 @@
 //!   group 0 never creates another group for that index or a lower one.
 
 use super::deletions::Deletions;
+use super::nodes::Table;
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, GROUPS_PER_NODE_MAX, REPLICAS_DEFAULT};
 use margay_machine::{
-    Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Machine, Never, Settings, View,
-    operations, shared,
+    Answer, Apply, Commit, Context, Machine, Never, Settings, View, operations, shared,
 };
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Stamp};
 use margay_wire::admin::system::{
     BirthSettings, Creation, CreationList, CreationMember, Creations, Directory, DirectoryAnswer,
     DirectoryGroup, KeyspaceFound, KeyspaceFoundSpread, MachineVersions, MachinesRaise,
-    PlaceChange, Placed, Places, SpreadKeyspaces,
+    NodeChangeCheck, NodeRows, PlaceChange, Placed, Places, SpreadKeyspaces,
 };
 use margay_wire::admin::{
     CensusRequest, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceList,
-    KeyspaceListRequest, KeyspaceRefusal, KeyspaceSlots, MapNode, Slots, SpreadCreated,
+    KeyspaceListRequest, KeyspaceRefusal, KeyspaceSlots, MapNode, NodeChange, Slots, SpreadCreated,
 };
-use margay_wire::genesis::{Genesis, check_name};
+use margay_wire::genesis::{NODES_MAX, check_name};
 use serde::{Deserialize, Serialize};
 
-/// The options of group 0: the genesis of the cluster. The default is no cluster at all. It exists only because every
-/// machine needs default options.
-#[derive(Clone, Debug, Default)]
-pub struct Founding(Option<Genesis>);
-
-impl Decode<'_> for Founding {
-    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Genesis::decode(bytes)
-            .map(|genesis| Self(Some(genesis)))
-            .map_err(|_| DecodeError)
-    }
-}
-
-impl Encode for Founding {
-    fn encode(&self, out: &mut Vec<u8>) {
-        if let Some(genesis) = &self.0 {
-            out.extend_from_slice(&genesis.encode());
-        }
-    }
-}
+pub use super::founding::Founding;
 
 /// The state of group 0's machine.
 pub struct System {
+    /// The nodes that are not gone, by number.
     pub(super) nodes: Vec<MapNode>,
+    /// The nodes of the genesis.
+    pub(super) founders: Vec<MapNode>,
+    /// `None` until the nodes change under version 6.
+    pub(super) table: Option<Table>,
     pub(super) keyspaces: shared::Map<String, Keyspace>,
     /// The groups by id, which is also the order of creation.
     pub(super) groups: shared::Map<u32, Creation>,
@@ -92,6 +78,7 @@ operations! { System {
     command 5 KeyspaceFoundSpread;
     command 6 KeyspaceDelete;
     command 7 PlaceChange;
+    command 8 NodeChange;
     query 1 Creations;
     query 2 Directory;
     query 3 KeyspaceListRequest;
@@ -100,6 +87,8 @@ operations! { System {
     query 6 SpreadKeyspaces;
     query 7 CensusRequest;
     query 8 Places;
+    query 9 NodeRows;
+    query 10 NodeChangeCheck;
     residual
 } }
 
@@ -120,7 +109,9 @@ impl Machine for System {
 
     fn new(options: Founding) -> Self {
         Self {
-            nodes: options.0.iter().flat_map(MapNode::all_of).collect(),
+            nodes: options.nodes(),
+            founders: options.nodes(),
+            table: None,
             keyspaces: shared::Map::new(),
             groups: shared::Map::new(),
             founded: shared::Map::new(),
@@ -150,7 +141,8 @@ impl System {
         if wanted.groups == 0 || wanted.groups > max {
             return Err(KeyspaceRefusal::BadGroupCount { max });
         }
-        let max = u16::try_from(self.nodes.len()).unwrap_or(u16::MAX);
+        // A group has no more voters than group 0 can be founded with.
+        let max = u16::try_from(self.nodes.len().min(NODES_MAX)).unwrap_or(u16::MAX);
         if replicas == 0 || replicas > max {
             return Err(KeyspaceRefusal::BadReplicaCount { max });
         }

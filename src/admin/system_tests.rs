@@ -4,7 +4,7 @@ use margay_machine::{Answers, CommandHeader, CommandView, Host, Input, Limits, R
 use margay_types::{Incarnation, Index, LogTime, Rules, Term};
 use margay_wire::admin::KeyspaceDeleted;
 use margay_wire::admin::system::{SystemCommand, SystemQuery};
-use margay_wire::genesis::GenesisNode;
+use margay_wire::genesis::{Genesis, GenesisNode};
 
 /// Group 0 of a cluster with one node.
 fn founded() -> Host {

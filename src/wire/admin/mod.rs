@@ -39,7 +39,9 @@ pub use keyspace::{
 pub use map::{LeaderHint, Map, MapGroup, MapNode, MapRequest};
 pub use members::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 pub use node::{Bootstrap, BootstrapAnswer, Formation, NodeInfo, NodeInfoRequest};
-pub use node_table::{NodeRow, NodeState};
+pub use node_table::{
+    CLUSTER_NODES_MAX, NodeAddress, NodeChange, NodeEnd, NodeRefusal, NodeRow, NodeState, NodeTable,
+};
 pub use places::{NodeReplace, NodeReplaced, Welcome};
 pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
 #[cfg(test)]

@@ -17,11 +17,17 @@
 //!   queries    7 CensusRequest       -> Option<Census>
 //!   commands   7 PlaceChange         -> ()
 //!   queries    8 Places              -> Vec<Placed>
+//!
+//!   since version 6 of the machine
+//!   commands   8 NodeChange          -> Result<(), NodeRefusal>
+//!   queries    9 NodeRows            -> (Index, Vec<NodeRow>)
+//!             10 NodeChangeCheck     -> Result<Vec<NodeRow>, NodeRefusal>
 //! ```
 
 use super::census::{Census, CensusRequest};
 use super::keyspace::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted};
 use super::map::MapNode;
+use super::node_table::{NodeChange, NodeRefusal, NodeRow};
 use super::slots::{KeyspaceSlots, SpreadCreated};
 use margay_types::{GroupId, Incarnation, Index, NodeId, OperationId, ReplicaNumber};
 use serde::de::DeserializeOwned;
@@ -129,6 +135,30 @@ pub struct Placed {
     pub node: MapNode,
     /// The entry that changed it last.
     pub since: Index,
+}
+
+impl SystemCommand for NodeChange {
+    const OPERATION: OperationId = OperationId::new(8);
+    const IS_UPKEEP: bool = true;
+    type Output = Result<(), NodeRefusal>;
+}
+
+/// Asks for the entry that changed the table of nodes last, and for all its rows, tombstones included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeRows;
+
+impl SystemQuery for NodeRows {
+    const OPERATION: OperationId = OperationId::new(9);
+    type Output = (Index, Vec<NodeRow>);
+}
+
+/// Asks for the rows that a change would leave.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeChangeCheck(pub NodeChange);
+
+impl SystemQuery for NodeChangeCheck {
+    const OPERATION: OperationId = OperationId::new(10);
+    type Output = Result<Vec<NodeRow>, NodeRefusal>;
 }
 
 /// All nodes have these versions of machines, so leaders raise their groups to them.

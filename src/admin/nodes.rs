@@ -1,0 +1,297 @@
+//! The table of nodes in group 0, and the rules by which it changes.
+//!
+//! Until its first change under version 6, the table is derived from the genesis and the places. So raising the machine
+//! converts nothing.
+//!
+//! Invariants:
+//! * A data directory has one row, and a tombstone stays one.
+//! * At most one row of a number is not gone, and the greatest number stays in the table. So none is used again.
+//! * At least one row is not gone.
+
+use super::system::System;
+use margay_machine::{Answer, Apply, Commit, Context, View};
+use margay_types::{Incarnation, Index, NodeId};
+use margay_wire::admin::system::{NodeChangeCheck, NodeRows};
+use margay_wire::admin::{
+    CLUSTER_NODES_MAX, MapNode, NodeAddress, NodeChange, NodeEnd, NodeRefusal, NodeRow, NodeState,
+};
+use margay_wire::genesis::{SHARDS_MAX, check_address, check_name};
+use serde::{Deserialize, Serialize};
+
+/// Most rows, so that a table fits in a frame. Beyond it the tombstones of the lowest numbers are forgotten. Such a node
+/// is still refused, but is no longer told to exit.
+/// Test: `old_tombstones_make_room`.
+const ROWS_MAX: usize = 1024;
+
+/// All rows, with the entry that changed them last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Table {
+    pub(super) changed: Index,
+    /// By number. The rows of one number are oldest first.
+    pub(super) rows: Vec<NodeRow>,
+}
+
+impl System {
+    /// The row of each node that is not gone, by number.
+    pub fn rows(&self) -> Vec<NodeRow> {
+        let mut rows = self.table().rows;
+        rows.retain(|row| !row.is_gone());
+        rows
+    }
+
+    /// All rows, tombstones included.
+    pub(super) fn table(&self) -> Table {
+        self.table.clone().unwrap_or_else(|| self.table_of_places())
+    }
+
+    /// Puts a table in force. `nodes` follows it.
+    pub(super) fn put_table(&mut self, table: Table) {
+        self.nodes = table.members().map(MapNode::from).collect();
+        self.table = Some(table);
+    }
+
+    /// The table after a change by the entry at `index`.
+    fn table_after(&self, change: NodeChange, index: Index) -> Result<Table, NodeRefusal> {
+        let before = self.table();
+        let mut table = before.clone();
+        table.change(change, index)?;
+        if table.members().next().is_none() {
+            return Err(NodeRefusal::LastNode);
+        }
+        if table.rows != before.rows {
+            table.changed = index;
+        }
+        Ok(table)
+    }
+}
+
+impl Table {
+    pub(super) fn members(&self) -> impl Iterator<Item = &NodeRow> {
+        self.rows.iter().filter(|row| !row.is_gone())
+    }
+
+    pub(super) fn row(&mut self, incarnation: Incarnation) -> Result<&mut NodeRow, NodeRefusal> {
+        let mut rows = self.rows.iter_mut();
+        rows.find(|row| row.incarnation == incarnation)
+            .ok_or(NodeRefusal::NoSuchNode)
+    }
+
+    pub(super) fn add(&mut self, row: NodeRow) {
+        let at = self.rows.partition_point(|it| it.node <= row.node);
+        self.rows.insert(at, row);
+        if self.rows.len() > ROWS_MAX
+            && let Some(oldest) = self.rows.iter().position(NodeRow::is_gone)
+        {
+            self.rows.remove(oldest);
+        }
+    }
+
+    fn change(&mut self, change: NodeChange, index: Index) -> Result<(), NodeRefusal> {
+        use NodeState::{Active, Draining, Joining, Leaving};
+        match change {
+            NodeChange::Join {
+                incarnation,
+                address,
+                shards,
+                zone,
+            } => {
+                let mut row = NodeRow::from(&MapNode {
+                    node: NodeId::new(0),
+                    incarnation,
+                    address,
+                    shards,
+                    shard_ports: Vec::new(),
+                });
+                (row.zone, row.state, row.since) = (zone, Joining, index);
+                self.join(row)
+            }
+            NodeChange::Activate(node) => self.step(node, &[Joining], Active),
+            NodeChange::Zone(node, zone) => {
+                check_zone(&zone)?;
+                self.member(node)?.zone = zone;
+                Ok(())
+            }
+            NodeChange::Move(addresses) => self.move_all(&addresses),
+            NodeChange::Drain(node) => self.step(node, &[Active], Draining),
+            NodeChange::Undrain(node) => self.step(node, &[Draining, Leaving], Active),
+            NodeChange::Leave(node) if self.row(node)?.end == Some(NodeEnd::Left) => Ok(()),
+            NodeChange::Leave(node) => {
+                self.step(node, &[Joining, Active, Draining], Leaving)?;
+                let stays = self.members().any(|row| row.state != Leaving);
+                stays.then_some(()).ok_or(NodeRefusal::LastNode)
+            }
+            NodeChange::Release(node) => {
+                self.step(node, &[], Leaving)?;
+                self.row(node)?.end_as(NodeEnd::Left);
+                Ok(())
+            }
+            NodeChange::Remove(node) => {
+                let row = self.row(node)?;
+                if row.has_number() {
+                    row.end_as(NodeEnd::Removed);
+                }
+                Ok(())
+            }
+            NodeChange::Merge { rows, lost } => self.merge(rows, &lost, index),
+            _ => Err(NodeRefusal::RulesNeeded),
+        }
+    }
+
+    fn member(&mut self, node: Incarnation) -> Result<&mut NodeRow, NodeRefusal> {
+        let row = self.row(node)?;
+        if row.is_gone() {
+            return Err(NodeRefusal::State(row.clone()));
+        }
+        Ok(row)
+    }
+
+    /// Takes a node from one of some states to another one, unless it is there.
+    fn step(
+        &mut self,
+        node: Incarnation,
+        from: &[NodeState],
+        to: NodeState,
+    ) -> Result<(), NodeRefusal> {
+        let row = self.row(node)?;
+        if row.state != to && !from.contains(&row.state) {
+            return Err(NodeRefusal::State(row.clone()));
+        }
+        row.state = to;
+        Ok(())
+    }
+
+    /// Adds a row under the next number. A repeat may correct the address and the zone, while the node is joining.
+    fn join(&mut self, mut new: NodeRow) -> Result<(), NodeRefusal> {
+        check_row(&new)?;
+        self.demand_free(&new.address, new.incarnation)?;
+        if let Ok(row) = self.row(new.incarnation) {
+            let is_same = row.address == new.address && row.zone == new.zone;
+            if row.state == NodeState::Joining {
+                row.move_count += u32::from(row.address != new.address);
+                (row.address, row.zone) = (new.address, new.zone);
+            } else if row.is_gone() || !is_same {
+                return Err(NodeRefusal::State(row.clone()));
+            }
+            return Ok(());
+        }
+        let greatest = self.rows.last().map_or(0, |row| row.node.number());
+        let number = greatest.checked_add(1);
+        let number = number.filter(|_| self.members().count() < CLUSTER_NODES_MAX);
+        new.node = NodeId::new(number.ok_or(NodeRefusal::Full)?);
+        self.add(new);
+        Ok(())
+    }
+
+    /// Checks that no node but `own` has an address.
+    fn demand_free(&self, address: &str, own: Incarnation) -> Result<(), NodeRefusal> {
+        let mut others = self.members().filter(|row| row.incarnation != own);
+        match others.find(|row| row.address == address) {
+            Some(row) => Err(NodeRefusal::AddressTaken(row.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Nodes may swap their addresses, so only the result must be free of doubles.
+    fn move_all(&mut self, addresses: &[NodeAddress]) -> Result<(), NodeRefusal> {
+        for new in addresses {
+            check_address("address", &new.address).map_err(invalid)?;
+            new.apply_to(&mut self.rows);
+            let row = self.member(new.incarnation)?;
+            if row.address != new.address {
+                return Err(NodeRefusal::MovedMeanwhile(row.clone()));
+            }
+        }
+        let mut addresses = addresses.iter();
+        addresses.try_for_each(|new| self.demand_free(&new.address, new.incarnation))
+    }
+
+    /// Tombstones come first, so that a node that replaced another one finds its number free.
+    fn merge(
+        &mut self,
+        mut rows: Vec<NodeRow>,
+        lost: &[Incarnation],
+        index: Index,
+    ) -> Result<(), NodeRefusal> {
+        rows.sort_by_key(|row| !row.is_gone());
+        for mut theirs in rows {
+            check_row(&theirs)?;
+            if let Ok(row) = self.row(theirs.incarnation) {
+                if let Some(end) = theirs.end.filter(|_| row.has_number()) {
+                    row.end_as(end);
+                }
+                if row.move_count < theirs.move_count {
+                    (row.address, row.move_count) = (theirs.address, theirs.move_count);
+                }
+                continue;
+            }
+            let has_room = self.members().count() < CLUSTER_NODES_MAX
+                && self.members().all(|row| row.node != theirs.node);
+            match theirs.end {
+                Some(_) => {}
+                None if has_room => theirs.state = NodeState::Joining,
+                None => theirs.end_as(NodeEnd::Removed),
+            }
+            theirs.since = index;
+            self.add(theirs);
+        }
+        let members = self.rows.iter_mut().filter(|row| !row.is_gone());
+        for row in members.filter(|row| lost.contains(&row.incarnation)) {
+            row.end_as(NodeEnd::GivenUp);
+        }
+        Ok(())
+    }
+}
+
+fn check_row(row: &NodeRow) -> Result<(), NodeRefusal> {
+    check_address("address", &row.address).map_err(invalid)?;
+    if !(1..=SHARDS_MAX).contains(&row.shards) {
+        return Err(invalid(format!("a node has 1 to {SHARDS_MAX} shards")));
+    }
+    if row.incarnation.is_zero() || row.is_gone() != row.end.is_some() {
+        return Err(invalid("that is not the row of a node"));
+    }
+    check_zone(&row.zone)
+}
+
+fn check_zone(zone: &str) -> Result<(), NodeRefusal> {
+    if zone.is_empty() {
+        return Ok(());
+    }
+    check_name("zone", zone).map_err(invalid)
+}
+
+fn invalid(cause: impl std::fmt::Display) -> NodeRefusal {
+    NodeRefusal::Invalid(cause.to_string())
+}
+
+impl Apply<NodeChange> for System {
+    type Output = Result<(), NodeRefusal>;
+    const SINCE: u32 = 6;
+
+    fn apply(&mut self, commit: Commit<NodeChange>, _: &mut Context<Self>) -> Self::Output {
+        let table = self.table_after(commit.command, commit.index)?;
+        self.put_table(table);
+        Ok(())
+    }
+}
+
+impl Answer<NodeRows> for System {
+    type Output<'a> = (Index, Vec<NodeRow>);
+
+    fn answer(&self, _: NodeRows, _: &View) -> (Index, Vec<NodeRow>) {
+        let table = self.table();
+        (table.changed, table.rows)
+    }
+}
+
+impl Answer<NodeChangeCheck> for System {
+    type Output<'a> = Result<Vec<NodeRow>, NodeRefusal>;
+
+    fn answer(&self, query: NodeChangeCheck, view: &View) -> Result<Vec<NodeRow>, NodeRefusal> {
+        Ok(self.table_after(query.0, view.index.next())?.rows)
+    }
+}
+
+#[cfg(test)]
+#[path = "nodes_tests.rs"]
+mod tests;

@@ -7,7 +7,7 @@ use crate::world::{World, created, directory, found, options, try_recover};
 use margay::storage::log_manifest::LogManifest;
 use margay::storage::manifest::{ManifestCopy, ManifestKind};
 use margay::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
-use margay::storage::recovery::RecoveryError;
+use margay::storage::recovery::{GroupStatus, RecoveryError};
 use margay::storage::{Log, NewEntry};
 use margay_raft::{EntryKind, HardState, Position, WriteId};
 use margay_simulation::disk::VirtualDisk;
@@ -179,6 +179,58 @@ fn promises_outlast_the_making_of_a_spare() {
         assert!(promised > 50, "seed {seed}: {promised} promises");
         assert!(index > 5, "seed {seed}: {index} entries");
         disk.end();
+    }
+}
+
+/// The `created` record of a quiet group keeps the oldest segment, while a busy group fills and frees later ones. One
+/// of those has the record of the quiet group's recovery, also if there is a restart before it could be freed.
+#[test]
+fn a_recovery_of_a_group_outlives_the_segments_around_it() {
+    let quiet = GroupId::new(2);
+    for restarts in [false, true] {
+        let World {
+            mut disk, mut log, ..
+        } = World::new(0);
+        for group in [quiet, GROUP] {
+            let born = created(group, ReplicaNumber::new(1));
+            log.create_group(group, &born).unwrap();
+        }
+        for round in 0..12 {
+            if round == 3 {
+                log.recover_group(quiet, 1).unwrap();
+            }
+            write_checkpoint(&disk, &mut log, !restarts || !(3..6).contains(&round));
+            if restarts && round == 5 {
+                disk = disk.crash(&Loss::All(Fate::Lost));
+                log = try_recover(&disk, 2).unwrap().log;
+            }
+        }
+        assert!(log.used_segments() < 8, "nothing was freed");
+        let recovered = try_recover(&disk.crash(&Loss::All(Fate::Lost)), 3).unwrap();
+        let found = &recovered.groups[0];
+        assert_eq!(found.status, GroupStatus::Serves, "restarts: {restarts}");
+        assert_eq!(found.identity.unwrap().recovery_number, 1);
+    }
+}
+
+/// Writes an entry and a checkpoint of nearly a segment, and waits until they are durable.
+fn write_checkpoint(disk: &VirtualDisk, log: &mut Log<VirtualDisk>, frees: bool) {
+    let settle = |log: &mut Log<VirtualDisk>| {
+        for _ in 0..40 {
+            log.submit().unwrap();
+            disk.advance(disk.now() + Duration::from_millis(1));
+            disk.turn();
+            for completion in disk.take_completions() {
+                log.on_written(completion.token, completion.result).unwrap();
+            }
+        }
+    };
+    settle(log);
+    let index = log.last(GROUP).index.number() + 1;
+    append(log, index, WriteId(index));
+    for number in 0..8 + u32::from(frees) {
+        write_piece(log, log.last(GROUP), number);
+        settle(log);
     }
 }
 

@@ -252,6 +252,7 @@ impl<D: Disk> Log<D> {
     pub fn recover_group(&mut self, group: GroupId, number: u32) -> Result<(), StorageError> {
         let own = OwnRecord::new(RecordKind::Recovered, group).at(Term::new(number), Index::ZERO);
         self.append_own(own, &[], Waiter::Nobody)?;
+        self.keep_dead();
         self.groups.expect_mut(group).on_recovered(number);
         Ok(())
     }

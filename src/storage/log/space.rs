@@ -6,9 +6,9 @@
 //! * No group has an entry, a chunk, a pointer or its `created` record in it, and whatever replaced them is
 //!   *covered*.
 //! * A later segment has the head records of all groups, also covered. They repeat the terms and votes.
-//! * It cancels nothing in an older segment that still exists. Truncations, removals, refills, changes of the members
-//!   and marks cancel older records. So does the first batch of a process life, because remains of the life before
-//!   may follow the last batch that counts. A segment with such a record waits until all older ones are freed.
+//! * It cancels nothing in an older segment that still exists. Truncations, removals, refills, recoveries, changes of
+//!   the members and marks cancel older records. So does the first batch of a process life, because remains of the life
+//!   before may follow the last batch that counts. A segment with such a record waits until all older ones are freed.
 //!
 //! ```text
 //!   segment    1         2          3             4         5

@@ -177,15 +177,17 @@ impl Merged {
                 self.head_sequence = origin.sequence;
                 self.accepted_sequence = origin.sequence;
             }
-            Content::Recovered(number) => {
-                if let Some(identity) = &mut self.identity {
-                    identity.recovery_number = number;
-                }
-                if let Some((created, _)) = &mut self.created {
-                    created.recovery_number = number;
-                }
-            }
+            Content::Recovered(number) => self.recover(number),
             Content::Removed | Content::Other => {}
+        }
+    }
+
+    fn recover(&mut self, number: u32) {
+        if let Some(identity) = &mut self.identity {
+            identity.recovery_number = number;
+        }
+        if let Some((created, _)) = &mut self.created {
+            created.recovery_number = number;
         }
     }
 
@@ -287,6 +289,8 @@ impl Merged {
             replica: head.replica,
             recovery_number: head.recovery_number,
         };
+        // Earlier versions may have freed the segment with the record of a recovery.
+        self.recover(head.recovery_number);
         if *self.identity.get_or_insert(identity) != identity {
             self.losses.push((origin, Loss::Birth));
         }

@@ -212,6 +212,19 @@ fn a_birth_speaks_for_all_that_was_before_it() {
 }
 
 #[test]
+fn a_head_tells_of_a_recovery_whose_record_was_freed() {
+    let Fact::Record(mut later, place) = head(0, 0) else {
+        unreachable!("a head is a record")
+    };
+    if let Content::Head(head) = &mut later.content {
+        head.recovery_number = 1;
+    }
+    let merged = merge(&[head(0, 0), Fact::Record(later, place)]);
+    assert_eq!(merged.identity.map(|it| it.recovery_number), Some(1));
+    assert!(merged.losses.iter().all(|(_, it)| *it != Loss::Birth));
+}
+
+#[test]
 fn a_lost_truncation_is_healed_by_one_that_reaches_as_far() {
     let lost = bad(0, 5, 5, RunClass::Truncation);
     let kept = |from| merge(&[lost.clone(), truncation(from)]).losses.len();

@@ -116,6 +116,7 @@ impl Content {
             | Self::Truncation
             | Self::Removed
             | Self::Accepted
+            | Self::Recovered(_)
             | Self::Other => true,
             Self::Pointer(pointer) => pointer.first_origin > 0,
             Self::Entry(_)
@@ -123,7 +124,6 @@ impl Content {
             | Self::HardState(_)
             | Self::Head(_)
             | Self::Recollections(_)
-            | Self::Recovered(_)
             | Self::Chunk(_) => false,
         }
     }

@@ -183,8 +183,8 @@ impl Cluster {
         cluster
     }
 
-    /// Makes the directories of the nodes. A cluster numbers its nodes in the order of their incarnations, so the nodes
-    /// get their names here in this order, too: node 1 is the same in the test and in what Margay prints.
+    /// Makes the directories of the nodes. Older binaries number nodes by their incarnations, whatever the list says.
+    /// So the nodes get their names here in that order: node 1 is the same in the test and in what any Margay prints.
     #[track_caller]
     fn format(&mut self, count: u16) {
         let mut blank = Vec::new();

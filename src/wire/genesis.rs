@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!   0       8         10      12      14     16
-//!   │ magic │ version │ nodes │ name  │ rules │ name ... │ per node, by incarnation:
+//!   │ magic │ version │ nodes │ name  │ rules │ name ... │ per node, by id:
 //!                              bytes         incarnation 16 │ address bytes u16 │ shards u16 │ address ...
 //! ```
 //!
-//! The nodes are sorted by their incarnations, so every bootstrap with the same list produces the same bytes, whatever
-//! the order in which it names the nodes. Node ids and replica numbers of group 0 count from 1 in that order. This is
-//! the first configuration, so the genesis does not store it separately.
+//! Node ids and replica numbers of group 0 count from 1 in the order of the nodes. This is the first configuration, so
+//! the genesis does not store it separately. From [`Rules::MEMBERS`] on, the order is the one that the operator chose,
+//! and another order is another cluster. Under older rules the nodes are sorted by their incarnations.
 //!
 //! A cluster starts with the newest rules that all its nodes know. The first rules are written as zero, so that nodes
 //! that know no others can read the genesis.
@@ -90,22 +90,31 @@ struct NodeHead {
 }
 
 impl Genesis {
-    /// Creates a genesis with the nodes in canonical order.
+    /// Creates a genesis with the first rules, and so with the nodes in the order of their incarnations.
     ///
     /// # Errors
     /// If there are no nodes or too many, if an incarnation is zero or occurs twice, or if a name or an address is not
     /// valid.
-    pub fn new(name: String, mut nodes: Vec<GenesisNode>) -> Result<Self, WireError> {
-        nodes.sort_by_key(|node| node.incarnation);
-        let rules = Rules::FIRST;
-        let genesis = Self { name, rules, nodes };
+    pub fn new(name: String, nodes: Vec<GenesisNode>) -> Result<Self, WireError> {
+        Self::listed(name, nodes, Rules::FIRST)
+    }
+
+    /// Creates a genesis that numbers the nodes in the order of the list, if the rules allow that.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn listed(name: String, nodes: Vec<GenesisNode>, rules: Rules) -> Result<Self, WireError> {
+        let genesis = Self { name, rules, nodes }.with_rules(rules);
         genesis.check()?;
         Ok(genesis)
     }
 
-    /// The same, for nodes that all know these rules.
+    /// The same, for nodes that all know these rules. Rules before [`Rules::MEMBERS`] sort the nodes.
     #[must_use]
-    pub fn with_rules(self, rules: Rules) -> Self {
+    pub fn with_rules(mut self, rules: Rules) -> Self {
+        if rules < Rules::MEMBERS {
+            self.nodes.sort_by_key(|node| node.incarnation);
+        }
         Self { rules, ..self }
     }
 
@@ -121,13 +130,13 @@ impl Genesis {
         &self.name
     }
 
-    /// The nodes by incarnation.
+    /// The nodes, in the order of their ids.
     #[must_use]
     pub fn nodes(&self) -> &[GenesisNode] {
         &self.nodes
     }
 
-    /// The initial configuration of group 0: ids and numbers from 1, in the order of the incarnations.
+    /// The initial configuration of group 0: ids and numbers from 1, in the order of the nodes.
     pub fn members(&self) -> impl Iterator<Item = GenesisMember<'_>> {
         (1_u16..)
             .zip(&self.nodes)
@@ -233,23 +242,24 @@ impl Genesis {
                 max: NODES_MAX,
             });
         }
-        let Some(first) = self.nodes.first() else {
+        let mut incarnations: Vec<_> = self.nodes.iter().map(|node| node.incarnation).collect();
+        if self.rules >= Rules::MEMBERS {
+            incarnations.sort_unstable();
+        }
+        let Some(first) = incarnations.first() else {
             return Err(WireError::Short {
                 what: "genesis nodes",
                 need: 1,
                 have: 0,
             });
         };
-        if first.incarnation.is_zero() {
+        if first.is_zero() {
             return Err(WireError::BadNumber {
                 what: "genesis incarnation",
                 number: 0,
             });
         }
-        if !self
-            .nodes
-            .is_sorted_by(|one, next| one.incarnation < next.incarnation)
-        {
+        if !incarnations.is_sorted_by(|one, next| one < next) {
             return Err(WireError::NotSorted {
                 what: "genesis incarnations",
             });
@@ -344,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_typed_does_not_matter() {
+    fn under_older_rules_the_order_typed_does_not_matter() {
         let nodes = vec![node(5, "b:7400"), node(1, "a:7400"), node(9, "c:7400")];
         let other = Genesis::new("prod".to_owned(), nodes).expect("a legal genesis");
         assert_eq!(other.cluster_id(), genesis().cluster_id());
@@ -359,6 +369,28 @@ mod tests {
                 .map(|m| m.replica.number()),
             Some(2)
         );
+    }
+
+    #[test]
+    fn under_newer_rules_the_order_gives_the_numbers_and_is_part_of_the_id() {
+        let listed = |bytes: [u8; 3], rules| {
+            let nodes = bytes.map(|byte| node(byte, "a:1")).to_vec();
+            Genesis::listed("prod".to_owned(), nodes, rules)
+        };
+        let typed = listed([9, 1, 5], Rules::MEMBERS).expect("legal");
+        let first = typed.member(Incarnation::new([9; 16]));
+        assert_eq!(first.map(|it| it.node), Some(NodeId::new(1)));
+        assert_eq!(Genesis::decode(&typed.encode()).as_ref(), Ok(&typed));
+        let sorted = listed([1, 5, 9], Rules::MEMBERS).expect("legal");
+        assert_ne!(typed.cluster_id(), sorted.cluster_id());
+        assert_eq!(
+            listed([9, 1, 5], Rules::EVENTS),
+            listed([1, 5, 9], Rules::EVENTS)
+        );
+        assert!(listed([9, 1, 9], Rules::MEMBERS).is_err());
+        assert!(listed([9, 0, 5], Rules::MEMBERS).is_err());
+        let rules = Rules::EVENTS;
+        assert!(Genesis::decode(&Genesis { rules, ..typed }.encode()).is_err());
     }
 
     #[test]

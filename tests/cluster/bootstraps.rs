@@ -3,14 +3,21 @@
 //! The coordinator keeps nothing, and a node that said yes keeps the genesis: so no moment is a bad one. The moments
 //! are spread over the few milliseconds in which nodes take the genesis, one after the other.
 
-use crate::harness::{Cluster, margay, pass, take_turn_alone};
+use crate::harness::{Cluster, Node, margay, pass, take_turn_alone};
+use margay_client::operator;
+use margay_types::Rules;
+use margay_wire::admin::Bootstrap;
+use margay_wire::genesis::{Genesis, GenesisNode};
 use rustix::process::{Pid, Signal, kill_process};
+use std::cmp::Reverse;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
 /// Attempts with one list, each killed a bit later than the one before.
 const ATTEMPTS: u32 = 8;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A bootstrap of all nodes, under way.
 fn begin(cluster: &Cluster) -> Child {
@@ -97,5 +104,41 @@ fn a_bootstrap_waits_for_a_node_that_starts_for_the_first_time() {
     let ended = bootstrap.wait().expect("it is our child");
     assert!(ended.success(), "{ended}");
     demand_service(&cluster);
+    cluster.finish();
+}
+
+/// The first attempt has reached one node only, so there is no quorum that could tell its order.
+#[test]
+fn nodes_are_numbered_as_listed_and_another_order_is_told_the_first() {
+    let mut cluster = Cluster::blank(3);
+    let info = |node: &Node| operator::node_info(&node.address(), TIMEOUT).expect("it runs");
+    cluster
+        .nodes
+        .sort_by_key(|node| Reverse(info(node).incarnation));
+    let listed = cluster.nodes.iter().map(|node| GenesisNode {
+        incarnation: info(node).incarnation,
+        address: node.address(),
+        shards: 1,
+    });
+    let first = Genesis::listed("prod".to_owned(), listed.collect(), Rules::NEWEST);
+    let genesis = first.expect("it is legal").encode();
+    let mut nodes = cluster.endpoints();
+    operator::bootstrap(&nodes[1], &Bootstrap { genesis }, TIMEOUT).expect("it is blank");
+    let first = format!("bootstrap --name prod --nodes {}", nodes.join(","));
+    nodes.swap(0, 2);
+    let refused = cluster.operator(&["bootstrap", "--name", "prod", "--nodes", &nodes.join(",")]);
+    let told = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(5), "{told}");
+    assert!(
+        told.contains("another order") && told.contains(&first),
+        "{told}"
+    );
+    demand_service(&cluster);
+    let numbers: Vec<String> = cluster
+        .nodes
+        .iter()
+        .map(|it| it.number().to_string())
+        .collect();
+    assert_eq!(numbers, ["1", "2", "3"]);
     cluster.finish();
 }

@@ -68,8 +68,6 @@ fn cluster_by_names() -> Option<(Cluster, Names)> {
     }
     let addresses: Vec<String> = cluster.nodes.iter().map(by_name).collect();
     cluster.form(1, &addresses);
-    let incarnation = |node: &Node| node.status().expect("it answers").incarnation;
-    cluster.nodes.sort_by_key(incarnation);
     Some((cluster, names))
 }
 

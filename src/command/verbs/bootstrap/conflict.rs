@@ -5,10 +5,18 @@
 
 use super::candidate::Candidate;
 use crate::codes::{Code, Failure};
+use crate::command::cluster::node_names;
 use margay_client::input::Endpoint;
+use margay_client::operator;
 use margay_types::ClusterId;
-use margay_wire::admin::Formation;
+use margay_wire::admin::{Formation, Map, MapNode};
 use margay_wire::genesis::Genesis;
+use std::time::Duration;
+
+/// How long the node may take to tell the nodes of its cluster.
+const MAP_TIMEOUT: Duration = Duration::from_secs(3);
+
+const OTHER_NODES: &str = "for another cluster, name nodes that belong to none";
 
 /// A node that belongs to another cluster, and that cluster.
 pub(super) struct Rival<'a> {
@@ -37,9 +45,14 @@ pub(super) fn conflict(
         .with("node", rival.endpoint)
         .with("cluster", format!("{} {}", rival.name, rival.cluster));
     if holders.is_empty() {
-        return failure
-            .remedy("repeat the bootstrap with the name and the node list of the first attempt,")
-            .remedy("or start this node with a newly formatted directory");
+        let map = operator::map(&[rival.endpoint.to_string()], MAP_TIMEOUT);
+        return match map.ok().filter(|map| map.cluster == rival.cluster) {
+            Some(map) => advise(failure, (rival, &map), candidates, genesis),
+            None => failure
+                .remedy(look_at(rival.endpoint))
+                .remedy("to complete it, repeat the first attempt: the same name, nodes and order")
+                .remedy(OTHER_NODES),
+        };
     }
     let names = holders.join(" ");
     let ours = format!("{names} by an attempt with this name and list");
@@ -59,4 +72,57 @@ pub(super) fn conflict(
             rival.endpoint
         ))
         .remedy("too few nodes accepted this attempt, so its cluster was never formed")
+}
+
+/// No node has this attempt. The other cluster may be in use, so the advice never touches its nodes.
+fn advise(
+    failure: Failure,
+    (rival, map): (&Rival<'_>, &Map),
+    candidates: &[Candidate<'_>],
+    genesis: &Genesis,
+) -> Failure {
+    let Rival { endpoint, name, .. } = rival;
+    let mut failure = failure.with("nodes", node_names(map, map.nodes.iter().map(|it| it.node)));
+    let was = |candidate: &Candidate<'_>| {
+        let address = candidate.endpoint.to_string();
+        let known = map.nodes.iter().find(|node| node.address == address)?;
+        let is_blank = candidate.info.formation == Formation::Blank;
+        (is_blank && known.incarnation != candidate.info.incarnation).then_some(known)
+    };
+    let wiped: Vec<&MapNode> = candidates.iter().filter_map(was).collect();
+    for MapNode { node, address, .. } in &wiped {
+        let reason = format!("{address} is blank, and was node {node} of {name}");
+        failure = failure.with("reason", reason);
+    }
+    for MapNode { node, address, .. } in &wiped {
+        failure = failure.remedy(format!(
+            "if its data is lost for good: margay node replace {node} {address} --endpoints {endpoint}"
+        ));
+    }
+    if !wiped.is_empty() {
+        return failure
+            .remedy("else start it with its own data directory; leave the others as they are");
+    }
+    let first: Vec<&str> = map.nodes.iter().map(|it| it.address.as_str()).collect();
+    let typed: Vec<&str> = genesis.nodes().iter().map(|it| &*it.address).collect();
+    let is_listed = |address: &&str| typed.contains(address);
+    if name == genesis.name() && first.len() == typed.len() && first.iter().all(is_listed) {
+        if first == typed {
+            let reason = "the cluster is formed, and its nodes have changed since";
+            return failure.with("reason", reason).remedy(look_at(endpoint));
+        }
+        let reason =
+            "the first attempt named these nodes in another order, which gave them their numbers";
+        failure = failure.with("reason", reason);
+    }
+    failure
+        .remedy(format!(
+            "to complete that cluster: margay bootstrap --name {name} --nodes {}",
+            first.join(",")
+        ))
+        .remedy(OTHER_NODES)
+}
+
+fn look_at(endpoint: &Endpoint) -> String {
+    format!("margay status --endpoints {endpoint}   shows its cluster")
 }

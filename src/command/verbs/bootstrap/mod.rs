@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   identity       ask all        each is blank, or already part of this attempt
-//!   genesis        built here     from the incarnations; its hash is the cluster's id
+//!   genesis        built here     from the incarnations, in the order of the list; its hash is the cluster's id
 //!   claim          ask all        reserved for this attempt: see `claims`
 //!   form           send to all    durable on a node before it votes
 //!   leader         wait           until group 0 has one
@@ -16,7 +16,7 @@ mod claims;
 mod conflict;
 
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Named, operator_failure};
+use crate::command::cluster::{Named, node_at, operator_failure};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value};
 use candidate::{Candidate, insist};
 use claims::{claim, let_go};
@@ -43,7 +43,7 @@ pub(crate) struct Bootstrap {
     #[arg(long, value_parser = argument_value::name)]
     name: String,
 
-    /// Addresses of all nodes, as clients and other nodes reach them
+    /// Addresses of all nodes, as clients and other nodes reach them; the first becomes node 1
     #[arg(
         long,
         value_name = "HOST:PORT,..",
@@ -114,6 +114,9 @@ impl Bootstrap {
         };
         let formed = self.form(console, deadline)?;
         report(console, &formed, deadline);
+        if self.nodes.len() == 2 {
+            console.note("warning: a cluster of two nodes stops when either fails; three survive the loss of one");
+        }
         Ok(Exit::Done)
     }
 
@@ -214,12 +217,13 @@ impl Bootstrap {
                 shards: candidate.info.shards,
             })
             .collect();
-        let genesis = Genesis::new(self.name.clone(), nodes).map_err(|error| {
-            Failure::new(Code::ValueRefused)
-                .with("name", &self.name)
-                .with("nodes", self.nodes.len())
-                .with("reason", error)
-        })?;
+        let genesis =
+            Genesis::listed(self.name.clone(), nodes, Rules::NEWEST).map_err(|error| {
+                Failure::new(Code::ValueRefused)
+                    .with("name", &self.name)
+                    .with("nodes", self.nodes.len())
+                    .with("reason", error)
+            })?;
         let rules = rules_for(candidates, &genesis);
         Ok(genesis.with_rules(rules))
     }
@@ -325,7 +329,11 @@ fn form(
         }
         BootstrapAnswer::NotBlank => Err(Failure::new(Code::NodeNotBlank)
             .with("node", endpoint)
-            .remedy("start this node with a newly formatted directory")),
+            .with(
+                "reason",
+                "its data directory has files that it does not know",
+            )
+            .remedy("find out whose they are, or name another node")),
         BootstrapAnswer::NotMe { incarnation } => Err(Failure::new(Code::Refused)
             .with("node", endpoint)
             .with(
@@ -360,17 +368,16 @@ fn report(console: &Console, formed: &Formed, deadline: Deadline) {
         elapsed_ms: deadline.elapsed().as_millis(),
     };
     console.result(&report, |report| {
-        let addresses: Vec<&str> = report
-            .nodes
-            .iter()
-            .map(|node| node.address.as_str())
+        let members = genesis.members();
+        let names: Vec<String> = members
+            .map(|it| node_at(it.node, &it.genesis.address))
             .collect();
         format!(
-            "cluster {} {} formed: {} voters of group 0, {} leads   [{:.1} s]",
+            "cluster {} {} formed: {}; node {} leads group 0   [{:.1} s]",
             report.name,
             report.cluster,
-            addresses.join(" "),
-            report.leader,
+            names.join(", "),
+            formed.leader,
             deadline.elapsed().as_secs_f32()
         )
     });

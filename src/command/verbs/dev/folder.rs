@@ -13,8 +13,8 @@ use super::super::format::{draw, format};
 use crate::codes::{Code, Failure};
 use crate::command::local::data_directory::{demand_empty, demand_formatted, failed};
 use crate::command::local::{identity, runtime_failure};
+use crate::command::terminal::counted;
 use crate::runtime::DirectoryLock;
-use margay_types::Incarnation;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
 use std::fs;
@@ -189,7 +189,12 @@ impl DevFolder {
                 .with("reason", "the cluster was formed with a node there")
                 .remedy("put the directory back, or start over in another folder"));
         }
-        for (data, incarnation) in missing.iter().zip(ascending(missing.len())?) {
+        for data in &missing {
+            let incarnation = draw().map_err(|error| {
+                Failure::new(Code::KernelRefused)
+                    .with("call", "draw the name of a node")
+                    .with("reason", error)
+            })?;
             format(data, incarnation).map_err(|failure| self.not_formatted(failure))?;
         }
         Ok(())
@@ -231,7 +236,7 @@ impl Plan {
             return Err(refused(
                 "-n",
                 nodes,
-                format!("its cluster has {count} nodes"),
+                format!("its cluster has {}", counted(count, "node")),
             ));
         }
         let first = self.ports.first().copied();
@@ -276,19 +281,6 @@ fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
         return Err(malformed(&"it names no port"));
     }
     Ok(Some(plan))
-}
-
-/// Draws incarnations in ascending order. A cluster numbers its nodes in the order of their incarnations, so the first
-/// directory becomes node 1.
-fn ascending(count: usize) -> Result<Vec<Incarnation>, Failure> {
-    let drawn: io::Result<Vec<Incarnation>> = (0..count).map(|_| draw()).collect();
-    let mut drawn = drawn.map_err(|error| {
-        Failure::new(Code::KernelRefused)
-            .with("call", "draw the names of nodes")
-            .with("reason", error)
-    })?;
-    drawn.sort_unstable();
-    Ok(drawn)
 }
 
 fn temporary(kept: Temporary) -> Result<TempDir, Failure> {

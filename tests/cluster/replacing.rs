@@ -13,14 +13,9 @@ fn number(node: &Node) -> String {
     node.number().to_string()
 }
 
-/// Runs a verb of replacing that must succeed, and gives what it printed. It is rightly refused while another voter
-/// is behind, and one slow write is enough for that. Only this refusal is a reason to ask again.
+/// Runs a verb of replacing that must succeed, and gives what it printed.
 fn replaces(cluster: &Cluster, words: &[&str]) -> String {
-    let output = eventually("other voters that are up to date", || {
-        let output = cluster.operator(words);
-        let is_early = String::from_utf8_lossy(&output.stderr).contains("are up to date");
-        if is_early { Err(output) } else { Ok(output) }
-    });
+    let output = cluster.operator(words);
     assert!(output.status.success(), "{words:?}: {output:?}");
     String::from_utf8(output.stdout).expect("it prints text")
 }

@@ -1,5 +1,6 @@
 //! The command line as people and scripts meet it: the binary is run, and its text and exit code are looked at.
 
+mod advice;
 mod check;
 mod cluster;
 mod config;

@@ -3,21 +3,22 @@
 use super::Explanation;
 
 pub(super) const NODE_NOT_BLANK: Explanation = Explanation {
-    meaning: "A node in the list of a bootstrap already belongs to a cluster: to another one, or to one from an \
-              earlier attempt with another name or list.",
+    meaning: "A node that should be blank already belongs to a cluster: to another one, or to one from an earlier \
+              bootstrap with another name, other nodes or another order of them. Or a bootstrap was repeated after \
+              another node of the list had lost its data.",
     danger: "None. A node never leaves its cluster for another one, because it would forget what it promised there.",
     done: "Asked all nodes who they are, and reserved them for this attempt, before it formed any. So nothing was \
            changed anywhere, and of two attempts at once one fails as a whole. Nodes of older versions cannot be \
            reserved; some may belong to the failed attempt now, and are named then.",
-    remedy: "To complete an earlier attempt, repeat it with the same name and list. To use the node elsewhere, stop \
-             it and start it with an empty, formatted directory. If the message names a cluster, look at it first: \
-             `margay status --endpoints NODE`. If the message names nodes to start again, change only those.",
-    avoid: "Do not format directories until it works: one of them may hold a cluster that somebody uses.",
+    remedy: "Look at its cluster first: `margay status --endpoints NODE`. To complete an earlier attempt, repeat it \
+             with the same name, nodes and order. A node that has lost its data gets its place back with \
+             `margay node replace`, not with a bootstrap. If the message names nodes to start again, change only those.",
+    avoid: "Do not format the node that this code names: its data is whole, and its cluster may need it for a majority.",
     concerns: &[
         "--nodes",
         "--name",
         "margay bootstrap",
-        "margay format",
+        "margay node replace",
         "margay status",
     ],
 };
@@ -37,11 +38,11 @@ pub(super) const REFUSED: Explanation = Explanation {
     meaning: "The cluster understood the request and refused it. The reason is beside the code. Usual reasons: a \
               keyspace with that name exists but was created differently, no server has the machine, the cluster \
               cannot take that many groups or members, or the nodes that you named belong to different clusters.",
-    danger: "None. A refused request has changed nothing.",
+    danger: "None. A refused request has changed nothing. A command of several steps says which ones are done.",
     done: "Nothing, except for reporting the reason.",
     remedy: "Remove the cause and repeat the command. `margay keyspace list` shows what exists; `margay status` shows \
              the nodes and their versions.",
-    avoid: "Do not repeat the command unchanged: the answer will be the same.",
+    avoid: "Do not repeat the command before the cause is gone: the answer will be the same.",
     concerns: &[
         "--machine",
         "--groups",
@@ -75,14 +76,16 @@ pub(super) const NOT_FORMED: Explanation = Explanation {
     danger: "If the node should be a member of a cluster, its directory was formatted again, or it runs with the \
              wrong one.",
     done: "The node waits for a bootstrap. It never forms a cluster by itself.",
-    remedy: "For a new cluster, run `margay bootstrap --name NAME --nodes LIST` once. Otherwise use --endpoints to \
-             name a node that belongs to the cluster.",
+    remedy: "For a new cluster, run `margay bootstrap --name NAME --nodes LIST` once. If there is a cluster, ask one \
+             of its nodes: `margay health --endpoints NODE`. If this node was a member, start it with its own data \
+             directory. If that is lost for good, give it its place back with `margay node replace`.",
     avoid: "Do not bootstrap a single node just because it answers: it would form a cluster of its own, and could not \
             become part of yours.",
     concerns: &[
         "--endpoints",
         "MARGAY_ENDPOINTS",
         "margay bootstrap",
+        "margay node replace",
         "data",
     ],
 };

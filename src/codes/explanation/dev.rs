@@ -11,7 +11,7 @@ pub(super) const NODE_ENDED: Explanation = Explanation {
            ends with an exit code other than 0, so that scripts notice.",
     remedy: "Remove the cause that the last lines name. While the others run, start the node again in another \
              terminal, with the command that the message shows. Or stop all nodes and run `margay dev` again.",
-    avoid: "Do not delete the node's directory: its cluster cannot replace the node.",
+    avoid: "Do not delete the node's directory: it has the node's data, and `margay dev` needs it to start.",
     concerns: &["margay dev", "--data", "--keep", "margay health"],
 };
 

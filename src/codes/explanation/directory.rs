@@ -104,11 +104,11 @@ pub(super) const IDENTITY_DAMAGED: Explanation = Explanation {
              one failure less.",
     done: "Refused to start and changed nothing. A single damaged copy would have been restored from the other one.",
     remedy: "Check that the other nodes are well (`margay status`), keep a copy of the directory, and find out what \
-             damaged both copies: the device or a person. Leave the node down: this version cannot replace it. The \
-             other nodes have its data.",
+             damaged both copies: the device or a person. Leave the node down, and put a blank one with another \
+             directory in its place: `margay node replace`.",
     avoid: "Do not copy the manifest of another node: two nodes with one identity can lose acknowledged data. Do not \
             stop another node meanwhile.",
-    concerns: &["data", "margay status", "margay format"],
+    concerns: &["data", "margay status", "margay node replace"],
 };
 
 pub(super) const DIRECTORY_FAILED: Explanation = Explanation {

@@ -49,12 +49,17 @@ impl NamedNode {
     /// # Errors
     /// The cluster has no such node. The failure lists those that it has.
     pub(crate) fn resolve<'a>(&self, map: &'a Map) -> Result<&'a MapNode, Failure> {
+        self.resolve_or(map, Code::ValueRefused)
+    }
+
+    /// The same, for a verb whose scripts expect the exit code of another code.
+    pub(crate) fn resolve_or<'a>(&self, map: &'a Map, code: Code) -> Result<&'a MapNode, Failure> {
         let found = match self {
             Self::Number(node) => map.node(*node),
             Self::Address(address) => at_address(map, &address.to_string()),
         };
         found.ok_or_else(|| {
-            Failure::new(Code::ValueRefused)
+            Failure::new(code)
                 .with("node", self)
                 .with("reason", "the cluster has no such node")
                 .with("nodes", node_names(map, map.nodes.iter().map(|it| it.node)))
@@ -90,7 +95,24 @@ pub(crate) fn node_names(map: &Map, nodes: impl IntoIterator<Item = NodeId>) -> 
     names.join(", ")
 }
 
+/// Adds the address to each `node 2` in a text. Nodes report numbers only, because addresses may change.
+pub(super) fn with_addresses(map: &Map, text: &str) -> String {
+    let mut pieces = text.split("node ");
+    let mut whole = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let rest = piece.trim_start_matches(|it: char| it.is_ascii_digit());
+        let number = piece.strip_suffix(rest).and_then(|it| it.parse().ok());
+        let is_bare = !rest.starts_with(" (") && !rest.starts_with(char::is_alphanumeric);
+        whole += &match number.filter(|_| is_bare) {
+            Some(number) => node_name(map, NodeId::new(number)) + rest,
+            None => format!("node {piece}"),
+        };
+    }
+    whole
+}
+
 #[cfg(test)]
+
 mod tests {
     use super::*;
     use crate::command::cluster::samples::{TWO, map};
@@ -114,6 +136,14 @@ mod tests {
             told.contains("node 1 (n1:7400), node 2 (n2:7400)"),
             "{told}"
         );
+    }
+
+    #[test]
+    fn a_text_gets_the_address_of_each_node_once() {
+        let map = map(&[]);
+        let text = with_addresses(&map, "this node lacks what node 2 has; node 9, node 1");
+        let whole = "this node lacks what node 2 (n2:7400) has; node 9, node 1 (n1:7400)";
+        assert_eq!((&*text, &*with_addresses(&map, &text)), (whole, whole));
     }
 
     #[test]

@@ -83,7 +83,9 @@ pub(super) fn refused(address: &str, refusal: &Refusal) -> Failure {
             .with("reason", refusal)
     };
     if *refusal == Refusal::NotFormed {
-        reason(Code::NotFormed).remedy("form a cluster: margay bootstrap --name NAME --nodes LIST")
+        reason(Code::NotFormed)
+            .remedy("if there is a cluster already, ask one of its nodes: margay health --endpoints NODE")
+            .remedy("else form one: margay bootstrap --name NAME --nodes LIST")
     } else if refusal.is_transient() && !refusal.is_known_not_applied() {
         reason(Code::OutcomeUnknown)
             .remedy("repeat exactly the same command: what was already done is not done again")

@@ -7,8 +7,9 @@
 //! ```
 
 use super::groups::{GroupOverview, GroupState, MemberOverview};
+use super::named_node::{node_at, node_name, node_names, with_addresses};
 use super::survey::Survey;
-use crate::codes::Code;
+use crate::codes::{Code, program};
 use crate::command::terminal::{counted, time};
 use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::admin::{GroupStatus, ReplicaRole};
@@ -26,8 +27,10 @@ const GROUPS_NAMED_MAX: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Reason {
     pub(crate) code: u16,
-    /// The node, if the problem is limited to one.
+    /// The address of the node, if the problem is limited to one.
     pub(crate) node: Option<String>,
+    /// The number of that node.
+    pub(crate) node_number: Option<u16>,
     /// How long the problem has existed, in milliseconds; null when that is unknown.
     pub(crate) since_ms: Option<u64>,
     /// The shard, if the problem is limited to one.
@@ -42,6 +45,7 @@ impl Reason {
         Self {
             code: code.number(),
             node: None,
+            node_number: None,
             since_ms: None,
             shard: None,
             group: None,
@@ -75,15 +79,36 @@ pub(crate) fn reasons(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reas
     reasons.extend(of_links(survey, groups));
     reasons.extend(of_newcomers(survey, groups));
     reasons.extend(groups.iter().filter_map(|group| of_group(survey, group)));
+    for reason in &mut reasons {
+        name_nodes(survey, reason);
+    }
     reasons
+}
+
+/// Gives each node both its number and its address.
+fn name_nodes(survey: &Survey, reason: &mut Reason) {
+    let mut nodes = survey.map.nodes.iter();
+    let node = nodes.find(|node| Some(&node.address) == reason.node.as_ref());
+    let number = node.map(|node| node.node.number());
+    reason.node_number = reason.node_number.or(number);
+    // That text has the words of the user's machine.
+    if reason.code != Code::StoppedMachine.number() {
+        reason.text = with_addresses(&survey.map, &reason.text);
+    }
 }
 
 fn of_node(survey: &Survey, node: NodeId) -> Vec<Reason> {
     let address = Some(survey.address(node));
     if let Some(failure) = survey.failure(node) {
+        let mut text = failure.summary();
+        if failure.code() == Code::NotFormed {
+            let replace = format!("margay node replace {node} {}", survey.address(node));
+            text += &format!("; if its data is lost: `{}`", program::commands(&replace));
+        }
         return vec![Reason {
             node: address,
-            ..Reason::new(failure.code(), failure.summary())
+            node_number: Some(node.number()),
+            ..Reason::new(failure.code(), text)
         }];
     }
     let told = survey.status(node).map(|status| status.health.as_slice());
@@ -91,6 +116,7 @@ fn of_node(survey: &Survey, node: NodeId) -> Vec<Reason> {
     told.map(|reason| Reason {
         code: reason.code,
         node: address.clone(),
+        node_number: Some(node.number()),
         since_ms: Some(reason.since_ms),
         shard: reason.shard.map(ShardId::number),
         group: reason.group.map(GroupId::number),
@@ -101,8 +127,7 @@ fn of_node(survey: &Survey, node: NodeId) -> Vec<Reason> {
 
 fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
     let names = |members: &mut dyn Iterator<Item = &MemberOverview<'_>>| {
-        let names: Vec<String> = members.map(|it| survey.address(it.node)).collect();
-        names.join(" ")
+        node_names(&survey.map, members.map(|it| it.node))
     };
     let (present, voters) = (group.voters_present().count(), group.voters().count());
     let fit = present - unfit(survey, group);
@@ -209,7 +234,7 @@ fn of_links(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     }
     cut.into_iter()
         .map(|((leader, member), (longest_ms, count))| {
-            let member = survey.address(member);
+            let member = node_name(&survey.map, member);
             let groups = counted(count, "group");
             let text = format!("leads {groups}; {member} is up, but has not answered it");
             Reason {
@@ -243,7 +268,11 @@ pub(crate) fn rows(reasons: &[Reason]) -> Vec<Vec<String>> {
 }
 
 fn row(reason: &Reason, groups: &[u32]) -> Vec<String> {
-    let mut place: Vec<String> = reason.node.iter().cloned().collect();
+    let node = reason.node.iter().map(|address| match reason.node_number {
+        Some(number) => node_at(NodeId::new(number), address),
+        None => address.clone(),
+    });
+    let mut place: Vec<String> = node.collect();
     place.extend(reason.shard.map(|shard| format!("shard {shard}")));
     place.extend(groups_named(groups));
     let mut facts = reason.facts().to_owned();

@@ -21,7 +21,7 @@ fn a_group_without_a_quorum_names_who_is_there_and_who_is_missing() {
     );
     assert_eq!(
         reason.text,
-        "needs 2 of 2 voters, has n1:7400 only; missing: n2:7400"
+        "needs 2 of 2 voters, has node 1 (n1:7400) only; missing: node 2 (n2:7400)"
     );
 }
 
@@ -52,11 +52,12 @@ fn a_group_with_too_few_whole_voters_points_to_the_recovery() {
         since_ms: 5,
         shard: None,
         group: Some(GroupId::new(1)),
-        text: String::new(),
+        text: "node 1 remembers entry 7".to_owned(),
     });
     let reasons = found(&survey(&[1], follower(ONE), Seen::Up(status)));
     let codes: Vec<u16> = reasons.iter().map(|it| it.code).collect();
     assert_eq!(codes, [204, 305]);
+    assert_eq!(reasons[0].text, "node 1 (n1:7400) remembers entry 7");
     let text = &reasons[1].text;
     assert!(
         text.contains("has 1: see `margay recover plan 1`"),
@@ -85,7 +86,9 @@ fn a_member_that_its_leader_does_not_hear_is_named_once_for_all_groups() {
     assert_eq!((reason.code, reason.since_ms), (407, Some(9_000)));
     assert_eq!(reason.node.as_deref(), Some("n1:7400"));
     assert!(
-        reason.text.contains("leads 2 groups; n2:7400 is up"),
+        reason
+            .text
+            .contains("leads 2 groups; node 2 (n2:7400) is up"),
         "{}",
         reason.text
     );
@@ -147,6 +150,7 @@ fn reasons_that_differ_in_their_group_only_are_one_row() {
 fn a_row_says_where_and_for_how_long_and_not_the_title_twice() {
     let reason = Reason {
         node: Some("n2:7400".to_owned()),
+        node_number: Some(2),
         shard: Some(3),
         since_ms: Some(41_700),
         ..Reason::new(
@@ -163,7 +167,7 @@ fn a_row_says_where_and_for_how_long_and_not_the_title_twice() {
         [
             "M141",
             "the node cannot be reached",
-            "n2:7400 shard 3",
+            "node 2 (n2:7400) shard 3",
             "so, for 41s"
         ]
     );

@@ -2,138 +2,134 @@
 //!
 //! The group does the work by itself. So whoever waits here may give up at any time, and wait again later.
 
-use super::operator_failure::{Named, operator_failure};
+use super::leader::{Unanswered, ask_leader};
+use super::named_node::node_name;
 use crate::codes::{Code, Failure};
-use crate::command::terminal::{Console, Globals};
-use margay_client::operator::{Deadline, OperatorError, ask_cluster};
+use crate::command::terminal::Globals;
+use margay_client::operator::Deadline;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
-use margay_wire::admin::{
-    Intent, Keyspace, MapRequest, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace,
-};
-use margay_wire::refusal::Refusal;
+use margay_wire::admin::{Intent, Map, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 use std::time::Duration;
 
-/// The pause between two looks at the progress.
-const LOOK: Duration = Duration::from_millis(200);
+/// The first pause between two looks at the progress. An empty group needs hardly longer.
+const LOOK_MIN: Duration = Duration::from_millis(25);
 
-/// A group, and the node whose replica is replaced.
+/// The longest pause between two looks.
+const LOOK_MAX: Duration = Duration::from_millis(200);
+
+/// A group, the node whose replica is replaced, and how to reach them.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReplicaPlace {
+pub(crate) struct ReplicaPlace<'a> {
+    pub(crate) globals: &'a Globals,
+    pub(crate) map: &'a Map,
     pub(crate) group: GroupId,
     pub(crate) node: NodeId,
 }
 
-impl ReplicaPlace {
+/// How long to wait for a new replica.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Patience {
+    /// The end of all waiting.
+    pub(crate) whole: Deadline,
+    /// How long its node may take to create it. Filling it takes as long as its state needs.
+    pub(crate) birth: Duration,
+}
+
+impl ReplicaPlace<'_> {
     /// What would be done, or how far it is. Changes nothing.
     ///
     /// # Errors
     /// Why the replica cannot be replaced, or why nobody says.
-    pub(crate) fn plan(
-        &self,
-        globals: &Globals,
-        replica: Option<ReplicaNumber>,
-    ) -> Result<Replacement, Failure> {
-        self.ask(globals, globals.timeout(), (replica, Intent::Plan))
+    pub(crate) fn plan(&self, replica: Option<ReplicaNumber>) -> Result<Replacement, Unanswered> {
+        let deadline = Deadline::after(self.globals.timeout());
+        self.ask(replica, Intent::Plan, deadline)
     }
 
-    /// Replaces a replica, and waits until the new one votes. Returns its number.
+    /// Replaces a replica, and waits until the new one votes. Returns its number. `tell` gets each new step.
     ///
     /// # Errors
-    /// Why it cannot be replaced, or how far it is when `whole` is over.
+    /// Why it cannot be replaced, or how far it is when the patience is over.
     pub(crate) fn replace(
         &self,
-        (console, globals): (&Console, &Globals),
         old: ReplicaNumber,
-        whole: Deadline,
-    ) -> Result<ReplicaNumber, Failure> {
-        let mut told = String::new();
+        patience: Patience,
+        tell: &dyn Fn(&str),
+    ) -> Result<ReplicaNumber, Unanswered> {
+        let (mut told, mut pause) = (String::new(), LOOK_MIN);
+        let mut birth = Deadline::after(patience.birth);
         loop {
-            let left = whole.left().unwrap_or_default();
-            let look = globals.timeout().min(left.max(LOOK));
-            let seen = self.ask(globals, look, (Some(old), Intent::Begin))?;
-            if let Replacement::Done { replica } = seen {
-                return Ok(replica);
-            }
+            let left = patience.whole.left().unwrap_or_default();
+            let look = Deadline::after(self.globals.timeout().min(left.max(LOOK_MAX)));
+            let seen = match self.ask(Some(old), Intent::Begin, look) {
+                Ok(Replacement::Done { replica }) => return Ok(replica),
+                // The last look has too little time to say anything about the group.
+                Err(Unanswered::Failed(_)) if !told.is_empty() && left < self.globals.timeout() => {
+                    return Err(self.unfinished(&told));
+                }
+                seen => seen?,
+            };
             let now = format!("group {}   {}", self.group, progress(seen));
             if now != told {
-                console.note(&now);
+                tell(&now);
                 told = now;
             }
-            if !whole.pause(LOOK) {
-                return Err(Failure::new(Code::OutcomeUnknown)
-                    .with("so far", told)
-                    .remedy(
-                        "the group continues by itself: `margay group show` tells how far it is",
-                    ));
+            if matches!(seen, Replacement::UnderWay { step, .. } if step != ReplaceStep::Birth) {
+                birth = Deadline::after(patience.birth);
             }
+            if birth.left().is_none() || !patience.whole.pause(pause) {
+                return Err(self.unfinished(&told));
+            }
+            pause = LOOK_MAX.min(pause * 2);
         }
     }
 
+    /// Asks the leader. A slow write or another change refuses only for a while, so that is waited out.
     fn ask(
         &self,
-        globals: &Globals,
-        timeout: Duration,
-        (replica, intent): (Option<ReplicaNumber>, Intent),
-    ) -> Result<Replacement, Failure> {
-        let Self { group, node } = *self;
+        replica: Option<ReplicaNumber>,
+        intent: Intent,
+        deadline: Deadline,
+    ) -> Result<Replacement, Unanswered> {
         let asked = ReplicaReplace {
-            group,
-            node,
+            group: self.group,
+            node: self.node,
             replica,
             intent,
         };
-        let answer = ask_cluster(&globals.addresses(), &asked, Deadline::after(timeout));
-        let refusal = answer.as_ref().err().and_then(OperatorError::refusal);
-        if refusal == Some(&Refusal::BadRequest) {
-            // An older server does not know the request.
-            return Err(self.refused(ReplaceRefusal::RulesNeeded(Rules::HEALING)));
-        }
-        match answer.map_err(|error| self.unanswered(globals, error))? {
-            Replacement::Refused(refusal) => Err(self.refused(refusal)),
-            seen @ (Replacement::Possible { .. }
-            | Replacement::UnderWay { .. }
-            | Replacement::Done { .. }) => Ok(seen),
+        let mut last = None;
+        loop {
+            let answer = ask_leader(self.globals, (self.map, self.group), &asked, deadline);
+            let refusal = match (answer, last) {
+                (Ok(Replacement::Refused(refusal)), _) => refusal,
+                (Err(Unanswered::NotUnderstood), _) => ReplaceRefusal::RulesNeeded(Rules::HEALING),
+                (Err(Unanswered::Failed(_)), Some(refusal)) => refusal,
+                (answer, _) => return answer,
+            };
+            let may_pass = matches!(
+                refusal,
+                ReplaceRefusal::QuorumLost { .. } | ReplaceRefusal::ChangeUnderWay
+            );
+            if !may_pass || !deadline.pause(LOOK_MAX) {
+                return Err(Unanswered::Failed(self.refused(refusal)));
+            }
+            last = Some(refusal);
         }
     }
 
-    /// Only the leader of the group can answer. If there is none, the map may tell why.
-    fn unanswered(&self, globals: &Globals, error: OperatorError) -> Failure {
-        let map = ask_cluster(&globals.addresses(), &MapRequest, Deadline::after(LOOK * 5));
-        let group = self.group;
-        let Ok(map) = map else {
-            return operator_failure(error, Named::WithEndpoints);
-        };
-        let refused = Failure::new(Code::Refused).with("group", group);
-        if !map.groups.iter().any(|known| known.group == group) {
-            return refused
-                .with("reason", "the cluster has no such group")
-                .remedy("margay group list   shows all groups");
-        }
-        let is_leaderless = matches!(
-            error,
-            OperatorError::TimedOut { .. } | OperatorError::Refused { .. }
+    fn unfinished(&self, told: &str) -> Unanswered {
+        let remedy = format!(
+            "the group continues by itself: `margay group show {}` tells how far it is",
+            self.group
         );
-        if !is_leaderless {
-            return operator_failure(error, Named::WithEndpoints);
-        }
-        let failure = refused.with("reason", "it has no leader that answers");
-        let failure = failure.remedy(format!(
-            "margay recover plan {group}   shows what can be done about the group"
-        ));
-        let mut keyspaces = map.keyspaces.iter();
-        match keyspaces.find(|keyspace| keyspace.groups.contains(&group)) {
-            Some(Keyspace { name, .. }) => failure.remedy(format!(
-                "if all its data is lost for good: margay keyspace delete {name}"
-            )),
-            None => failure,
-        }
+        let failure = Failure::new(Code::OutcomeUnknown).with("so far", told);
+        Unanswered::Failed(failure.remedy(remedy))
     }
 
     fn refused(&self, refusal: ReplaceRefusal) -> Failure {
-        let Self { group, node, .. } = self;
+        let group = self.group;
         let failure = Failure::new(Code::Refused)
             .with("group", group)
-            .with("node", node);
+            .with("node", node_name(self.map, self.node));
         match refusal {
             ReplaceRefusal::NoReplica => failure
                 .with("reason", "the node has no such replica of this group")
@@ -188,14 +184,19 @@ fn progress(seen: Replacement) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const PLACE: ReplicaPlace = ReplicaPlace {
-        group: GroupId::new(7),
-        node: NodeId::new(3),
-    };
+    use crate::command::arguments::Arguments;
+    use crate::command::cluster::samples::{TWO, map};
+    use clap::Parser;
 
     #[test]
     fn each_refusal_has_a_reason_and_most_have_a_remedy() {
+        let typed = Arguments::try_parse_from(["margay", "status"]).expect("it makes sense");
+        let place = ReplicaPlace {
+            globals: &typed.globals,
+            map: &map(&[7]),
+            group: GroupId::new(7),
+            node: TWO,
+        };
         let (others, needed) = (1, 2);
         for (refusal, words) in [
             (ReplaceRefusal::NoReplica, "margay group show 7"),
@@ -204,7 +205,8 @@ mod tests {
             (ReplaceRefusal::RulesNeeded(Rules::HEALING), "version 4"),
             (ReplaceRefusal::TooManyMembers, "no further"),
         ] {
-            let failure = PLACE.refused(refusal);
+            let failure = place.refused(refusal);
+            assert!(failure.to_string().contains("node 2 (n2:7400)"));
             assert_eq!(failure.exit(), crate::codes::Exit::Refused);
             assert!(failure.to_string().contains(words), "{failure}");
         }

@@ -2,6 +2,7 @@
 //! code.
 
 use crate::codes::{Code, Failure};
+use crate::command::terminal::counted;
 use crate::config::Cores;
 use crate::runtime::ShardPlacement;
 
@@ -59,7 +60,8 @@ pub(crate) fn placements(
         let remedy = match list.len() {
             // The user may have written `2` for two shards.
             1 => format!(
-                "for {count} shards on any cores: anywhere:{count}; taskset -p shows the allowed cores",
+                "for {} on any cores: anywhere:{count}; taskset -p shows the allowed cores",
+                counted((*core).max(1), "shard"),
                 count = (*core).max(1)
             ),
             _ => "taskset -p shows the allowed cores; cpusets and CPUAffinity= restrict them"
@@ -85,9 +87,15 @@ fn demand_count(count: usize, made_for: Option<usize>) -> Result<(), Misplaced> 
     }
     match made_for {
         Some(made_for) if made_for != count => {
-            let reason = format!("{count} shards were requested, but the directory has {made_for}");
+            let verb = if count == 1 {
+                "shard was"
+            } else {
+                "shards were"
+            };
+            let reason = format!("{count} {verb} requested, but the directory has {made_for}");
             let remedy = format!(
-                "name {made_for} cores, or anywhere:{made_for}: groups cannot be moved between logs yet"
+                "name {}, or anywhere:{made_for}: a directory keeps its number of shards",
+                counted(made_for.into(), "core")
             );
             Err(Misplaced::new(Code::OtherShardCount, reason, remedy))
         }

@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(lines[0], "UNHEALTHY  1 reason");
         assert_eq!(
             lines[1],
-            "M141  the node cannot be reached  n2:7400  connection refused"
+            "M141  the node cannot be reached  node 2 (n2:7400)  connection refused"
         );
     }
 

@@ -4,10 +4,9 @@
 //! binary.
 
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Named, at_once, operator_failure};
+use crate::command::cluster::{Named, NamedNode, at_once, node_name, node_names, operator_failure};
 use crate::command::terminal::{Console, Globals, Outcome, table};
 use clap::{Args, Subcommand};
-use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster, newest_rules};
 use margay_types::{NodeId, Rules};
 use margay_wire::admin::{
@@ -37,8 +36,8 @@ struct Status {}
 #[derive(Args, Debug)]
 struct Finalize {
     /// Do not wait for these dead nodes; they must be upgraded to come back
-    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
-    without: Vec<Endpoint>,
+    #[arg(long, value_name = "NODE,..", value_delimiter = ',')]
+    without: Vec<NamedNode>,
 
     /// Do it; without this, only show what would be done
     #[arg(short, long)]
@@ -80,6 +79,9 @@ struct ReportMachine {
     newest: Option<u32>,
     /// Addresses of the nodes that do not have that version.
     lacked_by: Vec<String>,
+    /// The same nodes, for people.
+    #[serde(skip)]
+    lacking: Vec<String>,
 }
 
 /// A node, and its versions if it reported them.
@@ -120,19 +122,17 @@ impl Upgrade {
 
 impl Survey {
     /// Asks all nodes in parallel, except for those in `without`.
-    fn of(endpoints: &[String], without: &[Endpoint], deadline: Deadline) -> Result<Self, Failure> {
+    fn of(
+        endpoints: &[String],
+        without: &[NamedNode],
+        deadline: Deadline,
+    ) -> Result<Self, Failure> {
         let failed = |error| operator_failure(error, Named::WithEndpoints);
         let map = ask_cluster(endpoints, &MapRequest, deadline).map_err(failed)?;
-        let without: Vec<String> = without.iter().map(Endpoint::to_string).collect();
-        let stranger = |name: &&String| !map.nodes.iter().any(|node| node.address == **name);
-        if let Some(stranger) = without.iter().find(stranger) {
-            return Err(Failure::new(Code::ValueRefused)
-                .with("--without", stranger)
-                .with("reason", "no node of this cluster has that address")
-                .remedy("name nodes as `margay node list` does"));
-        }
+        let without = without.iter().map(|named| Ok(named.resolve(&map)?.node));
+        let without = without.collect::<Result<Vec<NodeId>, Failure>>()?;
         let reach = deadline.share(2);
-        let versions = at_once(&map.nodes, |node| match without.contains(&node.address) {
+        let versions = at_once(&map.nodes, |node| match without.contains(&node.node) {
             true => Err(Unseen::PassedOver),
             false => versions_of(&node.address, reach),
         });
@@ -206,13 +206,16 @@ impl Survey {
         let reporting = || self.waited_for().filter(|seen| seen.versions.is_ok());
         let newest_of = |seen: &Seen| seen.machine(name).map(|offer| offer.newest);
         let newest = reporting().filter_map(newest_of).max();
-        let lacking = reporting().filter(|seen| newest_of(seen) < newest);
+        let lacking = || reporting().filter(|seen| newest_of(seen) < newest);
         ReportMachine {
             name: name.to_owned(),
             offered: offers.iter().map(|offer| offer.newest).min(),
             in_force: offers.iter().map(|offer| offer.in_force).min().flatten(),
             newest,
-            lacked_by: lacking.map(|seen| seen.node.address.clone()).collect(),
+            lacked_by: lacking().map(|seen| seen.node.address.clone()).collect(),
+            lacking: lacking()
+                .map(|seen| node_name(&self.map, seen.node.node))
+                .collect(),
         }
     }
 
@@ -256,7 +259,7 @@ impl ReportMachine {
         let version = self.newest.filter(|_| !self.lacked_by.is_empty())?;
         Some(format!(
             "version {version} is missing on {}",
-            self.lacked_by.join(", ")
+            self.lacking.join(", ")
         ))
     }
 }
@@ -380,11 +383,8 @@ fn unfinished(fact: &'static str, value: String) -> Failure {
 
 impl Survey {
     fn lacking(&self, nodes: &[NodeId]) -> Failure {
-        let names = self.map.nodes.iter();
-        let names = names.filter(|node| nodes.contains(&node.node));
-        let names: Vec<&str> = names.map(|node| node.address.as_str()).collect();
         Failure::new(Code::Refused)
-            .with("nodes", names.join(", "))
+            .with("nodes", node_names(&self.map, nodes.iter().copied()))
             .with(
                 "reason",
                 "they do not offer these versions, or do not answer",
@@ -394,8 +394,7 @@ impl Survey {
 }
 
 /// What to do when nodes offer different versions.
-const NEW_BINARY: &str =
-    "start the new binary there; to leave out a dead node: --without HOST:PORT";
+const NEW_BINARY: &str = "start the new binary there; to leave out a dead node: --without NODE";
 
 /// Refuses while nodes offer different versions of a machine. Some nodes still run the old binary then, and raising
 /// only what all of them offer would look like a finished upgrade.
@@ -511,7 +510,7 @@ mod tests {
         for old in [Some(1), None] {
             let report = survey([Some(2), old]).report();
             assert!(!report.is_current);
-            let lack = "version 2 is missing on n2:7400";
+            let lack = "version 2 is missing on node 2 (n2:7400)";
             assert!(text(&report).contains(lack), "{}", text(&report));
             let refused = demand_same_machines(&report).expect_err("they differ");
             assert_eq!(refused.exit(), Exit::Refused);

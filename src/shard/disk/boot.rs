@@ -30,7 +30,9 @@ pub enum BootError {
     #[error(transparent)]
     Restore(#[from] ReplicaError),
     /// The directory was made for another number of shards. Groups cannot be moved between logs yet.
-    #[error("the data directory has {made_for} shards, but {wanted} were requested")]
+    #[error(
+        "the number of shards is {made_for} in the data directory, but {wanted} in the settings"
+    )]
     ShardCount {
         /// The number of shards that the directory was made for.
         made_for: u16,

@@ -103,7 +103,8 @@ impl<S: Seams> Shard<S> {
                 .map_or_else(String::new, |seconds| {
                     format!("; it will catch up in about {}", spoken(seconds))
                 });
-            let text = format!("node {node} is {entries} entries behind in {groups} groups{left}");
+            let noun = if groups == 1 { "group" } else { "groups" };
+            let text = format!("node {node} is {entries} entries behind in {groups} {noun}{left}");
             reason(self.facts.shard, Code::MemberBehind, None, text)
         });
         reasons.collect()

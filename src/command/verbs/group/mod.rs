@@ -8,7 +8,9 @@ mod show;
 mod skip;
 
 use crate::codes::{Exit, Failure};
-use crate::command::cluster::{GroupOverview, GroupSummary, Survey, UNTOLD, keyspaces};
+use crate::command::cluster::{
+    GroupOverview, GroupSummary, Survey, UNTOLD, keyspaces, leader_cell,
+};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value, table};
 use clap::{Args, Subcommand};
 use margay_client::operator::Deadline;
@@ -125,7 +127,7 @@ fn row(group: &ReportGroup) -> Vec<String> {
         told(&summary.keyspace),
         told(&summary.machine),
         summary.state.to_owned(),
-        told(summary.leader_address.as_deref().unwrap_or_default()),
+        leader_cell(summary.leader, summary.leader_address.as_deref()),
         summary.term.to_string(),
         summary.commit.to_string(),
         group.lag_entries.to_string(),
@@ -163,11 +165,23 @@ mod tests {
             .lines()
             .map(|line| line.split_whitespace().collect())
             .collect();
-        assert_eq!(rows[1][..5], ["0", "-", "system", "ok", "n1:7400"]);
+        assert_eq!(rows[1][..6], ["0", "-", "system", "ok", "1", "(n1:7400)"]);
         assert_eq!(
             rows[2],
             [
-                "1", "orders", "map", "ok", "n1:7400", "1", "7", "3", "2", "of", "2", "0"
+                "1",
+                "orders",
+                "map",
+                "ok",
+                "1",
+                "(n1:7400)",
+                "1",
+                "7",
+                "3",
+                "2",
+                "of",
+                "2",
+                "0"
             ]
         );
     }

@@ -1,11 +1,11 @@
 //! `margay group replace`: gives a node a new replica of a group in the place of the one that it has.
 
-use crate::codes::Exit;
-use crate::command::cluster::ReplicaPlace;
+use crate::codes::{Code, Exit};
+use crate::command::cluster::{NamedNode, Patience, ReplicaPlace, node_at, read_map};
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::Deadline;
-use margay_types::{GroupId, NodeId, ReplicaNumber};
+use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::Replacement;
 use serde::Serialize;
 use std::time::Duration;
@@ -17,9 +17,9 @@ pub(super) struct Replace {
     #[arg(value_name = "GROUP")]
     group: u32,
 
-    /// Number of the node, from `margay node list`
-    #[arg(long, value_name = "N")]
-    node: u16,
+    /// The node: its number or its address, from `margay node list`
+    #[arg(long, value_name = "NODE")]
+    node: NamedNode,
 
     /// Replace only this replica, and do nothing if the node has a newer one
     #[arg(long, value_name = "REPLICA")]
@@ -36,6 +36,7 @@ struct Report {
     schema: u32,
     group: u32,
     node: u16,
+    address: String,
     /// `possible`, `under-way` or `done`.
     state: &'static str,
     /// The replica that is replaced; null when that is done.
@@ -45,12 +46,16 @@ struct Report {
 
 impl Replace {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let map = &read_map(globals)?;
+        let node = self.node.resolve_or(map, Code::Refused)?;
         let place = ReplicaPlace {
+            globals,
+            map,
             group: GroupId::new(self.group),
-            node: NodeId::new(self.node),
+            node: node.node,
         };
         let replica = self.replica.map(ReplicaNumber::new);
-        let (state, old, new) = match place.plan(globals, replica)? {
+        let (state, old, new) = match place.plan(replica)? {
             Replacement::Possible { old, new } => ("possible", Some(old), Some(new)),
             Replacement::UnderWay { old, new, .. } => ("under-way", Some(old), Some(new)),
             Replacement::Done { replica } => ("done", None, Some(replica)),
@@ -58,8 +63,11 @@ impl Replace {
         };
         let (state, old, new) = match old.filter(|_| !self.dry_run) {
             Some(old) => {
-                let whole = Deadline::after(globals.timeout.unwrap_or(Duration::MAX));
-                let new = place.replace((console, globals), old, whole)?;
+                let patience = Patience {
+                    whole: Deadline::after(globals.timeout.unwrap_or(Duration::MAX)),
+                    birth: Duration::MAX,
+                };
+                let new = place.replace(old, patience, &|step| console.note(step))?;
                 ("done", None, Some(new))
             }
             None => (state, old, new),
@@ -67,20 +75,21 @@ impl Replace {
         let report = Report {
             schema: 1,
             group: self.group,
-            node: self.node,
+            node: node.node.number(),
+            address: node.address.clone(),
             state,
             old: old.map(ReplicaNumber::number),
             new: new.map_or(0, ReplicaNumber::number),
         };
-        console.result(&report, text);
+        let name = node_at(node.node, &node.address);
+        console.result(&report, |report| text(report, &name));
         Ok(Exit::Done)
     }
 }
 
-fn text(report: &Report) -> String {
+fn text(report: &Report, node: &str) -> String {
     let Report {
         group,
-        node,
         old,
         new,
         state,
@@ -88,14 +97,12 @@ fn text(report: &Report) -> String {
     } = report;
     match old {
         Some(old) if *state == "possible" => format!(
-            "node {node} would end its replica {old} of group {group}, and get replica {new} with everything that the \
+            "{node} would end its replica {old} of group {group}, and get replica {new} with everything that the \
              others have"
         ),
         Some(old) => {
-            format!(
-                "replica {new} of group {group} is taking the place of replica {old} on node {node}"
-            )
+            format!("replica {new} of group {group} is taking the place of replica {old} on {node}")
         }
-        None => format!("node {node} has replica {new} of group {group}, which votes"),
+        None => format!("{node} has replica {new} of group {group}, which votes"),
     }
 }

@@ -5,12 +5,12 @@ use super::effect_chains::{Chains, Verdict};
 use crate::codes::{Code, Exit};
 use crate::command::cluster::{
     GroupOverview, GroupSummary, MemberOverview, Reason, Survey, UNTOLD, demand_known, member_word,
-    reasons, rows,
+    node_at, reasons, rows,
 };
 use crate::command::terminal::{Console, Globals, Outcome, columns, counted, table, time};
 use clap::Args;
 use margay_client::operator::Deadline;
-use margay_types::GroupId;
+use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{GroupStatus, ReplicaRole};
 use serde::Serialize;
 
@@ -191,7 +191,8 @@ fn text(report: &Report) -> String {
     ];
     for member in &report.members {
         if let Some(stopped) = &member.stopped {
-            lines.push(format!("stopped on {}  {stopped}", member.address));
+            let node = node_at(NodeId::new(member.node), &member.address);
+            lines.push(format!("stopped on {node}  {stopped}"));
         }
     }
     if !report.reasons.is_empty() {
@@ -209,8 +210,8 @@ fn headline(report: &GroupSummary) -> String {
         parts.push(format!("machine {}", report.machine));
     }
     parts.push(format!("state {}", report.state));
-    parts.push(match &report.leader_address {
-        Some(address) => format!("leader {address}"),
+    parts.push(match report.leader.zip(report.leader_address.as_ref()) {
+        Some((node, address)) => format!("leader {}", node_at(NodeId::new(node), address)),
         None => "no leader".to_owned(),
     });
     parts.push(format!("term {}", report.term));

@@ -1,12 +1,12 @@
 //! `margay group skip`: skips the callback that stops a group's machine on all nodes.
 
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Named, demand_known, operator_failure};
+use crate::command::cluster::{ask_leader, demand_known, node_name, read_map};
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::Args;
-use margay_client::operator::{Deadline, PAUSE, ask_cluster};
+use margay_client::operator::{Deadline, PAUSE};
 use margay_types::{GroupId, Index};
-use margay_wire::admin::{GroupSkip, Intent, MapRequest, SkipState};
+use margay_wire::admin::{GroupSkip, Intent, Map, SkipState};
 use serde::Serialize;
 
 /// Pass over the command, timer or session change at which a machine panics
@@ -47,27 +47,22 @@ struct Report {
 impl Skip {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let deadline = Deadline::after(globals.timeout());
-        if let Ok(map) = ask_cluster(&globals.addresses(), &MapRequest, deadline.share(4)) {
-            demand_known(GroupId::new(self.group), &map)?;
-        }
+        let (map, group) = (read_map(globals)?, GroupId::new(self.group));
+        demand_known(group, &map)?;
         let ask = |callback, intent| {
             let asked = GroupSkip {
-                group: GroupId::new(self.group),
+                group,
                 callback,
                 intent,
             };
-            let answer = ask_cluster(
-                &globals.addresses(),
-                &asked,
-                Deadline::after(globals.timeout()),
-            );
-            answer.map_err(|error| operator_failure(error, Named::WithEndpoints))
+            let deadline = Deadline::after(globals.timeout());
+            ask_leader(globals, (&map, group), &asked, deadline)
         };
         let mut state = ask((Index::ZERO, 0), Intent::Plan)?;
         while self.is_unsettled(&state) && deadline.pause(PAUSE) {
             state = ask((Index::ZERO, 0), Intent::Plan)?;
         }
-        let skipped = self.chosen(&state)?;
+        let skipped = self.chosen(&state, &map)?;
         while let Some(callback) = skipped.filter(|callback| !is_past(&state, *callback)) {
             if !deadline.pause(PAUSE) {
                 let failure = Failure::new(Code::OutcomeUnknown)
@@ -104,7 +99,7 @@ impl Skip {
     }
 
     /// The callback to skip, if there is one and the operator has confirmed it.
-    fn chosen(&self, state: &SkipState) -> Result<Option<(Index, u64)>, Failure> {
+    fn chosen(&self, state: &SkipState, map: &Map) -> Result<Option<(Index, u64)>, Failure> {
         let refused = |reason: String| {
             Failure::new(Code::Refused)
                 .with("group", self.group)
@@ -147,7 +142,8 @@ impl Skip {
                 "its machine has stopped earlier, at {named}"
             ))),
             _ if self.is_unsettled(state) => {
-                let why = format!("node {} has not said that it panics, too", unsure[0]);
+                let node = node_name(map, unsure[0]);
+                let why = format!("{node} has not said that it panics, too");
                 Err(refused(why)
                     .remedy("start that node; --force may undo commands that it has answered"))
             }

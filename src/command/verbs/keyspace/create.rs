@@ -3,11 +3,11 @@
 use super::options;
 use super::report::ReportKeyspace;
 use crate::codes::{Code, Exit, Failure, program};
-use crate::command::cluster::{Named, operator_failure};
+use crate::command::cluster::{MachineOffers, Named, operator_failure, read_map};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted};
 use crate::limits::GROUPS_PER_KEYSPACE_MAX;
 use clap::Args;
-use margay_client::operator::{self, version_of_all};
+use margay_client::operator;
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, SpreadCreated};
 use serde::Serialize;
 use std::ffi::OsString;
@@ -64,14 +64,17 @@ struct CreateReport {
 
 impl Create {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let options = options::bytes(&self.machine, &self.options)?;
+        let map = read_map(globals)?;
+        let offers = MachineOffers::ask(&map, globals.timeout());
         let request = KeyspaceCreate {
             name: self.name.clone(),
             machine: self.machine.clone(),
             machine_version: match self.machine_version {
-                1 => version_of_all(&globals.addresses(), &self.machine, globals.timeout()),
+                1 => offers.first_version(&self.machine),
                 named => named,
             },
-            options: options::bytes(&self.machine, &self.options)?,
+            options,
             groups: self.groups,
             // 0 stands for the default, which depends on the number of nodes. Only the cluster knows that.
             replicas: self.replicas.unwrap_or(0),
@@ -80,8 +83,15 @@ impl Create {
         let (keyspace, existed) = match answer {
             KeyspaceCreated::Created(keyspace) => (keyspace, false),
             KeyspaceCreated::Existed(keyspace) => (keyspace, true),
-            KeyspaceCreated::Refused(refusal) => return Err(self.refused(&refusal)),
+            KeyspaceCreated::Refused(refusal) => return Err(self.refused(&refusal, &offers)),
         };
+        let remark = offers.remark(&self.machine, keyspace.machine_version);
+        if let Some(remark) = remark.filter(|_| !existed && self.machine_version == 1) {
+            console.note(&format!("note: {remark}"));
+        }
+        if !existed && self.replicas.map_or(map.nodes.len(), usize::from) == 2 {
+            console.note("warning: a group of two replicas stops when either fails; three survive the loss of one");
+        }
         let report = CreateReport {
             schema: 1,
             existed,
@@ -110,28 +120,41 @@ impl Create {
         }
     }
 
-    fn unknown_machine(&self) -> String {
+    fn unknown_machine(&self, failure: Failure, offers: &MachineOffers<'_>) -> Failure {
         let machine = match self.machine_version {
             0 | 1 => format!("the machine `{}`", self.machine),
             version => format!("version {version} of the machine `{}`", self.machine),
         };
-        format!("no server knows {machine}, or its newest version is not in force yet")
+        let names = offers.names();
+        if !names.is_empty() && !names.contains(self.machine.as_str()) {
+            return failure
+                .with("reason", format!("no server knows {machine}"))
+                .with("machines", Vec::from_iter(names).join(", "))
+                .remedy("name one of these, or run servers with a binary that registers it");
+        }
+        let reason =
+            format!("no server knows {machine}, or its newest version is not in force yet");
+        failure.with("reason", reason).remedy(
+            "run servers with a binary that registers it; after an upgrade: margay upgrade finalize",
+        )
     }
 
-    fn refused(&self, refusal: &KeyspaceRefusal) -> Failure {
+    fn refused(&self, refusal: &KeyspaceRefusal, offers: &MachineOffers<'_>) -> Failure {
         let failure = Failure::new(Code::Refused).with("keyspace", &self.name);
         match refusal {
             KeyspaceRefusal::Exists => failure
-                .with("reason", "a keyspace with this name exists, but with other settings")
-                .remedy(format!("margay keyspace show {}   shows it; take another name", self.name)),
+                .with(
+                    "reason",
+                    "a keyspace with this name exists, but with other settings",
+                )
+                .remedy(format!(
+                    "margay keyspace show {}   shows it; take another name",
+                    self.name
+                )),
             KeyspaceRefusal::BadName => {
                 failure.with("reason", "a name has 1 to 64 of a-z A-Z 0-9 . _ -")
             }
-            KeyspaceRefusal::UnknownMachine => failure
-                .with("reason", self.unknown_machine())
-                .remedy(
-                    "run servers with a binary that registers it; after an upgrade: margay upgrade finalize",
-                ),
+            KeyspaceRefusal::UnknownMachine => self.unknown_machine(failure, offers),
             KeyspaceRefusal::BadOptions => {
                 failure.with("reason", "the machine does not accept these options")
             }

@@ -5,7 +5,9 @@
 
 use super::options::shown;
 use crate::codes::Exit;
-use crate::command::cluster::{GroupOverview, Named, Survey, UNTOLD, keyspaces, operator_failure};
+use crate::command::cluster::{
+    GroupOverview, Named, Survey, keyspaces, leader_cell, operator_failure,
+};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted, table};
 use clap::Args;
 use margay_client::operator::{Deadline, OperatorError, ask_cluster, keyspace_list, slot_map};
@@ -156,7 +158,7 @@ fn text(report: &Report, options: Option<&[NamedOption]>) -> String {
             group.group.to_string(),
             keys(group),
             group.state.to_owned(),
-            group.leader_address.clone().unwrap_or(UNTOLD.to_owned()),
+            leader_cell(group.leader, group.leader_address.as_deref()),
         ]
     });
     lines.push(table(&["GROUP", "KEYS", "STATE", "LEADER"], rows));

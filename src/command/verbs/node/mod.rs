@@ -2,6 +2,7 @@
 //!
 //! Not done: adding and removing nodes, and draining.
 
+mod refill;
 mod replace;
 
 use crate::codes::Exit;

@@ -1,0 +1,163 @@
+//! The machines that the nodes have, and the version with which the first keyspace of a machine begins.
+//!
+//! Every later keyspace gets the same version, until an operator raises it. So a node that happens to be away must not
+//! decide it.
+
+use super::named_node::node_names;
+use super::survey::at_once;
+use crate::codes::program;
+use margay_client::operator::{Deadline, ask};
+use margay_types::{NodeId, Rules};
+use margay_wire::admin::{MachineOffer, Map, MapNode, Upgrade, UpgradeRequest};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The version that stands for the cluster's own choice: the one in force, or else the oldest.
+const CHOSEN_BY_CLUSTER: u32 = 1;
+
+/// The nodes have a quarter of the timeout to say what they have, and at least this long.
+const PATIENCE_MIN: Duration = Duration::from_secs(1);
+
+/// What the nodes of a cluster have said about their machines.
+pub(crate) struct MachineOffers<'a> {
+    map: &'a Map,
+    told: Vec<Upgrade>,
+}
+
+impl<'a> MachineOffers<'a> {
+    /// Asks all nodes in parallel.
+    pub(crate) fn ask(map: &'a Map, timeout: Duration) -> Self {
+        let deadline = Deadline::after(timeout.min(PATIENCE_MIN).max(timeout / 4));
+        let told = at_once(&map.nodes, |node: &MapNode| {
+            let told = ask(&node.address, &UpgradeRequest::default(), deadline).ok();
+            told.filter(|told| told.node == node.node)
+        });
+        let told = told.into_iter().flatten().collect();
+        Self { map, told }
+    }
+
+    /// The version to ask for when the operator names none: the newest that all nodes have. A minority that does not
+    /// answer is passed over, unless an upgrade is under way: then it may still run the old binary.
+    pub(crate) fn first_version(&self, machine: &str) -> u32 {
+        let is_open = |told: &Upgrade| {
+            let is_unused = offer(told, machine).is_some_and(|it| it.in_force.is_none());
+            is_unused && told.rules_in_force != Rules::FIRST
+        };
+        let is_upgraded = |told: &Upgrade| told.rules_in_force == told.rules_newest;
+        let is_majority = self.told.len() > self.map.nodes.len() / 2;
+        let is_known = self.silent().is_empty() || is_majority && self.told.iter().all(is_upgraded);
+        let newest = self.newest(machine);
+        let newest = newest.filter(|_| is_known && self.told.iter().all(is_open));
+        newest.unwrap_or(CHOSEN_BY_CLUSTER)
+    }
+
+    /// What an operator should know about the version that a keyspace has got without being asked for it.
+    pub(crate) fn remark(&self, machine: &str, version: u32) -> Option<String> {
+        let silent = node_names(self.map, self.silent());
+        let is_first = self.first_version(machine) != CHOSEN_BY_CLUSTER;
+        let raise = program::commands("margay upgrade finalize");
+        match self.newest(machine) {
+            Some(newest) if newest > version => Some(format!(
+                "{machine} has a version {newest}, which is not in force: `{raise}` raises all its keyspaces"
+            )),
+            None if !silent.is_empty() && version == CHOSEN_BY_CLUSTER => Some(format!(
+                "no answer from {silent}: if {machine} has a newer version, `{raise}` raises all its keyspaces"
+            )),
+            Some(_) if !silent.is_empty() && is_first => Some(format!(
+                "no answer from {silent}: a binary with version {version} of {machine} is needed there"
+            )),
+            Some(_) | None => None,
+        }
+    }
+
+    /// The names of the machines that any node has.
+    pub(crate) fn names(&self) -> BTreeSet<&str> {
+        let offers = self.told.iter().flat_map(|told| &told.machines);
+        offers.map(|offer| offer.name.as_str()).collect()
+    }
+
+    /// The newest version that all nodes have that answered.
+    fn newest(&self, machine: &str) -> Option<u32> {
+        let newest = |told| offer(told, machine).map(|it| it.newest);
+        self.told.iter().map(newest).min().flatten()
+    }
+
+    fn silent(&self) -> Vec<NodeId> {
+        let nodes = self.map.nodes.iter().map(|node| node.node);
+        let is_silent = |node: &NodeId| self.told.iter().all(|told| told.node != *node);
+        nodes.filter(is_silent).collect()
+    }
+}
+
+fn offer<'a>(told: &'a Upgrade, machine: &str) -> Option<&'a MachineOffer> {
+    told.machines.iter().find(|offer| offer.name == machine)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::cluster::samples;
+
+    fn three_nodes() -> Map {
+        let mut map = samples::map(&[0]);
+        let mut third = map.nodes[1].clone();
+        (third.node, third.address) = (NodeId::new(3), "n3:7400".to_owned());
+        map.nodes.push(third);
+        map
+    }
+
+    /// The first nodes answer, with these newest versions of `map`.
+    fn offers<'a>(map: &'a Map, newest: &[u32], rules_in_force: Rules) -> MachineOffers<'a> {
+        let told = (1..).zip(newest).map(|(node, newest)| Upgrade {
+            node: NodeId::new(node),
+            binary: String::new(),
+            rules_newest: Rules::NEWEST,
+            rules_in_force,
+            machines: vec![MachineOffer {
+                name: "map".to_owned(),
+                oldest: 1,
+                newest: *newest,
+                in_force: None,
+            }],
+            groups_behind: 0,
+            lacking: Vec::new(),
+        });
+        let told = told.collect();
+        MachineOffers { map, told }
+    }
+
+    #[test]
+    fn the_first_keyspace_gets_the_newest_version_that_all_have() {
+        let map = three_nodes();
+        let all = offers(&map, &[4, 3, 4], Rules::HEALING);
+        assert_eq!((all.first_version("map"), all.remark("map", 3)), (3, None));
+        assert_eq!(all.first_version("Map"), CHOSEN_BY_CLUSTER);
+    }
+
+    #[test]
+    fn a_node_that_is_away_lowers_no_version_and_is_named() {
+        let map = three_nodes();
+        let two = offers(&map, &[4, 4], Rules::NEWEST);
+        assert_eq!(two.first_version("map"), 4);
+        assert!(two.remark("map", 4).unwrap().contains("node 3 (n3:7400)"));
+    }
+
+    #[test]
+    fn during_an_upgrade_or_without_a_majority_the_operator_is_told_how_to_raise() {
+        let map = three_nodes();
+        for (newest, rules) in [
+            (&[4, 4][..], Rules::HEALING),
+            (&[4], Rules::NEWEST),
+            (&[], Rules::NEWEST),
+        ] {
+            let unsure = offers(&map, newest, rules);
+            assert_eq!(unsure.first_version("map"), CHOSEN_BY_CLUSTER);
+            assert!(
+                unsure
+                    .remark("map", 1)
+                    .unwrap()
+                    .contains("upgrade finalize")
+            );
+        }
+    }
+}

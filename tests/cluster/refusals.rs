@@ -152,9 +152,11 @@ fn a_bootstrap_is_safe_to_repeat_and_refuses_another_list() {
     let again = ["bootstrap", "--name", "prod", "--nodes", &nodes.join(",")];
     let formed = cluster.succeeds(&again);
     let turned = [nodes[2].as_str(), &nodes[0], &nodes[1]].join(",");
-    let order = cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &turned]);
+    let order = cluster.operator(&["bootstrap", "--name", "prod", "--nodes", &turned]);
+    demand(&order, 5, &["M150", "another order", &nodes.join(",")]);
+    let repeated = cluster.succeeds(&again);
     let id = |text: &str| text.split_whitespace().nth(2).map(str::to_owned);
-    assert_eq!(id(&formed), id(&order), "{formed} {order}");
+    assert_eq!(id(&formed), id(&repeated), "{formed} {repeated}");
 
     let other_name = ["bootstrap", "--name", "test", "--nodes", &nodes.join(",")];
     demand(

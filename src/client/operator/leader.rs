@@ -1,7 +1,10 @@
 //! Asks the leader of a group, wherever it is. The endpoints need not have a replica of the group.
 
+use super::asking::{PAUSE, Tries, ask_cluster, round};
+use super::deadline::Deadline;
+use super::error::OperatorError;
 use super::greeter::Greeter;
-use super::{Deadline, OperatorError, PAUSE, Question, Tries, ask_cluster, round};
+use super::question::Question;
 use margay_types::GroupId;
 use margay_wire::admin::{Map, MapRequest};
 use std::time::Duration;
@@ -32,8 +35,8 @@ pub fn ask_leader<Q: Question>(
                 Ok(answer) => return Ok(Some(answer)),
                 Err(error) => error,
             };
-            let is_last = tries.is_settled_by::<Q>(&error) || !deadline.pause(PAUSE);
-            if is_last {
+            let is_settled = tries.note::<Q>(&error);
+            if is_settled || !deadline.pause(PAUSE) {
                 return Err(tries.conclude(error));
             }
             if fresh.left().is_none() {

@@ -12,8 +12,8 @@ pub(super) const NODE_NOT_BLANK: Explanation = Explanation {
            reserved; some may belong to the failed attempt now, and are named then.",
     remedy: "Look at its cluster first: `margay status --endpoints NODE`. To complete an earlier attempt, repeat it \
              with the same name, nodes and order. A node that has lost its data gets its place back with \
-             `margay node replace`, not with a bootstrap. If the message names nodes to start again, change only those.",
-    avoid: "Do not format the node that this code names: its data is whole, and its cluster may need it for a majority.",
+             `margay node replace`, not with a bootstrap. Start anew only nodes that the message names for that.",
+    avoid: "Do not format the node that this code names: its data is whole, and a majority may depend on it.",
     concerns: &[
         "--nodes",
         "--name",

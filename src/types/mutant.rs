@@ -26,359 +26,239 @@ use core::sync::atomic::{AtomicU8, Ordering};
 use std::env;
 use std::process::Command;
 
-/// A broken rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
+macro_rules! mutants {
+    ($($(#[doc = $text:literal])* $variant:ident = $name:literal,)*) => {
+        /// A broken rule.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Mutant {
+            $($(#[doc = $text])* $variant,)*
+        }
+
+        impl Mutant {
+            /// All of them.
+            pub const ALL: [Self; [$($name),*].len()] = [$(Self::$variant),*];
+
+            /// Its name on command lines.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+mutants! {
     // The core: votes, entries, commits.
     /// A vote leaves before it is durable.
     /// Test: `a_vote_is_durable_before_its_answer_leaves`.
-    VoteNotDurable,
+    VoteNotDurable = "vote-not-durable",
     /// A vote goes to a candidate whose log is shorter than the voter's.
     /// Test: `a_later_leader_holds_what_was_committed`.
-    VoteForShorterLog,
+    VoteForShorterLog = "vote-for-shorter-log",
     /// Who voted in a term votes in it again.
     /// Test: `a_voter_that_crashed_after_its_vote_votes_for_nobody_else`.
-    TwoVotesInOneTerm,
+    TwoVotesInOneTerm = "two-votes-in-one-term",
     /// A new replica votes before it has the entry that added it.
     /// Test: `a_new_replica_has_no_vote_until_it_has_the_entry_that_added_it`.
-    UnnamedVotes,
+    UnnamedVotes = "unnamed-votes",
     /// An append is taken although the entry before it is another one here.
     /// Test: `a_follower_that_missed_several_terms_catches_up`.
-    AppendWithoutCheck,
+    AppendWithoutCheck = "append-without-check",
     /// Entries go that stand behind those of a late append, although nothing contradicts them.
     /// Test: `a_short_or_old_append_truncates_nothing`.
-    StaleAppendTruncates,
+    StaleAppendTruncates = "stale-append-truncates",
     /// A follower commits up to what its leader says, whether or not the logs are proven to agree there.
     /// Test: `a_follower_commits_only_what_the_leader_proved`.
-    CommitPastProof,
+    CommitPastProof = "commit-past-proof",
     /// Half of the voters, rounded down, are a quorum.
     /// Test: `a_deposed_leader_serves_no_read`.
-    QuorumOfHalf,
+    QuorumOfHalf = "quorum-of-half",
     /// An entry of an earlier term is committed by counting its copies.
     /// Test: `a_leader_counts_only_entries_of_its_term`.
-    OldTermByCounting,
+    OldTermByCounting = "old-term-by-counting",
     /// A leader takes a follower's last index for what matches its own log.
     /// Test: `a_short_or_old_append_truncates_nothing`.
-    MatchFromLastIndex,
+    MatchFromLastIndex = "match-from-last-index",
     /// A follower acknowledges entries before they are durable.
     /// Test: `an_acknowledgement_waits_for_the_contiguous_prefix`.
-    AcknowledgedBeforeWrite,
+    AcknowledgedBeforeWrite = "acknowledged-before-write",
     /// A replica ignores the proof that it forgot what it had promised.
     /// Test: `a_replica_whose_disk_went_back_elects_nobody`.
-    ProofIgnored,
+    ProofIgnored = "proof-ignored",
     /// A replica that forgot what it had promised votes.
     /// Test: `a_replica_whose_disk_went_back_elects_nobody`.
-    FencedVotes,
+    FencedVotes = "fenced-votes",
     /// A restart makes a replica whole that forgot what it had promised.
     /// Test: `a_fence_survives_a_restart`.
-    FenceForgotten,
+    FenceForgotten = "fence-forgotten",
     /// A replica that forgot is whole before it holds what its leader has committed.
     /// Test: `a_fenced_replica_is_whole_when_it_holds_what_is_committed`.
-    WholeTooEarly,
+    WholeTooEarly = "whole-too-early",
     /// A leader sends entries from its log floor to a member that lacks earlier ones.
     /// Test: `a_member_behind_the_log_floor_needs_a_refill`.
-    FloorIgnored,
+    FloorIgnored = "floor-ignored",
     /// Nobody notices that a peer's process was restarted.
     /// Test: `a_read_of_an_earlier_life_is_not_answered_in_the_next`.
-    EarlierLifeUnnoticed,
+    EarlierLifeUnnoticed = "earlier-life-unnoticed",
     // Reads.
     /// A read is confirmed by a round that started before it.
     /// Test: `a_read_is_confirmed_by_a_round_that_started_after_it`.
-    ReadByEarlierRound,
+    ReadByEarlierRound = "read-by-earlier-round",
     /// A new leader confirms reads before an entry of its own term is committed.
     /// Test: `no_read_before_the_first_entry_of_the_term_is_committed`.
-    ReadBeforeOwnTerm,
+    ReadBeforeOwnTerm = "read-before-own-term",
     /// A follower serves a linearizable read at its own commit index.
     /// Test: `a_follower_reads_at_an_index_that_its_leader_confirmed`.
-    FollowerReadsOwnCommit,
+    FollowerReadsOwnCommit = "follower-reads-own-commit",
     /// A query does not wait for the commands that its session issued before it.
     /// Noticed by its seed.
-    QueryBeforeItsCommands,
+    QueryBeforeItsCommands = "query-before-its-commands",
     /// A query is answered from a state older than what its session has seen.
     /// Test: `a_follower_answers_once_it_has_what_the_asker_has_seen`.
-    QuerySeesLess,
+    QuerySeesLess = "query-sees-less",
     // Sessions.
     /// A command that is sent again is executed again.
     /// Test: `a_duplicate_gets_the_first_output_and_is_not_executed`.
-    DuplicateExecuted,
+    DuplicateExecuted = "duplicate-executed",
     /// A new leader takes a session's next number from the applied table alone, whatever its unapplied tail holds.
     /// Test: `a_leader_whose_tail_is_on_disk_counts_it_before_it_takes_commands`.
     /// No seed can notice: the table executes a number once, whatever was appended.
-    NextFromTableAlone,
+    NextFromTableAlone = "next-from-table-alone",
     /// Outputs are dropped that their client has not acknowledged.
     /// Test: `a_duplicate_gets_the_first_output_and_is_not_executed`.
-    OutputsDroppedEarly,
+    OutputsDroppedEarly = "outputs-dropped-early",
     /// A session ends when its end is applied, although it was heard from since that was proposed.
     /// Test: `expiry_takes_effect_only_when_the_session_was_not_heard_from`.
-    ExpiresAlthoughHeard,
+    ExpiresAlthoughHeard = "expires-although-heard",
     /// What a leader heard from idle sessions is not written down.
     /// Test: `a_session_that_is_heard_from_outlives_its_leaders`.
-    KeepAlivesUnwritten,
+    KeepAlivesUnwritten = "keep-alives-unwritten",
     /// The first entry of a term refreshes no session.
     /// Test: `the_first_entry_of_a_term_refreshes_all`.
-    NewTermRefreshesNobody,
+    NewTermRefreshesNobody = "new-term-refreshes-nobody",
     // The log on its disk.
     /// A write that goes on from one batch to the next is reported by the first.
     /// Test: `a_write_that_spans_batches_is_reported_by_the_last_of_them`.
-    SpanningWriteEarly,
+    SpanningWriteEarly = "spanning-write-early",
     /// A batch is reported as durable before those in front of it have returned.
     /// Test: `completions_out_of_order_are_reported_as_a_prefix`.
-    DurableOutOfOrder,
+    DurableOutOfOrder = "durable-out-of-order",
     /// Entries go when their checkpoint's pointer is written, not when it is covered.
     /// Test: `a_checkpoint_lets_entries_go_only_when_it_is_covered`.
-    ReleasedUncovered,
+    ReleasedUncovered = "released-uncovered",
     // Recovery.
     /// Recovery keeps a batch that was torn at the end of the log.
     /// Noticed by its seed.
-    TornTailKept,
+    TornTailKept = "torn-tail-kept",
     /// Recovery forgets the floor that the checkpoint's pointer tells.
     /// Test: `the_term_at_the_floor_is_known_after_every_restart`.
-    FloorForgotten,
+    FloorForgotten = "floor-forgotten",
     /// A new life of a log goes on in the epoch of the one before.
     /// Test: `every_life_of_a_log_has_an_epoch_of_its_own`.
-    EpochNotRaised,
+    EpochNotRaised = "epoch-not-raised",
     /// The restart batch is not synced.
     /// Test: `power_cuts_at_drawn_operations_of_many_workloads_lose_nothing`.
-    RestartUnsynced,
+    RestartUnsynced = "restart-unsynced",
     // Streams and repairs.
     /// The checkpoints of a refilled replica do not say that it was refilled.
     /// Test: `a_refilled_member_starts_from_its_own_later_checkpoints`.
-    RefillUncounted,
+    RefillUncounted = "refill-uncounted",
     /// The log behind a state is released before the member has the state.
     /// Test: `the_log_behind_a_state_stays_until_the_member_has_it`.
-    StreamedLogReleased,
+    StreamedLogReleased = "streamed-log-released",
     /// A stream counts as complete before its last chunk.
     /// Test: `a_state_of_many_chunks_arrives_whole`.
-    StreamEndsEarly,
+    StreamEndsEarly = "stream-ends-early",
     /// A stream is read back and installed before its chunks are on the disk.
     /// Test: `a_state_is_installed_only_when_its_chunks_are_durable`.
-    ChunksNotAwaited,
+    ChunksNotAwaited = "chunks-not-awaited",
     /// A replica takes part although one of its entries cannot be read.
     /// Test: `a_damaged_entry_comes_from_another_member`.
-    FaultyEntryCounts,
+    FaultyEntryCounts = "faulty-entry-counts",
     /// A replica is given up although too few others have what it had.
     /// Test: `what_would_cost_the_quorum_or_cannot_be_is_refused`.
-    ReplacedWithoutQuorum,
+    ReplacedWithoutQuorum = "replaced-without-quorum",
 
     // Events and timers.
     /// A new binding goes on behind what was sent, not behind what was received.
     /// Test: `events_go_on_where_the_client_is_through_its_newest_binding`.
-    EventsLostAtReconnect,
+    EventsLostAtReconnect = "events-lost-at-reconnect",
     /// A client asks for its last event again, and takes it twice.
     /// Test: `a_hundred_seeds_keep_every_promise`.
-    EventsTwice,
+    EventsTwice = "events-twice",
     /// A client passes an event on before the answer to the command that published it.
     /// Test: `a_hundred_seeds_keep_every_promise`.
-    EventBeforeAnswer,
+    EventBeforeAnswer = "event-before-answer",
     /// An event counts as received when it is sent.
     /// Test: `a_linearizable_command_waits_for_its_receivers_under_any_leader`.
-    SentCountsAsReceived,
+    SentCountsAsReceived = "sent-counts-as-received",
     /// A client is told of fewer lost events than there are.
     /// Test: `a_listener_that_comes_late_is_told_what_it_has_lost`.
-    LossMiscounted,
+    LossMiscounted = "loss-miscounted",
     /// Pending events are lost with a checkpoint.
     /// Test: `pending_events_share_their_bytes_through_a_checkpoint`.
-    EventsNotRestored,
+    EventsNotRestored = "events-not-restored",
     /// The events of a callback that panicked leave with a later entry.
     /// Test: `a_skipped_callback_leaves_no_trace_and_the_rest_of_its_entry_counts`.
-    SkippedPublishes,
+    SkippedPublishes = "skipped-publishes",
     /// An entry fires timers that are not due.
     /// Test: `timers_fire_when_due_and_before_the_command_of_their_entry`.
-    TimerFiresEarly,
+    TimerFiresEarly = "timer-fires-early",
     /// A period counts from when its timer fired, not from its deadline.
     /// Test: `a_repeating_timer_keeps_its_phase_and_counts_missed_periods`.
-    RepeatDrifts,
+    RepeatDrifts = "repeat-drifts",
     /// A restored timer fires again for its last deadline.
     /// Test: `a_repeating_timer_keeps_its_phase_and_counts_missed_periods`.
-    TimerTwiceAfterRestart,
+    TimerTwiceAfterRestart = "timer-twice-after-restart",
     /// Timers are lost with a checkpoint.
     /// Test: `a_backlog_of_timers_keeps_its_order_through_a_checkpoint`.
-    TimersNotRestored,
+    TimersNotRestored = "timers-not-restored",
     /// A leader appends nothing when a timer is due.
     /// Test: `a_timer_fires_without_traffic_and_survives_its_leader`.
-    NoTicks,
+    NoTicks = "no-ticks",
     // Births, and the shards of a node.
     /// The manifest passes births whose records are not durable on other shards.
     /// Test: `the_manifest_waits_for_the_records_on_all_shards`.
-    ManifestBeforeSiblings,
+    ManifestBeforeSiblings = "manifest-before-siblings",
     /// A node carries out an invitation again, and so gives birth to the same replica twice.
     /// Test: `an_invitation_is_carried_out_once`.
-    BornTwice,
+    BornTwice = "born-twice",
     /// What a replica acknowledges counts for the one whose place it takes, because both are on the same node.
     /// Test: `a_new_replica_counts_for_nobody_before_it_votes`.
-    CountedByNode,
+    CountedByNode = "counted-by-node",
     /// A replica acts before the manifest knows of it.
     /// Noticed by its seed.
-    ActsBeforeManifest,
+    ActsBeforeManifest = "acts-before-manifest",
     /// Replicas of two groups with the same number hear each other.
     /// Test: `no_group_is_filled_by_another_one_of_its_number`.
-    StampsIgnored,
+    StampsIgnored = "stamps-ignored",
     /// A deleted replica is dropped, and the log does not say so.
     /// Test: `a_deleted_group_does_not_come_back_with_its_node`.
-    DeletionUnrecorded,
+    DeletionUnrecorded = "deletion-unrecorded",
     /// A creation is carried out again, although the manifest covers it.
     /// Test: `a_deleted_group_is_not_created_again`.
-    CreatedAgain,
+    CreatedAgain = "created-again",
     /// A frame hops to a shard that did not give its attachment out.
     /// Noticed by its seed.
-    AttachmentHomeWrong,
+    AttachmentHomeWrong = "attachment-home-wrong",
     // The client.
     /// A client acknowledges outputs that it has not received.
     /// Noticed by its seed.
-    AcknowledgedUnreceived,
+    AcknowledgedUnreceived = "acknowledged-unreceived",
     /// A client that is bound again sends what is unanswered under the numbers that the leader expects next.
     /// Noticed by its seed.
-    RenumberedWhenBound,
+    RenumberedWhenBound = "renumbered-when-bound",
     /// A client that is bound again sends only what the leader's log does not hold.
     /// Noticed by its seed.
-    UnansweredNotRepeated,
+    UnansweredNotRepeated = "unanswered-not-repeated",
     /// A client takes a map that is older than the one it has.
     /// Test: `a_map_that_is_older_is_not_taken`.
-    OlderMapTaken,
+    OlderMapTaken = "older-map-taken",
 }
 
 impl Mutant {
-    /// All of them.
-    pub const ALL: [Self; 65] = [
-        Self::VoteNotDurable,
-        Self::VoteForShorterLog,
-        Self::TwoVotesInOneTerm,
-        Self::UnnamedVotes,
-        Self::AppendWithoutCheck,
-        Self::StaleAppendTruncates,
-        Self::CommitPastProof,
-        Self::QuorumOfHalf,
-        Self::OldTermByCounting,
-        Self::MatchFromLastIndex,
-        Self::AcknowledgedBeforeWrite,
-        Self::ProofIgnored,
-        Self::FencedVotes,
-        Self::FenceForgotten,
-        Self::WholeTooEarly,
-        Self::FloorIgnored,
-        Self::EarlierLifeUnnoticed,
-        Self::ReadByEarlierRound,
-        Self::ReadBeforeOwnTerm,
-        Self::FollowerReadsOwnCommit,
-        Self::QueryBeforeItsCommands,
-        Self::QuerySeesLess,
-        Self::DuplicateExecuted,
-        Self::NextFromTableAlone,
-        Self::OutputsDroppedEarly,
-        Self::ExpiresAlthoughHeard,
-        Self::KeepAlivesUnwritten,
-        Self::NewTermRefreshesNobody,
-        Self::SpanningWriteEarly,
-        Self::DurableOutOfOrder,
-        Self::ReleasedUncovered,
-        Self::TornTailKept,
-        Self::FloorForgotten,
-        Self::EpochNotRaised,
-        Self::RestartUnsynced,
-        Self::RefillUncounted,
-        Self::StreamedLogReleased,
-        Self::StreamEndsEarly,
-        Self::ChunksNotAwaited,
-        Self::FaultyEntryCounts,
-        Self::ReplacedWithoutQuorum,
-        Self::EventsLostAtReconnect,
-        Self::EventsTwice,
-        Self::EventBeforeAnswer,
-        Self::SentCountsAsReceived,
-        Self::LossMiscounted,
-        Self::EventsNotRestored,
-        Self::SkippedPublishes,
-        Self::TimerFiresEarly,
-        Self::RepeatDrifts,
-        Self::TimerTwiceAfterRestart,
-        Self::TimersNotRestored,
-        Self::NoTicks,
-        Self::ManifestBeforeSiblings,
-        Self::BornTwice,
-        Self::CountedByNode,
-        Self::ActsBeforeManifest,
-        Self::StampsIgnored,
-        Self::DeletionUnrecorded,
-        Self::CreatedAgain,
-        Self::AttachmentHomeWrong,
-        Self::AcknowledgedUnreceived,
-        Self::RenumberedWhenBound,
-        Self::UnansweredNotRepeated,
-        Self::OlderMapTaken,
-    ];
-
-    /// Its name on command lines.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::VoteNotDurable => "vote-not-durable",
-            Self::VoteForShorterLog => "vote-for-shorter-log",
-            Self::TwoVotesInOneTerm => "two-votes-in-one-term",
-            Self::UnnamedVotes => "unnamed-votes",
-            Self::AppendWithoutCheck => "append-without-check",
-            Self::StaleAppendTruncates => "stale-append-truncates",
-            Self::CommitPastProof => "commit-past-proof",
-            Self::QuorumOfHalf => "quorum-of-half",
-            Self::OldTermByCounting => "old-term-by-counting",
-            Self::MatchFromLastIndex => "match-from-last-index",
-            Self::AcknowledgedBeforeWrite => "acknowledged-before-write",
-            Self::ProofIgnored => "proof-ignored",
-            Self::FencedVotes => "fenced-votes",
-            Self::FenceForgotten => "fence-forgotten",
-            Self::WholeTooEarly => "whole-too-early",
-            Self::FloorIgnored => "floor-ignored",
-            Self::EarlierLifeUnnoticed => "earlier-life-unnoticed",
-            Self::ReadByEarlierRound => "read-by-earlier-round",
-            Self::ReadBeforeOwnTerm => "read-before-own-term",
-            Self::FollowerReadsOwnCommit => "follower-reads-own-commit",
-            Self::QueryBeforeItsCommands => "query-before-its-commands",
-            Self::QuerySeesLess => "query-sees-less",
-            Self::DuplicateExecuted => "duplicate-executed",
-            Self::NextFromTableAlone => "next-from-table-alone",
-            Self::OutputsDroppedEarly => "outputs-dropped-early",
-            Self::ExpiresAlthoughHeard => "expires-although-heard",
-            Self::KeepAlivesUnwritten => "keep-alives-unwritten",
-            Self::NewTermRefreshesNobody => "new-term-refreshes-nobody",
-            Self::SpanningWriteEarly => "spanning-write-early",
-            Self::DurableOutOfOrder => "durable-out-of-order",
-            Self::ReleasedUncovered => "released-uncovered",
-            Self::TornTailKept => "torn-tail-kept",
-            Self::FloorForgotten => "floor-forgotten",
-            Self::EpochNotRaised => "epoch-not-raised",
-            Self::RestartUnsynced => "restart-unsynced",
-            Self::RefillUncounted => "refill-uncounted",
-            Self::StreamedLogReleased => "streamed-log-released",
-            Self::StreamEndsEarly => "stream-ends-early",
-            Self::ChunksNotAwaited => "chunks-not-awaited",
-            Self::FaultyEntryCounts => "faulty-entry-counts",
-            Self::ReplacedWithoutQuorum => "replaced-without-quorum",
-            Self::EventsLostAtReconnect => "events-lost-at-reconnect",
-            Self::EventsTwice => "events-twice",
-            Self::EventBeforeAnswer => "event-before-answer",
-            Self::SentCountsAsReceived => "sent-counts-as-received",
-            Self::LossMiscounted => "loss-miscounted",
-            Self::EventsNotRestored => "events-not-restored",
-            Self::SkippedPublishes => "skipped-publishes",
-            Self::TimerFiresEarly => "timer-fires-early",
-            Self::RepeatDrifts => "repeat-drifts",
-            Self::TimerTwiceAfterRestart => "timer-twice-after-restart",
-            Self::TimersNotRestored => "timers-not-restored",
-            Self::NoTicks => "no-ticks",
-            Self::ManifestBeforeSiblings => "manifest-before-siblings",
-            Self::BornTwice => "born-twice",
-            Self::CountedByNode => "counted-by-node",
-            Self::ActsBeforeManifest => "acts-before-manifest",
-            Self::StampsIgnored => "stamps-ignored",
-            Self::DeletionUnrecorded => "deletion-unrecorded",
-            Self::CreatedAgain => "created-again",
-            Self::AttachmentHomeWrong => "attachment-home-wrong",
-            Self::AcknowledgedUnreceived => "acknowledged-unreceived",
-            Self::RenumberedWhenBound => "renumbered-when-bound",
-            Self::UnansweredNotRepeated => "unanswered-not-repeated",
-            Self::OlderMapTaken => "older-map-taken",
-        }
-    }
-
     /// The one of this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {

@@ -6,7 +6,7 @@
 use margay_types::mutant::{self, Guard, Mutant};
 
 /// The rule that is broken, and the test that must fail.
-const BY_SCHEDULE: [(Mutant, &str); 18] = [
+const BY_SCHEDULE: &[(Mutant, &str)] = &[
     (
         Mutant::QuerySeesLess,
         "reads::a_follower_answers_once_it_has_what_the_asker_has_seen",
@@ -83,5 +83,9 @@ const BY_SCHEDULE: [(Mutant, &str); 18] = [
 
 #[test]
 fn a_broken_rule_of_a_shard_turns_its_schedule_red() {
-    mutant::demand_noticed(BY_SCHEDULE.map(|(mutant, test)| Guard::of(mutant, test)));
+    mutant::demand_noticed(
+        BY_SCHEDULE
+            .iter()
+            .map(|&(mutant, test)| Guard::of(mutant, test)),
+    );
 }

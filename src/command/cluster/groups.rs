@@ -8,7 +8,6 @@
 //!
 //! A replica counts as leader only if it says so itself. What others say about the leader may be outdated.
 
-use super::overview::UNTOLD;
 use super::survey::Survey;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Term};
 use margay_wire::admin::{GroupStatus, Keyspace, MapGroup, MemberStatus, MemberType, ReplicaRole};
@@ -252,14 +251,6 @@ impl GroupSummary {
             sessions: group.sessions,
         }
     }
-}
-
-/// A leader in the column LEADER of a table: `2 (n2:7400)`.
-pub(crate) fn leader_cell(node: Option<u16>, address: Option<&str>) -> String {
-    let known = node.zip(address);
-    known.map_or(UNTOLD.to_owned(), |(node, address)| {
-        format!("{node} ({address})")
-    })
 }
 
 #[cfg(test)]

@@ -21,12 +21,12 @@ mod survey;
 
 pub(crate) use client_failure::{client_failure, too_large};
 pub(crate) use group_number::demand_known;
-pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview, leader_cell};
+pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
 pub(crate) use leader::{Unanswered, ask_leader, read_map};
 pub(crate) use machine_offers::MachineOffers;
 pub(crate) use named_node::{NamedNode, node_at, node_name, node_names};
 pub(crate) use operator_failure::{Named, operator_failure};
-pub(crate) use overview::{NodeOverview, Overview, UNTOLD, member_word};
+pub(crate) use overview::{NodeOverview, Overview, UNTOLD, leader_cell, member_word};
 pub(crate) use reason::{Reason, reasons, rows};
 pub(crate) use replacing::{Patience, ReplicaPlace};
 pub(crate) use survey::{Survey, at_once};

@@ -107,6 +107,14 @@ const DOWN: &str = "down";
 /// Shown in a table when a value is unknown.
 pub(crate) const UNTOLD: &str = "-";
 
+/// A leader in the column LEADER of a table: `2 (n2:7400)`.
+pub(crate) fn leader_cell(node: Option<u16>, address: Option<&str>) -> String {
+    let known = node.zip(address);
+    known.map_or(UNTOLD.to_owned(), |(node, address)| {
+        format!("{node} ({address})")
+    })
+}
+
 impl GroupsOverview {
     fn new(groups: &[GroupOverview]) -> Self {
         let numbers = |is_meant: &dyn Fn(&GroupOverview) -> bool| {

@@ -43,7 +43,7 @@ pub(crate) struct Bootstrap {
     #[arg(long, value_parser = argument_value::name)]
     name: String,
 
-    /// Addresses of all nodes, as clients and other nodes reach them; the first becomes node 1
+    /// Nodes 1, 2, .., by the addresses at which all others reach them
     #[arg(
         long,
         value_name = "HOST:PORT,..",

@@ -3,6 +3,8 @@
 use crate::harness::{Cluster, Load, Node, Shape, eventually, margay, replica};
 use margay_types::ReplicaNumber;
 use serde_json::Value;
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Stdio};
 
 fn json(printed: &[u8]) -> Value {
     serde_json::from_slice(printed).expect("JSON")
@@ -123,8 +125,15 @@ fn a_replacement_that_nobody_waits_for_ends_when_the_node_is_back() {
     });
     let said = String::from_utf8_lossy(&left.stderr).into_owned();
     assert!(said.contains("waiting until its node runs"), "{said}");
-    let refused = cluster.operator(&["group", "replace", "1", "--node", &other]);
+    let second = ["group", "replace", "1", "--node", &other];
+    let refused = cluster.operator_within(&second, "2s");
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
+    let mut patient = margay(&second);
+    patient.args(["-q", "-e", &endpoints, "--timeout", "60s"]);
+    let patient = patient
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn();
     // Only a leader reports it, and with one node away each short pause causes an election.
     eventually("health names the replacement", || {
         let told = cluster.operator(&["health"]);
@@ -132,6 +141,8 @@ fn a_replacement_that_nobody_waits_for_ends_when_the_node_is_back() {
         told.contains("M219").then_some(()).ok_or(told)
     });
     cluster.nodes[2].start();
+    let waited = patient.and_then(Child::wait_with_output).expect("it ran");
+    assert!(waited.status.success(), "its turn has come: {waited:?}");
     cluster.succeeds(&["health", "--wait"]);
     let found = eventually("its replica", || replica(&cluster.nodes[2], group));
     assert_eq!(found.replica, ReplicaNumber::new(4));
@@ -150,4 +161,28 @@ fn a_replaced_node_that_runs_again_holds_up_no_verb_that_asks_it_first() {
     cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
     cluster.nodes[0].start();
     cluster.succeeds(&["kv", "put", "kv", "key", "value"]);
+}
+
+/// One group of the keyspace had its only replica on the lost node, so the command cannot end before the deletion.
+#[test]
+fn a_keyspace_that_is_deleted_meanwhile_is_passed_over() {
+    let mut cluster = Cluster::with_groups(1);
+    let create = ["keyspace", "create", "single", "--machine", "map"];
+    cluster.succeeds(&[&create[..], &["--groups", "3", "--replicas", "1"]].concat());
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[2].wipe();
+    cluster.nodes[2].start();
+    let (one, three) = (cluster.nodes[0].address(), cluster.nodes[2].address());
+    let mut replace = margay(&["node", "replace", "3", &three, "-e", &one]);
+    let replace = replace.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
+    let mut replace = replace.expect("the binary was built");
+    let told = BufReader::new(replace.stderr.take().expect("it is piped"));
+    let mut told = told.lines().map_while(Result::ok);
+    let first = told.next();
+    cluster.succeeds(&["keyspace", "delete", "single", "--yes"]);
+    let rest: Vec<String> = told.collect();
+    let ended = replace.wait().expect("it is our child");
+    assert!(ended.success(), "{first:?} {rest:?}");
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.finish();
 }

@@ -141,7 +141,7 @@ fn a_node_that_is_gone_is_named_and_a_quorum_that_is_gone_too() {
         let is_it = output.status.code() == Some(10) && printed(&output).contains("groups 0 1");
         is_it.then(|| printed(&output)).ok_or(output)
     });
-    let only = format!("has {} only", cluster.nodes[0].address());
+    let only = format!("has node 1 ({}) only", cluster.nodes[0].address());
     assert!(
         two_gone.contains("M305") && two_gone.contains(&only),
         "{two_gone}"

@@ -209,6 +209,10 @@ codes! {
     OtherHistory = 222, Done, "group 0 has another history";
     /// A keyspace was deleted, and its replicas on this node are gone.
     GroupsDeleted = 223, Done, "groups were deleted";
+    /// A group was recovered with a log that lacks entries of this replica. It is kept until an operator drops it.
+    EntriesSetAside = 224, Done, "a replica has entries that its group lost";
+    /// Two survivors of a group were each recovered, and know nothing of each other.
+    GroupForked = 225, Done, "a group was recovered twice";
 
     /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
     /// each other.

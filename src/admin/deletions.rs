@@ -7,7 +7,8 @@ use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View, shared};
 use margay_types::{GroupId, Index, LogTime, Stamp};
 use margay_wire::admin::{
-    Census, CensusRequest, Keyspace, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, Origin,
+    Census, CensusRequest, GroupsCountOn, Keyspace, KeyspaceCreated, KeyspaceDelete,
+    KeyspaceDeleted, Origin,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -23,7 +24,7 @@ pub(super) const DELETIONS_MAX: usize = 8_192;
 /// What is left of deleted keyspaces.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Deletions {
-    /// The greatest number that a deleted group had.
+    /// The greatest number that a group had which was deleted, or forgotten by a recovery.
     pub(super) last_group: u32,
     /// The deleted groups, by the index of the entry that deleted them.
     pub(super) known: shared::Map<u64, Origin>,
@@ -114,6 +115,17 @@ impl Apply<KeyspaceDelete> for System {
         self.slots.remove(&name);
         self.stamps.remove(&name);
         KeyspaceDeleted::Deleted(keyspace)
+    }
+}
+
+impl Apply<GroupsCountOn> for System {
+    type Output = ();
+    const SINCE: u32 = 6;
+
+    fn apply(&mut self, commit: Commit<GroupsCountOn>, _: &mut Context<Self>) {
+        // Whatever is asked, there must be numbers left.
+        let last = commit.command.1.number().min(u32::MAX / 2);
+        self.deletions.last_group = self.deletions.last_group.max(last);
     }
 }
 

@@ -23,6 +23,7 @@ use margay_machine::{
     Answer, Apply, Commit, Context, Machine, Never, Settings, View, operations, shared,
 };
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Stamp};
+use margay_wire::admin::GroupsCountOn;
 use margay_wire::admin::system::{
     BirthSettings, Creation, CreationList, CreationMember, Creations, Directory, DirectoryAnswer,
     DirectoryGroup, KeyspaceFound, KeyspaceFoundSpread, MachineVersions, MachinesRaise,
@@ -79,6 +80,7 @@ operations! { System {
     command 6 KeyspaceDelete;
     command 7 PlaceChange;
     command 8 NodeChange;
+    command 30 GroupsCountOn;
     query 1 Creations;
     query 2 Directory;
     query 3 KeyspaceListRequest;

@@ -109,6 +109,8 @@ impl Code {
             Self::UnknownReplica => &history::UNKNOWN_REPLICA,
             Self::OtherHistory => &history::OTHER_HISTORY,
             Self::GroupsDeleted => &history::GROUPS_DELETED,
+            Self::EntriesSetAside => &history::ENTRIES_SET_ASIDE,
+            Self::GroupForked => &history::GROUP_FORKED,
             Self::GroupNotLed => &whole::GROUP_NOT_LED,
             Self::NoQuorum => &whole::NO_QUORUM,
             Self::StrangerConnected => &connections::STRANGER_CONNECTED,

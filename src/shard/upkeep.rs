@@ -45,12 +45,13 @@ macro_rules! tasks {
         impl Group {
             /// Must the group be visited?
             pub(crate) fn has_due_task<S: Seams>(&self, context: &ShardContext<S>) -> bool {
-                $(<$task>::is_due(self, context))||+
+                ($(<$task>::is_due(self, context))||+) && !self.is_set_aside()
             }
 
             /// Is a task due for which the group must stay awake?
             pub(crate) fn needs_upkeep<S: Seams>(&self, context: &ShardContext<S>) -> bool {
-                $((<$task>::PREVENTS_QUIESCENCE && <$task>::is_due(self, context)))||+
+                ($((<$task>::PREVENTS_QUIESCENCE && <$task>::is_due(self, context)))||+)
+                    && !self.is_set_aside()
             }
 
             fn run_tasks<S: Seams>(&mut self, context: &mut ShardContext<S>) {

@@ -7,7 +7,7 @@
 //!
 //! A count would not do: two survivors that cannot see each other would count to the same number.
 
-use crate::number::Index;
+use crate::number::{Index, Term};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
@@ -16,7 +16,10 @@ use core::fmt;
 /// Test: `a_history_has_a_bound`.
 pub const RECOVERIES_MAX: usize = 255;
 
-/// Names one run of a recovery. No two runs have the same, and a later run has a greater one than all that it learns of.
+/// Set in the number of every history but the first. Older rules count recoveries, and never come that far.
+const RECOVERED: u32 = 1 << 31;
+
+/// Names one run of a recovery. No two runs have the same, and each takes a greater one than all that it learns of.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Ballot(u64);
@@ -41,11 +44,16 @@ impl Ballot {
         let round = if round > 0xFFFF { 0xFFFF } else { round };
         Self(round << 48 | random >> 16)
     }
+
+    const fn history_number(self) -> u32 {
+        let [first, second, third, fourth, ..] = self.0.to_le_bytes();
+        u32::from_le_bytes([first, second, third, fourth]) | RECOVERED
+    }
 }
 
 impl fmt::Display for Ballot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (round, random) = (self.0 >> 48, self.0 >> 24 & 0xFF_FFFF);
+        let (round, random) = (self.0 >> 48, self.0 & 0xFF_FFFF);
         write!(formatter, "{round}-{random:06x}")
     }
 }
@@ -59,6 +67,8 @@ pub struct Recovery {
     pub ballot: Ballot,
     /// The last entry that was kept. Later indexes mean other entries than before.
     pub kept: Index,
+    /// The term of that entry.
+    pub term: Term,
 }
 
 /// The recoveries of a group, oldest first. It is ordered by descent: a prefix is less, and forks are not comparable.
@@ -85,8 +95,42 @@ impl History {
     /// This history, continued by a recovery. `None` if it has [`RECOVERIES_MAX`] already.
     #[must_use]
     pub fn and(&self, ballot: Ballot, kept: Index) -> Option<Self> {
-        let all = self.0.iter().copied().chain([Recovery { ballot, kept }]);
+        self.and_at(ballot, Term::ZERO, kept)
+    }
+
+    /// The same, with the term of the last entry that was kept.
+    #[must_use]
+    pub fn and_at(&self, ballot: Ballot, term: Term, kept: Index) -> Option<Self> {
+        let all = self.0.iter().copied();
+        let all = all.chain([Recovery { ballot, kept, term }]);
         (self.0.len() < RECOVERIES_MAX).then(|| Self(all.collect()))
+    }
+
+    /// The recovery number that stands for this history where a list has no room: 0 for the first one, and otherwise
+    /// 31 random bits of its last ballot.
+    #[must_use]
+    pub fn number(&self) -> u32 {
+        self.0.last().map_or(0, |last| last.ballot.history_number())
+    }
+
+    /// The number of the history of a replica with this recovery number. Recoveries under older rules are not recorded.
+    #[must_use]
+    pub const fn number_of(recovery_number: u32) -> u32 {
+        match recovery_number & RECOVERED {
+            0 => 0,
+            _ => recovery_number,
+        }
+    }
+
+    /// The recoveries after the prefix with this number. `None` if no prefix has it.
+    #[must_use]
+    pub fn recoveries_since(&self, number: u32) -> Option<&[Recovery]> {
+        if number == 0 {
+            return Some(&self.0);
+        }
+        let mut recoveries = self.0.iter();
+        let last = recoveries.rposition(|it| it.ballot.history_number() == number)?;
+        self.0.get(last + 1..)
     }
 
     /// The number of recoveries that both have in common.
@@ -102,12 +146,13 @@ impl History {
         self.0.iter().skip(count).map(|it| it.kept).min()
     }
 
-    /// Appends a byte with the count, and for each recovery its ballot and its index, as little-endian `u64`.
+    /// Appends a byte with the count, and for each recovery its ballot, index and term, as little-endian `u64`.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.push(u8::try_from(self.0.len()).unwrap_or(u8::MAX));
         for recovery in self.0.iter().take(RECOVERIES_MAX) {
             bytes.extend_from_slice(&recovery.ballot.0.to_le_bytes());
             bytes.extend_from_slice(&recovery.kept.number().to_le_bytes());
+            bytes.extend_from_slice(&u64::from(recovery.term.number()).to_le_bytes());
         }
     }
 
@@ -122,7 +167,8 @@ impl History {
         };
         let recoveries = (0..*count).map(|_| {
             let (ballot, kept) = (Ballot(number()?), Index::new(number()?));
-            Some(Recovery { ballot, kept })
+            let term = Term::new(number()?.try_into().ok()?);
+            Some(Recovery { ballot, kept, term })
         });
         let recoveries = recoveries.collect::<Option<_>>()?;
         Some((Self(recoveries), rest))
@@ -197,6 +243,20 @@ mod tests {
         assert!((0..bytes.len()).all(|cut| History::decode(&bytes[..cut]).is_none()));
         bytes.push(5);
         assert_eq!(History::decode(&bytes), Some((history(&[7, 9]), &[5][..])));
+    }
+
+    #[test]
+    fn a_number_finds_its_prefix() {
+        let since = |prefix| {
+            Some(
+                history(&[7, 9])
+                    .recoveries_since(history(prefix).number())?
+                    .len(),
+            )
+        };
+        let prefixes: [&[u64]; 4] = [&[], &[7], &[7, 9], &[8]];
+        assert_eq!(prefixes.map(since), [Some(2), Some(1), Some(0), None]);
+        assert_eq!(History::number_of(3), History::FIRST.number());
     }
 
     #[test]

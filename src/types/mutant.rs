@@ -234,6 +234,9 @@ mutants! {
     /// Replicas of two groups with the same number hear each other.
     /// Test: `no_group_is_filled_by_another_one_of_its_number`.
     StampsIgnored = "stamps-ignored",
+    /// A node obeys a run of a recovery although it has promised a greater ballot.
+    /// Test: `of_two_runs_only_the_one_with_the_greater_ballot_takes_over`.
+    SecondTakeOver = "second-take-over",
     /// A deleted replica is dropped, and the log does not say so.
     /// Test: `a_deleted_group_does_not_come_back_with_its_node`.
     DeletionUnrecorded = "deletion-unrecorded",

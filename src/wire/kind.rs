@@ -170,6 +170,16 @@ kinds! {
     added {
         /// What group 0 wants of the members of a group, and the answers (`peer`). Since rules version 6.
         PeerSteps = 0x0110, Peer;
+        /// To which history a replica of a recovered group belongs (`peer`). Since rules version 6.
+        PeerHistory = 0x0114, Peer;
+        /// Asks for the promise to obey a run of a recovery (`admin::RecoveryPromise`). Since protocol 6.
+        RecoveryPromise = 0x0424, Operator;
+        /// A step of such a run (`admin::RecoveryStep`). Since protocol 6.
+        RecoveryStep = 0x0425, Operator;
+        /// Starts a lost group again (`admin::RecoveryRestart`). Since rules version 6.
+        RecoveryRestart = 0x0426, Operator;
+        /// Raises the counter of groups (`admin::GroupsCountOn`). Since rules version 6.
+        GroupsCountOn = 0x0427, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -1,7 +1,8 @@
 //! More than half of the nodes are lost, and an operator lets the groups continue.
 
 use crate::harness::{Cluster, Load, Shape, Verb, eventually};
-use margay_types::GroupId;
+use margay_types::{GroupId, NodeId};
+use std::time::Duration;
 
 /// Look at the refusals: nothing may be given up by mistake.
 #[test]
@@ -84,5 +85,88 @@ fn a_group_that_does_not_exist_is_named_as_the_cause() {
             String::from_utf8_lossy(&said).contains("no such group"),
             "{verb:?}"
         );
+    }
+}
+
+/// Five nodes, of which three are lost: all replicas of some groups, and a majority of group 0.
+#[test]
+fn one_command_through_one_endpoint_recovers_five_nodes_and_the_lost_ones_end() {
+    let mut cluster = Cluster::blank(5);
+    let all = cluster.endpoints();
+    cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &all.join(",")]);
+    let create = [
+        "keyspace",
+        "create",
+        "kv",
+        "--machine",
+        "map",
+        "--groups",
+        "5",
+        "--spread",
+    ];
+    cluster.succeeds(&create);
+    cluster.succeeds(&["health", "--wait"]);
+    let keys: Vec<String> = (0..20).map(|key| format!("key-{key}")).collect();
+    for key in &keys {
+        cluster.succeeds(&["kv", "put", "kv", key, "here"]);
+    }
+    let timeout = Duration::from_secs(20);
+    let map = margay_client::operator::map(&all, timeout).unwrap();
+    let lost = &map.group(GroupId::new(1)).unwrap().members;
+    let is_lost = |place: &usize| lost.iter().any(|it| it.number() as usize == place + 1);
+    let (lost, survivors): (Vec<usize>, Vec<usize>) = (0..5).partition(is_lost);
+    lost.iter().for_each(|place| cluster.nodes[*place].kill());
+    let named: Vec<&str> = lost.iter().map(|place| all[*place].as_str()).collect();
+    let (named, endpoint) = (named.join(","), &all[survivors[0]]);
+    let through_one = |arguments: &[&str]| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_margay"));
+        let command = command.args(["-e", endpoint, "--timeout", "20s"]);
+        command.args(arguments).output().unwrap()
+    };
+    eventually("the nodes have given up their leaders", || {
+        let plan = through_one(&["recover", "plan", "-o", "json"]);
+        let plan: serde_json::Value = serde_json::from_slice(&plan.stdout).unwrap_or_default();
+        let members = map.groups.iter().map(|it| &it.members);
+        let left = |it: &&Vec<_>| {
+            it.iter()
+                .filter(|node: &&NodeId| survivors.contains(&(node.number() as usize - 1)))
+                .count()
+        };
+        let stuck = members.filter(|it| left(it) * 2 <= it.len()).count();
+        (plan["groups"].as_array().map(Vec::len) == Some(stuck))
+            .then_some(())
+            .ok_or(plan)
+    });
+    let apply = ["recover", "apply", "--all", "--empty", "--lost", &named];
+    let preview = through_one(&apply);
+    let said = String::from_utf8_lossy(&preview.stderr);
+    assert!(
+        said.contains(&all[lost[0]]) && said.contains("empty"),
+        "{preview:?}"
+    );
+    let unknown = through_one(&[&apply[..], &["--lost", "9", "--yes"]].concat());
+    assert!(
+        String::from_utf8_lossy(&unknown.stderr).contains("no such node"),
+        "{unknown:?}"
+    );
+    for _ in 0..2 {
+        let done = through_one(&[&apply[..], &["--yes"]].concat());
+        assert!(done.status.success(), "{done:?}");
+    }
+    let read = keys
+        .iter()
+        .map(|key| through_one(&["kv", "get", "kv", key]));
+    let codes: Vec<_> = read.map(|read| read.status.code()).collect();
+    assert!(
+        codes.contains(&Some(0)) && codes.contains(&Some(10)),
+        "{codes:?}"
+    );
+    assert!(
+        codes.iter().all(|code| matches!(code, Some(0 | 10))),
+        "{codes:?}"
+    );
+    for place in lost {
+        cluster.nodes[place].spawn();
+        assert_eq!(cluster.nodes[place].wait().code(), Some(20));
     }
 }

@@ -22,6 +22,7 @@ mod flips;
 mod forgetting;
 mod formation;
 mod full_logs;
+mod histories;
 mod machine;
 #[cfg(feature = "mutants")]
 mod mutants;

@@ -8,6 +8,10 @@ use margay_types::mutant::{self, Guard, Mutant};
 /// The rule that is broken, and the test that must fail.
 const BY_SCHEDULE: &[(Mutant, &str)] = &[
     (
+        Mutant::SecondTakeOver,
+        "histories::of_two_runs_only_the_one_with_the_greater_ballot_takes_over",
+    ),
+    (
         Mutant::QuerySeesLess,
         "reads::a_follower_answers_once_it_has_what_the_asker_has_seen",
     ),

@@ -1,6 +1,7 @@
 //! An operator lets a group continue whose quorum is lost.
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
+use crate::histories::{await_aside, drop_replica};
 use crate::world::World;
 use margay_raft::Standing;
 use margay_simulation::disk_fault::{Fate, Loss};
@@ -41,7 +42,7 @@ pub(crate) fn recover(world: &mut World, group: GroupId, kept: usize) {
     });
 }
 
-fn count(
+pub(crate) fn count(
     world: &mut World,
     client: &mut Client,
     session: Session,
@@ -54,7 +55,7 @@ fn count(
     }
 }
 
-fn applied(world: &mut World, place: usize) -> Option<(Index, [u8; 16])> {
+pub(crate) fn applied(world: &mut World, place: usize) -> Option<(Index, [u8; 16])> {
     let mut replicas = world.shard(place).replicas();
     let replica = replicas.find(|it| it.group == GROUP)?;
     Some((replica.host.applied_index(), replica.host.chain()))
@@ -159,6 +160,10 @@ fn a_split_group_continues_with_the_history_that_the_operator_keeps() {
     });
     let kept = look(&mut world, first, GROUP);
     recover(&mut world, GROUP, first);
+    for place in [forgetful, away] {
+        await_aside(&mut world, place);
+        drop_replica(&mut world, place, GROUP);
+    }
     world.until("all have the kept history", |world| {
         let own = applied(world, first)?;
         let same = [forgetful, away]
@@ -230,7 +235,11 @@ fn a_damaged_replica_can_be_kept() {
         (leader_of(world, GROUP) == Some(leader)).then(|| applied(world, leader))?
     });
     assert!(now.0 > last.index && last.index < before.0);
-    others.iter().for_each(|place| world.start(*place));
+    for place in others {
+        world.start(place);
+        await_aside(&mut world, place);
+        drop_replica(&mut world, place, GROUP);
+    }
     world.until("all have the same", |world| {
         let own = applied(world, leader)?;
         others

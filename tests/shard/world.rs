@@ -641,12 +641,12 @@ impl Node {
             if is_first {
                 shard.on_tick();
                 for (from, bytes) in std::mem::take(&mut self.from_peers) {
-                    for frame in Splitter::default().split(&bytes) {
+                    for frame in Splitter::default().split_any(&bytes) {
                         shard.on_peer_frame(from, &frame.unwrap());
                     }
                 }
                 for (from, bytes) in std::mem::take(&mut self.from_clients) {
-                    for frame in Splitter::default().split(&bytes) {
+                    for frame in Splitter::default().split_any(&bytes) {
                         shard.on_client_frame(from, &frame.unwrap());
                     }
                 }

@@ -7,6 +7,7 @@ use margay_wire::admin::{
     NodeReplace, ReplicaRecover, ReplicaReplace, Request, SlotMapRequest, StatusRequest,
     UpgradeRequest,
 };
+use margay_wire::admin::{GroupsCountOn, RecoveryPromise, RecoveryRestart, RecoveryStep};
 
 /// Whether a request changes the cluster. If it does, a missing answer leaves the outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +61,26 @@ impl Question for ReplicaReplace {
 impl Question for ReplicaRecover {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::HEALING;
+}
+
+impl Question for RecoveryPromise {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for RecoveryStep {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for RecoveryRestart {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for GroupsCountOn {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::MEMBERS;
 }
 
 impl Question for NodeReplace {

@@ -41,10 +41,10 @@ pub(super) const GROUP_RECOVERED: Explanation = Explanation {
     meaning: "An operator let a group continue with the log of one replica (`margay recover apply`), because too many \
               of the others were lost, damaged or contradicted it.",
     danger: "Commands that only the other replicas had are lost. Nodes that were given up still have the old state. If \
-             they start again and cannot reach this node, they could serve it.",
+             a majority of them starts again, they serve it until they meet a survivor.",
     done: "Ended all sessions of the group: their clients learn that the outcome of their last commands is unknown. \
            Made this replica the only voter. Each other node gets a new replica as soon as it is connected, and the \
-           old one ends.",
+           old one ends, unless it has entries that this one lacks (M224).",
     remedy: "Wait until `margay health` is well again. Replace nodes that are lost for good with \
              `margay node replace`.",
     avoid: "Do not start nodes again that were given up as lost.",

@@ -28,8 +28,9 @@ pub(super) const UNKNOWN_REPLICA: Explanation = Explanation {
               group 0 has forgotten it.",
     danger: "Nobody can use the data of this replica. It occupies room in the log.",
     done: "Set the replica aside: it takes part in nothing, is not deleted, and is not filled with anything else.",
-    remedy: "If the keyspace was deleted on purpose, there is nothing to do. Otherwise see M220. \
-             `margay inspect log --group` reads the entries while the node is stopped.",
+    remedy: "If the keyspace was deleted on purpose, or you do not need the data, delete the replica with \
+             `margay recover drop GROUP --node NODE`. Otherwise see M220. `margay inspect log --group` reads the \
+             entries while the node is stopped.",
     avoid: "Do not format the node before you know whose data it is.",
     concerns: &["margay health", "margay inspect log", "M220"],
 };
@@ -52,4 +53,28 @@ pub(super) const GROUPS_DELETED: Explanation = Explanation {
     avoid: "Do not put an older copy of the data directory back to get the data: the node would lose what it promised \
             since.",
     concerns: &["margay keyspace list", "margay keyspace create"],
+};
+
+pub(super) const ENTRIES_SET_ASIDE: Explanation = Explanation {
+    meaning: "An operator let this group continue with the log of another replica. The one here has entries that were \
+              not in that log, and that are committed or may be.",
+    danger: "Commands that were answered may exist only here. The group has no replica on this node while this one \
+             stays, and the log frees no room that it occupies.",
+    done: "Set the replica aside: it takes part in nothing, and no new replica takes its place.",
+    remedy: "If you need the entries, stop the node and copy its directory; `margay inspect log --group` reads them. \
+             Then delete the replica with `margay recover drop GROUP --node NODE`. The node gets a new one.",
+    avoid: "Do not format the node: its other replicas are well.",
+    concerns: &["margay recover drop", "margay inspect log", "M206"],
+};
+
+pub(super) const GROUP_FORKED: Explanation = Explanation {
+    meaning: "Two runs of `margay recover apply` each kept another replica of this group, because the nodes could not \
+              reach each other and each was declared lost. The text names the ballots of both histories.",
+    danger: "Both sides answer commands, and a client sees one of them. Whichever goes on, the commands of the other \
+             one are lost.",
+    done: "Passes nothing of this group between the two histories. Neither is deleted, and no node ends.",
+    remedy: "`margay recover plan GROUP` shows both. Choose one, and delete each replica of the other with \
+             `margay recover drop GROUP --node NODE`. Those nodes then get new replicas.",
+    avoid: "Do not drop replicas on both sides.",
+    concerns: &["margay recover plan", "margay recover drop", "M224"],
 };

@@ -8,7 +8,7 @@
 //! that had another one. The host fills them, and makes them voters. What only other replicas had is lost.
 //!
 //! Nobody else may go on with the old voters. Those that can be reached stand aside first, for good. Those that cannot
-//! must never return: the operator answers for that.
+//! do so when they learn of the new history, which the configuration names.
 
 use crate::interface::configuration::{Configuration, Member};
 use crate::interface::effects::Effect;
@@ -16,25 +16,32 @@ use crate::interface::entry::{Position, Standing};
 use crate::replica::Replica;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use margay_types::ReplicaNumber;
+use margay_types::{History, ReplicaNumber};
 
 impl Replica {
-    /// Leads alone from now on, whatever others have. `learners` are new replicas in the places of the others. If the
-    /// process ends before that is durable, nothing has changed.
+    /// Leads alone from now on, whatever others have, and continues the group in `history`. `learners` are new replicas
+    /// in the places of the others. If the process ends before that is durable, nothing has changed.
     ///
     /// # Panics
-    /// If this replica has no vote.
-    pub fn take_over(&mut self, learners: Vec<Member>, effects: &mut Vec<Effect>) {
-        assert!(self.may_be_needed(), "{} never votes", self.number);
+    /// If no configuration names this replica.
+    pub fn take_over(
+        &mut self,
+        learners: Vec<Member>,
+        history: History,
+        effects: &mut Vec<Effect>,
+    ) {
         let mut members = self.configurations.iter().flat_map(|(_, it)| it.members());
         let own = members.find(|member| member.number == self.number);
+        assert!(own.is_some(), "{} is no member", self.number);
         let alone = Configuration {
             voters: own.into_iter().collect(),
+            history: self.configuration().history.clone(),
             ..Configuration::default()
         };
         drop(members);
         let lasting = Configuration {
             learners,
+            history,
             ..alone.clone()
         };
         self.memory.taken_over = Some(Box::new(lasting));
@@ -54,6 +61,12 @@ impl Replica {
             effects.push(Effect::StandingChanged { standing });
         }
         self.settle(effects);
+    }
+
+    /// Has it accepted to take over, and does not lead yet?
+    #[must_use]
+    pub fn is_taking_over(&self) -> bool {
+        self.memory.taken_over.is_some() && self.alone
     }
 
     /// Stands aside for good, because an operator lets the group continue with the log of replica `kept`.
@@ -78,7 +91,7 @@ mod tests {
         let learners = members(&[4, 5]);
         stage
             .replica
-            .take_over(learners.clone(), &mut stage.effects);
+            .take_over(learners.clone(), History::FIRST, &mut stage.effects);
         stage.tick(1);
         stage.write_all();
         stage.write_all();
@@ -104,7 +117,9 @@ mod tests {
         let evidence = stage.replica.evidence().expect("who goes on");
         assert_eq!(evidence.by, number(3));
         // A fenced or split replica cannot lead, but may be the one that is kept.
-        stage.replica.take_over(vec![], &mut stage.effects);
+        stage
+            .replica
+            .take_over(vec![], History::FIRST, &mut stage.effects);
         stage.tick(1);
         stage.write_all();
         assert_eq!(stage.replica.role(), Role::Leader);
@@ -116,7 +131,7 @@ mod tests {
         let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 1]);
         stage
             .replica
-            .take_over(members(&[4, 5]), &mut stage.effects);
+            .take_over(members(&[4, 5]), History::FIRST, &mut stage.effects);
         let next = with_learners(&[1, 2, 3], &[4]);
         let mut payload = vec![];
         next.encode(&mut payload);

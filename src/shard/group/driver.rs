@@ -298,13 +298,17 @@ impl Group {
                 Effect::RoleChanged { .. } | Effect::ConfigurationChanged { .. }
             )
         };
-        if effects.iter().any(is_change) {
+        let has_change = effects.iter().any(is_change);
+        if has_change {
             self.follow_role(context);
             self.members.follow(self.replica.configuration());
         }
         let mut lent = None;
         for effect in &effects {
             self.execute_one(context, effect, received, &mut lent);
+        }
+        if has_change {
+            self.follow_history(context);
         }
         effects.clear();
         context.effects = effects;

@@ -165,12 +165,12 @@ impl Group {
         self.id
     }
 
-    /// The number of forced recoveries of the group. Together with the group's id it identifies the incarnation.
+    /// Another one after each forced recovery. Together with the group's id it identifies the incarnation.
     pub(crate) fn recovery_number(&self) -> u32 {
         self.identity.created().recovery_number
     }
 
-    /// The history that this replica belongs to.
+    /// The history that this replica belongs to. A new one knows only a prefix of it until it has the log.
     pub(crate) fn history(&self) -> &History {
         &self.replica.configuration().history
     }

@@ -53,6 +53,14 @@ impl<S: Seams> Shard<S> {
             OperatorRequest::ReplicaRecover(asked) => {
                 self.answer_with(to, asked, Self::recover_replica)
             }
+            OperatorRequest::RecoveryPromise(asked) => self.answer_with(to, asked, Self::promise),
+            OperatorRequest::RecoveryStep(asked) => {
+                self.answer_with(to, asked, Self::recovery_step)
+            }
+            OperatorRequest::RecoveryRestart(asked) => {
+                self.answer_with(to, asked, Self::restart_empty)
+            }
+            OperatorRequest::GroupsCountOn(asked) => self.on_count_on(to, asked),
             // Clippy names a request that has no arm.
             _ => Err(Refusal::BadRequest),
         }

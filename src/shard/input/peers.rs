@@ -66,8 +66,8 @@ impl<S: Seams> Shard<S> {
                         let from = group.counted_as(from);
                         group.on_message(&mut self.context, from, message);
                         self.go_on_if_many();
-                    } else if group.stamps.is_untold(peer.node) {
-                        self.ask_for_stamps(&[envelope.group]);
+                    } else if group.must_ask(&envelope, peer.node) {
+                        self.ask_for_stamp(peer, envelope.group);
                     } else if envelope.to > group.replica.number()
                         && group.stamps.is_same(peer.node)
                     {
@@ -80,6 +80,7 @@ impl<S: Seams> Shard<S> {
             PeerFrame::Rest(body) => self.on_peer_beat(peer, body),
             PeerFrame::Invitation(body) => self.on_invitation(peer, body),
             PeerFrame::Stamps(body) => self.on_peer_stamps(peer, body),
+            PeerFrame::History(body) => self.on_peer_history(peer, body),
             PeerFrame::Stream(word) => self.on_peer_stream(peer, &word),
             PeerFrame::Pleas(body) => self.on_replacement_requests(peer, body),
             PeerFrame::Places(body) => self.on_places(body),

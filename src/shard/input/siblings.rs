@@ -89,6 +89,7 @@ impl<S: Seams> Shard<S> {
             }
             Word::Census(census) => self.follow_census(census),
             Word::Create(births) => self.on_create(births),
+            Word::CreateEmpty(new_replica) => self.create_empty(*new_replica),
             Word::Logged(groups) => self.on_logged(&groups),
             Word::Recorded(groups) => self.on_recorded(&groups),
             Word::Asked { survey, question } => {

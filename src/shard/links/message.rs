@@ -56,6 +56,8 @@ pub(crate) enum Word {
     Census(Arc<Census>),
     /// From shard 0: replicas that the receiver must create.
     Create(Vec<NewReplica>),
+    /// From shard 0: the replica with which a lost group starts again.
+    CreateEmpty(Box<NewReplica>),
     /// To shard 0: the records of these births are durable.
     Logged(Vec<GroupId>),
     /// From shard 0: the manifest covers these births.

@@ -230,7 +230,26 @@ impl<S: Seams> Shard<S> {
         }
     }
 
+    /// An operator deletes a replica that is set aside. Returns whether the log had room to say so.
+    pub(crate) fn discard_replica(&mut self, group: GroupId) -> bool {
+        let deleted = self.membership.inventory.deleted;
+        self.remove_replica(group);
+        let is_removed =
+            std::mem::replace(&mut self.membership.inventory.deleted, deleted) > deleted;
+        if is_removed && self.repairs.damaged().is_empty() {
+            self.context.log.let_go_of_damage();
+        }
+        is_removed
+    }
+
+    /// Is a replica of this group being created, or its removal not durable yet?
+    pub(crate) fn is_in_flux(&self, group: GroupId) -> bool {
+        self.membership.inventory.removing.contains_key(&group)
+            || self.membership.pending.has(group)
+    }
+
     fn drop_replica(&mut self, id: GroupId) {
+        self.membership.other_histories.forget(id);
         self.membership.pending.forget_interrupted(id);
         self.repairs.forget(id);
         if let Some(group) = self.groups.remove(&id) {

@@ -75,8 +75,10 @@ impl<S: Seams> Shard<S> {
             if is_here || self.membership.pending.resume(creation.group) {
                 continue;
             }
-            let Some(mut new_replica) = NewReplica::of_creation(&creation, self.context.node)
-            else {
+            let new_replica = NewReplica::of_creation(&creation, self.context.node);
+            // An earlier data directory may have had the number of this node.
+            let is_own = |it: &NewReplica| it.created.incarnation == self.facts.incarnation;
+            let Some(mut new_replica) = new_replica.filter(is_own) else {
                 continue;
             };
             new_replica.stamp(self.membership.inventory.stamp_of(new_replica.group));
@@ -156,6 +158,7 @@ impl<S: Seams> Shard<S> {
     /// The manifest is durable, so the new replicas may act.
     pub(super) fn on_creations_recorded(&mut self, manifest: NodeManifest) {
         self.context.node = manifest.node;
+        let has_gone_back = self.membership.manifest.created_history != manifest.created_history;
         self.membership.manifest = manifest;
         for new_replica in self.membership.pending.take_recorded() {
             if let Err(error) = self.start_replica(&new_replica) {
@@ -168,6 +171,9 @@ impl<S: Seams> Shard<S> {
                 self.update_peers();
             }
             self.answer_founders();
+        }
+        if has_gone_back {
+            self.follow_system();
         }
         self.record_creations();
     }

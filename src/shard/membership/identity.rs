@@ -3,7 +3,7 @@
 use crate::storage::payload::Created;
 use margay_machine::{Host, HostError, Limits, Registry, Settings};
 use margay_raft::{Configuration, Member};
-use margay_types::{GroupId, Incarnation, Index, NodeId, ReplicaNumber, Rules, Stamp};
+use margay_types::{GroupId, History, Incarnation, Index, NodeId, ReplicaNumber, Rules, Stamp};
 use margay_wire::admin::system::Creation;
 use margay_wire::genesis::Genesis;
 use margay_wire::peer::Invitation;
@@ -17,6 +17,9 @@ const FORMAT_WITH_SETTINGS: u16 = 2;
 
 /// Version of a [`Description`] that is followed by the stamp of the group, and then by settings.
 const FORMAT_WITH_STAMP: u16 = 3;
+
+/// The number of the replica with which a group starts again empty.
+const RESTART_NUMBER: u16 = 100;
 
 /// The part of a `created` record that storage does not read: postcard-encoded into the record's description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +46,19 @@ pub(crate) struct Description {
 }
 
 impl Description {
+    fn of_creation(creation: &Creation, configuration: Vec<u8>) -> Self {
+        Self {
+            format: FORMAT,
+            created: creation.created,
+            keyspace: creation.keyspace.clone(),
+            machine_version: creation.machine_version,
+            options: creation.options.clone(),
+            configuration,
+            settings: None,
+            stamp: Stamp::new(0),
+        }
+    }
+
     /// Decodes a description. `None` if the bytes have another version or are damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut known, behind) = postcard::take_from_bytes::<Self>(bytes).ok()?;
@@ -242,16 +258,7 @@ impl NewReplica {
         let own = creation.members.iter().find(|member| member.node == node)?;
         let members = creation.members.iter();
         let members = members.map(|member| (member.replica, member.node));
-        let description = Description {
-            format: FORMAT,
-            created: creation.created,
-            keyspace: creation.keyspace.clone(),
-            machine_version: creation.machine_version,
-            options: creation.options.clone(),
-            configuration: configuration_of(members),
-            settings: None,
-            stamp: Stamp::new(0),
-        };
+        let description = Description::of_creation(creation, configuration_of(members));
         let number = own.replica;
         Some(Self::new(
             creation.group,
@@ -260,6 +267,28 @@ impl NewReplica {
             &creation.machine,
             description,
         ))
+    }
+
+    /// The only replica of a group that starts again empty, in a new history.
+    pub(super) fn of_restart(
+        creation: &Creation,
+        (node, incarnation): (NodeId, Incarnation),
+        history: History,
+    ) -> Self {
+        // No first member has this number, so group 0 creates no replica that could be taken for this one.
+        let number = ReplicaNumber::new(RESTART_NUMBER);
+        let recovery_number = history.number();
+        let configuration = Configuration {
+            voters: vec![Member { number, node }],
+            history,
+            ..Configuration::default()
+        };
+        let mut description = Description::of_creation(creation, Vec::new());
+        configuration.encode(&mut description.configuration);
+        let machine = &creation.machine;
+        let mut new_replica = Self::new(creation.group, number, incarnation, machine, description);
+        new_replica.created.recovery_number = recovery_number;
+        new_replica
     }
 
     fn new(

@@ -10,12 +10,13 @@
 
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
+use crate::shard::membership::histories::Succession;
 use crate::shard::membership::identity::NewReplica;
 use crate::shard::membership::replica_replacement::is_overtaken;
 use crate::shard::shard::Shard;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, Index, ReplicaNumber, Rules, Stamp};
+use margay_types::{GroupId, History, Index, ReplicaNumber, Rules, Stamp};
 use margay_wire::admin::Standing;
 use margay_wire::peer::invitation;
 
@@ -31,11 +32,18 @@ impl<S: Seams> Shard<S> {
             return;
         }
         // Leaders invite under later rules only. A node that has just joined does not know them yet.
-        if !self.context.format.demand(Rules::HEALING) {
+        let rules = match History::number_of(invitation.recovery_number) {
+            0 => Rules::HEALING,
+            _ => Rules::MEMBERS,
+        };
+        if !self.context.format.demand(rules) {
             return;
         }
         let new_replica = NewReplica::of_invitation(&invitation, self.facts.incarnation);
-        let new_replica = new_replica.filter(|new_replica| self.is_replaced_by(new_replica));
+        let new_replica = new_replica.filter(|new_replica| {
+            let succession = self.succession_of(peer, new_replica);
+            succession != Succession::Barred && self.is_replaced_by(new_replica, succession)
+        });
         let Some(new_replica) = new_replica.filter(|new_replica| self.make_space_for(new_replica))
         else {
             return;
@@ -51,7 +59,7 @@ impl<S: Seams> Shard<S> {
     }
 
     /// May this replica take the place of the one that this node has, or had? Not while one is being created.
-    fn is_replaced_by(&self, new_replica: &NewReplica) -> bool {
+    fn is_replaced_by(&self, new_replica: &NewReplica, succession: Succession) -> bool {
         let (id, number) = (new_replica.group, new_replica.created.replica);
         if self.membership.pending.has(id) || self.membership.pending.is_interrupted(id) {
             return false;
@@ -64,6 +72,10 @@ impl<S: Seams> Shard<S> {
         let known = known.or_else(|| damaged?.origin);
         if known.is_some_and(|known| known != origin) {
             return false;
+        }
+        if succession == Succession::Descendant {
+            // Results of cold work find their replica by its number.
+            return intact.is_none_or(|group| group.replica.number() != number);
         }
         // A late invitation must not end a voter that the replacement of another one counts on.
         if let Some(group) = intact

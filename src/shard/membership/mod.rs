@@ -6,6 +6,7 @@
 //!   replica   group 0 ──> creation, sibling_creation ──────┐
 //!             leader: replica_replacement ──> invitations ─┼──> it runs ──> census: it is deleted, or set aside
 //!             an earlier life of the process: restart ─────┘    stamps: do the peers mean the same group?
+//!   recovery  promises ──> histories: which replicas end, which are set aside; system_history; lost_groups
 //! ```
 //!
 //! Learners exist only while a replica is replaced: `replica_replacement` adds and promotes them.
@@ -13,17 +14,21 @@
 mod bootstrap;
 mod census;
 mod creation;
+mod histories;
 mod identity;
 mod invitations;
 mod lost;
+mod lost_groups;
 mod manifest;
 mod node_replacement;
 mod pending;
+mod promises;
 mod replica_replacement;
 mod restart;
 mod sibling_creation;
 mod stamps;
 mod steps;
+mod system_history;
 
 use crate::shard::disk::recovery::RecoveredReplica;
 use crate::shard::health::News;
@@ -34,7 +39,8 @@ use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, Sequence};
 use bootstrap::Reservation;
 use census::Inventory;
-use margay_types::{ClusterId, GroupId, Index};
+use histories::OtherHistories;
+use margay_types::{Ballot, ClusterId, GroupId, Index};
 use margay_wire::admin::Formation;
 use margay_wire::admin::system::Placed;
 use margay_wire::genesis::Genesis;
@@ -42,6 +48,7 @@ use margay_wire::refusal::Refusal;
 use pending::PendingReplicas;
 use std::rc::Rc;
 
+pub(crate) use histories::whole_history;
 pub(crate) use identity::{Description, Identity, NewReplica};
 pub(crate) use replica_replacement::Invitations;
 pub use restart::refusal_of;
@@ -55,6 +62,9 @@ pub(crate) struct Membership<D: Disk> {
     pending: PendingReplicas,
     words: Vec<(margay_types::NodeId, margay_wire::peer::StepWord)>,
     inventory: Inventory,
+    other_histories: OtherHistories,
+    /// The greatest ballot of a recovery that this shard has learned of.
+    promised: Ballot,
     /// The genesis of the cluster that is being formed.
     forming: Option<Genesis>,
     /// The attempt to form a cluster that this blank node is reserved for.
@@ -71,6 +81,8 @@ impl<D: Disk> Membership<D> {
     pub(crate) fn new(manifest: NodeManifest, manifest_files: Option<ManifestFiles<D>>) -> Self {
         Self {
             pending: PendingReplicas::after(manifest.created_up_to),
+            promised: manifest.promised,
+            other_histories: OtherHistories::default(),
             manifest,
             manifest_files,
             inventory: Inventory::default(),
@@ -127,9 +139,14 @@ impl<S: Seams> Shard<S> {
 
     /// Group 0 applied entries, which may have created or deleted groups, or replaced nodes.
     pub(crate) fn follow_system(&mut self) {
-        self.learn_census();
+        let is_followed = self.follow_system_history();
+        if is_followed {
+            self.learn_census();
+        }
         self.learn_places();
-        self.carry_out_creations();
+        if is_followed {
+            self.carry_out_creations();
+        }
     }
 
     /// Everything up to this batch is durable, so creations and removals may take their next step.
@@ -148,6 +165,9 @@ impl<S: Seams> Shard<S> {
 
     /// Periodic: creates the replicas for which the log had no space.
     pub(crate) fn retry_creations(&mut self) {
+        if !self.follow_system_history() {
+            return;
+        }
         if !self.membership.pending.waiting.is_empty() {
             self.create_waiting();
         } else if self.membership.pending.is_stalled {
@@ -161,11 +181,12 @@ impl<S: Seams> Shard<S> {
         let others = self.groups.iter().flat_map(|(id, group)| {
             let stamps = &group.stamps;
             let aside = stamps.is_aside().then(|| News::of_aside(id));
-            let others = stamps.others().iter();
+            let others = stamps.others();
             aside
                 .into_iter()
                 .chain(others.map(move |other| News::of_other_group(id, stamps.stamp(), *other)))
         });
-        barred.map(News::of_other_history).into_iter().chain(others)
+        let barred = barred.map(News::of_other_history).into_iter();
+        barred.chain(others).chain(self.other_histories())
     }
 }

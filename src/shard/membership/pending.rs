@@ -57,6 +57,19 @@ impl PendingReplicas {
         self.taken_up_to = self.taken_up_to.max(created_up_to);
     }
 
+    /// Later entries of group 0 are other ones than those that were carried out. The next look at the creations begins
+    /// here.
+    pub(super) fn go_back_to(&mut self, index: Index) {
+        self.taken_up_to = index;
+        self.is_stalled = false;
+    }
+
+    /// Is the manifest waiting for no creation?
+    pub(super) fn is_idle(&self) -> bool {
+        let is_here = self.logging.is_empty() && self.recording.is_empty();
+        is_here && self.siblings.is_settled() && self.logged.is_empty()
+    }
+
     /// Whether a creation of this group is under way.
     pub(crate) fn has(&self, group: GroupId) -> bool {
         self.logging.contains_key(&group)

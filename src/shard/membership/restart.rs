@@ -8,7 +8,7 @@ use crate::shard::shard::Shard;
 use crate::storage::payload::Created;
 use margay_machine::{Host, HostError, Registry, Stream};
 use margay_raft::Replica;
-use margay_types::GroupId;
+use margay_types::{GroupId, Term};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -17,7 +17,11 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn add_recovered(&mut self, found: RecoveredReplica) {
         let id = found.group;
         let is_first = found.description.is_first_member(found.created.replica);
-        if is_first && found.description.created > self.membership.manifest.created_up_to {
+        let manifest = &self.membership.manifest;
+        // The manifest has gone back with group 0, or the replica begins a history of its own.
+        let has_acted = manifest.created_history != 0 && found.raft.hard_state.term > Term::ZERO
+            || found.created.recovery_number != 0;
+        if is_first && found.description.created > manifest.created_up_to && !has_acted {
             self.membership.pending.on_interrupted(NewReplica {
                 group: id,
                 created: found.created,
@@ -63,6 +67,8 @@ impl<S: Seams> Shard<S> {
 
     /// Adds a replica to the shard, and starts its time and its upkeep.
     pub(super) fn add_group(&mut self, mut group: Group) {
+        group.adopt_history();
+        self.membership.other_histories.forget(group.id());
         if let Some(stopped) = group.machine.host.stopped().cloned() {
             group.on_stopped(&mut self.context, stopped);
         }

@@ -1,9 +1,11 @@
 //! An operator lets a group continue with the replica of this node, or without it, because its quorum is lost.
 //!
 //! A damaged replica can be kept, too. Its log then ends before the first gap.
+//!
+//! A command line of an older version names no ballot. The replica then draws one, so two such runs at once make a
+//! fork, in which neither side is erased.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
@@ -11,112 +13,269 @@ use crate::shard::shard::Shard;
 use crate::storage::record;
 use crate::storage::recovery::{GroupStatus, Wound};
 use margay_raft::{Member, Standing};
-use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
+use margay_types::{Ballot, GroupId, NodeId, Random, ReplicaNumber, Rules};
 use margay_wire::admin::{
-    LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered,
+    LogEnd, RecoverStep, RecoveryAction, RecoveryAnswer, RecoveryStep, RemainsState,
+    ReplicaRecover, ReplicaRecovered, Survivor,
 };
 use margay_wire::refusal::Refusal;
 
+const NOT_READY: Refusal = Refusal::NotReady {
+    retry_after_ms: NOT_READY_RETRY_MS,
+};
+const DONE: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::Done);
+
+/// An operator's word that a group continues with the replica of this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct TakeOver {
+    /// `None` if an older command line asks.
+    ballot: Option<Ballot>,
+    /// The last entry of the replica, as the operator has seen it.
+    last: LogEnd,
+    /// New replicas get numbers above this one.
+    greatest: ReplicaNumber,
+}
+
 impl<S: Seams> Shard<S> {
-    /// What the node has of a group, or does about it.
+    /// What the node has of a group, or does about it, for a run with a ballot.
     ///
     /// # Errors
     /// If the replica is being read, or what it did is not durable yet. Ask again.
-    pub(crate) fn recover_replica(
-        &mut self,
-        asked: ReplicaRecover,
-    ) -> Result<ReplicaRecovered, Refusal> {
-        let answer = self.take_recover_step(asked)?;
-        let stands_aside = matches!(asked.step, RecoverStep::StandAside { .. });
-        // The kept replica takes over after this answer. No crash may bring the vote back then.
-        if stands_aside && answer == ReplicaRecovered::Done {
-            let (newest, durable) = (self.context.log.newest(), self.context.log.durable());
-            if !self
-                .repairs
-                .pending
-                .on_standing_aside(asked.group, newest, durable)
-            {
-                return Err(not_ready());
-            }
+    pub(crate) fn recovery_step(&mut self, asked: RecoveryStep) -> Result<RecoveryAnswer, Refusal> {
+        let id = asked.group;
+        let greater = self.greater_ballot(asked.run)?;
+        if self.is_in_flux(id) {
+            return Err(NOT_READY);
         }
-        Ok(answer)
+        // A new replica may be here already.
+        if asked.action == RecoveryAction::Drop && self.repairs.pending.dropped.remove(&id) {
+            return Ok(DONE);
+        }
+        let Some(survivor) = self.survivor_of(id) else {
+            return Ok(RecoveryAnswer::Step(ReplicaRecovered::NoReplica));
+        };
+        if asked.action == RecoveryAction::Step(RecoverStep::Look) {
+            return Ok(RecoveryAnswer::Found(Box::new(survivor)));
+        }
+        if survivor.stamp.is_some_and(|stamp| stamp != asked.stamp) {
+            return Ok(RecoveryAnswer::OtherGroup);
+        }
+        if let Some(answer) = self.answer_again(id, Some(asked.run.ballot), asked.action) {
+            return answer;
+        }
+        match (asked.action, greater) {
+            (RecoveryAction::Drop, _) if !survivor.is_aside => Ok(RecoveryAnswer::InUse),
+            (RecoveryAction::Drop, _) => {
+                // The request is repeated until that is durable.
+                if self.discard_replica(id) {
+                    self.repairs.pending.dropped.insert(id);
+                }
+                Err(NOT_READY)
+            }
+            (_, Some(greater)) => Ok(RecoveryAnswer::Outvoted(greater)),
+            (RecoveryAction::Step(step), None) => {
+                self.take_recover_step(id, &survivor, step, Some(asked.run.ballot))
+            }
+            (_, None) => Err(Refusal::BadRequest),
+        }
     }
 
-    fn take_recover_step(&mut self, asked: ReplicaRecover) -> Result<ReplicaRecovered, Refusal> {
-        let ReplicaRecover { group: id, step } = asked;
+    /// The same for a command line without ballots.
+    ///
+    /// # Errors
+    /// As for [`Self::recovery_step`].
+    pub(crate) fn recover_replica(
+        &mut self,
+        ReplicaRecover { group: id, step }: ReplicaRecover,
+    ) -> Result<ReplicaRecovered, Refusal> {
         if self.membership.cluster().is_zero() {
             return Err(Refusal::NotFormed);
         }
         if !self.context.format.knows(Rules::HEALING) {
             return Ok(ReplicaRecovered::RulesNeeded(Rules::HEALING));
         }
-        if let Some(group) = self.groups.get_mut(&id) {
-            if group.is_set_aside() {
-                return Ok(ReplicaRecovered::NoReplica);
-            }
-            let is_taking_over = matches!(step, RecoverStep::TakeOver { .. });
-            let record = record::record_bytes(0);
-            if is_taking_over && !self.context.log.make_room_for_upkeep(record) {
-                return Err(not_ready());
-            }
-            group.advance_ticks(&mut self.context);
-            return Ok(group.recover(&mut self.context, step));
-        }
-        let Some(remains) = self.remains_of_damaged(id) else {
+        let Some(survivor) = self.survivor_of(id).filter(|it| !it.is_unknown) else {
             return Ok(ReplicaRecovered::NoReplica);
         };
-        match step {
-            RecoverStep::Look => Ok(ReplicaRecovered::Found(remains)),
-            RecoverStep::StandAside { .. } => {
-                if self.repairs.pending.is_reading(id) || !self.context.log.make_room_for_upkeep(0)
-                {
-                    return Err(not_ready());
-                }
-                self.set_damaged_aside(id);
-                Ok(ReplicaRecovered::Done)
-            }
-            RecoverStep::TakeOver { .. } if self.repairs.pending.taken_over(id).is_some() => {
-                Err(not_ready())
-            }
-            RecoverStep::TakeOver { last, .. } if last != remains.last => {
-                Ok(ReplicaRecovered::Changed(remains))
-            }
-            RecoverStep::TakeOver { greatest, .. } => self.take_over_damaged(id, greatest),
+        let again = self.answer_again(id, None, RecoveryAction::Step(step));
+        match again.unwrap_or_else(|| self.take_recover_step(id, &survivor, step, None))? {
+            RecoveryAnswer::Step(answer) => Ok(answer),
+            _ => Ok(ReplicaRecovered::TooDamaged),
         }
     }
 
-    /// Makes sure that a damaged replica does not vote, even if others repair it.
-    fn set_damaged_aside(&mut self, group: GroupId) {
-        if let Some(mut wound) = self.take_wound(group) {
+    /// The answer to a take-over that was accepted already. It is done when the new configuration is committed.
+    fn answer_again(
+        &self,
+        id: GroupId,
+        ballot: Option<Ballot>,
+        action: RecoveryAction,
+    ) -> Option<Result<RecoveryAnswer, Refusal>> {
+        let RecoveryAction::Step(RecoverStep::TakeOver { last, .. }) = action else {
+            return None;
+        };
+        let accepted = self.repairs.pending.accepted.get(&id);
+        accepted.filter(|it| (it.ballot, it.last) == (ballot, last))?;
+        let replica = &self.groups.get(&id)?.replica;
+        // The first entry of its term comes before the configuration.
+        let configuration = last.index.next().next();
+        let is_led = replica.leader().is_some() && !replica.is_leader();
+        Some(if replica.is_taking_over() {
+            Err(NOT_READY)
+        } else if is_led && !self.groups.get(&id)?.was_recovered_at(last) {
+            Ok(RecoveryAnswer::Step(ReplicaRecovered::Led))
+        } else if replica.commit_index() < configuration {
+            Err(NOT_READY)
+        } else {
+            Ok(DONE)
+        })
+    }
+
+    fn take_recover_step(
+        &mut self,
+        id: GroupId,
+        survivor: &Survivor,
+        step: RecoverStep,
+        ballot: Option<Ballot>,
+    ) -> Result<RecoveryAnswer, Refusal> {
+        let remains = &survivor.remains;
+        let is_alone = remains.voters == [(remains.replica.unwrap_or_default(), remains.node)]
+            && remains.outgoing.is_empty();
+        let answer = match step {
+            RecoverStep::Look => ReplicaRecovered::Found(remains.clone()),
+            _ if !self.context.format.knows(Rules::HEALING) => {
+                ReplicaRecovered::RulesNeeded(Rules::HEALING)
+            }
+            _ if survivor.is_unknown => ReplicaRecovered::NoReplica,
+            _ if survivor.is_taking_over => return Err(NOT_READY),
+            // It took over in an earlier life of the process.
+            RecoverStep::TakeOver { .. }
+                if is_alone && remains.state == RemainsState::Whole && ballot.is_none() =>
+            {
+                ReplicaRecovered::Done
+            }
+            _ if remains.leader.is_some() => ReplicaRecovered::Led,
+            RecoverStep::StandAside { kept } => return self.stand_aside_durably(id, kept),
+            RecoverStep::TakeOver { last, .. } if last != remains.last => {
+                ReplicaRecovered::Changed(remains.clone())
+            }
+            RecoverStep::TakeOver { last, greatest } => {
+                let take_over = TakeOver {
+                    ballot,
+                    last,
+                    greatest,
+                };
+                return match self.groups.contains_key(&id) {
+                    true => self.take_over(id, take_over),
+                    false => self.take_over_damaged(id, take_over),
+                };
+            }
+        };
+        Ok(RecoveryAnswer::Step(answer))
+    }
+
+    /// The kept replica takes over after this answer. No crash may bring the vote back then.
+    fn stand_aside_durably(
+        &mut self,
+        id: GroupId,
+        kept: ReplicaNumber,
+    ) -> Result<RecoveryAnswer, Refusal> {
+        if !self.stand_aside(id, kept) {
+            return Err(NOT_READY);
+        }
+        let (newest, durable) = (self.context.log.newest(), self.context.log.durable());
+        let is_durable = self.repairs.pending.on_standing_aside(id, newest, durable);
+        is_durable.then_some(DONE).ok_or(NOT_READY)
+    }
+
+    /// Makes sure that a replica does not vote again, even if it is damaged and others repair it. Returns whether that
+    /// could be written now.
+    pub(crate) fn stand_aside(&mut self, id: GroupId, kept: ReplicaNumber) -> bool {
+        if let Some(group) = self.groups.get_mut(&id) {
+            if group.replica.standing() != Standing::Split && !group.is_set_aside() {
+                let context = &mut self.context;
+                group.step(context, |core, effects| core.stand_aside(kept, effects));
+            }
+            return true;
+        }
+        if self.repairs.pending.is_reading(id) || !self.context.log.make_room_for_upkeep(0) {
+            return false;
+        }
+        if let Some(mut wound) = self.take_wound(id) {
             let written = wound.stand_aside(&mut self.context.log);
             self.context.note(written);
-            if let Some(damaged) = self.repairs.find_mut(group) {
+            if let Some(damaged) = self.repairs.find_mut(id) {
                 damaged.wound = Some(wound);
             }
         }
+        true
+    }
+
+    /// Continues the group alone, with new replicas in the places of all others. Its sessions end: others may have had
+    /// commands of theirs that were answered.
+    pub(super) fn take_over(
+        &mut self,
+        id: GroupId,
+        asked: TakeOver,
+    ) -> Result<RecoveryAnswer, Refusal> {
+        let context = &mut self.context;
+        let group = self.groups.get_mut(&id).ok_or(NOT_READY)?;
+        // A new replica may lack anything until it has the entry that names it.
+        let (configuration, own) = (group.replica.configuration(), group.replica.number());
+        if !(configuration.is_voter(own) || asked.ballot.is_some() && configuration.is_member(own))
+        {
+            return Ok(RecoveryAnswer::Step(ReplicaRecovered::NoVote));
+        }
+        if !context.log.make_room_for_upkeep(record::record_bytes(0)) {
+            return Err(NOT_READY);
+        }
+        let mut history = group.whole_history();
+        let last = group.entry_at(group.replica.last_index());
+        if context.format.knows(Rules::MEMBERS) {
+            let drawn = Random::new(self.facts.seed ^ context.now_ns).next_number();
+            let ballot = asked.ballot.unwrap_or(Ballot::default().next(drawn));
+            let Some(longer) = history.and_at(ballot, last.term, last.index) else {
+                return Ok(RecoveryAnswer::HistoryFull);
+            };
+            history = longer;
+        } else {
+            let number = group.recovery_number() + 1;
+            let written = context.log.recover_group(id, number);
+            context.note(written);
+            group.identity.on_recovered(number);
+        }
+        context.attachments.on_replica_ended(id);
+        context.news.tell(News::of_taking_over(id));
+        let learners = group.successors(context.node, asked.greatest);
+        group.step(context, |core, effects| {
+            core.take_over(learners, history, effects)
+        });
+        self.repairs.pending.accepted.insert(id, asked);
+        Err(NOT_READY)
     }
 
     fn take_over_damaged(
         &mut self,
         group: GroupId,
-        greatest: ReplicaNumber,
-    ) -> Result<ReplicaRecovered, Refusal> {
+        asked: TakeOver,
+    ) -> Result<RecoveryAnswer, Refusal> {
+        const TOO_DAMAGED: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::TooDamaged);
         if !self.context.log.make_room_for_upkeep(0) {
-            return Err(not_ready());
+            return Err(NOT_READY);
         }
         let Some(wound) = self.take_wound(group) else {
-            return Ok(ReplicaRecovered::TooDamaged);
+            return Ok(TOO_DAMAGED);
         };
         match wound.keep(&mut self.context.log) {
             Ok(found) if found.status == GroupStatus::Serves => {
-                self.repairs.pending.on_taking_over(group, greatest);
+                self.repairs.pending.on_taking_over(group, asked);
                 self.read_repaired(&found);
-                Err(not_ready())
+                Err(NOT_READY)
             }
-            Ok(_) => Ok(ReplicaRecovered::TooDamaged),
+            Ok(_) => Ok(TOO_DAMAGED),
             Err(error) => {
                 self.context.note::<()>(Err(error));
-                Err(not_ready())
+                Err(NOT_READY)
             }
         }
     }
@@ -128,97 +287,13 @@ impl<S: Seams> Shard<S> {
             .take()
             .or_else(|| self.repairs.pending.take_wound(group))
     }
-
-    fn remains_of_damaged(&self, group: GroupId) -> Option<Remains> {
-        let damaged = self.repairs.find(group)?;
-        let repairing = self.repairs.pending.find(group).map(|repair| &repair.wound);
-        let wound = damaged.wound.as_ref().or(repairing);
-        let end = wound.map(|wound| wound.end()).unwrap_or_default();
-        let members = damaged.members.as_ref();
-        let voters = members.iter().flat_map(|members| &members.voters);
-        let outgoing = members.iter().flat_map(|members| &members.outgoing_voters);
-        let known = members.iter().flat_map(|members| members.members());
-        let known = known.map(|member| member.number).chain(damaged.replica);
-        Some(Remains {
-            node: self.context.node,
-            replica: damaged.replica,
-            state: RemainsState::Damaged,
-            last: LogEnd {
-                term: end.term,
-                index: end.index,
-            },
-            committed: wound.map(|wound| wound.committed()).unwrap_or_default(),
-            leader: None,
-            voters: voters.map(|voter| (voter.number, voter.node)).collect(),
-            outgoing: outgoing.map(|voter| (voter.number, voter.node)).collect(),
-            greatest: known.max().unwrap_or_default(),
-            reason: Some(damaged.reason.clone()),
-        })
-    }
-}
-
-const fn not_ready() -> Refusal {
-    Refusal::NotReady {
-        retry_after_ms: NOT_READY_RETRY_MS,
-    }
 }
 
 impl Group {
-    /// Does what the operator says, unless the group has a leader.
-    pub(crate) fn recover<S: Seams>(
-        &mut self,
-        context: &mut ShardContext<S>,
-        step: RecoverStep,
-    ) -> ReplicaRecovered {
-        let remains = self.remains(context);
-        let own = self.replica.number();
-        let is_alone = remains.voters == [(own, context.node)] && remains.outgoing.is_empty();
-        let is_done = is_alone && remains.state == RemainsState::Whole;
-        match step {
-            RecoverStep::Look => ReplicaRecovered::Found(remains),
-            // It took over already, and may still be about to lead.
-            RecoverStep::TakeOver { .. } if is_done => ReplicaRecovered::Done,
-            RecoverStep::StandAside { .. } | RecoverStep::TakeOver { .. }
-                if remains.leader.is_some() =>
-            {
-                ReplicaRecovered::Led
-            }
-            RecoverStep::StandAside { kept } => {
-                self.step(context, |core, effects| core.stand_aside(kept, effects));
-                ReplicaRecovered::Done
-            }
-            RecoverStep::TakeOver { .. } if !self.has_vote() => ReplicaRecovered::NoVote,
-            RecoverStep::TakeOver { last, .. } if last != remains.last => {
-                ReplicaRecovered::Changed(remains)
-            }
-            RecoverStep::TakeOver { greatest, .. } => {
-                self.take_over(context, greatest);
-                ReplicaRecovered::Done
-            }
-        }
-    }
-
-    /// Is this replica a voter? A new one may lack anything.
-    pub(super) fn has_vote(&self) -> bool {
-        let configuration = self.replica.configuration();
-        configuration.is_voter(self.replica.number())
-    }
-
-    /// Continues the group alone, with new replicas in the places of all others. Its sessions end: others may have had
-    /// commands of theirs that were answered.
-    pub(super) fn take_over<S: Seams>(
-        &mut self,
-        context: &mut ShardContext<S>,
-        greatest: ReplicaNumber,
-    ) {
-        let number = self.recovery_number() + 1;
-        let written = context.log.recover_group(self.id(), number);
-        context.note(written);
-        self.identity.on_recovered(number);
-        context.attachments.on_replica_ended(self.id());
-        let learners = self.successors(context.node, greatest);
-        context.news.tell(News::of_taking_over(self.id()));
-        self.step(context, |core, effects| core.take_over(learners, effects));
+    /// Did its last recovery keep the log up to this entry? Under older rules, it is only known that there was one.
+    fn was_recovered_at(&self, last: LogEnd) -> bool {
+        let recovery = self.history().recoveries().last();
+        recovery.map_or(self.recovery_number() > 0, |it| it.kept == last.index)
     }
 
     /// A new replica for each other node that has one.
@@ -236,36 +311,5 @@ impl Group {
             node,
         });
         new.collect()
-    }
-
-    fn remains<S: Seams>(&self, context: &ShardContext<S>) -> Remains {
-        let replica = &self.replica;
-        let voters = replica.configuration().voters.iter();
-        let outgoing = replica.configuration().outgoing_voters.iter();
-        // A new replica may lack the entry that names it.
-        let known = replica
-            .configuration()
-            .members()
-            .map(|member| member.number);
-        let last = replica.last_index();
-        Remains {
-            node: context.node,
-            replica: Some(replica.number()),
-            state: match replica.standing() {
-                Standing::Whole => RemainsState::Whole,
-                Standing::Fenced => RemainsState::Forgot,
-                Standing::Split => RemainsState::Split,
-            },
-            last: LogEnd {
-                term: replica.term_at(last).unwrap_or_default(),
-                index: last,
-            },
-            committed: replica.commit_index(),
-            leader: replica.leader(),
-            voters: voters.map(|voter| (voter.number, voter.node)).collect(),
-            outgoing: outgoing.map(|voter| (voter.number, voter.node)).collect(),
-            greatest: known.fold(replica.number(), Ord::max),
-            reason: News::of_standing(self.id(), replica, None).map(|news| news.text),
-        }
     }
 }

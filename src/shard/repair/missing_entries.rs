@@ -223,16 +223,15 @@ impl<S: Seams> Shard<S> {
         }
         match result {
             Ok(found) => {
-                let greatest = self.repairs.pending.taken_over(id);
+                let take_over = self.repairs.pending.taken_over(id);
                 self.repairs.forget(id);
-                if greatest.is_none() {
+                if take_over.is_none() {
                     self.context.news.tell(News::of_repaired(id));
                 }
                 self.add_recovered(*found);
-                if let (Some(group), Some(greatest)) = (self.groups.get_mut(&id), greatest)
-                    && group.has_vote()
-                {
-                    group.take_over(&mut self.context, greatest);
+                if let Some(take_over) = take_over {
+                    // A refusal is given when the request is repeated.
+                    let _ = self.take_over(id, take_over);
                 }
                 self.connect_members(id);
             }

@@ -14,6 +14,7 @@ mod pending;
 mod replacement_requests;
 mod scrub;
 mod skip;
+mod survivors;
 
 use crate::shard::disk::recovery::DamagedGroup;
 use crate::shard::links::seams::Seams;

@@ -2,9 +2,10 @@
 
 use crate::limits::{LENDINGS_MAX, MENDING_TRIES, MENDINGS_MAX};
 use crate::shard::disk::recovery::DamagedGroup;
+use crate::shard::repair::forced_recovery::TakeOver;
 use crate::storage::options::Sequence;
 use crate::storage::recovery::Wound;
-use margay_types::{GroupId, Index, ReplicaNumber, Stamp};
+use margay_types::{GroupId, Index, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica that lacks entries.
@@ -25,8 +26,12 @@ pub(super) struct PendingRepairs {
     waiting: BTreeMap<GroupId, PendingRepair>,
     /// Groups that are intact again. Their checkpoints are being read.
     reading: BTreeSet<GroupId>,
-    /// Those of them with which an operator lets the group continue. New replicas get numbers above these.
-    taking_over: BTreeMap<GroupId, ReplicaNumber>,
+    /// Those of them with which an operator lets the group continue.
+    taking_over: BTreeMap<GroupId, TakeOver>,
+    /// The last take-over that each replica has accepted, so that a repeated request is recognised.
+    pub(super) accepted: BTreeMap<GroupId, TakeOver>,
+    /// Replicas that an operator has deleted, and has not been told so yet.
+    pub(super) dropped: BTreeSet<GroupId>,
     /// Replicas that an operator has told to stand aside, with the batch that says so.
     standing_aside: BTreeMap<GroupId, Sequence>,
     /// Reads for others.
@@ -128,12 +133,12 @@ impl PendingRepairs {
     }
 
     /// An operator lets the group continue with this replica, as soon as it was read.
-    pub(super) fn on_taking_over(&mut self, group: GroupId, greatest: ReplicaNumber) {
-        self.taking_over.insert(group, greatest);
+    pub(super) fn on_taking_over(&mut self, group: GroupId, take_over: TakeOver) {
+        self.taking_over.insert(group, take_over);
     }
 
-    /// The greatest number of a replica that is known, if an operator waits for this one.
-    pub(super) fn taken_over(&self, group: GroupId) -> Option<ReplicaNumber> {
+    /// What an operator has asked of this replica, if it is still being read.
+    pub(super) fn taken_over(&self, group: GroupId) -> Option<TakeOver> {
         self.taking_over.get(&group).copied()
     }
 
@@ -147,6 +152,7 @@ impl PendingRepairs {
         self.waiting.remove(&group);
         self.reading.remove(&group);
         self.taking_over.remove(&group);
+        self.accepted.remove(&group);
     }
 
     /// Takes a place for a read for somebody else. Returns whether there was one.

@@ -10,6 +10,8 @@
 //! 136 logs, 16 bytes each: id u32 · zero u32 · placement epoch u64
 //!   then, in format 3: the stamp of the groups that the entry at that index of group 0 created, u64 · the places
 //!   · the genesis
+//!   in format 4, if the highest bit of the length of the places is set, between stamp and places: the promised ballot
+//!   u64 · the number of the history of that index of group 0, u32
 //! ```
 //!
 //! It is written when the data directory is formatted, at bootstrap, at every start, after a change of placement and
@@ -20,7 +22,9 @@
 
 use crate::limits;
 use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
-use margay_types::{ClusterId, Incarnation, Index, NodeId, ProcessLife, Rules, Stamp, Ticks};
+use margay_types::{
+    Ballot, ClusterId, Incarnation, Index, NodeId, ProcessLife, Rules, Stamp, Ticks,
+};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
@@ -49,6 +53,8 @@ pub const FILE_BYTES: usize = (MANIFEST_HEADER_BYTES
 
 const LOG_BYTES: usize = 16;
 const STAMP_BYTES: usize = 8;
+/// In the length of the places: a [`RecoveryLayout`] comes before them.
+const HAS_RECOVERY: u16 = 1 << 15;
 
 /// A longer genesis is not kept here. One with seven long names has some 2,000 bytes.
 pub const GENESIS_BYTES_MAX: usize = 3 << 10;
@@ -88,6 +94,10 @@ pub struct NodeManifest {
     /// The stamp of the groups that the entry at this index created. If they have another one now, group 0 has lost
     /// entries. 0 if it is not known.
     pub created_stamp: Stamp,
+    /// The number of the history of group 0 that this index belongs to.
+    pub created_history: u32,
+    /// The greatest ballot of a recovery that this node has promised to obey.
+    pub promised: Ballot,
     /// Number of nodes when the cluster was formed; 0 before. If it is 1, no other node has a copy of data that is lost
     /// here.
     pub founders: u16,
@@ -127,6 +137,14 @@ struct LogLayout {
     placement_epoch: U64,
 }
 
+/// Byte layout, as drawn above.
+#[derive(Clone, Copy, Default, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
+#[repr(C)]
+struct RecoveryLayout {
+    promised: U64,
+    created_history: U32,
+}
+
 impl NodeManifest {
     /// The manifest of a newly formatted data directory. It has only the node's incarnation.
     #[must_use]
@@ -142,6 +160,8 @@ impl NodeManifest {
             honoured_election: Ticks::new(0),
             created_up_to: Index::ZERO,
             created_stamp: Stamp::new(0),
+            created_history: 0,
+            promised: Ballot::new(0),
             founders: 0,
             logs: Vec::new(),
             genesis: Vec::new(),
@@ -153,7 +173,11 @@ impl NodeManifest {
     #[must_use]
     pub fn places_bytes_max(&self) -> usize {
         let others = size_of::<HeaderLayout>() + self.logs.len() * LOG_BYTES + STAMP_BYTES;
-        FILE_BYTES - MANIFEST_HEADER_BYTES - others - GENESIS_BYTES_MAX
+        FILE_BYTES
+            - MANIFEST_HEADER_BYTES
+            - others
+            - size_of::<RecoveryLayout>()
+            - GENESIS_BYTES_MAX
     }
 
     /// Encodes the body of a copy.
@@ -173,6 +197,8 @@ impl NodeManifest {
         );
         let mut name = [0; limits::CLUSTER_NAME_BYTES_MAX];
         name[..length].copy_from_slice(self.cluster_name.as_bytes());
+        let has_recovery = self.promised != Ballot::default() || self.created_history != 0;
+        let places_length = u16::try_from(self.places.len()).expect("they fit the file");
         let header = HeaderLayout {
             cluster: self.cluster.bytes(),
             incarnation: self.incarnation.bytes(),
@@ -185,7 +211,7 @@ impl NodeManifest {
             logs: U16::new(u16::try_from(self.logs.len()).expect("at most LOGS_MAX")),
             founders: U16::new(self.founders),
             name_length: U16::new(u16::try_from(length).expect("at most 64")),
-            places_length: U16::new(u16::try_from(self.places.len()).expect("they fit the file")),
+            places_length: U16::new(places_length | if has_recovery { HAS_RECOVERY } else { 0 }),
             name,
         };
         let mut bytes = header.as_bytes().to_vec();
@@ -198,8 +224,15 @@ impl NodeManifest {
             bytes.extend_from_slice(log.as_bytes());
         }
         let has_copies = !self.places.is_empty() || !self.genesis.is_empty();
-        if self.created_stamp != Stamp::new(0) || has_copies {
+        if self.created_stamp != Stamp::new(0) || has_copies || has_recovery {
             bytes.extend_from_slice(&self.created_stamp.number().to_le_bytes());
+            if has_recovery {
+                let recovery = RecoveryLayout {
+                    promised: U64::new(self.promised.number()),
+                    created_history: U32::new(self.created_history),
+                };
+                bytes.extend_from_slice(recovery.as_bytes());
+            }
             bytes.extend_from_slice(&self.places);
             bytes.extend_from_slice(&self.genesis);
         }
@@ -228,7 +261,12 @@ impl NodeManifest {
                 (u64::from_le_bytes(*stamp), copies)
             }
         };
-        let (places, genesis) = copies.split_at_checked(header.places_length.get().into())?;
+        let places_length = header.places_length.get();
+        let (recovery, copies) = match places_length & HAS_RECOVERY {
+            0 => (RecoveryLayout::default(), copies),
+            _ => RecoveryLayout::read_from_prefix(copies).ok()?,
+        };
+        let (places, genesis) = copies.split_at_checked((places_length & !HAS_RECOVERY).into())?;
         let name = header.name.get(..usize::from(header.name_length.get()))?;
         let logs = logs.chunks_exact(LOG_BYTES).map(|log| {
             let log = LogLayout::ref_from_bytes(log).ok()?;
@@ -250,6 +288,8 @@ impl NodeManifest {
             honoured_election: Ticks::new(header.honoured_election.get()),
             created_up_to: Index::new(header.created_up_to.get()),
             created_stamp: Stamp::new(created_stamp),
+            created_history: recovery.created_history.get(),
+            promised: Ballot::new(recovery.promised.get()),
             founders: header.founders.get(),
             logs,
             genesis: genesis.to_vec(),
@@ -274,6 +314,8 @@ mod tests {
             honoured_election: Ticks::new(30),
             created_up_to: Index::new(6),
             created_stamp: Stamp::new(0),
+            created_history: 0,
+            promised: Ballot::new(0),
             founders: 9,
             logs: vec![LogEntry {
                 id: 7,
@@ -282,6 +324,18 @@ mod tests {
             genesis: Vec::new(),
             places: Vec::new(),
         }
+    }
+
+    #[test]
+    fn a_promise_and_a_history_are_read_beside_the_copies() {
+        let manifest = NodeManifest {
+            created_history: 1 << 31,
+            promised: Ballot::new(77),
+            places: vec![1, 2],
+            genesis: vec![3],
+            ..manifest()
+        };
+        assert_eq!(NodeManifest::parse(&manifest.encode()), Ok(manifest));
     }
 
     #[test]

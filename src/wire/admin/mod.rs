@@ -8,6 +8,7 @@
 //! The encoding is postcard, whose structs have no field names and may not be followed by other bytes. So no field is
 //! added to a request or an answer: a new request takes its place. Only [`ClusterMap`] grows.
 
+mod ballots;
 mod census;
 mod chain;
 mod claim;
@@ -27,6 +28,10 @@ mod status;
 pub mod system;
 mod upgrade;
 
+pub use ballots::{
+    GroupsCountOn, RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
+    Run, Survivor,
+};
 pub use census::{Census, CensusRequest, Origin, Standing};
 pub use chain::{CHAIN_SAMPLE_STEP, CHAIN_SAMPLES_MAX, Chain, ChainLink, ChainRequest};
 pub use claim::{Claim, Claimed};

@@ -3,6 +3,9 @@
 //! A new request is a row here and an arm in the shard's dispatch. Requests may share a kind if no body decodes as two
 //! of them.
 
+use super::ballots::{
+    GroupsCountOn, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
+};
 use super::chain::{Chain, ChainRequest};
 use super::claim::{Claim, Claimed};
 use super::cluster_map::MapFields;
@@ -22,7 +25,7 @@ use super::status::{Status, StatusRequest};
 use super::upgrade::{Upgrade, UpgradeRequest};
 use crate::error::WireError;
 use crate::frame::{AnyFrame, AnyKind, FrameKind};
-use margay_types::GroupId;
+use margay_types::{Ballot, GroupId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -133,6 +136,10 @@ requests! {
     Chain(ChainRequest) = Chain -> Chain, for Group;
     ReplicaReplace(ReplicaReplace) = GroupMembers -> Replacement, for Group;
     ReplicaRecover(ReplicaRecover) = ReplicaRecover -> ReplicaRecovered, for Group;
+    RecoveryPromise(RecoveryPromise) = RecoveryPromise -> Ballot, for Cluster;
+    RecoveryStep(RecoveryStep) = RecoveryStep -> RecoveryAnswer, for Group;
+    RecoveryRestart(RecoveryRestart) = RecoveryRestart -> RecoveryAnswer, for Cluster;
+    GroupsCountOn(GroupsCountOn) = GroupsCountOn -> (), for Cluster;
     GroupSkip(GroupSkip) = GroupSkip -> SkipState, for Group;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;

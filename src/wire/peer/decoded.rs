@@ -30,6 +30,8 @@ pub enum PeerFrame<'a> {
     Rest(&'a [u8]),
     /// Which groups the shard means by their numbers.
     Stamps(&'a [u8]),
+    /// To which history a replica of a recovered group belongs.
+    History(&'a [u8]),
     /// Asks for a replica to be created.
     Invitation(&'a [u8]),
     /// Asks for new replicas instead of damaged ones.
@@ -65,6 +67,7 @@ impl<'a> PeerFrame<'a> {
             AnyKind::PeerRoom => Self::Room(body),
             AnyKind::PeerRest => Self::Rest(body),
             AnyKind::PeerStamps => Self::Stamps(body),
+            AnyKind::PeerHistory => Self::History(body),
             AnyKind::PeerInvitation => Self::Invitation(body),
             AnyKind::PeerPleas => Self::Pleas(body),
             AnyKind::PeerPlaces => Self::Places(body),
@@ -86,6 +89,7 @@ impl<'a> PeerFrame<'a> {
             | Self::Room(_)
             | Self::Rest(_)
             | Self::Stamps(_)
+            | Self::History(_)
             | Self::Invitation(_)
             | Self::Pleas(_)
             | Self::Places(_)

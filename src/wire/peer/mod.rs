@@ -11,6 +11,7 @@
 //!   PeerRest       │ header 24 │ fixed struct │ ...
 //!   PeerInvitation │ header 24 │ fixed struct │ machine │ description │
 //!   PeerStamps     │ header 24 │ fixed struct │ ...
+//!   PeerHistory    │ header 24 │ encoded word │
 //!   PeerPleas      │ header 24 │ fixed struct │ fixed struct │ ...
 //!   PeerStream     │ header 24 │ fixed struct │ a chunk, or nothing
 //!   PeerPlaces     │ header 24 │ encoded list │
@@ -25,6 +26,7 @@ mod bodies;
 mod chains;
 mod decoded;
 mod envelope;
+mod histories;
 mod invitation;
 mod messages;
 mod missing;
@@ -40,6 +42,7 @@ pub use append::{APPEND_HEAD_BYTES, AppendHead, append};
 pub use chains::{ChainSays, ChainWord, chains, write_chains};
 pub use decoded::PeerFrame;
 pub use envelope::Envelope;
+pub use histories::{HistoryWord, Terms, history, write_history};
 pub use invitation::{Invitation, invitation, write_invitation};
 pub use messages::{Messages, MessagesWriter, messages};
 pub use missing::{Missing, missing, write_missing};

@@ -1,22 +1,21 @@
-//! `margay recover apply`: lets groups continue with the log of one node.
+//! `margay recover apply`: lets groups continue with the log of one node each.
 
+use super::choice::{Choice, Wishes};
 use super::nodes::Nodes;
-use super::report::{Summary, lost_option, nodes_named, refused, stuck};
-use super::scene::{Replica, Scene};
+use super::report::Summary;
+use super::scene::{GROUPS_AT_ONCE, Scene};
+use super::steps::{PAUSE, Runner, insist, judge, refused, unknown};
+use super::system::conclude;
 use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::{NamedNode, at_once};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
-use margay_client::operator::{Deadline, OperatorError, ask};
-use margay_types::{GroupId, Index, ReplicaNumber, Term};
-use margay_wire::admin::{LogEnd, RecoverStep, ReplicaRecover, ReplicaRecovered};
-use margay_wire::refusal::Refusal;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{LogEnd, RecoverStep, RecoveryAction, RecoveryRestart};
 use serde::Serialize;
-use std::time::Duration;
+use std::str::FromStr;
 
-/// The pause between two questions to a replica that is being read.
-const LOOK: Duration = Duration::from_millis(100);
-
-/// Continue groups with the log of one node; what only the others have is lost
+/// Continue each group with one log; what no node that answers has is lost
 #[derive(Args, Debug)]
 pub(super) struct Apply {
     /// Numbers of the groups: see `margay recover plan`
@@ -27,27 +26,48 @@ pub(super) struct Apply {
     #[arg(long, conflicts_with = "groups")]
     all: bool,
 
-    /// The node whose replica is kept: see `margay recover plan`
-    #[arg(long, value_name = "N")]
-    keep: u16,
+    /// The node whose log is kept, or `newest` for the newest log of each group
+    #[arg(long, value_name = "NODE", default_value = "newest")]
+    keep: Keep,
 
-    /// Give up this silent node: it must never start with its data again; may be repeated
-    #[arg(long, value_name = "N", value_delimiter = ',')]
-    lost: Vec<u16>,
+    /// Give up this silent node: it never returns with its data; may be repeated
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    lost: Vec<NamedNode>,
+
+    /// Keep a log even if another node has committed entries that it lacks
+    #[arg(long)]
+    lose_committed: bool,
+
+    /// Start groups again, empty, of which no replica is left
+    #[arg(long)]
+    empty: bool,
 
     /// Do it; without this, only show the groups
     #[arg(short, long)]
     yes: bool,
 }
 
+/// The value of `--keep`. `None` stands for the newest log.
+#[derive(Clone, Debug)]
+struct Keep(Option<NamedNode>);
+
+impl FromStr for Keep {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let named = (text != "newest").then(|| text.parse());
+        named.transpose().map(Self)
+    }
+}
+
 /// The result, for programs.
 #[derive(Debug, Serialize)]
 struct Recovered {
     schema: u32,
+    /// The node that is kept for the first group.
     kept: u16,
     groups: Vec<Kept>,
-    /// Nodes that were given up.
-    #[serde(skip)]
+    /// The nodes that are given up.
     lost: Vec<u16>,
 }
 
@@ -55,289 +75,208 @@ struct Recovered {
 #[derive(Debug, Serialize)]
 struct Kept {
     group: u32,
-    /// The last entry that was kept.
+    /// The last entry that was kept; 0 if the group starts again empty.
     last: u64,
+    /// The node that it continues with.
+    node: u16,
+}
+
+impl Kept {
+    fn of(scene: &Scene, choice: Choice) -> Option<Self> {
+        let (node, last) = match choice {
+            Choice::Keep(node, last) => (node.number(), last.index.number()),
+            Choice::Empty(node) => (node.number(), 0),
+            Choice::Done => return None,
+        };
+        let group = scene.group.number();
+        Some(Self { group, last, node })
+    }
+
+    fn text(&self, nodes: &Nodes) -> String {
+        let (group, node) = (self.group, nodes.name(NodeId::new(self.node)));
+        match self.last {
+            0 => format!("group {group} continues with {node}, empty"),
+            last => format!("group {group} continues with {node}, up to entry {last}"),
+        }
+    }
 }
 
 impl Recovered {
-    fn text(&self) -> String {
-        let node = self.kept;
-        let each = self.groups.iter().map(|Kept { group, last }| {
-            format!("group {group} continues with node {node}, up to entry {last}\n")
-        });
-        let each: String = each.collect();
-        let lost = self.lost.iter().map(|lost| {
-            format!("\nPut a blank node in the place of node {lost}:\n  margay node replace {lost} ADDRESS")
-        });
-        let lost: String = lost.collect();
-        format!("{each}The nodes that answer get new replicas:\n  margay health --wait{lost}")
+    fn text(&self, nodes: &Nodes) -> String {
+        let mut lines: Vec<String> = self.groups.iter().map(|it| it.text(nodes)).collect();
+        if lines.is_empty() {
+            lines.push("no group needs to be recovered".to_owned());
+        }
+        lines.push("The nodes that answer get new replicas:\n  margay health --wait".to_owned());
+        lines.extend(self.lost.iter().map(|lost| {
+            let name = nodes.name(NodeId::new(*lost));
+            format!(
+                "Put a blank node in the place of {name}:\n  margay node replace {lost} ADDRESS"
+            )
+        }));
+        lines.join("\n")
     }
 }
 
 impl Apply {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let nodes = Nodes::of(globals)?;
-        let deadline = || Deadline::after(globals.timeout());
-        let scenes = match self.all {
-            true => {
-                let (lost, stuck): (Vec<_>, Vec<_>) = stuck(&nodes, deadline())?
-                    .into_iter()
-                    .partition(|scene| scene.replicas.is_empty());
-                for group in lost.iter().map(|scene| scene.group) {
-                    console.note(&format!(
-                        "group {group} is left out: no node that answers has a replica of it"
-                    ));
-                }
-                stuck
-            }
-            false => {
-                let groups = self.groups.iter().map(|group| GroupId::new(*group));
-                let scenes = groups.map(|group| Scene::named(group, &nodes, deadline()));
-                scenes.collect::<Result<_, _>>()?
-            }
-        };
-        if scenes.is_empty() {
-            console.result(&Summary::new(&scenes), Summary::text);
+        let wishes = self.wishes(&nodes)?;
+        let runner = Runner::looking(&nodes, globals.timeout());
+        let scenes = self.scenes(console, &runner)?;
+        let choices = scenes.iter().map(|scene| wishes.choose(scene, &nodes));
+        let choices = choices.collect::<Result<Vec<_>, _>>()?;
+        let kept = scenes.iter().zip(&choices);
+        let kept: Vec<Kept> = kept
+            .filter_map(|(it, choice)| Kept::of(it, *choice))
+            .collect();
+        let mut lost = wishes.lost.clone();
+        lost.retain(|node| !nodes.up.contains_key(node));
+        // An earlier run may have ended before it had given up the nodes.
+        let is_repeated = self.yes && !lost.is_empty() && nodes.has_recovered();
+        if kept.is_empty() && !is_repeated {
+            console.result(&Summary::new(&[], &nodes), Summary::text);
             return Ok(Exit::Done);
         }
-        let chosen = scenes.iter().map(|scene| Ok((scene, self.check(scene)?)));
-        let chosen = chosen.collect::<Result<Vec<_>, Failure>>()?;
-        let groups = counted(chosen.len(), "group");
         if !self.yes {
-            console.result(&Summary::new(&scenes), Summary::text);
-            return Err(Failure::new(Code::Unconfirmed)
-                .with(
-                    "would keep",
-                    format!("the log of node {} for {groups}", self.keep),
-                )
-                .with("then", "what only the other nodes have is lost for good")
-                .remedy("repeat with --yes"));
+            console.result(&Summary::new(&scenes, &nodes), Summary::text);
+            return Err(unconfirmed(&kept, &lost, &nodes));
         }
-        let mut recovered = Recovered {
+        let runner = runner.with_promises()?;
+        // No other run changes a replica after this look.
+        let groups: Vec<GroupId> = scenes.iter().map(|scene| scene.group).collect();
+        let scenes = Scene::all_of(&groups, &runner)?;
+        for (scene, choice) in scenes.iter().zip(&choices) {
+            if wishes.choose(scene, &nodes)? != *choice {
+                return Err(refused(scene.group, "its replicas have changed meanwhile"));
+            }
+        }
+        let mut chosen: Vec<(&Scene, Choice)> = scenes.iter().zip(choices).collect();
+        for (scene, choice) in chosen.extract_if(.., |(scene, _)| scene.group == GroupId::SYSTEM) {
+            carry_out(&runner, scene, choice)?;
+        }
+        conclude(console, &runner, &lost)?;
+        for some in chosen.chunks(GROUPS_AT_ONCE) {
+            let done = at_once(some, |(scene, choice)| carry_out(&runner, scene, *choice));
+            done.into_iter().collect::<Result<(), _>>()?;
+        }
+        let recovered = Recovered {
             schema: 1,
-            kept: self.keep,
-            groups: Vec::new(),
-            lost: self.lost.clone(),
+            kept: kept.first().map_or(0, |first| first.node),
+            groups: kept,
+            lost: lost.iter().map(|node| node.number()).collect(),
         };
-        for (scene, kept) in chosen {
-            self.recover(scene, kept, deadline())?;
-            recovered.groups.push(Kept {
-                group: scene.group.number(),
-                last: kept.last,
-            });
-        }
-        console.result(&recovered, Recovered::text);
+        console.result(&recovered, |it| it.text(&nodes));
         Ok(Exit::Done)
     }
 
-    /// Lets all others stand aside, and the chosen one lead.
-    fn recover(&self, scene: &Scene, kept: &Replica, deadline: Deadline) -> Result<(), Failure> {
-        for other in scene
-            .replicas
-            .iter()
-            .filter(|other| other.node != kept.node)
-        {
-            let kept = ReplicaNumber::new(kept.replica.unwrap_or_default());
-            tell(scene, other, RecoverStep::StandAside { kept }, deadline)?;
-        }
-        let last = LogEnd {
-            term: Term::new(kept.last_term),
-            index: Index::new(kept.last),
-        };
-        let greatest = ReplicaNumber::new(scene.greatest);
-        tell(
-            scene,
-            kept,
-            RecoverStep::TakeOver { last, greatest },
-            deadline,
-        )
+    fn wishes(&self, nodes: &Nodes) -> Result<Wishes, Failure> {
+        let lost = self.lost.iter().map(|named| nodes.resolve(named));
+        let keep = self.keep.0.as_ref().map(|named| nodes.resolve(named));
+        Ok(Wishes {
+            keep: keep.transpose()?,
+            lost: lost.collect::<Result<_, _>>()?,
+            may_lose_committed: self.lose_committed,
+            may_start_empty: self.empty,
+        })
     }
 
-    /// The replica to keep, if the operator may choose it.
-    fn check<'a>(&self, scene: &'a Scene) -> Result<&'a Replica, Failure> {
-        if let Some(leader) = scene.leader() {
-            return Err(refused(
-                scene,
-                format!("node {leader} leads the group: it needs no recovery"),
+    fn scenes(&self, console: &Console, runner: &Runner<'_>) -> Result<Vec<Scene>, Failure> {
+        if !self.all {
+            let mut groups: Vec<GroupId> = self.groups.iter().copied().map(GroupId::new).collect();
+            groups.sort_unstable();
+            groups.dedup();
+            return Scene::all_of(&groups, runner);
+        }
+        let mut stuck = Scene::all_stuck(runner)?;
+        for scene in stuck.extract_if(.., |scene| scene.replicas.is_empty() && !self.empty) {
+            console.note(&format!(
+                "group {} is left out: no node that answers has a replica of it; --empty starts it again",
+                scene.group
             ));
         }
-        if !scene.is_stuck() {
-            return Err(refused(
-                scene,
-                "enough replicas are well: they elect a leader by themselves",
-            ));
-        }
-        if scene.voters.is_empty() {
-            let reason = "no node that answers knows which nodes have a vote: start another one";
-            return Err(refused(scene, reason));
-        }
-        let kept = scene.at(self.keep).filter(|kept| scene.has_vote(kept));
-        let Some(kept) = kept else {
-            let node = self.keep;
-            let reason = match scene.at(node) {
-                Some(_) => format!("the replica of node {node} has no vote"),
-                None if scene.silent().contains(&node) => format!("node {node} does not answer"),
-                None => format!("node {node} has no replica of this group"),
-            };
-            let failure = refused(scene, reason);
-            return Err(match self.all {
-                true => failure
-                    .remedy("name the groups one by one instead of --all, each with its node"),
-                false => failure,
-            });
-        };
-        if let Some(alive) = self.lost.iter().find(|node| scene.at(**node).is_some()) {
-            return Err(refused(
-                scene,
-                format!("node {alive} is not lost: it answers"),
-            ));
-        }
-        let silent = scene.silent();
-        let unnamed: Vec<u16> = silent
-            .into_iter()
-            .filter(|node| !self.lost.contains(node))
-            .collect();
-        if !unnamed.is_empty() {
-            let reason = format!(
-                "{} may come back, and go on with the old log",
-                nodes_named(&unnamed)
-            );
-            return Err(refused(scene, reason).remedy(format!(
-                "if the data there is lost for good, add{}",
-                lost_option(&unnamed)
-            )));
-        }
-        Ok(kept)
+        Ok(stuck)
     }
 }
 
-/// Tells a replica what to do, until it does it.
-fn tell(
+fn unconfirmed(kept: &[Kept], lost: &[NodeId], nodes: &Nodes) -> Failure {
+    let mut failure = Failure::new(Code::Unconfirmed);
+    for node in nodes.up.keys() {
+        let here = || kept.iter().filter(|it| it.node == node.number());
+        let empty = here().filter(|it| it.last == 0).count();
+        let name = nodes.name(*node);
+        if here().count() > empty {
+            let groups = counted(here().count() - empty, "group");
+            failure = failure.with("would keep", format!("the log of {name} for {groups}"));
+        }
+        if empty > 0 {
+            let groups = counted(empty, "group");
+            failure = failure.with("would start", format!("{groups} again on {name}, empty"));
+        }
+    }
+    if !lost.is_empty() {
+        failure = failure.with("would give up", nodes.names(lost));
+    }
+    failure
+        .with("then", "what only the other nodes have is lost for good")
+        .remedy("repeat with --yes")
+}
+
+fn carry_out(runner: &Runner<'_>, scene: &Scene, choice: Choice) -> Result<(), Failure> {
+    match choice {
+        Choice::Keep(node, last) => take_over(runner, scene, node, last),
+        Choice::Empty(node) => start_empty(runner, scene.group, node),
+        Choice::Done => Ok(()),
+    }
+}
+
+/// Lets all others stand aside, and the chosen one lead.
+fn take_over(
+    runner: &Runner<'_>,
     scene: &Scene,
-    replica: &Replica,
-    step: RecoverStep,
-    deadline: Deadline,
+    node: NodeId,
+    last: LogEnd,
 ) -> Result<(), Failure> {
-    let group = scene.group;
-    let asked = ReplicaRecover { group, step };
+    let (stamp, kept) = scene
+        .at(node)
+        .map_or((None, None), |it| (it.stamp, it.remains.replica));
+    let group = (scene.group, stamp.unwrap_or_default());
+    let is_same_group = |other: Option<_>| other.is_none() || stamp.is_none() || other == stamp;
+    for other in scene.current() {
+        if other.remains.node != node && is_same_group(other.stamp) {
+            let kept = kept.unwrap_or_default();
+            let group = (scene.group, other.stamp.unwrap_or_default());
+            let step = RecoverStep::StandAside { kept };
+            runner.tell(other.remains.node, group, RecoveryAction::Step(step))?;
+        }
+    }
+    let greatest = scene.greatest();
+    let step = RecoverStep::TakeOver { last, greatest };
+    match runner.tell(node, group, RecoveryAction::Step(step))? {
+        true => Ok(()),
+        false => Err(refused(
+            scene.group,
+            "the replica to keep has ended meanwhile",
+        )),
+    }
+}
+
+fn start_empty(runner: &Runner<'_>, group: GroupId, node: NodeId) -> Result<(), Failure> {
+    let (name, deadline) = (runner.nodes.name(node), runner.deadline());
+    let asked = RecoveryRestart(runner.run, group);
+    let address = runner.nodes.up.get(&node).map_or("", String::as_str);
     loop {
-        let answer = match ask(&replica.address, &asked, deadline) {
-            // For a while it believes in the last leader.
-            Ok(ReplicaRecovered::Led) if deadline.pause(LOOK) => continue,
-            Ok(answer) => answer,
-            Err(error) if is_not_ready(&error) && deadline.pause(LOOK) => continue,
-            Err(error) => return Err(unknown(scene, replica, &error)),
-        };
-        let node = replica.node;
-        let reason = match answer {
-            ReplicaRecovered::Done | ReplicaRecovered::NoReplica => return Ok(()),
-            ReplicaRecovered::Led => "the group has a leader by now".to_owned(),
-            ReplicaRecovered::Changed(_) | ReplicaRecovered::Found(_) => {
-                format!("the log of node {node} has changed meanwhile")
-            }
-            ReplicaRecovered::TooDamaged => {
-                format!("too much of the replica on node {node} is lost: keep another one")
-            }
-            ReplicaRecovered::NoVote => format!("the replica on node {node} has no vote"),
-            ReplicaRecovered::RulesNeeded(rules) => {
-                format!("this needs the rules of version {rules}")
-            }
-        };
-        return Err(refused(scene, reason));
-    }
-}
-
-/// Nobody knows whether the replica did what it was told. It may go on by itself.
-fn unknown(scene: &Scene, replica: &Replica, error: &OperatorError) -> Failure {
-    let reason = match is_not_ready(error) {
-        true => "it is still being read, and goes on by itself".to_owned(),
-        false => error.to_string(),
-    };
-    Failure::new(Code::OutcomeUnknown)
-        .with("group", scene.group)
-        .with("node", replica.node)
-        .with("reason", reason)
-        .remedy(
-            "repeat the same command with a longer --timeout; start no other node until it succeeds",
-        )
-}
-
-/// Is the replica being read?
-fn is_not_ready(error: &OperatorError) -> bool {
-    matches!(error.refusal(), Some(Refusal::NotReady { .. }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::scene::State;
-    use super::*;
-
-    fn apply(keep: u16, lost: &[u16]) -> Apply {
-        Apply {
-            groups: vec![7],
-            all: false,
-            keep,
-            lost: lost.to_vec(),
-            yes: true,
+        let answer = insist(address, &asked, deadline);
+        let answer = answer.map_err(|error| unknown(group, &name, &error))?;
+        judge(group, &name, &answer)?;
+        if Scene::named(group, runner)?.leader().is_some() {
+            return Ok(());
         }
-    }
-
-    fn scene() -> Scene {
-        let replica = |node, state| Replica {
-            node,
-            address: String::new(),
-            replica: Some(node),
-            state,
-            last: 9,
-            last_term: 1,
-            committed: 9,
-            leads: false,
-            reason: None,
-        };
-        Scene {
-            group: GroupId::new(7),
-            replicas: vec![replica(1, State::Whole), replica(2, State::Forgot)],
-            voters: vec![(1, 1), (2, 2), (3, 3)],
-            outgoing: Vec::new(),
-            greatest: 3,
-        }
-    }
-
-    /// It could come back together with another one, and go on with the old log.
-    #[test]
-    fn a_silent_node_must_be_given_up_by_name() {
-        let scene = scene();
-        let failure = apply(1, &[]).check(&scene).map(|it| it.node).unwrap_err();
-        assert!(failure.to_string().contains("--lost 3"), "{failure}");
-        let kept = apply(1, &[3]).check(&scene).map(|it| it.node);
-        assert_eq!(kept.ok(), Some(1));
-    }
-
-    /// It may have only a part of the log.
-    #[test]
-    fn a_replica_without_a_vote_is_not_kept() {
-        let mut scene = scene();
-        scene.voters = vec![(1, 1), (3, 3), (4, 2)];
-        let failure = apply(2, &[3]).check(&scene).map(|it| it.node).unwrap_err();
-        assert!(failure.to_string().contains("no vote"), "{failure}");
-        assert_eq!(scene.best().map(|it| it.node), Some(1));
-        scene.voters.clear();
-        let failure = apply(1, &[3]).check(&scene).map(|it| it.node).unwrap_err();
-        assert!(failure.to_string().contains("start another"), "{failure}");
-    }
-
-    #[test]
-    fn a_node_that_answers_is_not_lost_and_a_silent_one_is_not_kept() {
-        let scene = scene();
-        for (keep, lost, reason) in [
-            (1, &[2, 3][..], "node 2 is not lost"),
-            (3, &[3], "node 3 does not"),
-        ] {
-            let failure = apply(keep, lost)
-                .check(&scene)
-                .map(|it| it.node)
-                .unwrap_err();
-            assert!(failure.to_string().contains(reason), "{failure}");
+        if !deadline.pause(PAUSE) {
+            return Err(Failure::new(Code::OutcomeUnknown)
+                .with("group", group)
+                .with("reason", format!("{name} does not lead it yet"))
+                .remedy("margay health   shows whether that node has room"));
         }
     }
 }

@@ -2,23 +2,31 @@
 //!
 //! ```text
 //!   plan     what each node has of the group, and what each choice would cost
-//!   apply    the other replicas stand aside ──> the chosen one leads alone ──> the other nodes get new replicas
+//!   apply    all nodes promise a ballot ──> the other replicas stand aside ──> the chosen one leads alone
+//!            ──> group 0 gives up the lost nodes ──> the other nodes get new replicas
+//!   drop     deletes a replica that was set aside because it has more than the chosen one
 //! ```
 
 mod apply;
+mod choice;
+#[cfg(test)]
+mod choice_tests;
+mod drop;
 mod nodes;
 mod report;
 mod scene;
+mod steps;
+mod system;
 
 use crate::codes::Exit;
 use crate::command::terminal::{Console, Globals, Outcome};
 use apply::Apply;
 use clap::{Args, Subcommand};
-use margay_client::operator::Deadline;
 use margay_types::GroupId;
 use nodes::Nodes;
-use report::{Report, Summary, stuck};
+use report::{Report, Summary};
 use scene::Scene;
+use steps::Runner;
 
 /// Continue groups that have lost their quorum; `plan` shows first what that costs
 #[derive(Args, Debug)]
@@ -31,6 +39,7 @@ pub(crate) struct Recover {
 enum Verb {
     Plan(Plan),
     Apply(Apply),
+    Drop(drop::Drop),
 }
 
 /// Show what each node has of a group, and what can be done
@@ -46,20 +55,21 @@ impl Recover {
         match &self.verb {
             Verb::Plan(plan) => {
                 let nodes = Nodes::of(globals)?;
-                let deadline = Deadline::after(globals.timeout());
+                let runner = Runner::looking(&nodes, globals.timeout());
                 match plan.group {
                     Some(group) => {
-                        let scene = Scene::named(GroupId::new(group), &nodes, deadline)?;
-                        console.result(&Report::new(&scene), Report::text);
+                        let scene = Scene::named(GroupId::new(group), &runner)?;
+                        console.result(&Report::new(&scene, &nodes), Report::text);
                     }
                     None => {
-                        let summary = Summary::new(&stuck(&nodes, deadline)?);
+                        let summary = Summary::new(&Scene::all_stuck(&runner)?, &nodes);
                         console.result(&summary, Summary::text);
                     }
                 }
                 Ok(Exit::Done)
             }
             Verb::Apply(apply) => apply.execute(console, globals),
+            Verb::Drop(drop) => drop.execute(console, globals),
         }
     }
 }

@@ -1,59 +1,170 @@
-//! The nodes that answer, and the groups of which they have replicas.
+//! The nodes of the cluster that answer, and the groups that they have no leader for.
 
 use crate::codes::{Code, Failure};
-use crate::command::cluster::{Named, at_once, operator_failure};
+use crate::command::cluster::{Named, NamedNode, at_once, node_at, operator_failure};
 use crate::command::terminal::Globals;
 use margay_client::operator::{Deadline, ask, ask_cluster};
-use margay_types::GroupId;
-use margay_wire::admin::{Map, MapRequest, NodeInfoRequest, StatusRequest};
-use std::collections::BTreeSet;
+use margay_types::{ClusterId, GroupId, NodeId};
+use margay_wire::admin::{
+    Formation, Map, MapRequest, NodeInfo, NodeInfoRequest, ReplicaRole, StatusRequest,
+};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Groups of one page of a status.
 const GROUPS_PER_PAGE: u32 = 1_024;
 
-/// The nodes that answer.
-#[derive(Debug)]
+/// The nodes of one cluster.
+#[derive(Debug, Default)]
 pub(super) struct Nodes {
-    pub(super) addresses: Vec<String>,
-    /// What the cluster knows, if a node tells it.
+    pub(super) cluster: ClusterId,
+    /// Those that answer, and where.
+    pub(super) up: BTreeMap<NodeId, String>,
+    /// The newest map that one of them has. There is none if group 0 is damaged on all.
     pub(super) map: Option<Map>,
+    /// The last address of each node that any of them knows.
+    pub(super) addresses: BTreeMap<NodeId, String>,
+    /// Nodes that the cluster has given up already.
+    pub(super) gone: BTreeSet<NodeId>,
 }
 
 impl Nodes {
-    /// Those of `--endpoints`. If group 0 has a leader, also those that it knows.
+    /// Those of `--endpoints`, and all that these know. Whoever answers for another cluster counts as silent.
     ///
     /// # Errors
-    /// If no node answers.
+    /// If no member answers.
     pub(super) fn of(globals: &Globals) -> Result<Self, Failure> {
         let deadline = Deadline::after(globals.timeout());
-        let mut addresses = globals.addresses();
-        let map = ask_cluster(&addresses, &MapRequest, deadline.share(4)).ok();
-        if let Some(map) = &map {
-            addresses = map.nodes.iter().map(|node| node.address.clone()).collect();
+        let endpoints = globals.addresses();
+        let first = ask_cluster(&endpoints, &MapRequest, deadline.share(4));
+        let mut nodes = Self::default();
+        if let Ok(map) = &first {
+            nodes.cluster = map.cluster;
+            nodes.learn(map.clone());
         }
-        let reach = deadline.share(2);
-        let answers = at_once(&addresses, |address| ask(address, &NodeInfoRequest, reach));
-        let (mut up, mut last_error) = (Vec::new(), None);
-        for (address, answer) in addresses.into_iter().zip(answers) {
-            match answer {
-                Ok(_) => up.push(address),
-                Err(error) => last_error = Some(error),
+        let (mut asked, mut answers) = (BTreeSet::new(), Vec::new());
+        // A survivor that was away knows addresses that are out of date, and others know better.
+        loop {
+            let known = endpoints.iter().chain(nodes.addresses.values()).cloned();
+            let new: Vec<String> = known.filter(|it| asked.insert(it.clone())).collect();
+            if new.is_empty() {
+                break;
+            }
+            let reach = deadline.share(3);
+            let found = at_once(&new, |address| {
+                let info = ask(address, &NodeInfoRequest, reach).ok()?;
+                Some((address.clone(), info, ask(address, &MapRequest, reach).ok()))
+            });
+            for (address, info, map) in found.into_iter().flatten() {
+                if nodes.admit(&info) {
+                    map.into_iter().for_each(|map| nodes.learn(map));
+                    answers.push((address, info));
+                }
             }
         }
-        match last_error {
-            Some(error) if up.is_empty() => Err(operator_failure(error, Named::WithEndpoints)),
-            Some(_) | None => Ok(Self { addresses: up, map }),
+        answers
+            .into_iter()
+            .for_each(|(at, info)| nodes.add(at, &info));
+        match first {
+            Err(error) if nodes.up.is_empty() => Err(operator_failure(error, Named::WithEndpoints)),
+            Ok(_) | Err(_) => Ok(nodes),
         }
     }
 
-    /// All groups that the cluster knows, or of which some node has a replica, damaged ones included.
+    /// Is this a node of the cluster? Without a map, the first member says which cluster is meant.
+    fn admit(&mut self, info: &NodeInfo) -> bool {
+        let Formation::Member { cluster, .. } = info.formation else {
+            return false;
+        };
+        if self.cluster.is_zero() {
+            self.cluster = cluster;
+        }
+        cluster == self.cluster
+    }
+
+    fn learn(&mut self, map: Map) {
+        let is_newest = self.map.as_ref().is_none_or(|it| it.version < map.version);
+        for node in &map.nodes {
+            if is_newest || !self.addresses.contains_key(&node.node) {
+                self.addresses.insert(node.node, node.address.clone());
+            }
+        }
+        if is_newest {
+            self.map = Some(map);
+        }
+    }
+
+    /// A data directory that was replaced may run beside the one that has its place.
+    fn add(&mut self, address: String, info: &NodeInfo) {
+        let Formation::Member { node, .. } = info.formation else {
+            return;
+        };
+        let known = self.map.as_ref().and_then(|map| map.node(node));
+        if known.is_none_or(|known| known.incarnation == info.incarnation) {
+            self.addresses.entry(node).or_insert(address.clone());
+            self.up.entry(node).or_insert(address);
+        }
+    }
+
+    /// The node that an operator means.
+    ///
+    /// # Errors
+    /// If no node that answers knows it.
+    pub(super) fn resolve(&self, named: &NamedNode) -> Result<NodeId, Failure> {
+        let text = named.to_string();
+        let mut known = self.addresses.iter().chain(&self.up);
+        let found = known.find(|(node, address)| node.to_string() == text || **address == text);
+        match (found, &self.map, named) {
+            (Some((node, _)), ..) => Ok(*node),
+            (None, Some(map), _) => named.resolve(map).map(|known| known.node),
+            (None, None, NamedNode::Number(node)) => Ok(*node),
+            (None, None, NamedNode::Address(_)) => Err(Failure::new(Code::ValueRefused)
+                .with("node", named)
+                .with("reason", "no node that answers knows this address")
+                .remedy("name the node by its number")),
+        }
+    }
+
+    /// `node 2 (10.0.0.2:7400)`.
+    pub(super) fn name(&self, node: NodeId) -> String {
+        match self.addresses.get(&node) {
+            Some(address) => node_at(node, address),
+            None => format!("node {node}"),
+        }
+    }
+
+    /// Several nodes, or a dash.
+    pub(super) fn names(&self, nodes: &[NodeId]) -> String {
+        let names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
+        match names.is_empty() {
+            true => "-".to_owned(),
+            false => names.join(" and "),
+        }
+    }
+
+    /// Was any group recovered, as far as the map says?
+    pub(super) fn has_recovered(&self) -> bool {
+        let is_recovered = |map: &Map| {
+            map.version.number() >> 56 > 0 || map.groups.iter().any(|it| it.incarnation > 0)
+        };
+        self.map.as_ref().is_some_and(is_recovered)
+    }
+
+    /// The keyspace of a group, if it is known.
+    pub(super) fn keyspace_of(&self, group: GroupId) -> Option<String> {
+        let mut keyspaces = self.map.iter().flat_map(|map| &map.keyspaces);
+        let found = keyspaces.find(|it| it.groups.binary_search(&group).is_ok());
+        found.map(|keyspace| keyspace.name.clone())
+    }
+
+    /// All groups that the cluster knows, or of which some node has a replica, damaged ones included. With each,
+    /// whether a node leads it.
     ///
     /// # Errors
     /// If a node does not answer any more.
-    pub(super) fn groups(&self, deadline: Deadline) -> Result<Vec<GroupId>, Failure> {
+    pub(super) fn groups(&self, deadline: Deadline) -> Result<BTreeMap<GroupId, bool>, Failure> {
         let known = self.map.iter().flat_map(|map| &map.groups);
-        let mut groups: BTreeSet<GroupId> = known.map(|group| group.group).collect();
-        for address in &self.addresses {
+        let mut groups: BTreeMap<GroupId, bool> = known.map(|it| (it.group, false)).collect();
+        for address in self.up.values() {
             let mut from = Some(GroupId::SYSTEM);
             while let Some(from_group) = from {
                 let asked = StatusRequest {
@@ -62,13 +173,17 @@ impl Nodes {
                 };
                 let status = ask(address, &asked, deadline)
                     .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
-                groups.extend(status.groups.iter().map(|group| group.group));
+                for group in &status.groups {
+                    *groups.entry(group.group).or_default() |= group.role == ReplicaRole::Leader;
+                }
                 let damaged = status.health.iter();
                 let damaged = damaged.filter(|it| it.code == Code::DamagedReplica.number());
-                groups.extend(damaged.filter_map(|reason| reason.group));
+                for group in damaged.filter_map(|reason| reason.group) {
+                    groups.entry(group).or_default();
+                }
                 from = status.more_from;
             }
         }
-        Ok(groups.into_iter().collect())
+        Ok(groups)
     }
 }

@@ -1,43 +1,88 @@
 //! What an operator sees of groups that cannot go on by themselves.
 
 use super::nodes::Nodes;
-use super::scene::{Replica, Scene};
-use crate::codes::{Code, Failure};
+use super::scene::{Scene, leads};
 use crate::command::terminal::table;
-use margay_client::operator::Deadline;
-use margay_types::GroupId;
+use margay_types::{GroupId, NodeId, ReplicaNumber};
+use margay_wire::admin::{RemainsState, Survivor};
 use serde::Serialize;
+use std::collections::BTreeSet;
 
 /// The groups that cannot go on by themselves, for programs.
 #[derive(Debug, Serialize)]
-pub(super) struct Summary {
+pub(super) struct Summary<'a> {
     schema: u32,
-    groups: Vec<Report>,
+    pub(super) groups: Vec<Report<'a>>,
 }
 
 /// The plan, for programs.
 #[derive(Debug, Serialize)]
-pub(super) struct Report {
+pub(super) struct Report<'a> {
     schema: u32,
     group: u32,
+    keyspace: Option<String>,
     /// Does the group need an operator's decision?
-    is_stuck: bool,
+    pub(super) is_stuck: bool,
     replicas: Vec<Replica>,
-    /// The nodes with a vote that do not answer.
-    silent: Vec<u16>,
+    /// The nodes that may have a vote and do not answer.
+    silent: Vec<NodeId>,
     /// The node with the most complete log.
-    best: Option<u16>,
+    best: Option<NodeId>,
     /// The number of voters that are well, and of those that are needed.
     well: usize,
     needed: usize,
-    advice: String,
+    pub(super) advice: String,
+    #[serde(skip)]
+    nodes: &'a Nodes,
 }
 
-impl Summary {
-    pub(super) fn new(scenes: &[Scene]) -> Self {
+/// A replica, for programs, too.
+#[derive(Debug, Serialize)]
+struct Replica {
+    node: NodeId,
+    address: String,
+    replica: Option<ReplicaNumber>,
+    state: &'static str,
+    last: u64,
+    last_term: u32,
+    committed: u64,
+    leads: bool,
+    reason: Option<String>,
+    /// The ballots of the recoveries that it has gone through.
+    history: Vec<String>,
+    is_aside: bool,
+}
+
+impl Replica {
+    fn of(survivor: &Survivor, nodes: &Nodes) -> Self {
+        let remains = &survivor.remains;
+        let ballots = survivor.history.recoveries().iter();
+        Self {
+            node: remains.node,
+            address: nodes.up.get(&remains.node).cloned().unwrap_or_default(),
+            replica: remains.replica,
+            state: match remains.state {
+                RemainsState::Whole => "whole",
+                RemainsState::Forgot => "forgot",
+                RemainsState::Split => "split",
+                RemainsState::Damaged => "damaged",
+            },
+            last: remains.last.index.number(),
+            last_term: remains.last.term.number(),
+            committed: remains.committed.number(),
+            leads: leads(remains),
+            reason: remains.reason.clone(),
+            history: ballots.map(|it| it.ballot.to_string()).collect(),
+            is_aside: survivor.is_aside,
+        }
+    }
+}
+
+impl<'a> Summary<'a> {
+    pub(super) fn new(scenes: &[Scene], nodes: &'a Nodes) -> Self {
         Self {
             schema: 1,
-            groups: scenes.iter().map(Report::new).collect(),
+            groups: scenes.iter().map(|it| Report::new(it, nodes)).collect(),
         }
     }
 
@@ -46,125 +91,171 @@ impl Summary {
         if self.groups.is_empty() {
             return "no group needs to be recovered".to_owned();
         }
-        let header = ["GROUP", "WELL", "NEEDED", "NEWEST LOG", "SILENT"];
+        let header = [
+            "GROUP",
+            "KEYSPACE",
+            "WELL",
+            "NEEDED",
+            "NEWEST LOG",
+            "SILENT",
+        ];
         let rows = self.groups.iter().map(|report| {
             vec![
                 report.group.to_string(),
+                report.keyspace.clone().unwrap_or_else(dash),
                 report.well.to_string(),
                 report.needed.to_string(),
-                report
-                    .best
-                    .map_or_else(|| "-".to_owned(), |node| nodes_named(&[node])),
-                nodes_named(&report.silent),
+                report.nodes.names(report.best.as_slice()),
+                report.nodes.names(&report.silent),
             ]
         });
+        let silent = self.groups.iter().flat_map(|report| &report.silent);
+        let silent: Vec<NodeId> = silent
+            .copied()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect();
         format!(
-            "{}\n\nmargay recover plan GROUP   shows what can be done about one of them",
-            table(&header, rows)
+            "{}\n\n`margay recover plan GROUP` shows what each node has. Bring silent nodes back with their data if \
+             you can: then nothing is lost.\nOtherwise each group can continue with its newest log:\n  \
+             margay recover apply --all{}",
+            table(&header, rows),
+            lost_option(&silent)
         )
     }
 }
 
-impl Report {
+impl<'a> Report<'a> {
+    pub(super) fn new(scene: &Scene, nodes: &'a Nodes) -> Self {
+        let (well, needed) = scene.quorum();
+        let replicas = scene.replicas.iter().map(|it| Replica::of(it, nodes));
+        Self {
+            schema: 1,
+            group: scene.group.number(),
+            keyspace: nodes.keyspace_of(scene.group),
+            is_stuck: scene.is_stuck(),
+            silent: scene.silent.clone(),
+            best: scene.best().map(|best| best.remains.node),
+            well,
+            needed,
+            advice: advice(scene, nodes),
+            replicas: replicas.collect(),
+            nodes,
+        }
+    }
+
     /// The replicas, and what can be done.
     pub(super) fn text(&self) -> String {
         let header = [
             "NODE",
+            "ADDRESS",
             "REPLICA",
             "STATE",
             "LAST ENTRY",
             "COMMITTED",
+            "RECOVERIES",
             "WHAT IS WRONG",
         ];
         let rows = self.replicas.iter().map(|replica| {
-            let Replica {
-                last, last_term, ..
-            } = replica;
+            let history = Some(replica.history.join(", ")).filter(|it| !it.is_empty());
             vec![
                 replica.node.to_string(),
-                replica
-                    .replica
-                    .map_or_else(|| "-".to_owned(), |it| it.to_string()),
-                replica.state.name().to_owned(),
-                format!("{last} of term {last_term}"),
+                replica.address.clone(),
+                replica.replica.map_or_else(dash, |it| it.to_string()),
+                replica.state.to_owned(),
+                format!("{} of term {}", replica.last, replica.last_term),
                 replica.committed.to_string(),
+                history.unwrap_or_else(dash),
                 replica.reason.clone().unwrap_or_default(),
             ]
         });
         let silent = self.silent.iter().map(|node| {
-            let dash = || "-".to_owned();
-            vec![
-                node.to_string(),
-                dash(),
-                "silent".to_owned(),
-                dash(),
-                dash(),
-                String::new(),
-            ]
+            let address = self.nodes.addresses.get(node).cloned().unwrap_or_else(dash);
+            let row = [node.to_string(), address, dash(), "silent".to_owned()];
+            let rest = [dash(), dash(), dash(), String::new()];
+            [row, rest].concat()
         });
-        format!("{}\n\n{}", table(&header, rows.chain(silent)), self.advice)
-    }
-
-    pub(super) fn new(scene: &Scene) -> Self {
-        Self {
-            schema: 1,
-            group: scene.group.number(),
-            is_stuck: scene.is_stuck(),
-            silent: scene.silent(),
-            best: scene.best().map(|replica| replica.node),
-            well: scene.well(),
-            needed: scene.needed(),
-            advice: advice(scene),
-            replicas: scene.replicas.clone(),
-        }
+        let keyspace = self.keyspace.iter();
+        let keyspace: String = keyspace.map(|it| format!(" of keyspace {it}")).collect();
+        let table = table(&header, rows.chain(silent));
+        format!(
+            "group {}{keyspace}\n\n{table}\n\n{}",
+            self.group, self.advice
+        )
     }
 }
 
-/// All groups that need an operator's decision.
-pub(super) fn stuck(nodes: &Nodes, deadline: Deadline) -> Result<Vec<Scene>, Failure> {
-    let mut stuck = Vec::new();
-    for group in nodes.groups(deadline)? {
-        let scene = Scene::of(group, nodes, deadline)?;
-        if scene.is_stuck() {
-            stuck.push(scene);
-        }
-    }
-    Ok(stuck)
+fn dash() -> String {
+    "-".to_owned()
 }
 
-fn advice(scene: &Scene) -> String {
+fn advice(scene: &Scene, nodes: &Nodes) -> String {
     let group = scene.group;
-    if let Some(leader) = scene.leader() {
-        return format!("node {leader} leads the group: there is nothing to recover");
-    }
-    let (well, needed) = (scene.well(), scene.needed());
-    if !scene.is_stuck() {
+    if scene.is_forked() {
         return format!(
-            "{well} of its replicas are well, and {needed} are enough: they elect a leader by themselves"
+            "It was recovered twice, and has two histories. Choose one, and delete each replica of the other:\n  \
+             margay recover drop {group} --node NODE"
         );
     }
-    if scene.replicas.is_empty() {
-        return "no node that answers has a replica of it: start the other nodes".to_owned();
+    let (well, needed) = scene.quorum();
+    let mut advice = match scene.leader() {
+        Some(leader) => format!(
+            "{} leads the group: there is nothing to recover",
+            nodes.name(leader)
+        ),
+        None if !scene.is_stuck() => format!(
+            "{well} of its replicas are well, and {needed} are enough: they elect a leader by themselves"
+        ),
+        None => advice_when_stuck(scene, nodes),
+    };
+    for aside in scene.replicas.iter().filter(|it| it.is_aside) {
+        let node = aside.remains.node;
+        advice += &format!(
+            "\nThe replica on {} is set aside. When you do not need its entries any more:\n  \
+             margay recover drop {group} --node {node}",
+            nodes.name(node)
+        );
+    }
+    advice
+}
+
+fn advice_when_stuck(scene: &Scene, nodes: &Nodes) -> String {
+    let (group, lost) = (scene.group, lost_option(&scene.silent));
+    let mut first = String::new();
+    if scene
+        .current()
+        .any(|it| it.remains.state == RemainsState::Damaged)
+    {
+        first +=
+            "Damaged replicas repair each other within seconds, if they can: look again first.\n";
+    }
+    if !scene.silent.is_empty() {
+        let silent = nodes.names(&scene.silent);
+        first +=
+            &format!("First try to bring {silent} back, with the data: then nothing is lost.\n");
+    }
+    if scene.replicas.is_empty() && group != GroupId::SYSTEM {
+        return format!(
+            "No node that answers has a replica of it. {first}The group can start again empty, so that the rest of \
+             its keyspace goes on:\n  margay recover apply {group} --empty{lost}"
+        );
     }
     let Some(best) = scene.best() else {
         return "none of the nodes that answer is known to have a vote: start another node"
             .to_owned();
     };
-    let silent = scene.silent();
-    let mut first = String::new();
-    if scene.has_damaged() {
-        first +=
-            "Damaged replicas repair each other within seconds, if they can: look again first.\n";
-    }
-    if !silent.is_empty() {
-        let silent = nodes_named(&silent);
-        first +=
-            &format!("First try to bring {silent} back, with the data: then nothing is lost.\n");
-    }
     if group == GroupId::SYSTEM {
         first +=
             "The cluster then forgets what was created or deleted after the end of that log.\n";
     }
+    let (ahead, mut option) = (scene.ahead_of(best), "");
+    if !ahead.is_empty() {
+        let ahead = nodes.names(&ahead);
+        first +=
+            &format!("Other entries are committed on {ahead}: no log has all that was answered.\n");
+        option = " --lose-committed";
+    }
+    let (well, needed) = scene.quorum();
     let are_needed = match needed {
         1 => "1 replica is needed".to_owned(),
         more => format!("{more} replicas are needed"),
@@ -176,129 +267,16 @@ fn advice(scene: &Scene) -> String {
     };
     format!(
         "{are_needed}, and {is_well} well. {first}The group can continue with the log of one node, and loses what only \
-         others have:\n  margay recover apply {group} --keep {}{}",
-        best.node,
-        lost_option(&silent)
+         others have:\n  margay recover apply {group} --keep {}{lost}{option}",
+        best.remains.node,
     )
 }
 
 /// Gives up these nodes.
-pub(super) fn lost_option(nodes: &[u16]) -> String {
-    let names: Vec<String> = nodes.iter().map(u16::to_string).collect();
+pub(super) fn lost_option(nodes: &[NodeId]) -> String {
+    let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
     match names.is_empty() {
         true => String::new(),
         false => format!(" --lost {}", names.join(",")),
-    }
-}
-
-/// `node 3`, `nodes 2 and 3`.
-pub(super) fn nodes_named(numbers: &[u16]) -> String {
-    let names: Vec<String> = numbers.iter().map(u16::to_string).collect();
-    match names.as_slice() {
-        [] => "-".to_owned(),
-        [only] => format!("node {only}"),
-        _ => format!("nodes {}", names.join(" and ")),
-    }
-}
-
-/// Why nothing was changed.
-pub(super) fn refused(scene: &Scene, reason: impl Into<String>) -> Failure {
-    let group = scene.group;
-    Failure::new(Code::Refused)
-        .with("group", group)
-        .with("reason", reason.into())
-        .remedy(format!(
-            "margay recover plan {group}   shows what can be done"
-        ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::command::verbs::recover::scene::State;
-
-    fn replica(node: u16, state: State, last: u64) -> Replica {
-        Replica {
-            node,
-            address: format!("n{node}:7400"),
-            replica: Some(node),
-            state,
-            last,
-            last_term: 2,
-            committed: last,
-            leads: false,
-            reason: None,
-        }
-    }
-
-    fn scene(replicas: Vec<Replica>) -> Scene {
-        Scene {
-            group: GroupId::new(7),
-            replicas,
-            voters: vec![(1, 1), (2, 2), (3, 3)],
-            outgoing: Vec::new(),
-            greatest: 3,
-        }
-    }
-
-    #[test]
-    fn the_plan_names_the_longest_log_and_who_is_silent() {
-        let scene = scene(vec![
-            replica(1, State::Forgot, 90),
-            replica(2, State::Whole, 120),
-        ]);
-        let report = Report::new(&scene);
-        assert!(report.is_stuck);
-        assert_eq!((report.best, report.silent.as_slice()), (Some(2), &[3][..]));
-        let advice = report.advice;
-        assert!(
-            advice.contains("recover apply 7 --keep 2 --lost 3"),
-            "{advice}"
-        );
-    }
-
-    /// An old copy of a disk was put back, and went on in a later term.
-    #[test]
-    fn a_log_without_committed_entries_is_not_the_best() {
-        let newer = Replica {
-            last_term: 3,
-            ..replica(1, State::Forgot, 90)
-        };
-        let mut scene = scene(vec![newer, replica(2, State::Whole, 120)]);
-        assert_eq!(scene.best().map(|it| it.node), Some(2));
-        scene.replicas[1].committed = 80;
-        assert_eq!(scene.best().map(|it| it.node), Some(1));
-    }
-
-    /// Replica 4 was about to take the place of replica 3, which has ended, when node 2 was lost.
-    #[test]
-    fn a_group_is_stuck_if_its_outgoing_voters_have_no_majority() {
-        let new = Replica {
-            replica: Some(4),
-            ..replica(3, State::Whole, 9)
-        };
-        let mut scene = scene(vec![replica(1, State::Whole, 9), new]);
-        scene.outgoing = std::mem::replace(&mut scene.voters, vec![(1, 1), (2, 2), (4, 3)]);
-        assert!(scene.is_stuck());
-        scene.replicas.push(replica(2, State::Whole, 9));
-        assert!(!scene.is_stuck());
-    }
-
-    #[test]
-    fn a_group_without_any_replica_left_is_stuck() {
-        let mut scene = scene(Vec::new());
-        scene.voters.clear();
-        let summary = Summary::new(&[scene]);
-        assert!(summary.groups[0].is_stuck);
-        assert!(summary.text().contains("7"), "{}", summary.text());
-    }
-
-    #[test]
-    fn a_group_that_can_elect_or_has_a_leader_needs_no_recovery() {
-        let mut replicas = vec![replica(1, State::Whole, 9), replica(3, State::Whole, 9)];
-        assert!(!Report::new(&scene(replicas.clone())).is_stuck);
-        replicas[0].leads = true;
-        let advice = Report::new(&scene(replicas)).advice;
-        assert!(advice.contains("node 1 leads"), "{advice}");
     }
 }

@@ -1,236 +1,242 @@
 //! What all nodes have of one group. Each node is asked, because the group may have no leader that knows it.
 
 use super::nodes::Nodes;
-use crate::codes::{Code, Failure};
+use super::steps::{Runner, rules_needed};
+use crate::codes::Failure;
 use crate::command::cluster::{Named, at_once, demand_known, operator_failure};
-use margay_client::operator::{Deadline, ask};
-use margay_types::{GroupId, NodeId, ReplicaNumber};
-use margay_wire::admin::{RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
-use margay_wire::refusal::Refusal;
-use serde::Serialize;
+use margay_types::{GroupId, NodeId, ReplicaNumber, Stamp};
+use margay_wire::admin::{
+    RecoverStep, RecoveryAction, RecoveryAnswer, Remains, RemainsState, ReplicaRecovered, Survivor,
+};
+use std::collections::BTreeSet;
+
+/// Groups that are asked about, or recovered, at the same time.
+pub(super) const GROUPS_AT_ONCE: usize = 16;
 
 /// The replicas of a group that could be asked.
 #[derive(Debug)]
 pub(super) struct Scene {
     pub(super) group: GroupId,
     /// By node.
-    pub(super) replicas: Vec<Replica>,
-    /// The replicas that vote, and their nodes, according to the longest log. Empty if no node knows.
-    pub(super) voters: Vec<(u16, u16)>,
-    /// The voters of before, if the group was changing its members. It needs a majority of these, too.
-    pub(super) outgoing: Vec<(u16, u16)>,
-    /// The greatest number of a replica that any node knows.
-    pub(super) greatest: u16,
-}
-
-/// A replica, for programs, too.
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct Replica {
-    pub(super) node: u16,
-    pub(super) address: String,
-    pub(super) replica: Option<u16>,
-    pub(super) state: State,
-    pub(super) last: u64,
-    pub(super) last_term: u32,
-    pub(super) committed: u64,
-    pub(super) leads: bool,
-    pub(super) reason: Option<String>,
-}
-
-/// May the group count on a replica?
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum State {
-    Whole,
-    Forgot,
-    Split,
-    Damaged,
-}
-
-impl State {
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Whole => "whole",
-            Self::Forgot => "forgot",
-            Self::Split => "split",
-            Self::Damaged => "damaged",
-        }
-    }
+    pub(super) replicas: Vec<Survivor>,
+    /// The nodes that may have a vote, and do not answer.
+    pub(super) silent: Vec<NodeId>,
+    /// The nodes that have said what they have.
+    answered: BTreeSet<NodeId>,
 }
 
 impl Scene {
-    /// Asks these nodes about a group that the operator named.
+    /// Asks about a group that the operator named.
     ///
     /// # Errors
-    /// If none of them has a replica of the group.
-    pub(super) fn named(
-        group: GroupId,
-        nodes: &Nodes,
-        deadline: Deadline,
-    ) -> Result<Self, Failure> {
-        let scene = Self::of(group, nodes, deadline)?;
-        if !scene.replicas.is_empty() {
-            return Ok(scene);
-        }
-        if let Some(map) = &nodes.map {
+    /// As for [`Self::of`], and if there is no such group.
+    pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<Self, Failure> {
+        let scene = Self::of(group, runner)?;
+        if let Some(map) = runner
+            .nodes
+            .map
+            .as_ref()
+            .filter(|_| scene.replicas.is_empty())
+        {
             demand_known(group, map)?;
         }
-        Err(nowhere(group))
+        Ok(scene)
     }
 
-    /// Asks these nodes. There may be no replica of the group left.
+    /// All groups that need an operator's decision.
     ///
     /// # Errors
-    /// If the cluster goes by rules without recoveries, or no node can say yet what it has.
-    pub(super) fn of(group: GroupId, nodes: &Nodes, deadline: Deadline) -> Result<Self, Failure> {
-        let step = RecoverStep::Look;
-        let asked = ReplicaRecover { group, step };
-        let answers = at_once(&nodes.addresses, |address| ask(address, &asked, deadline));
-        let mut found: Vec<(String, Remains)> = Vec::new();
-        let mut last_error = None;
-        for (address, answer) in nodes.addresses.iter().cloned().zip(answers) {
-            match answer {
-                Ok(ReplicaRecovered::Found(remains)) => found.push((address, remains)),
-                Ok(ReplicaRecovered::RulesNeeded(rules)) => return Err(rules_needed(rules)),
-                Ok(_) => {}
-                Err(error) if error.refusal() == Some(&Refusal::NotFormed) => {}
-                Err(error) => last_error = Some(error),
-            }
-        }
-        if let Some(error) = last_error.filter(|_| found.is_empty()) {
-            return Err(operator_failure(error, Named::WithEndpoints).with("group", group));
-        }
-        // Two addresses may lead to the same node.
-        found.sort_by_key(|(_, remains)| remains.node);
-        found.dedup_by_key(|(_, remains)| remains.node);
-        let known = found
-            .iter()
-            .filter(|(_, remains)| !remains.voters.is_empty());
-        let longest = known.max_by_key(|(_, remains)| remains.last);
-        let numbers = |voters: &[(ReplicaNumber, NodeId)]| {
-            let voters = voters.iter();
-            voters
-                .map(|(replica, node)| (replica.number(), node.number()))
-                .collect()
-        };
-        Ok(Self {
-            group,
-            voters: longest.map_or_else(Vec::new, |(_, remains)| numbers(&remains.voters)),
-            outgoing: longest.map_or_else(Vec::new, |(_, remains)| numbers(&remains.outgoing)),
-            greatest: found
-                .iter()
-                .map(|(_, remains)| remains.greatest.number())
-                .max()
-                .unwrap_or_default(),
-            replicas: found.into_iter().map(Replica::of).collect(),
-        })
+    /// As for [`Self::of`].
+    pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<Self>, Failure> {
+        let groups = runner.nodes.groups(runner.deadline())?.into_iter();
+        let unled: Vec<GroupId> = groups.filter(|(_, led)| !led).map(|(id, _)| id).collect();
+        let mut scenes = Self::all_of(&unled, runner)?;
+        // Replicas that group 0 does not know are no group.
+        scenes.retain(|it| it.is_stuck() && (it.replicas.is_empty() || it.newest().is_some()));
+        Ok(scenes)
     }
 
-    pub(super) fn at(&self, node: u16) -> Option<&Replica> {
-        self.replicas.iter().find(|replica| replica.node == node)
+    /// Asks about these groups.
+    ///
+    /// # Errors
+    /// As for [`Self::named`].
+    pub(super) fn all_of(groups: &[GroupId], runner: &Runner<'_>) -> Result<Vec<Self>, Failure> {
+        let chunks = groups.chunks(GROUPS_AT_ONCE);
+        let scenes = chunks.flat_map(|it| at_once(it, |group| Self::named(*group, runner)));
+        scenes.collect()
+    }
+
+    /// Asks all nodes. There may be no replica of the group left.
+    ///
+    /// # Errors
+    /// If the cluster goes by rules without recoveries, or a node that ran a moment ago cannot say what it has.
+    fn of(group: GroupId, runner: &Runner<'_>) -> Result<Self, Failure> {
+        let look = RecoveryAction::Step(RecoverStep::Look);
+        let up: Vec<&String> = runner.nodes.up.values().collect();
+        let answers = at_once(&up, |at| runner.ask(at, (group, Stamp::default()), look));
+        let mut replicas = Vec::new();
+        for answer in answers {
+            let failure =
+                |error| operator_failure(error, Named::WithEndpoints).with("group", group);
+            let answer = answer.map_err(failure)?;
+            if let RecoveryAnswer::Step(ReplicaRecovered::RulesNeeded(rules)) = answer {
+                return Err(rules_needed(rules));
+            }
+            if let RecoveryAnswer::Found(survivor) = answer {
+                replicas.push(*survivor);
+            }
+        }
+        Ok(Self::new(group, replicas, runner.nodes))
+    }
+
+    pub(super) fn new(group: GroupId, replicas: Vec<Survivor>, nodes: &Nodes) -> Self {
+        let mut scene = Self {
+            group,
+            replicas,
+            silent: Vec::new(),
+            answered: nodes.up.keys().copied().collect(),
+        };
+        scene.silent = scene.find_silent(nodes);
+        scene
+    }
+
+    fn find_silent(&self, nodes: &Nodes) -> Vec<NodeId> {
+        let voters = self.newest().into_iter();
+        let voters = voters.flat_map(|it| it.voters.iter().chain(&it.outgoing));
+        let mut suspects: BTreeSet<NodeId> = voters.map(|(_, node)| *node).collect();
+        // The group may have moved while the survivors were away.
+        let has_ended = |node: &NodeId| self.answered.contains(node) && self.at(*node).is_none();
+        if suspects.iter().any(has_ended) {
+            suspects.extend(nodes.addresses.keys());
+        }
+        let mapped = nodes.map.as_ref().and_then(|map| map.group(self.group));
+        if let Some(mapped) = mapped.filter(|_| self.group != GroupId::SYSTEM) {
+            suspects.extend(&mapped.members);
+        }
+        suspects.retain(|node| !self.answered.contains(node) && !nodes.gone.contains(node));
+        suspects.into_iter().collect()
+    }
+
+    pub(super) fn at(&self, node: NodeId) -> Option<&Survivor> {
+        self.replicas.iter().find(|it| it.remains.node == node)
+    }
+
+    /// The replicas that count: group 0 knows their group, and no other one has a later history.
+    pub(super) fn current(&self) -> impl Iterator<Item = &Survivor> {
+        let known = || self.replicas.iter().filter(|it| !it.is_unknown);
+        // A new replica knows the number of its history before it knows the list.
+        let is_before = |it: &Survivor, other: &Survivor| {
+            let since = other.history.recoveries_since(it.history.number());
+            since.is_some_and(|since| !since.is_empty())
+        };
+        known().filter(move |it| !known().any(|other| is_before(it, other)))
+    }
+
+    /// What the longest log says about the members.
+    fn newest(&self) -> Option<&Remains> {
+        let remains = self.current().map(|it| &it.remains);
+        remains.max_by_key(|it| (!it.voters.is_empty(), it.last))
+    }
+
+    /// Does any node know which replicas vote?
+    pub(super) fn are_voters_known(&self) -> bool {
+        self.newest().is_some_and(|it| !it.voters.is_empty())
+    }
+
+    /// Have two survivors been recovered, each without the other?
+    pub(super) fn is_forked(&self) -> bool {
+        let numbers: BTreeSet<u32> = self.current().map(|it| it.history.number()).collect();
+        numbers.len() > 1
+    }
+
+    /// Do the nodes have different groups by this number?
+    pub(super) fn has_two_groups(&self) -> bool {
+        let stamps: BTreeSet<Stamp> = self.current().filter_map(|it| it.stamp).collect();
+        stamps.len() > 1
+    }
+
+    /// Has an earlier run recovered the group? Under older rules, it is only seen that one replica leads alone.
+    pub(super) fn was_recovered(&self) -> bool {
+        let is_alone = self.newest().is_some_and(|it| it.voters.len() == 1);
+        is_alone || self.current().any(|it| !it.history.is_first())
+    }
+
+    /// The greatest number of a replica that any node knows.
+    pub(super) fn greatest(&self) -> ReplicaNumber {
+        let numbers = self.replicas.iter().map(|it| it.remains.greatest);
+        numbers.max().unwrap_or_default()
     }
 
     /// The node that leads the group.
-    pub(super) fn leader(&self) -> Option<u16> {
-        let mut replicas = self.replicas.iter();
-        replicas.find(|replica| replica.leads).map(|it| it.node)
+    pub(super) fn leader(&self) -> Option<NodeId> {
+        let mut remains = self.current().map(|it| &it.remains);
+        remains.find(|it| leads(it)).map(|it| it.node)
     }
 
-    /// Nodes with a vote that did not answer.
-    pub(super) fn silent(&self) -> Vec<u16> {
-        let nodes = self.voters.iter().map(|(_, node)| *node);
-        nodes.filter(|node| self.at(*node).is_none()).collect()
+    /// May the group continue with this replica? A new one may lack anything until it has the entry that names it.
+    pub(super) fn can_keep(&self, it: &Survivor) -> bool {
+        let is_current = self.current().any(|other| other == it);
+        is_current && (it.is_filled || self.has_vote(it))
     }
 
-    /// Does this replica vote? A new one does not vote yet, even if its node has a vote, and may lack entries.
-    pub(super) fn has_vote(&self, it: &Replica) -> bool {
-        it.is_among(&self.voters)
+    fn has_vote(&self, it: &Survivor) -> bool {
+        let newest = self.newest();
+        newest.is_some_and(|newest| is_among(&it.remains, &newest.voters))
     }
 
     /// How many voters are well, and how many elect a leader. The outgoing ones count if they have no majority.
-    fn quorum(&self) -> (usize, usize) {
-        let count = |voters: &[(u16, u16)]| {
-            let whole = self.replicas.iter().filter(|it| it.state == State::Whole);
-            (
-                whole.filter(|it| it.is_among(voters)).count(),
-                voters.len() / 2 + 1,
-            )
+    pub(super) fn quorum(&self) -> (usize, usize) {
+        let Some(newest) = self.newest() else {
+            return (0, 1);
         };
-        let (well, needed) = count(&self.outgoing);
-        match !self.outgoing.is_empty() && well < needed {
+        let count = |voters: &[(ReplicaNumber, NodeId)]| {
+            let remains = self.current().map(|it| &it.remains);
+            let whole = remains.filter(|it| it.state == RemainsState::Whole);
+            let well = whole.filter(|it| is_among(it, voters)).count();
+            (well, voters.len() / 2 + 1)
+        };
+        let (well, needed) = count(&newest.outgoing);
+        match !newest.outgoing.is_empty() && well < needed {
             true => (well, needed),
-            false => count(&self.voters),
+            false => count(&newest.voters),
         }
-    }
-
-    /// The number of voters that are well.
-    pub(super) fn well(&self) -> usize {
-        self.quorum().0
-    }
-
-    /// Is some replica damaged? Others may repair it.
-    pub(super) fn has_damaged(&self) -> bool {
-        self.replicas.iter().any(|it| it.state == State::Damaged)
-    }
-
-    /// The number of voters that elect a leader.
-    pub(super) fn needed(&self) -> usize {
-        self.quorum().1
     }
 
     /// Can the group not go on by itself?
     pub(super) fn is_stuck(&self) -> bool {
-        self.leader().is_none() && self.well() < self.needed()
+        let (well, needed) = self.quorum();
+        self.leader().is_none() && well < needed
     }
 
     /// The replica with the longest log of the latest term. Of two equal ones, the one that is well. A log that lacks
     /// what another replica knows to be committed is not the best: old copies of disks can go on in later terms.
-    pub(super) fn best(&self) -> Option<&Replica> {
-        let voters = || self.replicas.iter().filter(|it| self.has_vote(it));
-        let committed = voters().map(|it| it.committed).max()?;
-        let complete = voters().filter(|it| it.last >= committed);
-        complete.max_by_key(|it| (it.last_term, it.last, it.state == State::Whole))
-    }
-}
-
-impl Replica {
-    fn is_among(&self, voters: &[(u16, u16)]) -> bool {
-        let mut voters = voters.iter();
-        voters.any(|(replica, node)| {
-            *node == self.node && self.replica.is_none_or(|own| own == *replica)
+    pub(super) fn best(&self) -> Option<&Survivor> {
+        let candidates = || self.replicas.iter().filter(|it| self.can_keep(it));
+        let committed = candidates().map(|it| it.committed.index).max()?;
+        let complete = candidates().filter(|it| it.remains.last.index >= committed);
+        complete.max_by_key(|it| {
+            let is_whole = it.remains.state == RemainsState::Whole;
+            (it.remains.last, is_whole, self.has_vote(it))
         })
     }
 
-    fn of((address, remains): (String, Remains)) -> Self {
-        Self {
-            node: remains.node.number(),
-            address,
-            replica: remains.replica.map(ReplicaNumber::number),
-            state: match remains.state {
-                RemainsState::Whole => State::Whole,
-                RemainsState::Forgot => State::Forgot,
-                RemainsState::Split => State::Split,
-                RemainsState::Damaged => State::Damaged,
-            },
-            last: remains.last.index.number(),
-            last_term: remains.last.term.number(),
-            committed: remains.committed.number(),
-            leads: remains.leader.is_some() && remains.leader == remains.replica,
-            reason: remains.reason,
-        }
+    /// The nodes that have committed entries which this replica lacks.
+    pub(super) fn ahead_of(&self, kept: &Survivor) -> Vec<NodeId> {
+        let others = self
+            .current()
+            .filter(|it| it.stamp == kept.stamp || it.stamp.is_none());
+        let ahead = others.filter(|it| kept.terms.lack(kept.remains.last, it.committed));
+        ahead.map(|it| it.remains.node).collect()
     }
 }
 
-fn rules_needed(rules: margay_types::Rules) -> Failure {
-    Failure::new(Code::Refused)
-        .with("reason", format!("this needs the rules of version {rules}"))
-        .remedy("put them in force: margay upgrade finalize")
+pub(super) fn leads(remains: &Remains) -> bool {
+    remains.leader.is_some() && remains.leader == remains.replica
 }
 
-fn nowhere(group: GroupId) -> Failure {
-    Failure::new(Code::Refused)
-        .with("group", group)
-        .with("reason", "no node that answers has a replica of it")
-        .remedy("start the other nodes, with their data;")
-        .remedy("if that is lost for good: margay keyspace delete KEYSPACE")
+fn is_among(remains: &Remains, voters: &[(ReplicaNumber, NodeId)]) -> bool {
+    let is_it = |(replica, node): &(ReplicaNumber, NodeId)| {
+        *node == remains.node && remains.replica.is_none_or(|own| own == *replica)
+    };
+    voters.iter().any(is_it)
 }

@@ -1,0 +1,134 @@
+//! Which replica a group continues with, or why the operator may not choose it.
+
+use super::nodes::Nodes;
+use super::report::lost_option;
+use super::scene::Scene;
+use super::steps::refused;
+use crate::codes::Failure;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{LogEnd, Survivor};
+
+/// What the operator has said.
+#[derive(Debug, Default)]
+pub(super) struct Wishes {
+    /// `None` keeps the newest log of each group.
+    pub(super) keep: Option<NodeId>,
+    pub(super) lost: Vec<NodeId>,
+    pub(super) may_lose_committed: bool,
+    pub(super) may_start_empty: bool,
+}
+
+/// What is done with a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Choice {
+    /// It continues with the log of this node, which ends here.
+    Keep(NodeId, LogEnd),
+    /// It starts again on this node, empty.
+    Empty(NodeId),
+    /// An earlier run has recovered it.
+    Done,
+}
+
+impl Wishes {
+    /// What follows for a group.
+    ///
+    /// # Errors
+    /// If the group needs no recovery, or this one would lose more than the operator has accepted.
+    pub(super) fn choose(&self, scene: &Scene, nodes: &Nodes) -> Result<Choice, Failure> {
+        let refused = |reason: &str| refused(scene.group, reason);
+        if scene.is_forked() {
+            return Err(refused("it was recovered twice, and has two histories"));
+        }
+        if scene.current().any(|it| it.is_taking_over) {
+            return Err(refused("another run has just chosen a replica for it"));
+        }
+        if !scene.is_stuck() {
+            return match scene.leader().map(|leader| nodes.name(leader)) {
+                _ if scene.was_recovered() => Ok(Choice::Done),
+                Some(leader) => Err(refused(&format!("{leader} leads it: it needs no recovery"))),
+                None => Err(refused(
+                    "enough replicas are well: they elect a leader by themselves",
+                )),
+            };
+        }
+        if let Some(alive) = self.lost.iter().find(|node| scene.at(**node).is_some()) {
+            let alive = nodes.name(*alive);
+            return Err(refused(&format!("{alive} is not lost: it answers")));
+        }
+        let choice = match scene.replicas.is_empty() {
+            true => Choice::Empty(self.home_of_empty(scene.group, nodes)?),
+            false => {
+                let kept = &self.kept(scene, nodes)?.remains;
+                Choice::Keep(kept.node, kept.last)
+            }
+        };
+        let mut unnamed = scene.silent.clone();
+        unnamed.retain(|node| !self.lost.contains(node));
+        if unnamed.is_empty() {
+            return Ok(choice);
+        }
+        let (names, option) = (nodes.names(&unnamed), lost_option(&unnamed));
+        let failure = refused(&format!(
+            "{names} may come back, and go on with the old log"
+        ));
+        Err(failure.remedy(format!("if the data there is lost for good, add{option}")))
+    }
+
+    fn kept<'a>(&self, scene: &'a Scene, nodes: &Nodes) -> Result<&'a Survivor, Failure> {
+        let refused = |reason: &str| refused(scene.group, reason);
+        if !scene.are_voters_known() {
+            return Err(refused(
+                "no node that answers knows which nodes have a vote: start another one",
+            ));
+        }
+        let kept = match self.keep {
+            None if scene.has_two_groups() => {
+                let failure = refused("the nodes have different groups by this number");
+                return Err(failure.remedy("recover group 0 first, or choose with --keep NODE"));
+            }
+            None => scene.best().ok_or_else(|| {
+                refused("the replicas that answer are new, and may lack anything")
+            })?,
+            Some(node) => named(scene, node, nodes)?,
+        };
+        let ahead = scene.ahead_of(kept);
+        if ahead.is_empty() || self.may_lose_committed {
+            return Ok(kept);
+        }
+        let (kept, ahead) = (nodes.name(kept.remains.node), nodes.names(&ahead));
+        let failure = refused(&format!(
+            "the log of {kept} lacks entries that are committed on {ahead}"
+        ));
+        let failure = match self.keep {
+            Some(_) => failure.remedy("leave out --keep, and each group keeps its newest log;"),
+            None => failure,
+        };
+        Err(failure.remedy("or accept the loss of answered commands: add --lose-committed"))
+    }
+
+    fn home_of_empty(&self, group: GroupId, nodes: &Nodes) -> Result<NodeId, Failure> {
+        let failure = refused(group, "no node that answers has a replica of it");
+        if group == GroupId::SYSTEM || !self.may_start_empty {
+            let failure = failure.remedy("start the other nodes, with their data");
+            return Err(match group == GroupId::SYSTEM {
+                true => failure,
+                false => failure.remedy("if that is lost for good, add --empty"),
+            });
+        }
+        let spread = || nodes.up.keys().cycle().nth(group.number() as usize % 64);
+        let named = self.keep.filter(|node| nodes.up.contains_key(node));
+        named.or_else(|| spread().copied()).ok_or(failure)
+    }
+}
+
+fn named<'a>(scene: &'a Scene, node: NodeId, nodes: &Nodes) -> Result<&'a Survivor, Failure> {
+    let name = nodes.name(node);
+    let reason = match scene.at(node) {
+        Some(kept) if scene.can_keep(kept) => return Ok(kept),
+        Some(_) => format!("the replica of {name} is new or out of date, and has no vote"),
+        None if !nodes.up.contains_key(&node) => format!("{name} does not answer"),
+        None => format!("{name} has no replica of this group"),
+    };
+    let failure = refused(scene.group, reason);
+    Err(failure.remedy("leave out --keep, and each group keeps its newest log"))
+}

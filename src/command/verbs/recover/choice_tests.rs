@@ -1,0 +1,201 @@
+//! What `recover` makes of the answers of the nodes.
+
+use super::choice::{Choice, Wishes};
+use super::nodes::Nodes;
+use super::report::{Report, Summary};
+use super::scene::Scene;
+use margay_types::{Ballot, GroupId, History, Index, NodeId, ReplicaNumber, Term};
+use margay_wire::admin::RemainsState::{self, Forgot, Whole};
+use margay_wire::admin::{LogEnd, Remains, Survivor};
+
+fn voters(voters: &[(u16, u16)]) -> Vec<(ReplicaNumber, NodeId)> {
+    let pair = |(number, node): &(u16, u16)| (ReplicaNumber::new(*number), NodeId::new(*node));
+    voters.iter().map(pair).collect()
+}
+
+/// One of the voters 1, 2 and 3, which has committed its whole log.
+fn replica(node: u16, state: RemainsState, last: u64) -> Survivor {
+    let (term, index) = (Term::new(2), Index::new(last));
+    Survivor::from(Remains {
+        node: NodeId::new(node),
+        replica: Some(ReplicaNumber::new(node)),
+        state,
+        last: LogEnd { term, index },
+        committed: index,
+        leader: None,
+        voters: voters(&[(1, 1), (2, 2), (3, 3)]),
+        outgoing: Vec::new(),
+        greatest: ReplicaNumber::new(3),
+        reason: None,
+    })
+}
+
+/// Five nodes, of which these answer.
+fn nodes(up: &[u16]) -> Nodes {
+    let named = |node: &u16| (NodeId::new(*node), format!("n{node}:7400"));
+    Nodes {
+        up: up.iter().map(named).collect(),
+        addresses: [1, 2, 3, 4, 5].iter().map(named).collect(),
+        ..Nodes::default()
+    }
+}
+
+fn scene(replicas: &[Survivor]) -> (Scene, Nodes) {
+    let up: Vec<u16> = replicas.iter().map(|it| it.remains.node.number()).collect();
+    let nodes = nodes(&up);
+    (
+        Scene::new(GroupId::new(7), replicas.to_vec(), &nodes),
+        nodes,
+    )
+}
+
+fn wishes(keep: Option<u16>, lost: &[u16]) -> Wishes {
+    Wishes {
+        keep: keep.map(NodeId::new),
+        lost: lost.iter().copied().map(NodeId::new).collect(),
+        ..Wishes::default()
+    }
+}
+
+/// The node that is kept, or what is said.
+fn kept(wishes: &Wishes, replicas: &[Survivor]) -> Result<u16, String> {
+    let (scene, nodes) = scene(replicas);
+    match wishes.choose(&scene, &nodes).map_err(|it| it.to_string())? {
+        Choice::Keep(node, _) | Choice::Empty(node) => Ok(node.number()),
+        Choice::Done => Ok(0),
+    }
+}
+
+fn assert_refused(wishes: &Wishes, replicas: &[Survivor], reason: &str) {
+    let said = kept(wishes, replicas).unwrap_err();
+    assert!(said.contains(reason), "{said}");
+}
+
+fn recovered(mut replica: Survivor, ballot: u64) -> Survivor {
+    replica.history = History::FIRST
+        .and(Ballot::new(ballot), Index::new(5))
+        .unwrap();
+    replica
+}
+
+/// It could come back together with another one, and go on with the old log.
+#[test]
+fn a_silent_node_must_be_given_up_by_name() {
+    let replicas = [replica(1, Whole, 9), replica(2, Forgot, 9)];
+    assert_refused(&wishes(Some(1), &[]), &replicas, "--lost 3");
+    assert_eq!(kept(&wishes(Some(1), &[3]), &replicas), Ok(1));
+    assert_refused(
+        &wishes(Some(1), &[2, 3]),
+        &replicas,
+        "node 2 (n2:7400) is not lost",
+    );
+    assert_refused(
+        &wishes(Some(3), &[3]),
+        &replicas,
+        "node 3 (n3:7400) does not",
+    );
+}
+
+/// The survivor was away while its group moved, perhaps to the nodes that are silent now.
+#[test]
+fn if_a_voter_has_ended_every_silent_node_must_be_given_up() {
+    let nodes = nodes(&[1, 2, 3]);
+    let scene = Scene::new(GroupId::new(7), vec![replica(1, Whole, 9)], &nodes);
+    assert_eq!(scene.silent, [4, 5].map(NodeId::new));
+}
+
+#[test]
+fn the_newest_log_is_kept_and_a_shorter_one_only_if_the_loss_is_accepted() {
+    let replicas = [replica(1, Forgot, 90), replica(2, Whole, 120)];
+    assert_eq!(kept(&wishes(None, &[3]), &replicas), Ok(2));
+    let mut shorter = wishes(Some(1), &[3]);
+    assert_refused(&shorter, &replicas, "committed on node 2 (n2:7400)");
+    shorter.may_lose_committed = true;
+    assert_eq!(kept(&shorter, &replicas), Ok(1));
+    let (scene, nodes) = scene(&replicas);
+    let advice = Report::new(&scene, &nodes).advice;
+    assert!(
+        advice.ends_with("recover apply 7 --keep 2 --lost 3"),
+        "{advice}"
+    );
+}
+
+/// An old copy of a disk was put back, and went on in a later term.
+#[test]
+fn a_log_without_committed_entries_is_not_the_best() {
+    let mut replicas = [replica(1, Forgot, 90), replica(2, Whole, 120)];
+    replicas[0].remains.last.term = Term::new(3);
+    assert_eq!(kept(&wishes(None, &[3]), &replicas), Ok(2));
+    replicas[1].committed.index = Index::new(80);
+    assert_eq!(kept(&wishes(None, &[3]), &replicas), Ok(1));
+}
+
+/// It may have only a part of the log.
+#[test]
+fn a_new_replica_is_kept_only_if_it_has_the_entry_that_names_it() {
+    let mut replicas = [replica(1, Whole, 9), replica(2, Whole, 9)];
+    replicas[1].remains.replica = Some(ReplicaNumber::new(4));
+    assert_refused(&wishes(Some(2), &[3]), &replicas, "no vote");
+    replicas[1].is_filled = true;
+    assert_eq!(kept(&wishes(Some(2), &[3]), &replicas), Ok(2));
+    replicas.iter_mut().for_each(|it| it.remains.voters.clear());
+    assert_refused(&wishes(Some(1), &[3]), &replicas, "start another");
+}
+
+/// Replica 4 was about to take the place of replica 3, which has ended, when node 2 was lost.
+#[test]
+fn a_group_is_stuck_if_its_outgoing_voters_have_no_majority() {
+    let mut replicas = [1, 3, 2].map(|node| replica(node, Whole, 9));
+    replicas[1].remains.replica = Some(ReplicaNumber::new(4));
+    for it in &mut replicas {
+        let new = voters(&[(1, 1), (2, 2), (4, 3)]);
+        it.remains.outgoing = std::mem::replace(&mut it.remains.voters, new);
+    }
+    assert!(scene(&replicas[..2]).0.is_stuck());
+    assert!(!scene(&replicas).0.is_stuck());
+}
+
+#[test]
+fn a_group_without_any_replica_starts_again_only_if_that_is_asked_for() {
+    let nodes = nodes(&[4]);
+    let scene = Scene::new(GroupId::new(7), Vec::new(), &nodes);
+    let mut wishes = wishes(None, &[]);
+    assert!(wishes.choose(&scene, &nodes).is_err());
+    wishes.may_start_empty = true;
+    assert_eq!(
+        wishes.choose(&scene, &nodes),
+        Ok(Choice::Empty(NodeId::new(4)))
+    );
+    let summary = Summary::new(&[scene], &nodes);
+    assert!(summary.groups[0].is_stuck && summary.groups[0].advice.contains("--empty"));
+}
+
+#[test]
+fn a_group_that_is_well_is_refused_unless_an_earlier_run_has_recovered_it() {
+    let mut replicas = [replica(1, Whole, 9), replica(3, Whole, 9)];
+    assert_refused(&wishes(None, &[]), &replicas, "by themselves");
+    replicas[0].remains.leader = replicas[0].remains.replica;
+    assert_refused(&wishes(None, &[]), &replicas, "node 1 (n1:7400) leads");
+    assert_eq!(
+        kept(&wishes(None, &[]), &replicas.map(|it| recovered(it, 1))),
+        Ok(0)
+    );
+}
+
+#[test]
+fn a_later_history_wins_over_a_longer_log_and_a_fork_is_refused() {
+    let later = recovered(replica(2, Forgot, 7), 1);
+    assert_eq!(
+        kept(&wishes(None, &[3]), &[replica(1, Whole, 90), later.clone()]),
+        Ok(2)
+    );
+    let fork = [recovered(replica(1, Whole, 90), 2), later];
+    assert_refused(&wishes(None, &[3]), &fork, "two histories");
+}
+
+#[test]
+fn a_run_stops_when_another_one_has_chosen() {
+    let mut replicas = [replica(1, Whole, 9), replica(2, Forgot, 9)];
+    replicas[0].is_taking_over = true;
+    assert_refused(&wishes(Some(2), &[3]), &replicas, "another run");
+}

@@ -1,0 +1,79 @@
+//! `margay recover drop`: deletes a replica that is set aside.
+
+use super::nodes::Nodes;
+use super::scene::Scene;
+use super::steps::{Runner, refused};
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::NamedNode;
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::Args;
+use margay_types::GroupId;
+use margay_wire::admin::RecoveryAction;
+use serde::Serialize;
+
+/// Delete a replica that is set aside, so that its node can get a new one
+#[derive(Args, Debug)]
+pub(super) struct Drop {
+    /// Number of the group: see `margay health`
+    #[arg(value_name = "GROUP")]
+    group: u32,
+
+    /// The node that has the replica, by number or address
+    #[arg(long, value_name = "NODE")]
+    node: NamedNode,
+
+    /// Do it; without this, only show what would be deleted
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// The result, for programs.
+#[derive(Debug, Serialize)]
+struct Dropped {
+    schema: u32,
+    group: u32,
+    node: u16,
+    /// False if the node had no replica.
+    was_there: bool,
+}
+
+impl Drop {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let nodes = Nodes::of(globals)?;
+        let (group, node) = (GroupId::new(self.group), nodes.resolve(&self.node)?);
+        let (runner, name) = (Runner::looking(&nodes, globals.timeout()), nodes.name(node));
+        if !nodes.up.contains_key(&node) {
+            return Err(refused(group, format!("{name} does not answer")));
+        }
+        let scene = Scene::named(group, &runner)?;
+        if let Some(replica) = scene.at(node) {
+            if !replica.is_aside {
+                let reason = format!("the replica on {name} is not set aside");
+                return Err(refused(group, reason));
+            }
+            if !self.yes {
+                let last = replica.remains.last.index;
+                return Err(Failure::new(Code::Unconfirmed)
+                    .with(
+                        "would delete",
+                        format!("group {group} on {name}, up to entry {last}"),
+                    )
+                    .with("then", "what only this replica has is lost for good")
+                    .remedy("repeat with --yes"));
+            }
+            let stamp = replica.stamp.unwrap_or_default();
+            runner.tell(node, (group, stamp), RecoveryAction::Drop)?;
+        }
+        let dropped = Dropped {
+            schema: 1,
+            group: self.group,
+            node: node.number(),
+            was_there: scene.at(node).is_some(),
+        };
+        console.result(&dropped, |it| match it.was_there {
+            true => format!("the replica of group {group} on {name} is deleted"),
+            false => format!("{name} has no replica of group {group}"),
+        });
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,205 @@
+//! The requests of one run, and what their answers mean. A node of an older version gets them without the ballot.
+
+use super::nodes::Nodes;
+use crate::codes::{Code, Failure};
+use crate::command::cluster::{Named, at_once, operator_failure};
+use margay_client::operator::{Deadline, OperatorError, Question, ask};
+use margay_types::{Ballot, GroupId, NodeId, Rules, Stamp};
+use margay_wire::admin::{
+    RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryStep, ReplicaRecover,
+    ReplicaRecovered, Run,
+};
+use margay_wire::refusal::Refusal;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+/// The pause between two questions to a node that is not ready.
+pub(super) const PAUSE: Duration = Duration::from_millis(30);
+
+/// A run of `recover`, with the nodes that it speaks to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Runner<'a> {
+    pub(super) nodes: &'a Nodes,
+    pub(super) run: Run,
+    /// How long each request may take.
+    timeout: Duration,
+}
+
+impl<'a> Runner<'a> {
+    /// A run that only looks.
+    pub(super) fn looking(nodes: &'a Nodes, timeout: Duration) -> Self {
+        let run = Run::new(nodes.cluster, Ballot::default());
+        Self {
+            nodes,
+            run,
+            timeout,
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Deadline {
+        Deadline::after(self.timeout)
+    }
+
+    /// The run with a ballot that all nodes have promised.
+    ///
+    /// # Errors
+    /// If another run is faster, or a node does not answer.
+    pub(super) fn with_promises(self) -> Result<Self, Failure> {
+        let ballot = self.promises()?.next(RandomState::new().hash_one(0));
+        let run = Run::new(self.run.cluster, ballot);
+        let runner = Self { run, ..self };
+        match runner.promises()? {
+            promised if promised > ballot => Err(outvoted(promised)),
+            _ => Ok(runner),
+        }
+    }
+
+    /// Asks all nodes for their promise, and returns the greatest ballot that one of them has.
+    fn promises(&self) -> Result<Ballot, Failure> {
+        let addresses: Vec<&String> = self.nodes.up.values().collect();
+        let (asked, deadline) = (RecoveryPromise(self.run), self.deadline());
+        let answers = at_once(&addresses, |address| insist(address, &asked, deadline));
+        let mut answers = answers.into_iter();
+        answers.try_fold(Ballot::default(), |greatest, answer| match answer {
+            Ok(promised) => Ok(greatest.max(promised)),
+            Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(greatest),
+            Err(error) => Err(operator_failure(error, Named::WithEndpoints)),
+        })
+    }
+
+    /// Asks the replica at an address, until its node is ready.
+    pub(super) fn ask(
+        &self,
+        address: &str,
+        (group, stamp): (GroupId, Stamp),
+        action: RecoveryAction,
+    ) -> Result<RecoveryAnswer, OperatorError> {
+        let asked = RecoveryStep::new(self.run, (group, stamp), action);
+        match (insist(address, &asked, self.deadline()), action) {
+            (Err(error), RecoveryAction::Step(step))
+                if error.refusal() == Some(&Refusal::BadRequest) =>
+            {
+                let answer = insist(address, &ReplicaRecover { group, step }, self.deadline())?;
+                Ok(match answer {
+                    ReplicaRecovered::Found(it) => RecoveryAnswer::Found(Box::new(it.into())),
+                    other @ (ReplicaRecovered::NoReplica
+                    | ReplicaRecovered::Done
+                    | ReplicaRecovered::Led
+                    | ReplicaRecovered::Changed(_)
+                    | ReplicaRecovered::TooDamaged
+                    | ReplicaRecovered::NoVote
+                    | ReplicaRecovered::RulesNeeded(_)) => RecoveryAnswer::Step(other),
+                })
+            }
+            (answer, _) => answer,
+        }
+    }
+
+    /// Tells a replica what to do, until it has done it. Returns whether the node had the replica.
+    ///
+    /// # Errors
+    /// If it refuses, or nobody knows what it did.
+    pub(super) fn tell(
+        &self,
+        node: NodeId,
+        group: (GroupId, Stamp),
+        action: RecoveryAction,
+    ) -> Result<bool, Failure> {
+        let (deadline, name) = (self.deadline(), self.nodes.name(node));
+        let Some(address) = self.nodes.up.get(&node) else {
+            return Err(refused(group.0, format!("{name} does not answer")));
+        };
+        loop {
+            return match self.ask(address, group, action) {
+                // For a while it believes in the last leader.
+                Ok(RecoveryAnswer::Step(ReplicaRecovered::Led)) if deadline.pause(PAUSE) => {
+                    continue;
+                }
+                Ok(answer) => judge(group.0, &name, &answer),
+                Err(error) => Err(unknown(group.0, &name, &error)),
+            };
+        }
+    }
+}
+
+/// Asks a node again while it is not ready.
+pub(super) fn insist<Q: Question>(
+    address: &str,
+    question: &Q,
+    deadline: Deadline,
+) -> Result<Q::Answer, OperatorError> {
+    loop {
+        match ask(address, question, deadline) {
+            Err(error) if is_not_ready(&error) && deadline.pause(PAUSE) => {}
+            answer => return answer,
+        }
+    }
+}
+
+/// Did the node do what it was told? `false` if it has no replica.
+///
+/// # Errors
+/// Why it did not.
+pub(super) fn judge(group: GroupId, node: &str, answer: &RecoveryAnswer) -> Result<bool, Failure> {
+    let reason = match answer {
+        RecoveryAnswer::Step(ReplicaRecovered::Done) => return Ok(true),
+        RecoveryAnswer::Step(ReplicaRecovered::NoReplica) => return Ok(false),
+        RecoveryAnswer::Step(ReplicaRecovered::RulesNeeded(it)) => return Err(rules_needed(*it)),
+        RecoveryAnswer::Outvoted(ballot) => return Err(outvoted(*ballot).with("group", group)),
+        RecoveryAnswer::Step(ReplicaRecovered::Led) => "the group has a leader by now".to_owned(),
+        RecoveryAnswer::Step(ReplicaRecovered::TooDamaged) => {
+            format!("too much of the replica on {node} is lost: keep another one")
+        }
+        RecoveryAnswer::Step(ReplicaRecovered::NoVote) => {
+            format!("the replica on {node} is new, and may lack anything")
+        }
+        RecoveryAnswer::InUse => format!("the replica on {node} is not set aside"),
+        RecoveryAnswer::HistoryFull => "the group has had too many recoveries".to_owned(),
+        RecoveryAnswer::Step(_) | RecoveryAnswer::Found(_) | RecoveryAnswer::OtherGroup | _ => {
+            format!("the replica on {node} has changed meanwhile")
+        }
+    };
+    Err(refused(group, reason))
+}
+
+/// Why nothing was changed.
+pub(super) fn refused(group: GroupId, reason: impl Into<String>) -> Failure {
+    Failure::new(Code::Refused)
+        .with("group", group)
+        .with("reason", reason.into())
+        .remedy(format!(
+            "margay recover plan {group}   shows what can be done"
+        ))
+}
+
+pub(super) fn rules_needed(rules: Rules) -> Failure {
+    Failure::new(Code::Refused)
+        .with("reason", format!("this needs the rules of version {rules}"))
+        .remedy("put them in force: margay upgrade finalize")
+}
+
+fn outvoted(ballot: Ballot) -> Failure {
+    Failure::new(Code::Refused)
+        .with("reason", "another `recover apply` is under way")
+        .with("its ballot", ballot)
+        .remedy("let that one finish; then `margay recover plan` shows what is left")
+}
+
+/// Nobody knows whether the replica did what it was told. It may go on by itself.
+pub(super) fn unknown(group: GroupId, node: &str, error: &OperatorError) -> Failure {
+    let reason = match is_not_ready(error) {
+        true => "its node is still at work, and goes on by itself".to_owned(),
+        false => error.to_string(),
+    };
+    Failure::new(Code::OutcomeUnknown)
+        .with("group", group)
+        .with("node", node)
+        .with("reason", reason)
+        .remedy(
+            "repeat the same command with a longer --timeout; start no other node until it succeeds",
+        )
+}
+
+fn is_not_ready(error: &OperatorError) -> bool {
+    matches!(error.refusal(), Some(Refusal::NotReady { .. }))
+}

@@ -1,0 +1,45 @@
+//! What group 0 must learn from a recovery: which nodes are given up, and what it may have forgotten.
+
+use super::scene::Scene;
+use super::steps::{Runner, unknown};
+use crate::codes::Failure;
+use crate::command::terminal::Console;
+use margay_client::operator::ask_cluster;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::GroupsCountOn;
+use margay_wire::refusal::Refusal;
+
+/// Tells group 0, if it has a quorum.
+///
+/// # Errors
+/// If nobody knows whether it has committed that.
+pub(super) fn conclude(
+    console: &Console,
+    runner: &Runner<'_>,
+    lost: &[NodeId],
+) -> Result<(), Failure> {
+    let nodes = runner.nodes;
+    let unrecorded = |why: &str| {
+        if !lost.is_empty() {
+            let lost = nodes.names(lost);
+            console.note(&format!(
+                "{why}, so nothing stops {lost} yet: do not start with that data again"
+            ));
+        }
+    };
+    if Scene::named(GroupId::SYSTEM, runner)?.is_stuck() {
+        unrecorded("group 0 is not recovered");
+        return Ok(());
+    }
+    let addresses: Vec<String> = nodes.up.values().cloned().collect();
+    let last = nodes.groups(runner.deadline())?.into_keys().next_back();
+    let asked = GroupsCountOn(nodes.cluster, last.unwrap_or_default());
+    match ask_cluster(&addresses, &asked, runner.deadline()) {
+        Ok(()) => Ok(()),
+        Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
+            unrecorded("the rules in force are older than version 6");
+            Ok(())
+        }
+        Err(error) => Err(unknown(GroupId::SYSTEM, "its leader", &error)),
+    }
+}

@@ -1,0 +1,306 @@
+//! What a replica does when it meets another history of its group.
+//!
+//! ```text
+//!   the peer's history is   the same       messages pass
+//!                           a prefix       nothing passes; the peer learns of this one
+//!                           a descendant   the replica stands aside. A new one takes its place, unless it has entries
+//!                                          that the descendant lacks: then it stays until an operator drops it
+//!                           a fork         nothing passes, and `health` names both
+//! ```
+//!
+//! A replica has the number of its history from its creation or its own take-over on, and the list of recoveries in
+//! its configuration. So a new replica, whose log is still short, can be told apart before it knows the list.
+
+use crate::codes::Code;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
+use crate::shard::health::News;
+use crate::shard::links::address::PeerId;
+use crate::shard::links::seams::Seams;
+use crate::shard::membership::identity::NewReplica;
+use crate::shard::shard::Shard;
+use crate::storage::record;
+use margay_raft::Standing;
+use margay_types::{Ballot, GroupId, History, Index, NodeId, Recovery, ReplicaNumber};
+use margay_wire::admin::LogEnd;
+use margay_wire::peer::{HistoryWord, Terms};
+use std::collections::BTreeMap;
+
+/// What the replicas of a shard have learned about other histories of their groups.
+#[derive(Debug, Default)]
+pub(super) struct OtherHistories(BTreeMap<GroupId, Meeting>);
+
+/// A replica has met a history that is no prefix of its own.
+#[derive(Debug)]
+struct Meeting {
+    /// The node that has it.
+    node: NodeId,
+    history: History,
+    /// The number of the own history then. The meeting is void when that changes.
+    own: u32,
+    outcome: Outcome,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    /// The other one is a descendant, and has all that matters of this replica.
+    Replaceable,
+    /// The other one is a descendant that kept the log only up to this entry, or lacks one before it.
+    Aside(Index),
+    Fork,
+}
+
+impl OtherHistories {
+    /// The replica has ended.
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.0.remove(&group);
+    }
+}
+
+/// What is compared of a replica, whether it is intact or damaged.
+struct Own {
+    number: u32,
+    history: History,
+    committed: LogEnd,
+    last: LogEnd,
+}
+
+impl Own {
+    /// What follows from the word of a peer with another history. `None` if that is a prefix, or not known yet.
+    fn judge(&self, told: &HistoryWord) -> Option<Outcome> {
+        let Some(since) = told.history.recoveries_since(self.number) else {
+            let is_prefix = self.history.recoveries_since(told.number).is_some();
+            let are_known =
+                self.history.number() == self.number && told.history.number() == told.number;
+            return (are_known && !is_prefix).then_some(Outcome::Fork);
+        };
+        let end_of = |it: &Recovery| LogEnd {
+            term: it.term,
+            index: it.kept,
+        };
+        let kept = since.iter().map(end_of).min_by_key(|it| it.index)?;
+        // What is behind the kept log may have been committed with the nodes that are lost, and answered.
+        let is_lacking = told.terms.lack(kept, self.committed) || self.last > kept;
+        Some(match is_lacking {
+            true => Outcome::Aside(kept.index),
+            false => Outcome::Replaceable,
+        })
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// A peer has the same group as this shard, and says to which history its replica belongs.
+    pub(super) fn compare_histories(&mut self, node: NodeId, told: &HistoryWord) {
+        let id = told.group;
+        let Some(own) = self.own_of(id) else {
+            return;
+        };
+        if own.number == told.number {
+            // An operator has dropped the fork there.
+            let meetings = &mut self.membership.other_histories.0;
+            meetings.retain(|group, it| (*group, it.node, it.outcome) != (id, node, Outcome::Fork));
+            return;
+        }
+        let Some(outcome) = own.judge(told) else {
+            return;
+        };
+        if outcome != Outcome::Fork {
+            self.stand_aside(id, ReplicaNumber::default());
+        }
+        let known = self.meeting_of(id);
+        // A descendant may replace the replica, whatever forks there are.
+        if known.is_some_and(|known| outcome == Outcome::Fork || known.history >= told.history) {
+            return;
+        }
+        let meeting = Meeting {
+            node,
+            history: told.history.clone(),
+            own: own.number,
+            outcome,
+        };
+        if let Some(news) = meeting.news(id, &own) {
+            self.context.news.tell(news);
+        }
+        self.membership.other_histories.0.insert(id, meeting);
+    }
+
+    fn own_of(&self, id: GroupId) -> Option<Own> {
+        if let Some(group) = self.groups.get(&id) {
+            return Some(Own {
+                number: group.history_number(),
+                history: group.history().clone(),
+                committed: group.entry_at(group.replica.commit_index()),
+                last: group.entry_at(group.replica.last_index()),
+            });
+        }
+        let damaged = self.survivor_of_damaged(id)?;
+        // Where its log has a gap, it does not end. Only what it knows to be committed counts.
+        Some(Own {
+            number: damaged.history.number(),
+            history: damaged.history,
+            committed: damaged.committed,
+            last: damaged.committed,
+        })
+    }
+
+    fn meeting_of(&self, id: GroupId) -> Option<&Meeting> {
+        let meeting = self.membership.other_histories.0.get(&id)?;
+        let own = self.groups.get(&id).map(|group| group.history_number());
+        own.is_none_or(|own| own == meeting.own).then_some(meeting)
+    }
+
+    /// Does the replica here only keep entries that another history lacks?
+    pub(crate) fn is_kept_for_its_entries(&self, id: GroupId) -> bool {
+        let meeting = self.meeting_of(id);
+        meeting.is_some_and(|it| it.outcome != Outcome::Replaceable)
+    }
+
+    /// How the history of an invited replica stands to that of the replica here. If that is not known yet, the peer is
+    /// asked, and invites again.
+    pub(super) fn succession_of(&mut self, peer: PeerId, invited: &NewReplica) -> Succession {
+        let (id, number) = (invited.group, invited.created.recovery_number);
+        // Under older rules there are only counts. Of two replicas that took over at once, neither may end the other.
+        if let Some(group) = self.groups.get(&id)
+            && History::number_of(number) == History::FIRST.number()
+            && group.replica.standing() == Standing::Whole
+            && group.recovery_number() >= number.max(1)
+            && group
+                .replica
+                .configuration()
+                .is_only_voter(group.replica.number())
+        {
+            return Succession::Barred;
+        }
+        let own = self.own_of(id).map(|own| own.number);
+        if own.is_none_or(|own| own == History::number_of(number)) {
+            return Succession::Same;
+        }
+        let meeting = self.meeting_of(id);
+        match meeting.filter(|it| it.history.number() == number) {
+            Some(meeting) if meeting.outcome == Outcome::Replaceable => Succession::Descendant,
+            Some(_) => Succession::Barred,
+            None => {
+                self.ask_for_stamp(peer, id);
+                Succession::Barred
+            }
+        }
+    }
+
+    /// The replicas that are kept beside another history, for `health`.
+    pub(super) fn other_histories(&self) -> impl Iterator<Item = News> {
+        let groups = self.membership.other_histories.0.keys();
+        groups.filter_map(|id| self.meeting_of(*id)?.news(*id, &self.own_of(*id)?))
+    }
+}
+
+/// Whether an invited replica may end the one that a node has, as far as their histories say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Succession {
+    /// Both belong to one history, so their numbers decide.
+    Same,
+    /// It may. The numbers of two histories say nothing.
+    Descendant,
+    Barred,
+}
+
+impl Meeting {
+    fn news(&self, group: GroupId, own: &Own) -> Option<News> {
+        let Self { node, history, .. } = self;
+        let (code, text) = match self.outcome {
+            Outcome::Replaceable => return None,
+            Outcome::Aside(kept) => (
+                Code::EntriesSetAside,
+                format!(
+                    "the group was recovered with a log up to entry {kept}, which lacks entries of this replica; it \
+                     keeps its log up to {}",
+                    own.last.index
+                ),
+            ),
+            Outcome::Fork => (
+                Code::GroupForked,
+                format!(
+                    "the group was recovered twice: node {node} has the history [{history}], and this one has [{}]",
+                    own.history
+                ),
+            ),
+        };
+        let group = Some(group);
+        Some(News { code, group, text })
+    }
+}
+
+/// The history with this number. If only a prefix is known, one recovery stands for all that are missing.
+pub(crate) fn whole_history(known: &History, number: u32, last: LogEnd) -> History {
+    let missing = known.recoveries_since(number).is_none();
+    let whole = known.and_at(Ballot::new(number.into()), last.term, last.index);
+    whole.filter(|_| missing).unwrap_or_else(|| known.clone())
+}
+
+impl Group {
+    /// The [`History::number`] of the history that this replica belongs to.
+    pub(crate) fn history_number(&self) -> u32 {
+        History::number_of(self.recovery_number())
+    }
+
+    /// Is this the history of the replica? It knows that even before it has the list.
+    pub(crate) fn belongs_to(&self, history: &History) -> bool {
+        history.number() == self.history_number()
+    }
+
+    /// The history of this replica, even if it lacks the list.
+    pub(crate) fn whole_history(&self) -> History {
+        let last = self.entry_at(self.replica.last_index());
+        whole_history(self.history(), self.history_number(), last)
+    }
+
+    /// A configuration is in force. If its history is a descendant, this replica has taken over.
+    pub(crate) fn follow_history<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        // The configuration says the same at the next start, so this record may be lost.
+        if self.adopt_history() && context.log.make_room_for_upkeep(record::record_bytes(0)) {
+            let written = context.log.recover_group(self.id(), self.recovery_number());
+            context.note(written);
+        }
+    }
+
+    /// Takes the history of the configuration, if that is a descendant. Returns whether it was one.
+    pub(super) fn adopt_history(&mut self) -> bool {
+        let since = self.history().recoveries_since(self.history_number());
+        let is_descendant = since.is_some_and(|since| !since.is_empty());
+        if is_descendant {
+            let number = self.history().number();
+            self.identity.on_recovered(number);
+            self.stamps.on_recovered(number);
+        }
+        is_descendant
+    }
+
+    /// The entry at an index. Its term is 0 if the log does not know it.
+    pub(crate) fn entry_at(&self, index: Index) -> LogEnd {
+        let term = self.replica.term_at(index).unwrap_or_default();
+        LogEnd { term, index }
+    }
+
+    /// The terms of the log up to an entry.
+    pub(crate) fn terms_up_to(&self, last: Index) -> Terms {
+        let mut firsts = Vec::new();
+        let mut index = last.number();
+        while let Some(term) = self
+            .replica
+            .term_at(Index::new(index))
+            .filter(|_| index > 0)
+            && firsts.len() < 64
+        {
+            let (mut low, mut high) = (1, index);
+            while low < high {
+                let middle = (low + high) / 2;
+                match self.replica.term_at(Index::new(middle)) == Some(term) {
+                    true => high = middle,
+                    false => low = middle + 1,
+                }
+            }
+            firsts.push(self.entry_at(Index::new(low)));
+            index = low - 1;
+        }
+        firsts.into_iter().rev().collect()
+    }
+}

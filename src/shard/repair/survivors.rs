@@ -1,0 +1,101 @@
+//! What a node has of a group, for an operator who must choose the log with which it continues.
+
+use crate::shard::group::Group;
+use crate::shard::health::News;
+use crate::shard::links::seams::Seams;
+use crate::shard::membership::whole_history;
+use crate::shard::shard::Shard;
+use margay_raft::{Configuration, Member, Standing};
+use margay_types::{GroupId, History, NodeId, ReplicaNumber};
+use margay_wire::admin::{LogEnd, Remains, RemainsState, Survivor};
+
+impl<S: Seams> Shard<S> {
+    /// What this node has of a group. `None` if it has no replica.
+    pub(super) fn survivor_of(&mut self, id: GroupId) -> Option<Survivor> {
+        let mut survivor = match self.groups.get_mut(&id) {
+            Some(group) => {
+                group.advance_ticks(&mut self.context);
+                group.survivor(self.context.node)
+            }
+            None => self.survivor_of_damaged(id)?,
+        };
+        survivor.is_taking_over |= self.repairs.pending.taken_over(id).is_some();
+        survivor.is_aside |= self.is_kept_for_its_entries(id);
+        Some(survivor)
+    }
+
+    /// What is left of a damaged replica.
+    pub(crate) fn survivor_of_damaged(&self, group: GroupId) -> Option<Survivor> {
+        let damaged = self.repairs.find(group)?;
+        let repairing = self.repairs.pending.find(group).map(|repair| &repair.wound);
+        let wound = damaged.wound.as_ref().or(repairing);
+        let end = wound.map(|wound| wound.end()).unwrap_or_default();
+        let unknown = Configuration::default();
+        let members = damaged.members.as_ref().unwrap_or(&unknown);
+        let mut survivor = Survivor::from(Remains {
+            node: self.context.node,
+            replica: damaged.replica,
+            state: RemainsState::Damaged,
+            last: LogEnd {
+                term: end.term,
+                index: end.index,
+            },
+            committed: wound.map(|wound| wound.committed()).unwrap_or_default(),
+            leader: None,
+            voters: pairs(&members.voters),
+            outgoing: pairs(&members.outgoing_voters),
+            greatest: greatest(members, damaged.replica.unwrap_or_default()),
+            reason: Some(damaged.reason.clone()),
+        });
+        survivor.stamp = damaged.origin.map(|(_, stamp)| stamp);
+        let number = wound.and_then(|wound| wound.recovery_number());
+        let number = History::number_of(number.unwrap_or_default());
+        survivor.history = whole_history(&members.history, number, survivor.remains.last);
+        // It could not be kept, and nobody can repair it.
+        survivor.is_aside =
+            damaged.is_lost && wound.is_none() && !self.repairs.pending.is_reading(group);
+        Some(survivor)
+    }
+}
+
+impl Group {
+    fn survivor(&self, node: NodeId) -> Survivor {
+        let (replica, configuration) = (&self.replica, self.replica.configuration());
+        let last = self.entry_at(replica.last_index());
+        let mut survivor = Survivor::from(Remains {
+            node,
+            replica: Some(replica.number()),
+            state: match replica.standing() {
+                Standing::Whole => RemainsState::Whole,
+                Standing::Fenced => RemainsState::Forgot,
+                Standing::Split => RemainsState::Split,
+            },
+            last,
+            committed: replica.commit_index(),
+            leader: replica.leader(),
+            voters: pairs(&configuration.voters),
+            outgoing: pairs(&configuration.outgoing_voters),
+            greatest: greatest(configuration, replica.number()),
+            reason: News::of_standing(self.id(), replica, None).map(|news| news.text),
+        });
+        survivor.stamp = Some(self.stamps.stamp());
+        survivor.history = self.whole_history();
+        survivor.committed = self.entry_at(replica.commit_index());
+        survivor.terms = self.terms_up_to(last.index);
+        survivor.is_filled = configuration.is_member(replica.number());
+        survivor.is_taking_over = replica.is_taking_over();
+        survivor.is_unknown = self.is_set_aside();
+        survivor.is_aside = self.is_set_aside();
+        survivor
+    }
+}
+
+fn pairs(members: &[Member]) -> Vec<(ReplicaNumber, NodeId)> {
+    members.iter().map(|it| (it.number, it.node)).collect()
+}
+
+/// A new replica may lack the entry that names it.
+fn greatest(configuration: &Configuration, own: ReplicaNumber) -> ReplicaNumber {
+    let known = configuration.members().map(|member| member.number);
+    known.fold(own, Ord::max)
+}

@@ -9,6 +9,7 @@
 //! | M100..M109 | starting and stopping on this machine |
 //! | M110..M119 | the data directory |
 //! | M120..M129 | the configuration |
+//! | M130..M139 | nodes that come and go |
 //! | M140..M149 | reaching another node |
 //! | M150..M159 | what a cluster refuses |
 //! | M160..M169 | the nodes that `dev` starts |
@@ -124,6 +125,13 @@ codes! {
     OtherShardCount = 127, Configuration, "another number of shards";
     /// The result could not be written to standard output.
     ResultLost = 128, Configuration, "the result cannot be printed";
+
+    /// The cluster has ended this data directory, so the node does not run.
+    NodeGone = 130, DirectoryLocked, "the node belongs to its cluster no more";
+    /// The node has handed over everything, and its process ends.
+    NodeLeft = 131, Done, "the node has left its cluster";
+    /// A node has not finished what a verb asked of it in time. It goes on.
+    NodeNotDone = 132, ConditionFalse, "the node is not done yet";
 
     /// The host name has no address.
     NameNotResolved = 140, NotReached, "the name does not resolve";

@@ -18,8 +18,8 @@ use margay_wire::admin::{
 use margay_wire::genesis::{SHARDS_MAX, check_address, check_name};
 use serde::{Deserialize, Serialize};
 
-/// Most rows, so that a table fits in a frame. Beyond it the tombstones of the lowest numbers are forgotten. Such a node
-/// is still refused, but is no longer told to exit.
+/// Most rows, so that a table fits in a frame. Beyond it the tombstones of the lowest numbers are forgotten. Such a
+/// node is still refused, but is no longer told to exit.
 /// Test: `old_tombstones_make_room`.
 const ROWS_MAX: usize = 1024;
 

@@ -22,7 +22,7 @@ pub enum Exit {
     OutcomeUnknown = 6,
     /// The condition that the command checked is false.
     ConditionFalse = 10,
-    /// Server: the data directory is in use, or belongs to another cluster.
+    /// Server: the data directory is in use, or belongs to another cluster, or to its own no more.
     DirectoryLocked = 20,
     /// Server: both copies of the node's manifest are damaged.
     IdentityDamaged = 21,

@@ -12,6 +12,7 @@ mod forgetting;
 mod history;
 mod lock;
 mod log;
+mod nodes;
 mod process;
 mod reaching;
 mod whole;
@@ -70,6 +71,9 @@ impl Code {
             Self::UnknownMachine => &configuration::UNKNOWN_MACHINE,
             Self::OtherShardCount => &configuration::OTHER_SHARD_COUNT,
             Self::ResultLost => &configuration::RESULT_LOST,
+            Self::NodeGone => &nodes::NODE_GONE,
+            Self::NodeLeft => &nodes::NODE_LEFT,
+            Self::NodeNotDone => &nodes::NODE_NOT_DONE,
             Self::NameNotResolved => &reaching::NAME_NOT_RESOLVED,
             Self::Unreachable => &reaching::UNREACHABLE,
             Self::TimedOut => &reaching::TIMED_OUT,

@@ -68,6 +68,14 @@ pub trait Core {
     /// The connection to a peer is gone, with whatever was on its way.
     fn on_peer_down(&mut self, peer: PeerId);
 
+    /// The frame, if any, for a node of this cluster that is no peer, because one of the two does not know the other.
+    fn introduction(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    /// The frame of such a node.
+    fn on_introduction(&mut self, _frame: AnyFrame<'_>) {}
+
     /// Another core of this node says something.
     fn on_sibling_message(&mut self, from: ShardId, message: SiblingMessage);
 

@@ -14,6 +14,7 @@ use crate::shard::links::message::SiblingMessage;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::peers::Peers;
 use crate::shard::links::seams::Seams;
+use crate::shard::membership::NodeStates;
 use crate::shard::requests::attachments::{Attachment, Attachments, NotAttached};
 use crate::shard::requests::requester::Requester;
 use crate::shard::requests::responses::Responses;
@@ -52,6 +53,8 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) upkeep: Upkeep,
     /// The connections to other nodes.
     pub(crate) peers: Peers,
+    /// The nodes of the cluster, and where each is in its life.
+    pub(crate) nodes: NodeStates,
     /// The sessions that are attached to connections.
     pub(crate) attachments: Attachments,
     /// Encodes responses.
@@ -107,6 +110,7 @@ impl<S: Seams> ShardContext<S> {
             homing_ticks: facts.homing_ticks,
             upkeep: Upkeep::default(),
             peers: Peers::default(),
+            nodes: NodeStates::default(),
             attachments: Attachments::new(facts.shard, facts.shard_count),
             responses: Responses::default(),
             cold: ColdInbox::default(),

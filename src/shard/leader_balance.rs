@@ -11,7 +11,7 @@
 //! ```
 //!
 //! A transfer costs the group a new term and a short time without proposals. So there is none while the node stops,
-//! while members change, or if the preferred leader is behind, silent, full or does not apply.
+//! while members change, or if the preferred leader is behind, silent, full, draining, leaving or does not apply.
 
 use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, HOMING_SILENCE_TICKS};
 use crate::shard::context::ShardContext;
@@ -104,14 +104,14 @@ impl Group {
             .progress()
             .find(|member| member.number == preferred);
         let Some(member) = member else { return false };
-        let is_full = self
-            .routing()
-            .node_of(preferred)
-            .is_some_and(|node| context.peers.has_room(node, self.id()) == Some(false));
+        let is_unfit = self.routing().node_of(preferred).is_some_and(|node| {
+            context.peers.has_room(node, self.id()) == Some(false)
+                || context.nodes.is_shedding(node)
+        });
         if member.silent.number() >= HOMING_SILENCE_TICKS
             || !member.applies
             || member.is_fenced
-            || is_full
+            || is_unfit
         {
             self.tenure.restart(tick);
             return false;

@@ -78,5 +78,6 @@ pub(crate) use links::message::Word;
 pub use links::outbox::Outbox;
 pub use links::seams::Seams;
 pub use links::{clock, message as siblings, outbox};
+pub use membership::NodeCopy;
 pub use membership::refusal_of;
 pub use shard::{Shard, ShardError};

@@ -30,6 +30,7 @@ use crate::storage::{GroupTable, StorageError, WriteToken};
 use margay_machine::Registry;
 use margay_raft::Options;
 use margay_types::{GroupId, ReplicaNumber};
+use margay_wire::admin::NodeEnd;
 use margay_wire::refusal::Refusal;
 use std::io;
 use std::sync::Arc;
@@ -43,6 +44,12 @@ pub enum ShardError {
     /// This node's replica of group 0 differs from the others, so nothing that it knows about the cluster is reliable.
     #[error("group 0 on this node differs from group 0 on most nodes")]
     Diverged,
+    /// The node has left its cluster just now. That is no failure.
+    #[error("this node has left its cluster")]
+    Left,
+    /// The cluster has ended this data directory.
+    #[error("this node belongs to its cluster no more: {0}")]
+    Gone(NodeEnd),
     /// This version cannot read a `created` record.
     #[error("this version cannot read the creation record of group {group}")]
     Birth {
@@ -99,7 +106,11 @@ impl<S: Seams> Shard<S> {
             raft_options: Arc::new(facts.raft),
             facts,
             groups: GroupTable::default(),
-            membership: Membership::new(recovered.manifest, recovered.manifest_files),
+            membership: Membership::new(
+                recovered.manifest,
+                recovered.manifest_files,
+                recovered.nodes,
+            ),
             repairs: Repairs::new(recovered.found.damaged),
             health: Health::new(context.now_ns),
             context,
@@ -124,6 +135,7 @@ impl<S: Seams> Shard<S> {
         shard.resume_bootstrap();
         shard.persist_peers();
         shard.update_peers();
+        shard.end_if_gone();
         shard
     }
 
@@ -204,6 +216,7 @@ impl<S: Seams> Shard<S> {
             } => self.on_lent(peer, &missing, result),
             ColdDone::Repaired { group: id, result } => self.on_repaired(id, result),
             ColdDone::Scrubbed { segment, is_intact } => self.on_scrubbed(segment, is_intact),
+            ColdDone::NodesKept { files, result } => self.on_nodes_kept(files, result),
             ColdDone::Free(bytes) => self.on_free_bytes(bytes),
             ColdDone::CatchUpsDue => self.on_catch_ups_due(),
             ColdDone::Recorded {

@@ -86,6 +86,7 @@ impl<S: Seams> Shard<S> {
         self.watch_health();
         self.request_replacements();
         self.persist_peers();
+        self.follow_own_row();
         self.scrub_if_due();
         self.visit_groups();
         self.retry_removals();

@@ -246,6 +246,20 @@ impl<S: Seams> Shard<S> {
         ) else {
             return Err(Refusal::NotFormed);
         };
+        let answer = Upgrade {
+            node,
+            binary,
+            rules_newest: Rules::NEWEST,
+            rules_in_force: self.rules(),
+            machines: self.machine_offers(),
+            groups_behind,
+            lacking,
+        };
+        self.send_answer::<UpgradeRequest>(to, &answer)
+    }
+
+    /// The machines of this binary.
+    pub(crate) fn machine_offers(&self) -> Vec<MachineOffer> {
         let machines = self.context.registry.names().filter_map(|name| {
             let (oldest, newest) = self.context.registry.versions(name).ok()?;
             Some(MachineOffer {
@@ -255,17 +269,7 @@ impl<S: Seams> Shard<S> {
                 in_force: self.context.versions.of(name),
             })
         });
-        let machines = machines.collect();
-        let answer = Upgrade {
-            node,
-            binary,
-            rules_newest: Rules::NEWEST,
-            rules_in_force: self.rules(),
-            machines,
-            groups_behind,
-            lacking,
-        };
-        self.send_answer::<UpgradeRequest>(to, &answer)
+        machines.collect()
     }
 
     /// Raises versions, one step per request. Returns the nodes that prevent it, because they do not know the rules or

@@ -28,6 +28,11 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// File names of the two copies in the directory of a node or of a log.
 pub const FILE_NAMES: [&str; 2] = ["manifest.a", "manifest.b"];
 
+/// File names of the two copies of the table of nodes, in the directory of a node.
+pub const NODES_FILE_NAMES: [&str; 2] = ["nodes.a", "nodes.b"];
+/// The greatest size of a copy of the table of nodes.
+const NODES_FILE_BYTES_MAX: usize = 2 << 20;
+
 /// The format in which new manifests are written.
 const FORMAT_FIRST: u16 = 1;
 const MAGIC: [u8; 8] = *b"MARGAYMF";
@@ -42,6 +47,8 @@ pub enum ManifestKind {
     Node = 1,
     /// The manifest of a log; see [`super::log_manifest`].
     Log = 2,
+    /// The table of nodes. Its body is the shard's, and its files are only as large as that needs.
+    Nodes = 3,
 }
 
 impl ManifestKind {
@@ -51,6 +58,7 @@ impl ManifestKind {
         match self {
             Self::Node => crate::storage::format::node_manifest::FILE_BYTES,
             Self::Log => crate::storage::format::log_manifest::FILE_BYTES,
+            Self::Nodes => NODES_FILE_BYTES_MAX,
         }
     }
 
@@ -60,6 +68,7 @@ impl ManifestKind {
         match self {
             Self::Node => crate::storage::format::node_manifest::FORMAT,
             Self::Log => crate::storage::format::log_manifest::FORMAT,
+            Self::Nodes => FORMAT_FIRST,
         }
     }
 }
@@ -113,7 +122,11 @@ impl ManifestCopy {
         };
         let mut bytes = layout.as_bytes().to_vec();
         bytes.extend_from_slice(&self.body);
-        bytes.resize(kind.file_bytes(), 0);
+        let file_bytes = match kind {
+            ManifestKind::Node | ManifestKind::Log => kind.file_bytes(),
+            ManifestKind::Nodes => whole.next_multiple_of(crate::limits::WRITE_UNIT_BYTES),
+        };
+        bytes.resize(file_bytes, 0);
         let checksum = crc32c::crc32c(&bytes[CHECKED_FROM..whole]);
         bytes[8..CHECKED_FROM].copy_from_slice(&checksum.to_le_bytes());
         bytes
@@ -184,7 +197,7 @@ pub async fn read_copies<D: Disk>(
     directory: &Path,
     kind: ManifestKind,
 ) -> Result<[FoundCopy; 2], StorageError> {
-    let [first, second] = paths(directory);
+    let [first, second] = paths(directory, kind);
     Ok([
         read_copy(disk, first, kind).await?,
         read_copy(disk, second, kind).await?,
@@ -229,8 +242,12 @@ async fn read_file<D: Disk>(
 }
 
 /// Paths of the two copies in `directory`.
-fn paths(directory: &Path) -> [PathBuf; 2] {
-    FILE_NAMES.map(|name| directory.join(name))
+fn paths(directory: &Path, kind: ManifestKind) -> [PathBuf; 2] {
+    let names = match kind {
+        ManifestKind::Node | ManifestKind::Log => FILE_NAMES,
+        ManifestKind::Nodes => NODES_FILE_NAMES,
+    };
+    names.map(|name| directory.join(name))
 }
 
 /// Chooses the valid copy.
@@ -289,7 +306,7 @@ impl<D: Disk> ManifestFiles<D> {
             format: FORMAT_FIRST,
             counter: 0,
         };
-        for path in paths(directory) {
+        for path in paths(directory, kind) {
             let opened = files.disk.open(&path, OpenMode::New).await;
             let found = read_copy(&files.disk, path, kind).await?;
             let is_blank = found.copy == Err(ManifestError::Absent);
@@ -331,7 +348,7 @@ impl<D: Disk> ManifestFiles<D> {
         if !chosen.agree {
             files.make_missing().await?;
             // The bad one is written first: the good one may be the only one.
-            let mut paths = paths(directory);
+            let mut paths = paths(directory, kind);
             if before == Ok(chosen.copy.clone()) {
                 paths.reverse();
             }
@@ -341,9 +358,50 @@ impl<D: Disk> ManifestFiles<D> {
         Ok((files, chosen.copy.body))
     }
 
+    /// Reads a manifest that need not exist, and changes nothing. `None` if neither copy is usable.
+    ///
+    /// # Errors
+    /// If a copy has a newer format, or the disk fails.
+    pub async fn find(
+        disk: D,
+        directory: &Path,
+        kind: ManifestKind,
+    ) -> Result<(Self, Option<Chosen>), StorageError> {
+        let [first, second] = read_copies(&disk, directory, kind).await?;
+        let directory = directory.to_owned();
+        let chosen = match choose(first.copy, second.copy) {
+            Err(cause @ ManifestError::Newer { .. }) => {
+                return Err(StorageError::Manifest { directory, cause });
+            }
+            chosen => chosen.ok(),
+        };
+        let files = Self {
+            disk,
+            directory,
+            kind,
+            format: FORMAT_FIRST,
+            counter: chosen.as_ref().map_or(0, |chosen| chosen.copy.counter),
+        };
+        Ok((files, chosen))
+    }
+
+    /// Like [`Self::replace`], for files that may be missing or torn. It may be repeated after a failure.
+    ///
+    /// # Errors
+    /// If the disk fails or is full. Then the files have the old content or the new one.
+    pub async fn rewrite(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
+        self.make_missing().await?;
+        let mut copies = read_copies(&self.disk, &self.directory, self.kind).await?;
+        // The best one is written last: it may be the only one.
+        copies.sort_by_key(|found| found.copy.as_ref().ok().map(|copy| copy.counter));
+        self.replace_in(&copies.map(|found| found.path), body)
+            .await?;
+        self.sync_names().await
+    }
+
     /// Creates the files that do not exist, which happens when a creation was interrupted.
     async fn make_missing(&self) -> Result<(), StorageError> {
-        for path in paths(&self.directory) {
+        for path in paths(&self.directory, self.kind) {
             match self.disk.open(&path, OpenMode::New).await {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                     return Err(StorageError::io("create", &path, error));
@@ -364,7 +422,7 @@ impl<D: Disk> ManifestFiles<D> {
     /// # Errors
     /// If the disk fails. Then nothing may depend on the change, nor on its absence.
     pub async fn replace(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
-        let paths = paths(&self.directory);
+        let paths = paths(&self.directory, self.kind);
         self.replace_in(&paths, body).await
     }
 

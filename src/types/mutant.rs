@@ -225,6 +225,9 @@ mutants! {
     /// A node carries out an invitation again, and so gives birth to the same replica twice.
     /// Test: `an_invitation_is_carried_out_once`.
     BornTwice = "born-twice",
+    /// A node that was removed, replaced or given up is let in again.
+    /// Test: `a_removed_node_is_not_let_in_and_ends_at_each_start`.
+    GoneNodeAdmitted = "gone-node-admitted",
     /// What a replica acknowledges counts for the one whose place it takes, because both are on the same node.
     /// Test: `a_new_replica_counts_for_nobody_before_it_votes`.
     CountedByNode = "counted-by-node",

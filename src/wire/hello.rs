@@ -240,6 +240,18 @@ impl Hello {
         (newest >= self.protocol_min.max(PROTOCOL_MIN)).then_some(newest)
     }
 
+    /// Does a connection with the sender carry the tables of nodes, although it ends with `refusal`? It does between
+    /// two nodes of the `own` cluster, if one does not expect the other: see [`crate::peer::NodeWord`].
+    #[must_use]
+    pub fn is_introduced(&self, own: ClusterId, refusal: Code) -> bool {
+        matches!(refusal, Code::UnknownPeer | Code::OtherNode)
+            && self.kind == HelloKind::Peer
+            && self.from_shard == ShardId::FIRST
+            && self.protocol_max >= Rules::MEMBERS.number()
+            && self.cluster == own
+            && !own.is_zero()
+    }
+
     /// The answer to this hello by `answerer`, whose own fields it takes; `refusal` ends the connection.
     #[must_use]
     pub const fn answer(&self, answerer: Self, refusal: Option<Code>) -> Self {

@@ -168,6 +168,8 @@ kinds! {
         GroupSkip = 0x040C, Operator;
     }
     added {
+        /// The table of nodes, and that a leaving node is empty (`peer`). Since rules version 6.
+        PeerNodes = 0x010D, Peer;
         /// What group 0 wants of the members of a group, and the answers (`peer`). Since rules version 6.
         PeerSteps = 0x0110, Peer;
         /// To which history a replica of a recovered group belongs (`peer`). Since rules version 6.
@@ -180,6 +182,12 @@ kinds! {
         RecoveryRestart = 0x0426, Operator;
         /// Raises the counter of groups (`admin::GroupsCountOn`). Since rules version 6.
         GroupsCountOn = 0x0427, Operator;
+        /// A node's copy of the table of nodes (`admin::KnownNodesRequest`). Since rules version 6.
+        KnownNodes = 0x0410, Operator;
+        /// Changes the table of nodes (`admin::NodeChangeRequest`). Since rules version 6.
+        NodeChange = 0x0411, Operator;
+        /// Gives a node new addresses of its peers (`admin::AddressesSet`). Since rules version 6.
+        AddressesSet = 0x0412, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -26,6 +26,7 @@ mod histories;
 mod machine;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod nodes;
 mod overload;
 mod pace;
 mod programs;

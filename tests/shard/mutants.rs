@@ -28,6 +28,10 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         "replacing::an_invitation_is_carried_out_once",
     ),
     (
+        Mutant::GoneNodeAdmitted,
+        "nodes::a_removed_node_is_not_let_in_and_ends_at_each_start",
+    ),
+    (
         Mutant::CountedByNode,
         "replacing::a_new_replica_counts_for_nobody_before_it_votes",
     ),

@@ -232,7 +232,7 @@ fn change_place(
 }
 
 /// Puts a blank node in the place of a lost one, as an operator does.
-fn replace_node(world: &mut World, place: usize, lost: Incarnation) {
+pub(crate) fn replace_node(world: &mut World, place: usize, lost: Incarnation) {
     let new = world.nodes[place].incarnation;
     let replaced = change_place(world, place, (lost, new));
     let NodeReplaced::InForce(welcome) = replaced else {

@@ -3,7 +3,7 @@
 use crate::machine;
 use margay::shard::{
     BootPlace, Clock, ConnectionId, NodeFacts, Outbox, PeerAddress, PeerId, Process, Seams, Shard,
-    SiblingMessage, boot, prepare,
+    ShardError, SiblingMessage, boot, prepare,
 };
 use margay::storage::log_manifest::LOG_DIRECTORY_PREFIX;
 use margay::storage::manifest::{ManifestFiles, ManifestKind};
@@ -139,6 +139,10 @@ pub(crate) struct Node {
     /// The state after each of its turns, while a test records them.
     pub(crate) watched: Option<Vec<Turn>>,
     pub(crate) incarnation: Incarnation,
+    /// Where it listens.
+    pub(crate) address: String,
+    /// Why its process has ended, if the node has left or is gone.
+    pub(crate) ended: Option<ShardError>,
     /// Groups whose replicas cannot be read when it starts.
     unreadable: Vec<GroupId>,
     /// Its disk was damaged anywhere.
@@ -309,16 +313,17 @@ impl World {
     fn connect(&mut self) {
         for a in 0..self.nodes.len() {
             for b in a + 1..self.nodes.len() {
-                let wants = |from: usize, to: usize| {
-                    let put = self.nodes[from].outbox.0.borrow();
-                    let wanted = (peer(to), self.nodes[to].incarnation);
-                    let mut known = put.wanted.iter();
-                    self.nodes[from].shard.is_some()
-                        && known.any(|address| (address.peer, address.incarnation) == wanted)
-                };
-                let pair = (a, b);
-                let can = wants(a, b) && wants(b, a) && !self.cuts.contains(&pair);
-                if !can || !self.up.insert(pair) {
+                let (one, other, pair) = (&self.nodes[a], &self.nodes[b], (a, b));
+                let is_dialed =
+                    (one.dials(other) || other.dials(one)) && !self.cuts.contains(&pair);
+                if !(one.wants(b, other) && other.wants(a, one)) {
+                    self.disconnect(a, b);
+                    if is_dialed {
+                        self.introduce(a, b);
+                    }
+                    continue;
+                }
+                if !is_dialed || !self.up.insert(pair) {
                     continue;
                 }
                 for (here, there) in [(a, b), (b, a)] {
@@ -327,6 +332,28 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Two nodes refuse each other. If they are of one cluster, they exchange their tables of nodes.
+    fn introduce(&mut self, a: usize, b: usize) {
+        let [one, other] = [a, b].map(|place| self.shard(place).membership().map(|it| it.0));
+        if one != other || self.nodes[a].is_paused || self.nodes[b].is_paused {
+            return;
+        }
+        for (from, to) in [(a, b), (b, a)] {
+            let table = self.shard(from).introduction();
+            for frame in Splitter::default().split_any(&table) {
+                self.shard(to).on_introduction(&frame.unwrap());
+            }
+        }
+    }
+
+    /// Adds a blank node that is running. Returns its place.
+    pub(crate) fn add(&mut self) -> usize {
+        let place = self.nodes.len();
+        self.nodes.push(Node::format(place, place + 1));
+        self.start(place);
+        place
     }
 
     pub(crate) fn tell(&mut self, place: usize, connection: ConnectionId, bytes: Vec<u8>) {
@@ -403,6 +430,8 @@ impl Node {
             ahead_ns: 0,
             watched: None,
             incarnation,
+            address: format!("node-{place}:7400"),
+            ended: None,
             unreadable: Vec::new(),
             is_damaged: false,
             held: Vec::new(),
@@ -412,6 +441,19 @@ impl Node {
             from_peers: Vec::new(),
             from_clients: Vec::new(),
         }
+    }
+
+    /// Does it take the node at a place for a peer?
+    fn wants(&self, place: usize, other: &Self) -> bool {
+        let (put, wanted) = (self.outbox.0.borrow(), (peer(place), other.incarnation));
+        self.shard.is_some() && (put.wanted.iter()).any(|it| (it.peer, it.incarnation) == wanted)
+    }
+
+    /// Does it look for a peer where another node runs?
+    fn dials(&self, other: &Self) -> bool {
+        let put = self.outbox.0.borrow();
+        let run = self.shard.is_some() && other.shard.is_some();
+        run && put.wanted.iter().any(|it| it.address == other.address)
     }
 
     fn process_life(&self, place: usize) -> ProcessLife {
@@ -580,7 +622,7 @@ impl Node {
         let facts = NodeFacts {
             incarnation: self.incarnation,
             life,
-            address: format!("node-{place}:7400"),
+            address: self.address.clone(),
             version: "test".to_owned(),
             durability: Durability::Memory,
             io: IoSettings {
@@ -662,7 +704,12 @@ impl Node {
                 return Put::default();
             }
             if let Some(failure) = shard.take_failure() {
-                panic!("the shard stops: {failure}");
+                let is_end = matches!(failure, ShardError::Left | ShardError::Gone(_));
+                assert!(is_end, "the shard stops: {failure}");
+                (self.shard, self.ended) = (None, Some(failure));
+                self.disk = self.disk.crash(&Loss::All(Fate::Lost));
+                self.held.clear();
+                return Put::default();
             }
         }
         let mut put = self.outbox.0.borrow_mut();

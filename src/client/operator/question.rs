@@ -2,10 +2,10 @@
 
 use margay_types::Rules;
 use margay_wire::admin::{
-    Bootstrap, ChainRequest, Claim, GroupSkip, KeyspaceCreate, KeyspaceCreateSpread,
-    KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest, MapRequest, NodeInfoRequest,
-    NodeReplace, ReplicaRecover, ReplicaReplace, Request, SlotMapRequest, StatusRequest,
-    UpgradeRequest,
+    AddressesSet, Bootstrap, ChainRequest, Claim, GroupSkip, KeyspaceCreate, KeyspaceCreateSpread,
+    KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest, KnownNodesRequest, MapRequest,
+    NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover, ReplicaReplace, Request,
+    SlotMapRequest, StatusRequest, UpgradeRequest,
 };
 use margay_wire::admin::{GroupsCountOn, RecoveryPromise, RecoveryRestart, RecoveryStep};
 
@@ -86,6 +86,21 @@ impl Question for GroupsCountOn {
 impl Question for NodeReplace {
     const EFFECT: Effect = Effect::Changes;
     const SINCE: Rules = Rules::HEALING;
+}
+
+impl Question for KnownNodesRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for NodeChangeRequest {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for AddressesSet {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::MEMBERS;
 }
 
 impl Question for KeyspaceDelete {

@@ -35,8 +35,9 @@ pub(super) const FOREIGN_FILE: Explanation = Explanation {
     done: "Named the file and continued. Margay refuses to start only if `data` is the folder of a single log, with \
            its segments: then the node is one level higher.",
     remedy: "Move the file elsewhere when you can; the server may keep running. Margay's own are manifest.a, \
-             manifest.b, manifest.new, lock, probe, and folders named log- and a number. lost+found may stay.",
-    avoid: "Do not move anything whose name starts with manifest or log-: that is the node.",
+             manifest.b, manifest.new, nodes.a, nodes.b, lock, probe, and folders named log- and a number. lost+found \
+             may stay.",
+    avoid: "Do not move anything whose name starts with manifest, nodes or log-: that is the node.",
     concerns: &["data", "--data", "margay run"],
 };
 

@@ -40,8 +40,8 @@ pub(super) const LISTEN_REFUSED: Explanation = Explanation {
     done: "Stopped before it joined the cluster. The data directory is unchanged.",
     remedy: "Find the process that has the port: `ss -ltnp`. Stop it, or set `listen` to another port or to an \
              address of this machine; 0.0.0.0 means all of them.",
-    avoid: "Do not change the address of a node that belongs to a cluster: the others look for it at the address that \
-            the bootstrap named (M146).",
+    avoid: "Do not change the address of a node without `margay node move`: the others look for it at the address \
+            that the cluster has (M146).",
     concerns: &["listen", "--set", "margay config show", "M146"],
 };
 

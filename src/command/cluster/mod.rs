@@ -11,6 +11,7 @@ pub(crate) mod keyspaces;
 mod leader;
 mod machine_offers;
 mod named_node;
+pub(crate) mod node_tables;
 mod operator_failure;
 mod overview;
 mod reason;

@@ -3,6 +3,7 @@
 //! ```text
 //!   <data>/manifest.a  manifest.b      the identity of the node
 //!   <data>/manifest.new                an unfinished copy, left when `format` was interrupted
+//!   <data>/nodes.a  nodes.b            the nodes of its cluster, once they have changed
 //!   <data>/lock                        locked by the process that uses the directory
 //!   <data>/probe                       tests the disk when a server starts, and is deleted
 //!   <data>/log-<id>/                   one log per shard
@@ -23,6 +24,8 @@ use std::path::Path;
 pub(crate) const LOCK_FILE: &str = "lock";
 /// The two copies of a node's manifest.
 pub(crate) const MANIFEST_FILES: [&str; 2] = ["manifest.a", "manifest.b"];
+/// The two copies of the table of nodes.
+const NODES_FILES: [&str; 2] = ["nodes.a", "nodes.b"];
 /// An unfinished copy. It is renamed when it is durable.
 pub(crate) const UNFINISHED_FILE: &str = "manifest.new";
 /// The runtime uses this file to test the disk. It is left when a start is interrupted, and the next start overwrites
@@ -153,6 +156,7 @@ fn names(directory: &Path) -> Result<Vec<String>, Failure> {
 fn is_ours(name: &str) -> bool {
     let is_log = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit());
     MANIFEST_FILES.contains(&name)
+        || NODES_FILES.contains(&name)
         || name == UNFINISHED_FILE
         || name == LOCK_FILE
         || name == PROBE_FILE

@@ -3,9 +3,12 @@
 
 use super::data_directory::{MANIFEST_FILES, failed};
 use crate::codes::{Code, Failure};
-use crate::storage::manifest::{ManifestCopy, ManifestError, ManifestKind, choose};
+use crate::storage::manifest::{
+    ManifestCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose,
+};
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::Incarnation;
+use margay_wire::admin::{KeptNodes, NodeEnd};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -24,9 +27,35 @@ pub(crate) fn blank(incarnation: Incarnation) -> Vec<u8> {
 /// # Errors
 /// `NewerFormat` with both versions, `IdentityDamaged` when neither copy can be used, or the error of the file system.
 pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
-    let [first, second] = MANIFEST_FILES.map(|name| read_copy(&directory.join(name)));
+    let [first, second] =
+        MANIFEST_FILES.map(|name| read_copy(&directory.join(name), ManifestKind::Node));
     let chosen = choose(first?, second?).map_err(|error| refused(directory, error))?;
     NodeManifest::parse(&chosen.copy.body).map_err(|error| refused(directory, error))
+}
+
+/// Checks that the node has not written down its end.
+///
+/// # Errors
+/// `NodeGone` with the cause, or the error of the file system.
+pub(crate) fn demand_member(directory: &Path, node: &NodeManifest) -> Result<(), Failure> {
+    let [first, second] =
+        NODES_FILE_NAMES.map(|name| read_copy(&directory.join(name), ManifestKind::Nodes));
+    let kept = choose(first?, second?)
+        .ok()
+        .and_then(|chosen| KeptNodes::decode(&chosen.copy.body));
+    let Some(end) = kept.and_then(|kept| kept.end_of(node.incarnation)) else {
+        return Ok(());
+    };
+    let verb = match end {
+        NodeEnd::GivenUp => format!("replace {}", node.node),
+        NodeEnd::Left | NodeEnd::Removed | NodeEnd::Replaced | _ => "join".to_owned(),
+    };
+    Err(Failure::new(Code::NodeGone)
+        .with("node", format!("{} of cluster {}", node.node, node.cluster_name))
+        .with("reason", end)
+        .with("directory", format!("{}, kept as it is", directory.display()))
+        .remedy("do not start this directory again")
+        .remedy(format!("to use this machine again, start it with a new directory, then: margay node {verb} ADDRESS")))
 }
 
 /// The number of shards for which the directory was created; `None` if the node was never started.
@@ -34,9 +63,12 @@ pub(crate) fn made_for(node: &NodeManifest) -> Option<usize> {
     (!node.logs.is_empty()).then_some(usize::from(node.shard_count))
 }
 
-fn read_copy(path: &Path) -> Result<Result<ManifestCopy, ManifestError>, Failure> {
+fn read_copy(
+    path: &Path,
+    kind: ManifestKind,
+) -> Result<Result<ManifestCopy, ManifestError>, Failure> {
     match fs::read(path) {
-        Ok(bytes) => Ok(ManifestCopy::parse(ManifestKind::Node, &bytes)),
+        Ok(bytes) => Ok(ManifestCopy::parse(kind, &bytes)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Err(ManifestError::Absent)),
         Err(error) => Err(failed(path, &error)),
     }

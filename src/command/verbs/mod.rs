@@ -115,13 +115,13 @@ impl Verb {
     /// Whether the verb asks the nodes of `--endpoints`.
     pub(crate) const fn asks_cluster(&self) -> bool {
         match self {
+            Self::Node(node) => node.asks_endpoints(),
             Self::Keyspace(_)
             | Self::Kv(_)
             | Self::Lock(_)
             | Self::Status(_)
             | Self::Health(_)
             | Self::Upgrade(_)
-            | Self::Node(_)
             | Self::Group(_)
             | Self::Recover(_) => true,
             Self::Format(_)

@@ -61,9 +61,13 @@ impl Run {
         console.note_in_passing(start.greeting());
         let _lines = logging::start(globals);
         huge_pages::refuse();
+        let data = start.config.data.clone();
         match serve(start).map_err(runtime_failure)? {
-            None => Ok(Exit::Done),
+            None | Some(Code::NodeLeft) => Ok(Exit::Done),
             Some(code) => {
+                if code == Code::NodeGone {
+                    identity::demand_member(&data, &identity::read(&data)?)?;
+                }
                 let failure = Failure::new(code);
                 Err(failure.remedy("see the log above: it names the place and the reason"))
             }
@@ -77,6 +81,7 @@ impl Start {
         let lock = DirectoryLock::acquire(&config.data).map_err(runtime_failure)?;
         demand_direct_io(&config.data.join(LOCK_FILE))?;
         let node = identity::read(&config.data)?;
+        identity::demand_member(&config.data, &node)?;
         let shards = placements(&config.cores, &allowed_cores(), made_for(&node))
             .map_err(|misplaced| misplaced.failure(&config.cores))?;
         probe::require_io_uring().map_err(runtime_failure)?;

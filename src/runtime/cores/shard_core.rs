@@ -97,6 +97,14 @@ impl Core for ShardCore {
         self.shard.on_peer_down(peer);
     }
 
+    fn introduction(&self) -> Vec<u8> {
+        self.shard.introduction()
+    }
+
+    fn on_introduction(&mut self, frame: AnyFrame<'_>) {
+        self.shard.on_introduction(&frame);
+    }
+
     fn on_sibling_message(&mut self, from: ShardId, message: SiblingMessage) {
         self.shard.on_sibling_message(from, message);
     }
@@ -122,7 +130,11 @@ impl Core for ShardCore {
             return;
         }
         let code = code_of(&failure);
-        tracing::error!(%code, "the shard stops: {failure}");
+        if code == Code::NodeLeft {
+            tracing::info!(%code, "{failure}");
+        } else {
+            tracing::error!(%code, "the shard stops: {failure}");
+        }
         self.failure.get_or_insert(code);
     }
 
@@ -146,6 +158,8 @@ impl Core for ShardCore {
 const fn code_of(failure: &ShardError) -> Code {
     match failure {
         ShardError::Storage(_) => Code::LogDeviceFailed,
+        ShardError::Left => Code::NodeLeft,
+        ShardError::Gone(_) => Code::NodeGone,
         ShardError::Diverged => Code::ReplicaDiverged,
         ShardError::Birth { .. } => Code::DirectoryFailed,
     }

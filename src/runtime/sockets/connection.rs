@@ -12,7 +12,8 @@
 //! * `HandingOver`: the hello named another core. When the receive has ended, the socket goes there with the bytes that
 //!   followed the hello.
 //! * `Leaving`: the last bytes are being sent. Received bytes are dropped until the other side closes the connection or
-//!   the deadline passes. If the other side has ended only its sending direction, it has more time to read.
+//!   the deadline passes. If the other side has ended only its sending direction, it has more time to read. Only
+//!   the table of a node of this cluster is still read.
 //! * `Dead`: the socket is shut down. Its place becomes free when the kernel has completed all operations on it.
 
 use super::handed::Handover;
@@ -100,6 +101,8 @@ pub(crate) struct Connection {
     pub(crate) is_sending: bool,
     /// The other side has said all, and may take what is queued for it until then.
     pub(crate) farewell_by_ns: Option<u64>,
+    /// It was refused, but the other side is a node of this cluster, and may send its table of nodes.
+    pub(crate) is_introduced: bool,
 }
 
 impl Connection {
@@ -118,6 +121,7 @@ impl Connection {
             receive: None,
             is_sending: false,
             farewell_by_ns: None,
+            is_introduced: false,
         }
     }
 

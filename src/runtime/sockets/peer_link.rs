@@ -1,6 +1,7 @@
 //! Keeps a connection to every peer that the shard wants: of two nodes the one with the smaller id dials. The other one
-//! dials only once after its start: the first may have given up so often that it waits long before it tries again, and
-//! replicas ask the others what they remember before they vote.
+//! dials once after its start: the first may have given up so often that it waits long before it tries again, and
+//! replicas ask the others what they remember before they vote. Later it dials only first shards, and slowly: the other
+//! node may not know it, or not its address.
 //!
 //! ```text
 //!                     due                 address            connected
@@ -21,7 +22,7 @@
 use crate::runtime::limits::{FIRST_DIAL, REASONS_TOLD_MAX, REDIAL_MAX, REDIAL_MIN};
 use crate::runtime::slots::Key;
 use crate::shard::{PeerAddress, PeerId};
-use margay_types::NodeId;
+use margay_types::{NodeId, ShardId};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -141,7 +142,10 @@ impl PeerLinks {
             };
             match me < link.wanted.peer.node {
                 true => until_ns <= now_ns,
-                false => link.is_new && until_ns + FIRST_DIAL_NS <= now_ns,
+                false if link.is_new => until_ns + FIRST_DIAL_NS <= now_ns,
+                false => {
+                    link.wanted.peer.shard == ShardId::FIRST && until_ns + REDIAL_MAX_NS <= now_ns
+                }
             }
         });
         due.map(|link| {
@@ -305,7 +309,7 @@ fn next_random(mut state: u64) -> u64 {
 mod tests {
     use super::*;
     use crate::runtime::slots::Slots;
-    use margay_types::{Incarnation, ShardId};
+    use margay_types::Incarnation;
 
     fn address(node: u16) -> PeerAddress {
         PeerAddress {
@@ -330,7 +334,7 @@ mod tests {
 
     /// The smaller one may wait for up to a second, because it has tried in vain for long.
     #[test]
-    fn the_greater_id_dials_once_after_its_start_if_the_other_does_not() {
+    fn the_greater_id_dials_soon_after_its_start_and_then_slowly() {
         let mut links = links(&[1, 2]);
         let me = NodeId::new(3);
         links.on_up(address(2).peer, Slots::new().insert(()));
@@ -342,7 +346,8 @@ mod tests {
         assert_eq!(due.len(), 1);
         assert_eq!(due[0].wanted, address(1));
         links.on_failed(address(1).peer, FIRST_DIAL_NS);
-        assert!(links.take_due(me, 10 * REDIAL_MAX_NS).is_empty());
+        assert!(links.take_due(me, FIRST_DIAL_NS + REDIAL_MAX_NS).is_empty());
+        assert_eq!(links.take_due(me, 2 * REDIAL_MAX_NS).len(), 1);
     }
 
     #[test]

@@ -68,6 +68,10 @@ impl Network {
                 handover.take(bytes);
                 None
             }
+            Phase::Leaving if connection.is_introduced => {
+                let frames = connection.splitter.split_any(bytes);
+                frames_to(frames, |frame| around.core.on_introduction(frame))
+            }
             Phase::Greeting(_) | Phase::Dialing(_) | Phase::Leaving | Phase::Dead => None,
         };
         if let Some(error) = broken {
@@ -174,9 +178,28 @@ impl Network {
                     self.notices
                         .tell(Notice::HelloRefused, around.now_ns, &text);
                 }
-                self.send_away(key, &answer);
+                if hello.is_introduced(me.cluster, code) {
+                    self.outgoing.borrow_mut().append(key, &answer.encode());
+                    self.introduce(key, around);
+                } else {
+                    self.send_away(key, &answer);
+                }
             }
         }
+    }
+
+    /// Ends a connection to a node of this cluster that is no peer, once both have sent their tables of nodes.
+    fn introduce<C: Core>(&mut self, key: Key, around: &mut Surroundings<'_, C>) {
+        self.announce_end(key, around);
+        if let Some(connection) = self.connections.find_mut(key) {
+            connection.is_introduced = true;
+        }
+        let mut outgoing = self.outgoing.borrow_mut();
+        let table = around.core.introduction();
+        if !table.is_empty() {
+            outgoing.append(key, &table);
+        }
+        outgoing.close_after(key);
     }
 
     /// Ends a connection that was refused, once the answer has left.
@@ -210,7 +233,11 @@ impl Network {
                     self.notices
                         .tell(Notice::HelloRefused, around.now_ns, &text);
                 }
-                self.end(key, around);
+                if hello.is_introduced(me.cluster, code) {
+                    self.introduce(key, around);
+                } else {
+                    self.end(key, around);
+                }
             }
         }
     }

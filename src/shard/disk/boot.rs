@@ -8,6 +8,7 @@
 //! The node promises nothing before the restart batch of a log is durable. `recover` ends with that batch.
 
 use crate::shard::disk::recovery::{RecoveredReplicas, ReplicaError};
+use crate::shard::membership::NodeCopy;
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::node_manifest::{LogEntry, NodeManifest};
 use crate::storage::recovery::{self, Peers, RecoveryError, RecoveryOptions};
@@ -118,13 +119,14 @@ pub async fn boot<D: Disk>(
     options: LogOptions,
 ) -> Result<RecoveredShard<D>, BootError> {
     let directory = log_directory(place.data, u32::from(place.shard.number()));
+    let nodes = NodeCopy::read(disk, place.data).await?;
     let recovery = RecoveryOptions {
         log: options,
         process_life: manifest.process_life,
-        peers: if manifest.founders == 1 {
-            Peers::None
-        } else {
+        peers: if nodes.has_peers(&manifest) {
             Peers::Some
+        } else {
+            Peers::None
         },
     };
     let recovered = recovery::recover(disk.clone(), &directory, &recovery).await?;
@@ -134,6 +136,7 @@ pub async fn boot<D: Disk>(
         found,
         manifest,
         manifest_files: files,
+        nodes,
     })
 }
 
@@ -206,4 +209,6 @@ pub struct RecoveredShard<D: Disk> {
     pub manifest: NodeManifest,
     /// The files of the manifest, for shard 0 only.
     pub manifest_files: Option<ManifestFiles<D>>,
+    /// The node's copy of the table of nodes.
+    pub nodes: NodeCopy<D>,
 }

@@ -265,7 +265,11 @@ impl Group {
             .filter(|member| configuration.is_voter(member.number))
             .filter(|member| member.number != self.replica.number() && !member.is_fenced)
             .filter(|member| member.silent.number() < TRANSFER_SILENCE_TICKS && is_fit(member))
-            .max_by_key(|member| member.match_index);
+            .max_by_key(|member| {
+                let node = self.routing().node_of(member.number);
+                let stays = node.is_some_and(|node| !context.nodes.is_shedding(node));
+                (stays, member.match_index)
+            });
         let Some(to) = best.map(|member| member.number) else {
             return;
         };

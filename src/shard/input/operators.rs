@@ -49,6 +49,13 @@ impl<S: Seams> Shard<S> {
                 let (group, context) = shard.enter(asked.group)?;
                 group.leading()?.skip(context, &asked)
             }),
+            OperatorRequest::KnownNodes(asked) => {
+                self.answer_with(to, asked, |shard, _| Ok(shard.known_nodes()))
+            }
+            OperatorRequest::NodeChange(asked) => self.answer_with(to, asked, Self::change_nodes),
+            OperatorRequest::AddressesSet(asked) => {
+                self.answer_with(to, asked, Self::set_addresses)
+            }
             OperatorRequest::NodeReplace(asked) => self.on_node_replace(to, asked),
             OperatorRequest::ReplicaRecover(asked) => {
                 self.answer_with(to, asked, Self::recover_replica)

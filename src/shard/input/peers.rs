@@ -6,20 +6,11 @@ use crate::shard::shard::Shard;
 use crate::storage::record::{self, RecordView};
 use margay_raft::AppendEntries;
 use margay_types::ProcessLife;
-use margay_wire::admin::MapNode;
 use margay_wire::frame::{AnyKind, Frame};
 use margay_wire::peer::{Envelope, PeerFrame, StreamWord};
 use smallvec::SmallVec;
 
 impl<S: Seams> Shard<S> {
-    /// Sets the nodes of the cluster. The shard keeps connections to all others.
-    pub(crate) fn set_nodes(&mut self, mut nodes: Vec<MapNode>) {
-        let context = &mut self.context;
-        nodes.retain(|node| node.node != context.node);
-        let own = (self.facts.shard, self.facts.shard_count);
-        context.peers.set_nodes(&nodes, own, &mut context.outbox);
-    }
-
     /// A connection to a peer is established. It concerns the groups that live on exactly that shard of the other node.
     pub fn on_peer_up(&mut self, peer: PeerId, life: ProcessLife) {
         self.wake_groups_with(peer);
@@ -28,6 +19,7 @@ impl<S: Seams> Shard<S> {
         self.send_stamps_to(peer);
         self.send_space(Some(peer));
         self.send_places(peer);
+        self.send_table(peer);
         for (id, group) in self.groups.iter_mut() {
             if self.context.peers.peer_of(peer.node, id) == peer {
                 group.on_peer_up(&mut self.context, peer.node, life);
@@ -83,6 +75,7 @@ impl<S: Seams> Shard<S> {
             PeerFrame::History(body) => self.on_peer_history(peer, body),
             PeerFrame::Stream(word) => self.on_peer_stream(peer, &word),
             PeerFrame::Pleas(body) => self.on_replacement_requests(peer, body),
+            PeerFrame::Nodes(body) => self.on_node_word(peer, body),
             PeerFrame::Places(body) => self.on_places(body),
             PeerFrame::Missing(body) => self.on_missing(peer, body),
             // Clippy names a frame that has no arm.

@@ -82,6 +82,7 @@ impl<S: Seams> Shard<S> {
             }
             Word::Close(connection) => self.context.outbox.close(connection),
             Word::Membership { manifest, nodes } => self.on_membership(*manifest, nodes),
+            Word::Held { revision, count } => self.on_held(from, revision, count),
             Word::Versions(versions) => self.follow_versions(versions),
             Word::RaiseFormat(wanted) => self.on_format_wanted(wanted),
             Word::FormatRaised(written) => {

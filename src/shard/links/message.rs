@@ -3,11 +3,11 @@
 use crate::limits::HOP_ANSWER_BYTES_TOLD;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::question::{Part, Question};
-use crate::shard::membership::NewReplica;
+use crate::shard::membership::{NewReplica, NodeStates};
 use crate::shard::versions::Versions;
 use crate::storage::node_manifest::NodeManifest;
-use margay_types::GroupId;
-use margay_wire::admin::{Census, MapNode};
+use margay_types::{GroupId, Revision};
+use margay_wire::admin::Census;
 use std::sync::Arc;
 
 /// A message from one shard of a node to another. Drivers carry it without looking inside.
@@ -44,7 +44,14 @@ pub(crate) enum Word {
         /// The node's manifest.
         manifest: Box<NodeManifest>,
         /// All nodes of the cluster.
-        nodes: Vec<MapNode>,
+        nodes: NodeStates,
+    },
+    /// To shard 0: the sender knows that the node is leaving.
+    Held {
+        /// The table that says so.
+        revision: Revision,
+        /// How many replicas it still holds.
+        count: u32,
     },
     /// From shard 0: the versions that groups should have.
     Versions(Versions),

@@ -28,7 +28,7 @@ impl<S: Seams> Shard<S> {
         };
         let group = invitation.envelope.group;
         let is_its_way = self.context.peers.peer_of(peer.node, group) == peer;
-        if !is_its_way {
+        if !is_its_way || (self.is_leaving() && group != GroupId::SYSTEM) {
             return;
         }
         // Leaders invite under later rules only. A node that has just joined does not know them yet.

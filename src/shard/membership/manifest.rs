@@ -1,5 +1,6 @@
 //! The node's manifest: its cluster, its number, its peers, and how far it has carried out the creations of group 0.
 
+use super::node_table::NodeStates;
 use crate::shard::health::News;
 use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
@@ -8,9 +9,9 @@ use crate::shard::shard::Shard;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::{self, NodeManifest};
 use crate::storage::{Disk, StorageError};
-use margay_types::{ClusterId, GroupId, NodeId, Rules};
-use margay_wire::admin::MapNode;
+use margay_types::{ClusterId, GroupId, NodeId, Revision, Rules, ShardId};
 use margay_wire::admin::system::Directory;
+use margay_wire::admin::{MapNode, NodeRow, NodeTable};
 use margay_wire::genesis::Genesis;
 
 impl<S: Seams> Shard<S> {
@@ -91,15 +92,11 @@ impl<S: Seams> Shard<S> {
         genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
     }
 
-    /// Shard 0 reads the nodes of the cluster from group 0. It sends them to the other shards, together with the
-    /// identity of this node.
-    pub(crate) fn update_peers(&mut self) {
+    /// The table of a cluster whose nodes have not changed under rules 6: from group 0 or the genesis, and the places.
+    fn table_of_places(&mut self) -> Option<NodeTable> {
         let mut nodes = match self.ask_system(&Directory) {
             Ok(directory) => directory.nodes,
-            Err(_) => match self.genesis_found() {
-                Some(genesis) => MapNode::all_of(&genesis),
-                None => return,
-            },
+            Err(_) => MapNode::all_of(&self.genesis_found()?),
         };
         for placed in self.known_places() {
             let mut known = nodes.iter_mut();
@@ -107,10 +104,43 @@ impl<S: Seams> Shard<S> {
                 *node = placed.node;
             }
         }
-        let own = nodes
-            .iter()
-            .find(|node| node.node == self.membership.manifest.node);
-        if let Some(text) = own.and_then(|own| self.facts.listens_elsewhere(&own.address)) {
+        let rows = nodes.iter().map(NodeRow::from).collect();
+        Some(NodeTable::new(Revision::default(), rows))
+    }
+
+    /// The table by which this node finds its peers, with the addresses that outrank it. `None` if it knows no nodes.
+    pub(super) fn dialed_table(&mut self) -> Option<NodeTable> {
+        let mut table = match self.membership.nodes.is_in_force() {
+            true => self.membership.nodes.kept.table.clone(),
+            false => self.table_of_places()?,
+        };
+        for address in &self.membership.nodes.kept.addresses {
+            address.apply_to(&mut table.rows);
+        }
+        Some(table)
+    }
+
+    /// Shard 0 finds out who the nodes of the cluster are, and tells the other shards.
+    pub(crate) fn update_peers(&mut self) {
+        if let Some(table) = self.dialed_table() {
+            self.announce_nodes(table);
+        }
+    }
+
+    /// Tells all shards of this node who it is, and where the others are.
+    pub(super) fn announce_nodes(&mut self, table: NodeTable) {
+        let nodes = self.node_states(table);
+        if self.facts.shard != ShardId::FIRST {
+            // What its disk says will do until shard 0 has started.
+            return self.set_nodes(nodes);
+        }
+        let own = |nodes: &NodeStates| {
+            let mut rows = nodes.rows.iter();
+            let own = rows.find(|row| row.incarnation == self.facts.incarnation);
+            own.map(|own| own.address.clone())
+        };
+        let address = own(&nodes).filter(|now| own(&self.context.nodes).as_ref() != Some(now));
+        if let Some(text) = address.and_then(|address| self.facts.listens_elsewhere(&address)) {
             self.context.news.tell(News::of_other_address(text));
         }
         let manifest = self.membership.manifest.clone();
@@ -119,6 +149,16 @@ impl<S: Seams> Shard<S> {
             nodes: nodes.clone(),
         });
         self.set_nodes(nodes);
+    }
+
+    /// Sets the nodes of the cluster. The shard keeps connections to all others.
+    fn set_nodes(&mut self, nodes: NodeStates) {
+        let context = &mut self.context;
+        let others = nodes.rows.iter().filter(|row| row.node != context.node);
+        let others: Vec<MapNode> = others.map(MapNode::from).collect();
+        let own = (self.facts.shard, self.facts.shard_count);
+        context.peers.set_nodes(&others, own, &mut context.outbox);
+        context.nodes = nodes;
     }
 
     /// The cluster of this node and its number there, as sent in hellos.
@@ -132,7 +172,7 @@ impl<S: Seams> Shard<S> {
 
 impl<S: Seams> Shard<S> {
     /// From shard 0: the identity of this node, and the nodes of the cluster.
-    pub(crate) fn on_membership(&mut self, manifest: NodeManifest, nodes: Vec<MapNode>) {
+    pub(crate) fn on_membership(&mut self, manifest: NodeManifest, nodes: NodeStates) {
         self.context.node = manifest.node;
         self.membership.manifest = manifest;
         self.set_nodes(nodes);

@@ -1,7 +1,7 @@
 //! Which nodes and replicas there are: how a node becomes part of a cluster, and how replicas come and go.
 //!
 //! ```text
-//!   node      bootstrap ─┬──> manifest <── node_replacement
+//!   node      bootstrap ─┬──> manifest <── node_replacement <── node_changes ──> node_table ──> leaving
 //!                        v
 //!   replica   group 0 ──> creation, sibling_creation ──────┐
 //!             leader: replica_replacement ──> invitations ─┼──> it runs ──> census: it is deleted, or set aside
@@ -17,10 +17,13 @@ mod creation;
 mod histories;
 mod identity;
 mod invitations;
+mod leaving;
 mod lost;
 mod lost_groups;
 mod manifest;
+mod node_changes;
 mod node_replacement;
+mod node_table;
 mod pending;
 mod promises;
 mod replica_replacement;
@@ -50,6 +53,8 @@ use std::rc::Rc;
 
 pub(crate) use histories::whole_history;
 pub(crate) use identity::{Description, Identity, NewReplica};
+pub use node_table::NodeCopy;
+pub(crate) use node_table::NodeStates;
 pub(crate) use replica_replacement::Invitations;
 pub use restart::refusal_of;
 pub(crate) use stamps::PeerStamps;
@@ -59,6 +64,8 @@ pub(crate) struct Membership<D: Disk> {
     manifest: NodeManifest,
     /// Only shard 0 has them, and not while it writes them.
     manifest_files: Option<ManifestFiles<D>>,
+    /// The table of nodes. Only shard 0 keeps it up to date.
+    nodes: NodeCopy<D>,
     pending: PendingReplicas,
     words: Vec<(margay_types::NodeId, margay_wire::peer::StepWord)>,
     inventory: Inventory,
@@ -78,13 +85,18 @@ pub(crate) struct Membership<D: Disk> {
 }
 
 impl<D: Disk> Membership<D> {
-    pub(crate) fn new(manifest: NodeManifest, manifest_files: Option<ManifestFiles<D>>) -> Self {
+    pub(crate) fn new(
+        manifest: NodeManifest,
+        manifest_files: Option<ManifestFiles<D>>,
+        nodes: NodeCopy<D>,
+    ) -> Self {
         Self {
             pending: PendingReplicas::after(manifest.created_up_to),
             promised: manifest.promised,
             other_histories: OtherHistories::default(),
             manifest,
             manifest_files,
+            nodes,
             inventory: Inventory::default(),
             words: Vec::new(),
             forming: None,
@@ -143,6 +155,7 @@ impl<S: Seams> Shard<S> {
         if is_followed {
             self.learn_census();
         }
+        self.learn_table();
         self.learn_places();
         if is_followed {
             self.carry_out_creations();

@@ -1,4 +1,4 @@
-//! A blank node takes the place of one whose data is lost.
+//! A blank node joins a cluster, or takes the place of one whose data is lost.
 //!
 //! ```text
 //!   leader of group 0   Replace ──> entry: the node has another data directory ──> all nodes let that one in, and
@@ -7,25 +7,28 @@
 //! ```
 //!
 //! The replicas of the lost node are replaced like any other: see `invitations`. Group 0 comes first, because the node
-//! learns everything else from it. If the process ends before that, nobody knows the node's peers, and the operator
+//! learns everything else from it. If the process ends before that, the others tell it who they are when they dial
+//! it: see `node_table`. Before rules 6 there is no table. Then places say which nodes were replaced, and the operator
 //! repeats the command.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::links::address::PeerId;
-use crate::shard::links::message::Word;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::bootstrap::Reservation;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use crate::storage::node_manifest::format_of;
-use margay_types::{GroupId, Incarnation, Index, Rules, ShardId};
+use margay_types::{GroupId, Incarnation, Index, Revision, Rules, ShardId};
 use margay_wire::admin::system::{Directory, PlaceChange, Placed, Places};
-use margay_wire::admin::{Formation, MapNode, NodeReplace, NodeReplaced, Welcome};
+use margay_wire::admin::{
+    CLUSTER_NODES_MAX, Formation, MapNode, NodeAddress, NodeChange, NodeChangeRequest, NodeReplace,
+    NodeReplaced, NodeRow, NodeTable, Welcome,
+};
 use margay_wire::peer;
 use margay_wire::refusal::Refusal;
 
-const NOT_READY: Refusal = Refusal::NotReady {
+pub(super) const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };
 
@@ -49,6 +52,9 @@ impl<S: Seams> Shard<S> {
         self.demand_system_leader()?;
         if self.rules() < Rules::HEALING {
             return Ok(NodeReplaced::RulesNeeded(Rules::HEALING));
+        }
+        if let Some(table) = self.applied_table() {
+            return self.change_row(&table, PlaceChange { lost, new });
         }
         let nodes = self.ask_system(&Directory)?.nodes;
         let places = self.ask_system(&Places)?;
@@ -83,6 +89,54 @@ impl<S: Seams> Shard<S> {
         Err(NOT_READY)
     }
 
+    /// The same under rules 6. A repeat may correct the address of the new node.
+    fn change_row(
+        &mut self,
+        table: &NodeTable,
+        change: PlaceChange,
+    ) -> Result<NodeReplaced, Refusal> {
+        let new = &change.new;
+        if let Some(row) = table.row_of(new.incarnation) {
+            if row.node != new.node || row.is_gone() || row.since == Index::ZERO {
+                return Ok(NodeReplaced::OtherCluster {
+                    cluster: self.membership.manifest.cluster,
+                    name: self.membership.manifest.cluster_name.clone(),
+                });
+            }
+            if row.address != new.address {
+                let moved = NodeChange::Move(vec![NodeAddress::next(row, new.address.clone())]);
+                if self.change_nodes(NodeChangeRequest::Make(moved))?.is_err() {
+                    return Ok(NodeReplaced::NoSuchNode);
+                }
+            }
+            let welcome = self.welcome(table, new.incarnation);
+            return Ok(welcome.map_or(NodeReplaced::NoSuchNode, NodeReplaced::InForce));
+        }
+        let old = table.node(new.node);
+        let old = old.filter(|old| old.incarnation == change.lost && old.has_number());
+        if old.is_none_or(|old| old.is_gone() && table.members().count() >= CLUSTER_NODES_MAX) {
+            return Ok(NodeReplaced::NoSuchNode);
+        }
+        if self.is_connected(table, change.lost) {
+            return Ok(NodeReplaced::Connected);
+        }
+        self.propose_to_system(None, &change)?;
+        Err(NOT_READY)
+    }
+
+    /// What a node of the table must know to join.
+    pub(super) fn welcome(&self, table: &NodeTable, node: Incarnation) -> Option<Welcome> {
+        let (manifest, row) = (&self.membership.manifest, table.row_of(node)?);
+        Some(Welcome {
+            cluster: manifest.cluster,
+            name: manifest.cluster_name.clone(),
+            founders: manifest.founders,
+            node: row.node,
+            since: row.since,
+            nodes: table.members().map(MapNode::from).collect(),
+        })
+    }
+
     /// This blank node joins a cluster. Who asks repeats the request until the manifest is durable.
     fn join(&mut self, welcome: Welcome) -> Result<NodeReplaced, Refusal> {
         if let Formation::Member {
@@ -94,9 +148,10 @@ impl<S: Seams> Shard<S> {
             if (cluster, node) != (welcome.cluster, welcome.node) {
                 return Ok(NodeReplaced::OtherCluster { cluster, name });
             }
-            if !self.groups.contains_key(&GroupId::SYSTEM) {
+            if !self.groups.contains_key(&GroupId::SYSTEM) && !self.membership.nodes.is_in_force() {
                 // An earlier life has forgotten where the others are.
-                self.introduce(welcome.nodes);
+                let rows = welcome.nodes.iter().map(NodeRow::from).collect();
+                self.announce_nodes(NodeTable::new(Revision::default(), rows));
             }
             return Ok(NodeReplaced::Joined);
         }
@@ -121,21 +176,12 @@ impl<S: Seams> Shard<S> {
             manifest.node = welcome.node;
             manifest.founders = welcome.founders;
             manifest.created_up_to = welcome.since;
+            // Peers may find the node before the request is repeated.
+            self.membership.pending.begin_after(welcome.since);
             files.raise_format(format_of(Rules::HEALING));
             self.write_manifest(files, manifest);
         }
         Err(NOT_READY)
-    }
-
-    /// Tells all shards of this node who it is, and where the others are.
-    fn introduce(&mut self, nodes: Vec<MapNode>) {
-        let manifest = self.membership.manifest.clone();
-        self.membership.pending.begin_after(manifest.created_up_to);
-        self.tell_siblings(|| Word::Membership {
-            manifest: Box::new(manifest.clone()),
-            nodes: nodes.clone(),
-        });
-        self.set_nodes(nodes);
     }
 
     /// Group 0 applied an entry, which may have given a node another data directory. After a start, it first goes
@@ -143,7 +189,10 @@ impl<S: Seams> Shard<S> {
     pub(super) fn learn_places(&mut self) {
         let system = self.groups.get(&GroupId::SYSTEM);
         let applied = system.map_or(Index::ZERO, |system| system.machine.host.applied_index());
-        if self.rules() < Rules::HEALING || applied < self.membership.manifest.created_up_to {
+        if self.rules() < Rules::HEALING
+            || applied < self.membership.manifest.created_up_to
+            || self.membership.nodes.is_in_force()
+        {
             return;
         }
         let Ok(places) = self.ask_system(&Places) else {

@@ -92,6 +92,13 @@ pub(crate) enum ColdDone<D: Disk> {
         /// The replica, ready to start.
         result: Result<Box<RecoveredReplica>, ReplicaError>,
     },
+    /// The node's copy of the table of nodes was written.
+    NodesKept {
+        /// The files, for the next write.
+        files: ManifestFiles<D>,
+        /// Whether it is durable.
+        result: Result<(), StorageError>,
+    },
     /// A segment of the log was read again.
     Scrubbed {
         /// The segment.

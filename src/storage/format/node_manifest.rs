@@ -98,8 +98,7 @@ pub struct NodeManifest {
     pub created_history: u32,
     /// The greatest ballot of a recovery that this node has promised to obey.
     pub promised: Ballot,
-    /// Number of nodes when the cluster was formed; 0 before. If it is 1, no other node has a copy of data that is lost
-    /// here.
+    /// Number of nodes when the cluster was formed; 0 before.
     pub founders: u16,
     /// All logs of the node, by id.
     pub logs: Vec<LogEntry>,
@@ -146,6 +145,12 @@ struct RecoveryLayout {
 }
 
 impl NodeManifest {
+    /// Was the cluster formed of this node alone? The table of nodes says whether it still is.
+    #[must_use]
+    pub fn is_sole_founder(&self) -> bool {
+        (self.founders, self.node) == (1, NodeId::new(1))
+    }
+
     /// The manifest of a newly formatted data directory. It has only the node's incarnation.
     #[must_use]
     pub const fn blank(incarnation: Incarnation) -> Self {

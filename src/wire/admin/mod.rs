@@ -14,10 +14,12 @@ mod chain;
 mod claim;
 mod cluster_map;
 mod encoding;
+mod kept_nodes;
 mod keyspace;
 mod map;
 mod members;
 mod node;
+mod node_requests;
 mod node_table;
 mod places;
 mod recovery;
@@ -37,6 +39,7 @@ pub use chain::{CHAIN_SAMPLE_STEP, CHAIN_SAMPLES_MAX, Chain, ChainLink, ChainReq
 pub use claim::{Claim, Claimed};
 pub use cluster_map::{ClusterMap, MapFields};
 pub use encoding::{decode, encode};
+pub use kept_nodes::KeptNodes;
 pub use keyspace::{
     Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
     KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
@@ -44,6 +47,9 @@ pub use keyspace::{
 pub use map::{LeaderHint, Map, MapGroup, MapNode, MapRequest};
 pub use members::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 pub use node::{Bootstrap, BootstrapAnswer, Formation, NodeInfo, NodeInfoRequest};
+pub use node_requests::{
+    AddressesSet, KnownNodes, KnownNodesRequest, NodeChangeAnswer, NodeChangeRequest, NodeChanged,
+};
 pub use node_table::{
     CLUSTER_NODES_MAX, NodeAddress, NodeChange, NodeEnd, NodeRefusal, NodeRow, NodeState, NodeTable,
 };

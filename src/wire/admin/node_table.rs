@@ -6,6 +6,7 @@
 //! ```
 
 use super::map::MapNode;
+use crate::genesis::SHARDS_MAX;
 use margay_types::{Incarnation, Index, NodeId, Revision};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -59,10 +60,10 @@ pub enum NodeEnd {
 impl fmt::Display for NodeEnd {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Self::Left => "left",
-            Self::Removed => "removed",
-            Self::Replaced => "replaced",
-            Self::GivenUp => "given up",
+            Self::Left => "it has left",
+            Self::Removed => "an operator removed it",
+            Self::Replaced => "another data directory replaced it",
+            Self::GivenUp => "a recovery gave it up as lost",
         })
     }
 }
@@ -160,6 +161,17 @@ impl NodeTable {
         self.rows.iter().filter(|row| !row.is_gone())
     }
 
+    /// Are the rows by number, with a member among them, and no number twice among the members?
+    #[must_use]
+    pub fn is_well_formed(&self) -> bool {
+        let is_whole =
+            |row: &NodeRow| row.is_gone() == row.end.is_some() && row.shards <= SHARDS_MAX;
+        self.rows.is_sorted_by_key(|row| row.node)
+            && self.rows.iter().all(is_whole)
+            && self.members().is_sorted_by(|a, b| a.node < b.node)
+            && (1..=CLUSTER_NODES_MAX).contains(&self.members().count())
+    }
+
     /// The row of a data directory.
     #[must_use]
     pub fn row_of(&self, incarnation: Incarnation) -> Option<&NodeRow> {
@@ -187,6 +199,16 @@ pub struct NodeAddress {
 }
 
 impl NodeAddress {
+    /// The address that a row has.
+    #[must_use]
+    pub fn of(row: &NodeRow) -> Self {
+        Self {
+            incarnation: row.incarnation,
+            address: row.address.clone(),
+            move_count: row.move_count,
+        }
+    }
+
     /// The next address of a row.
     #[must_use]
     pub fn next(row: &NodeRow, address: String) -> Self {

@@ -17,6 +17,10 @@ use super::keyspace::{
 use super::map::{Map, MapRequest};
 use super::members::{Replacement, ReplicaReplace};
 use super::node::{Bootstrap, BootstrapAnswer, NodeInfo, NodeInfoRequest};
+use super::node_requests::{
+    AddressesSet, KnownNodes, KnownNodesRequest, NodeChangeAnswer, NodeChangeRequest,
+};
+use super::node_table::NodeRefusal;
 use super::places::{NodeReplace, NodeReplaced};
 use super::recovery::{ReplicaRecover, ReplicaRecovered};
 use super::skip::{GroupSkip, SkipState};
@@ -133,6 +137,9 @@ requests! {
     Status(StatusRequest) = Status -> Status, for Cluster;
     Upgrade(UpgradeRequest) = Upgrade -> Upgrade, for Cluster;
     NodeReplace(NodeReplace) = NodeReplace -> NodeReplaced, for Cluster;
+    KnownNodes(KnownNodesRequest) = KnownNodes -> KnownNodes, for Cluster;
+    NodeChange(NodeChangeRequest) = NodeChange -> NodeChangeAnswer, for Cluster;
+    AddressesSet(AddressesSet) = AddressesSet -> Result<(), NodeRefusal>, for Cluster;
     Chain(ChainRequest) = Chain -> Chain, for Group;
     ReplicaReplace(ReplicaReplace) = GroupMembers -> Replacement, for Group;
     ReplicaRecover(ReplicaRecover) = ReplicaRecover -> ReplicaRecovered, for Group;

@@ -38,6 +38,8 @@ pub enum PeerFrame<'a> {
     Pleas(&'a [u8]),
     /// Which nodes have other data directories than at first.
     Places(&'a [u8]),
+    /// A word about the table of nodes.
+    Nodes(&'a [u8]),
     /// A step towards other members, or the answer to one.
     Steps(&'a [u8]),
     /// Entries that a damaged replica lacks.
@@ -70,6 +72,7 @@ impl<'a> PeerFrame<'a> {
             AnyKind::PeerHistory => Self::History(body),
             AnyKind::PeerInvitation => Self::Invitation(body),
             AnyKind::PeerPleas => Self::Pleas(body),
+            AnyKind::PeerNodes => Self::Nodes(body),
             AnyKind::PeerPlaces => Self::Places(body),
             AnyKind::PeerSteps => Self::Steps(body),
             AnyKind::PeerMissing => Self::Missing(body),
@@ -93,6 +96,7 @@ impl<'a> PeerFrame<'a> {
             | Self::Invitation(_)
             | Self::Pleas(_)
             | Self::Places(_)
+            | Self::Nodes(_)
             | Self::Steps(_)
             | Self::Missing(_) => None,
         }

@@ -14,6 +14,7 @@
 //!   PeerHistory    │ header 24 │ encoded word │
 //!   PeerPleas      │ header 24 │ fixed struct │ fixed struct │ ...
 //!   PeerStream     │ header 24 │ fixed struct │ a chunk, or nothing
+//!   PeerNodes      │ header 24 │ encoded word │
 //!   PeerPlaces     │ header 24 │ encoded list │
 //!   PeerSteps      │ header 24 │ encoded word │
 //!   PeerMissing    │ header 24 │ fixed struct │ records as they stand in the log, or nothing
@@ -30,6 +31,7 @@ mod histories;
 mod invitation;
 mod messages;
 mod missing;
+mod nodes;
 mod places;
 mod plea;
 mod rest;
@@ -46,6 +48,7 @@ pub use histories::{HistoryWord, Terms, history, write_history};
 pub use invitation::{Invitation, invitation, write_invitation};
 pub use messages::{Messages, MessagesWriter, messages};
 pub use missing::{Missing, missing, write_missing};
+pub use nodes::NodeWord;
 pub use places::{places, write_places};
 pub use plea::{Plea, pleas, write_pleas};
 pub use rest::{RestSays, RestWord, rest, write_rest};

@@ -9,9 +9,12 @@ use crate::command::terminal::Console;
 use crate::runtime::DirectoryLock;
 use crate::storage::Disk;
 use crate::storage::log_manifest::{LOG_DIRECTORY_PREFIX, LogManifest};
-use crate::storage::manifest::{FoundCopy, ManifestError, ManifestKind, choose, read_copies};
+use crate::storage::manifest::{
+    FoundCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose, read_copies,
+};
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::segment::log_directory;
+use margay_wire::admin::{KeptNodes, NodeEnd};
 use std::path::{Path, PathBuf};
 
 /// The content of the directory, except for the logs themselves.
@@ -22,6 +25,8 @@ pub(super) struct DataDirectory {
     pub(super) disk: ReadOnlyDisk,
     /// The node's manifest, which has its identity.
     pub(super) node: FoundManifest<NodeManifest>,
+    /// The node's copy of the table of nodes, if it has files for one.
+    pub(super) nodes: Option<FoundManifest<KeptNodes>>,
     /// The logs that the node's manifest lists. If the manifest is unusable, the logs that exist.
     pub(super) logs: Vec<LogDirectory>,
     /// Ids of logs that exist but are not listed.
@@ -75,6 +80,11 @@ impl DataDirectory {
         let mut footprint = Footprint::default();
         footprint.add(&disk, &path);
         let node = read_manifest(&disk, &path, ManifestKind::Node, NodeManifest::parse)?;
+        let parse = |body: &[u8]| KeptNodes::decode(body).ok_or(ManifestError::Body);
+        let has_nodes = NODES_FILE_NAMES.iter().any(|name| path.join(name).exists());
+        let nodes = has_nodes
+            .then(|| read_manifest(&disk, &path, ManifestKind::Nodes, parse))
+            .transpose()?;
         let there = log_ids(&disk, &path)?;
         let listed = listed(&node, &there);
         let is_unlisted = |id: &u32| listed.iter().all(|(listed, _)| listed != id);
@@ -95,6 +105,7 @@ impl DataDirectory {
             path,
             disk,
             node,
+            nodes,
             logs,
             unlisted,
             footprint,
@@ -122,6 +133,26 @@ impl DataDirectory {
             .said
             .as_ref()
             .is_ok_and(|node| node.cluster.is_zero())
+    }
+
+    /// The node's copy of the table of nodes, if it has a usable one.
+    pub(super) fn kept_nodes(&self) -> Option<&KeptNodes> {
+        self.nodes.as_ref()?.said.as_ref().ok()
+    }
+
+    /// Why the node is gone, if it has written that down.
+    pub(super) fn end(&self) -> Option<NodeEnd> {
+        let own = self.node.said.as_ref().ok()?;
+        self.kept_nodes()?.end_of(own.incarnation)
+    }
+
+    /// Whether the node is the only one of its cluster.
+    pub(super) fn is_alone(&self) -> bool {
+        self.node.said.as_ref().is_ok_and(|node| {
+            let kept = self.kept_nodes();
+            let has_peers = kept.and_then(|kept| kept.has_peers(node.incarnation));
+            has_peers.map_or(node.is_sole_founder(), |has_peers| !has_peers)
+        })
     }
 
     /// The first line of the output: `data/n1   node 2 of cluster prod 9f3c-11d0`.
@@ -156,7 +187,13 @@ impl DataDirectory {
         let unlisted = self.unlisted.iter().map(|id| {
             format!("log {id} exists, but is not listed: an interrupted start left it behind")
         });
-        none.into_iter().chain(unlisted).collect()
+        let nodes = self.nodes.as_ref().and_then(|nodes| match nodes.said {
+            Ok(_) if nodes.agree => None,
+            Ok(_) => Some("nodes.a and nodes.b differ: a start writes the newer one to both"),
+            Err(_) => Some("nodes.a and nodes.b are damaged: a running node gets them again"),
+        });
+        let nodes = nodes.map(str::to_owned);
+        none.into_iter().chain(unlisted).chain(nodes).collect()
     }
 }
 

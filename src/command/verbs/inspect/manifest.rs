@@ -5,6 +5,7 @@ use super::manifest_view::{
     CopiesView, SegmentView, counted, or_dash, segment_table, size, unusable,
 };
 use super::place::Place;
+use super::table_view::TableView;
 use crate::codes::Exit;
 use crate::command::terminal::{Console, Globals, Outcome};
 use crate::storage::node_manifest::NodeManifest;
@@ -26,6 +27,8 @@ struct Report {
     manifest: CopiesView,
     /// Null when neither copy can be used.
     node: Option<NodeView>,
+    /// Null until the nodes of the cluster have changed.
+    nodes: Option<TableView>,
     logs: Vec<LogView>,
     unlisted_logs: Vec<u32>,
 }
@@ -65,6 +68,7 @@ impl Manifest {
             directory: found.path.display().to_string(),
             manifest: CopiesView::of(&found.node),
             node: found.node.said.as_ref().ok().map(NodeView::of),
+            nodes: found.nodes.as_ref().map(TableView::of),
             logs: found.logs.iter().map(LogView::of).collect(),
             unlisted_logs: found.unlisted.clone(),
         };
@@ -191,6 +195,7 @@ impl LogView {
 fn text(found: &DataDirectory, report: &Report) -> String {
     let mut parts = vec![format!("{}\n{}", found.title(), report.manifest.table())];
     parts.extend(report.node.as_ref().map(|node| node.lines().join("\n")));
+    parts.extend(report.nodes.as_ref().map(TableView::text));
     parts.extend(report.logs.iter().map(LogView::text));
     parts.extend(found.notes());
     parts.join("\n\n")

@@ -22,6 +22,7 @@ mod manifest_view;
 mod place;
 mod read_only_disk;
 mod refusal;
+mod table_view;
 mod verdict;
 mod verify;
 

@@ -248,14 +248,11 @@ fn lacks_group_0(found: &DataDirectory, logs: &[LogView]) -> bool {
     !found.is_blank() && groups.all(|group| group.group != GroupId::SYSTEM.number())
 }
 
-const fn refused_remedy(found: &DataDirectory) -> &'static str {
-    match &found.node.said {
-        Ok(node) if node.founders == 1 => {
-            "copy the directory before you do anything else: there is no other copy"
-        }
-        Ok(_) | Err(_) => {
-            "keep a copy of the directory, leave this node down and check the others: they have its data"
-        }
+fn refused_remedy(found: &DataDirectory) -> &'static str {
+    if found.is_alone() {
+        "copy the directory before you do anything else: there is no other copy"
+    } else {
+        "keep a copy of the directory, leave this node down and check the others: they have its data"
     }
 }
 
@@ -263,11 +260,12 @@ fn reasons(found: &DataDirectory, logs: &[LogView], without: &[u32]) -> Vec<Stri
     let mut reasons = Vec::new();
     match &found.node.said {
         Err(error) => reasons.push(format!("the node: {}", neither(*error))),
-        Ok(node) if node.founders == 1 && !without.is_empty() => reasons.push(
-            "the cluster was formed of this node alone, so there is no other copy".to_owned(),
-        ),
+        Ok(_) if found.is_alone() && !without.is_empty() => {
+            reasons.push("the cluster has only this node, so there is no other copy".to_owned())
+        }
         Ok(_) => {}
     }
+    reasons.extend(found.end().map(|end| format!("{end} ({})", Code::NodeGone)));
     for log in &found.logs {
         if let Err(error) = &log.manifest.said {
             reasons.push(format!("log {}: {}", log.id, neither(*error)));

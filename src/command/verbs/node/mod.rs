@@ -1,19 +1,24 @@
 //! `margay node`: the nodes of a cluster.
-//!
-//! Not done: adding and removing nodes, and draining.
 
+mod addresses;
+mod change;
+mod drain;
 mod refill;
 mod replace;
+mod set;
 
 use crate::codes::Exit;
-use crate::command::cluster::{NodeOverview, Overview, Reason, Survey, UNTOLD};
+use crate::command::cluster::node_tables::{fetch_table, newest_table};
+use crate::command::cluster::{NodeOverview, Overview, Reason, Survey, UNTOLD, at_once};
 use crate::command::terminal::{Console, Globals, Outcome, table, time};
 use clap::{Args, Subcommand};
 use margay_client::operator::Deadline;
+use margay_types::NodeId;
+use margay_wire::admin::{NodeState, NodeTable};
 use replace::Replace;
 use serde::Serialize;
 
-/// List the nodes of a cluster, or replace one whose data is lost
+/// List the nodes of a cluster, or add, drain, move, replace or remove one
 #[derive(Args, Debug)]
 pub(crate) struct Node {
     #[command(subcommand)]
@@ -23,6 +28,10 @@ pub(crate) struct Node {
 #[derive(Debug, Subcommand)]
 enum Verb {
     List(List),
+    Set(set::Set),
+    Drain(drain::Drain),
+    Undrain(drain::Undrain),
+    Move(addresses::Move),
     Replace(Replace),
 }
 
@@ -36,6 +45,8 @@ struct Report {
     schema: u32,
     cluster: String,
     nodes: Vec<ReportNode>,
+    /// The nodes that a recovery gave up, until they are replaced or removed.
+    given_up: Vec<u16>,
 }
 
 /// A node, with its problems.
@@ -43,13 +54,26 @@ struct Report {
 struct ReportNode {
     #[serde(flatten)]
     node: NodeOverview,
+    /// Empty if it has none.
+    zone: String,
+    /// `joining`, `active`, `draining` or `leaving`.
+    life: String,
     reasons: Vec<Reason>,
 }
 
 impl Node {
+    /// Does the verb go by the endpoints?
+    pub(super) const fn asks_endpoints(&self) -> bool {
+        !matches!(&self.verb, Verb::Move(moved) if !moved.asks_endpoints())
+    }
+
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         match &self.verb {
             Verb::List(list) => list.execute(console, globals),
+            Verb::Set(set) => set.execute(console, globals),
+            Verb::Drain(drain) => drain.execute(console, globals),
+            Verb::Undrain(undrain) => undrain.execute(console, globals),
+            Verb::Move(moved) => moved.execute(console, globals),
             Verb::Replace(replace) => replace.execute(console, globals),
         }
     }
@@ -62,13 +86,20 @@ impl List {
     )]
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
-        console.result(&Report::new(Overview::new(&survey)), text);
+        let up: Vec<&str> = survey.up().map(|(node, _)| node.address.as_str()).collect();
+        let deadline = Deadline::after(globals.timeout());
+        let known = at_once(&up, |address| fetch_table(address, deadline));
+        let known: Vec<_> = known.into_iter().flatten().flatten().collect();
+        console.result(
+            &Report::new(Overview::new(&survey), &newest_table(&known)),
+            text,
+        );
         Ok(Exit::Done)
     }
 }
 
 impl Report {
-    fn new(overview: Overview) -> Self {
+    fn new(overview: Overview, table: &NodeTable) -> Self {
         let health = overview.health;
         let reasons_of = |address: &str| {
             let of_it = health
@@ -76,14 +107,24 @@ impl Report {
                 .filter(|reason| reason.node.as_deref() == Some(address));
             of_it.cloned().collect()
         };
-        let nodes = overview.nodes.into_iter().map(|node| ReportNode {
-            reasons: reasons_of(&node.address),
-            node,
+        let nodes = overview.nodes.into_iter().map(|node| {
+            let row = table.node(NodeId::new(node.node));
+            ReportNode {
+                zone: row.map(|row| row.zone.clone()).unwrap_or_default(),
+                life: row.map_or(NodeState::Active, |row| row.state).to_string(),
+                reasons: reasons_of(&node.address),
+                node,
+            }
         });
+        let given_up = table
+            .rows
+            .iter()
+            .filter(|row| row.is_gone() && row.has_number());
         Self {
             schema: 1,
             cluster: overview.cluster,
             nodes: nodes.collect(),
+            given_up: given_up.map(|row| row.node.number()).collect(),
         }
     }
 }
@@ -91,9 +132,12 @@ impl Report {
 fn text(report: &Report) -> String {
     let header = [
         "NODE", "ADDRESS", "STATE", "SHARDS", "REPLICAS", "LEADS", "SPACE", "UP", "VERSION",
-        "REASONS",
+        "ZONE", "LIFE", "REASONS",
     ];
-    table(&header, report.nodes.iter().map(row))
+    let given_up = report.given_up.iter().map(|node| {
+        format!("\nnode {node} was given up: margay node replace {node} ADDRESS, or margay node remove {node}")
+    });
+    table(&header, report.nodes.iter().map(row)) + &given_up.collect::<String>()
 }
 
 fn row(listed: &ReportNode) -> Vec<String> {
@@ -108,6 +152,13 @@ fn row(listed: &ReportNode) -> Vec<String> {
         node.told(&node.space),
         node.told(time(node.up_ms)),
         node.told(&node.version),
+        if listed.zone.is_empty() {
+            UNTOLD
+        } else {
+            &listed.zone
+        }
+        .to_owned(),
+        listed.life.clone(),
         reasons(&listed.reasons),
     ]
 }
@@ -134,7 +185,10 @@ mod tests {
     #[test]
     fn a_node_that_does_not_answer_has_a_reason_and_no_numbers() {
         let leader = up(ONE, vec![group(0, ReplicaRole::Leader, 5, 5)]);
-        let report = Report::new(Overview::new(&survey(&[0], leader, down())));
+        let report = Report::new(
+            Overview::new(&survey(&[0], leader, down())),
+            &NodeTable::default(),
+        );
         let text = text(&report);
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[1].starts_with("1     n1:7400  ok"), "{text}");

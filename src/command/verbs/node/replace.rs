@@ -8,24 +8,25 @@
 //!
 //! Each step can be repeated, so the command continues where it ended.
 
+use super::change::is_running;
 use super::refill::Refill;
 use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::node_tables::{fetch_table, node_refused};
 use crate::command::cluster::{Named, NamedNode, node_at, operator_failure, read_map};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_client::input::Endpoint;
-use margay_client::operator::{Deadline, ask_cluster, node_info};
+use margay_client::operator::{Deadline, ask_cluster};
+use margay_types::Index;
 use margay_wire::admin::{
-    Formation, Map, MapNode, NodeInfo, NodeInfoRequest, NodeReplace, NodeReplaced,
+    Formation, Map, MapNode, NodeInfo, NodeInfoRequest, NodeRefusal, NodeReplace, NodeReplaced,
+    NodeTable,
 };
 use serde::Serialize;
 use std::time::Duration;
 
 /// The pause before asking again whether the cluster has noticed that the node is lost.
 const LOOK: Duration = Duration::from_millis(200);
-
-/// How long a node that is said to be lost has to prove that it runs.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 
 /// Put a blank node in the place of one whose data is lost
 #[derive(Args, Debug)]
@@ -60,11 +61,14 @@ impl Replace {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let address = self.new.to_string();
         let map = read_map(globals)?;
+        let table = any_table(globals, &map);
+        let map = with_given_up(map, table.as_ref());
         let timeout = Deadline::after(globals.timeout());
         let new = ask_cluster(std::slice::from_ref(&address), &NodeInfoRequest, timeout)
             .map_err(|error| operator_failure(error, Named::Plainly))?;
         let old = self.lost_node(&map, &new)?;
         self.demand_fit(&map, old, &new)?;
+        self.demand_no_move(table.as_ref(), old, &new)?;
         let mut refill = Refill::plan(globals, &map, (old.node, &address))?;
         if !self.dry_run {
             self.change(globals, old, &new)?;
@@ -79,7 +83,7 @@ impl Replace {
             groups: refill.group_count(),
             left: refill.left_count(),
         };
-        console.result(&report, text);
+        console.result(&report, |report| text(report, self.dry_run));
         Ok(Exit::Done)
     }
 
@@ -110,8 +114,7 @@ impl Replace {
             }
             Formation::Member { .. } | Formation::Blank => {}
         }
-        let alive = node_info(&old.address, SIGN_OF_LIFE);
-        if !is_placed && alive.is_ok_and(|info| info.incarnation == old.incarnation) {
+        if !is_placed && is_running(old) {
             return Err(Failure::new(Code::Refused)
                 .with("node", node_at(old.node, &old.address))
                 .with("reason", "it runs, and has its data")
@@ -121,9 +124,38 @@ impl Replace {
         Ok(())
     }
 
+    /// Checks that the new node is not the old one at another address. Only the address of a successor is corrected.
+    fn demand_no_move(
+        &self,
+        table: Option<&NodeTable>,
+        old: &MapNode,
+        new: &NodeInfo,
+    ) -> Result<(), Failure> {
+        let row = table.and_then(|table| table.row_of(new.incarnation));
+        if let Some(row) = row.filter(|row| row.is_gone()) {
+            return Err(node_refused(&NodeRefusal::State(row.clone())));
+        }
+        let is_successor = row.is_some_and(|row| row.since > Index::ZERO);
+        if old.incarnation != new.incarnation || is_successor || is_running(old) {
+            return Ok(());
+        }
+        Err(Failure::new(Code::Refused)
+            .with("node", node_at(old.node, &old.address))
+            .with(
+                "reason",
+                format!("it runs at {}, and has its data", self.new),
+            )
+            .remedy(format!("margay node move {} {}", old.node, self.new)))
+    }
+
     /// Gives the new node its place in the cluster.
     fn change(&self, globals: &Globals, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
-        let address = self.new.to_string();
+        // An address that leads to the node stays, however the new one is spelled.
+        let is_there = old.incarnation == new.incarnation && is_running(old);
+        let address = match is_there {
+            true => old.address.clone(),
+            false => self.new.to_string(),
+        };
         let replace = NodeReplace::Replace {
             lost: old.incarnation,
             new: MapNode {
@@ -144,6 +176,10 @@ impl Replace {
                 break replaced;
             }
         };
+        if is_there && matches!(replaced, NodeReplaced::OtherCluster { .. }) {
+            // A founder that has lost its logs is a member, and lacks only its replicas.
+            return Ok(());
+        }
         let NodeReplaced::InForce(welcome) = replaced else {
             return Err(self.refused(old, &replaced));
         };
@@ -181,7 +217,32 @@ impl Replace {
     }
 }
 
-fn text(report: &Report) -> String {
+/// The table of the first endpoint that has one. Unlike that of the leader, it needs no quorum.
+fn any_table(globals: &Globals, map: &Map) -> Option<NodeTable> {
+    let endpoints = globals.addresses();
+    let mut known = endpoints.iter().filter_map(|address| {
+        fetch_table(
+            address,
+            Deadline::after(globals.timeout()).share(endpoints.len()),
+        )
+        .ok()?
+    });
+    Some(known.find(|known| known.cluster == map.cluster)?.table)
+}
+
+/// The map with the nodes that a recovery gave up: their numbers can still be taken.
+fn with_given_up(mut map: Map, table: Option<&NodeTable>) -> Map {
+    let rows = table.iter().flat_map(|table| &table.rows);
+    for row in rows.filter(|row| row.has_number()) {
+        if let Err(at) = map.nodes.binary_search_by_key(&row.node, |it| it.node) {
+            map.nodes.insert(at, row.into());
+            map.groups[0].members.push(row.node);
+        }
+    }
+    map
+}
+
+fn text(report: &Report, dry_run: bool) -> String {
     let Report {
         node,
         old_address,
@@ -192,7 +253,9 @@ fn text(report: &Report) -> String {
     } = report;
     let groups = counted(*groups, "group");
     match left {
-        0 => format!("node {node} is {new_address} now, with replicas of {groups}"),
+        0 if !dry_run || old_address == new_address => {
+            format!("node {node} is {new_address} now, with replicas of {groups}")
+        }
         _ => format!(
             "node {node} would be {new_address} instead of {old_address}, and get new replicas of {left} of {groups}"
         ),

@@ -1,0 +1,199 @@
+//! Reads and changes the table of nodes.
+
+use super::named_node::node_at;
+use super::operator_failure::{Named, operator_failure};
+use crate::codes::{Code, Failure};
+use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
+use margay_types::{Incarnation, Rules};
+use margay_wire::Refusal;
+use margay_wire::admin::{
+    CLUSTER_NODES_MAX, KnownNodes, KnownNodesRequest, NodeAddress, NodeChange, NodeChangeAnswer,
+    NodeChangeRequest, NodeChanged, NodeRefusal, NodeRow, NodeTable,
+};
+
+/// The copy of one node. It needs no quorum. `None` if its binary is too old to have one.
+///
+/// # Errors
+/// Why the node does not answer.
+pub(crate) fn fetch_table(
+    address: &str,
+    deadline: Deadline,
+) -> Result<Option<KnownNodes>, Failure> {
+    match ask(address, &KnownNodesRequest, deadline) {
+        Ok(known) => Ok(Some(known)),
+        Err(error) if is_too_old(&error) => Ok(None),
+        Err(error) => Err(operator_failure(error, Named::Plainly)),
+    }
+}
+
+/// The newest of the tables, with the newest address that any node has for each row.
+pub(crate) fn newest_table(known: &[KnownNodes]) -> NodeTable {
+    let tables = known.iter().map(|it| &it.table);
+    let newest = tables.clone().reduce(|newest, table| {
+        match table.revision > newest.revision || newest.rows.is_empty() {
+            true => table,
+            false => newest,
+        }
+    });
+    let mut newest = newest.cloned().unwrap_or_default();
+    for row in tables.flat_map(|table| &table.rows) {
+        NodeAddress::of(row).apply_to(&mut newest.rows);
+    }
+    newest
+}
+
+/// The table that the leader of group 0 has. `None` before rules 6.
+///
+/// # Errors
+/// Why no leader answers.
+pub(crate) fn leader_table(
+    endpoints: &[String],
+    deadline: Deadline,
+) -> Result<Option<NodeTable>, Failure> {
+    let nothing = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));
+    let answer = ask_for_change(endpoints, &nothing, deadline)?;
+    Ok(answer.ok().map(|changed| changed.table))
+}
+
+/// Plans or makes a change of the table.
+///
+/// # Errors
+/// Why no leader of group 0 answers, or why it refuses.
+pub(crate) fn change_table(
+    endpoints: &[String],
+    request: &NodeChangeRequest,
+    deadline: Deadline,
+) -> Result<NodeChanged, Failure> {
+    ask_for_change(endpoints, request, deadline)?.map_err(|refusal| node_refused(&refusal))
+}
+
+fn ask_for_change(
+    endpoints: &[String],
+    request: &NodeChangeRequest,
+    deadline: Deadline,
+) -> Result<NodeChangeAnswer, Failure> {
+    match ask_cluster(endpoints, request, deadline) {
+        Err(error) if is_too_old(&error) => Ok(Err(NodeRefusal::RulesNeeded)),
+        answer => answer.map_err(|error| operator_failure(error, Named::WithEndpoints)),
+    }
+}
+
+fn is_too_old(error: &OperatorError) -> bool {
+    error.refusal() == Some(&Refusal::BadRequest)
+}
+
+/// Once group 0 has a leader again: takes over the rows and tombstones that the survivors know from earlier histories,
+/// and gives up the `lost` data directories. It can be repeated. Returns the table, or `None` before rules 6.
+///
+/// # Errors
+/// Why no leader of group 0 answers, or why it refuses.
+pub(crate) fn merge_tables(
+    endpoints: &[String],
+    survivors: &[KnownNodes],
+    lost: &[Incarnation],
+    deadline: Deadline,
+) -> Result<Option<NodeTable>, Failure> {
+    let Some(table) = leader_table(endpoints, deadline)? else {
+        return Ok(None);
+    };
+    let (rows, lost) = (dropped_rows(&table, survivors), lost.to_vec());
+    let merge = NodeChangeRequest::Make(NodeChange::Merge { rows, lost });
+    change_table(endpoints, &merge, deadline).map(|changed| Some(changed.table))
+}
+
+/// The rows of earlier histories that say more than `table`, each in its latest form. Forks have no say.
+fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow> {
+    let history = &table.revision.history;
+    let has_survived = |row: &NodeRow| survivors.iter().any(|it| it.incarnation == row.incarnation);
+    let mut rows: Vec<&NodeRow> = Vec::new();
+    for known in survivors {
+        if known.table.revision.history < *history {
+            rows.extend(&known.table.rows);
+        }
+        if known.table.revision.history <= *history {
+            // A former row may be from long ago, and must not end a node that has been a member since.
+            let former = known.former.iter();
+            rows.extend(former.filter(|row| !(row.is_gone() && has_survived(row))));
+        }
+    }
+    rows.sort_by_key(|row| {
+        let age = (row.is_gone(), !row.has_number(), row.move_count);
+        (row.incarnation, std::cmp::Reverse(age))
+    });
+    rows.dedup_by_key(|row| row.incarnation);
+    rows.retain(|row| table.row_of(row.incarnation) != Some(row));
+    rows.into_iter().cloned().collect()
+}
+
+/// `node 2 (10.0.0.2:7400)`.
+pub(crate) fn row_name(row: &NodeRow) -> String {
+    node_at(row.node, &row.address)
+}
+
+/// The failure for a change that the cluster refuses.
+pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
+    const LOOK: &str = "margay node list   shows all nodes";
+    let (reason, remedy) = match refusal {
+        NodeRefusal::Invalid(text) => return Failure::new(Code::ValueRefused).with("reason", text),
+        NodeRefusal::RulesNeeded => (
+            format!("this needs the rules of version {}", Rules::MEMBERS),
+            "upgrade all nodes, then: margay upgrade finalize",
+        ),
+        NodeRefusal::State(row) => match row.end {
+            Some(end) => (format!("{} is gone: {end}", row_name(row)), LOOK),
+            None => (format!("{} is {}", row_name(row), row.state), LOOK),
+        },
+        NodeRefusal::AddressTaken(row) => (
+            format!("{} has this address", row_name(row)),
+            "if its data is lost: margay node replace; if it runs elsewhere: margay node move",
+        ),
+        NodeRefusal::MovedMeanwhile(row) => (
+            format!("{} was given another address meanwhile", row_name(row)),
+            "repeat this command, if it is still right",
+        ),
+        NodeRefusal::Full => (
+            format!("a cluster has at most {CLUSTER_NODES_MAX} nodes"),
+            "let another node leave first: margay node leave",
+        ),
+        NodeRefusal::LastNode => (
+            "no other node would remain".to_owned(),
+            "add another node first: margay node join",
+        ),
+        NodeRefusal::Connected => (
+            "the node is not dead: the cluster is connected to it".to_owned(),
+            "a running node goes by margay node leave; if it has just failed, repeat this in some seconds",
+        ),
+        NodeRefusal::NoSuchNode | _ => ("the cluster has no such node".to_owned(), LOOK),
+    };
+    let failure = Failure::new(Code::Refused).with("reason", reason);
+    failure.remedy(remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::cluster::samples::map;
+    use margay_types::{Ballot, History, Index, Revision};
+    use margay_wire::admin::NodeEnd;
+
+    #[test]
+    fn only_earlier_histories_have_a_say_in_a_merge() {
+        let map = map(&[]);
+        let mut rows: Vec<NodeRow> = map.nodes.iter().map(NodeRow::from).collect();
+        rows[1].incarnation = Incarnation::new([77; 16]);
+        let after = |ballot| {
+            History::FIRST
+                .and(Ballot::new(ballot), Index::ZERO)
+                .unwrap()
+        };
+        let table = |history, rows: &[NodeRow]| {
+            NodeTable::new(Revision::new(history, Index::ZERO), rows.to_vec())
+        };
+        let kept = table(after(1), &rows);
+        rows[1].end_as(NodeEnd::Removed);
+        let known =
+            |history| KnownNodes::new(map.cluster, rows[0].incarnation, table(history, &rows));
+        assert_eq!(dropped_rows(&kept, &[known(History::FIRST)]), rows[1..]);
+        assert_eq!(dropped_rows(&kept, &[known(after(2))]), []);
+    }
+}

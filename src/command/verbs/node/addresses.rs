@@ -1,0 +1,228 @@
+//! `margay node move`: tells the cluster that nodes run at other addresses, with the data that they had.
+//!
+//! ```text
+//!   one node    it answers there ──> group 0 has the address
+//!   --all       each says who it is ──> each gets the whole list, without a quorum ──> they meet ──> group 0 has it
+//! ```
+
+use super::change::{self, find};
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::node_tables::{fetch_table, newest_table, node_refused, row_name};
+use crate::command::cluster::{Named, NamedNode, at_once, operator_failure};
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::Args;
+use margay_client::input::Endpoint;
+use margay_client::operator::{Deadline, ask_cluster};
+use margay_wire::admin::{
+    AddressesSet, KnownNodes, NodeAddress, NodeChange, NodeRefusal, NodeRow, NodeTable,
+};
+use serde::Serialize;
+
+/// Tell the cluster that a node runs at another address, or that all do
+#[derive(Args, Debug)]
+pub(super) struct Move {
+    /// The node: its number or its old address, from `margay node list`
+    #[arg(value_name = "NODE", required_unless_present = "all")]
+    node: Option<NamedNode>,
+
+    /// Where it runs now
+    #[arg(value_name = "ADDRESS", required_unless_present = "all")]
+    address: Option<Endpoint>,
+
+    /// Where the nodes run now, in any order; needs no quorum and no endpoints
+    #[arg(long, value_name = "ADDRESS,..", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["node", "address"])]
+    all: Vec<Endpoint>,
+
+    /// Only show what would be done
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The addresses, for programs.
+#[derive(Debug, Serialize)]
+struct Report {
+    schema: u32,
+    dry_run: bool,
+    nodes: Vec<Moved>,
+}
+
+#[derive(Debug, Serialize)]
+struct Moved {
+    node: u16,
+    old_address: String,
+    new_address: String,
+}
+
+/// A row, and the address at which its node answers.
+type Found = (NodeRow, String);
+
+impl Move {
+    /// Does it go by the endpoints? With `--all` they are outdated.
+    pub(super) const fn asks_endpoints(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let found = match (&self.node, &self.address) {
+            (Some(node), Some(address)) => {
+                vec![self.move_one(globals, node, address.to_string())?]
+            }
+            _ => self.move_all(console, globals)?,
+        };
+        let moved = |(row, new_address): Found| Moved {
+            node: row.node.number(),
+            old_address: row.address,
+            new_address,
+        };
+        let report = Report {
+            schema: 1,
+            dry_run: self.dry_run,
+            nodes: found.into_iter().map(moved).collect(),
+        };
+        console.result(&report, text);
+        Ok(Exit::Done)
+    }
+
+    fn move_one(
+        &self,
+        globals: &Globals,
+        named: &NamedNode,
+        address: String,
+    ) -> Result<Found, Failure> {
+        let known = identify(globals, &address)?;
+        // The node may lead group 0, and the others know only its old address.
+        let mut endpoints = globals.addresses();
+        if known.table.row_of(known.incarnation).is_some() && is_same_cluster(globals, &known) {
+            endpoints.push(address.clone());
+        }
+        let table = change::table(&endpoints, globals)?;
+        let there = table.row_of(known.incarnation);
+        let row = match (find(&table, named), there, named) {
+            // A repeat names an address that the table has no more.
+            (Err(_), Some(row), NamedNode::Address(_)) if row.address == address => row.clone(),
+            (found, ..) => found?,
+        };
+        if row.incarnation != known.incarnation {
+            let who =
+                there.map_or_else(|| "a node that is not of this cluster".to_owned(), row_name);
+            return Err(Failure::new(Code::Refused)
+                .with("node", row_name(&row))
+                .with("reason", format!("at {address} runs {who}"))
+                .remedy("start the node there with its own data directory, and repeat this command")
+                .remedy("if its data is lost: margay node replace"));
+        }
+        let found = (row, address);
+        let moved = NodeChange::Move(addresses(std::slice::from_ref(&found)));
+        change::ask(&endpoints, globals, moved, self.dry_run)?;
+        Ok(found)
+    }
+
+    fn move_all(&self, console: &Console, globals: &Globals) -> Result<Vec<Found>, Failure> {
+        let all: Vec<String> = self.all.iter().map(Endpoint::to_string).collect();
+        let known = at_once(&all, |address| identify(globals, address));
+        let known: Vec<KnownNodes> = known.into_iter().collect::<Result<_, _>>()?;
+        let table = newest_table(&known);
+        let found = match_rows(&table, &all, &known)?;
+        for row in table.members() {
+            if found.iter().all(|(it, _)| it.node != row.node) {
+                if all.contains(&row.address) {
+                    return Err(node_refused(&NodeRefusal::AddressTaken(row.clone())));
+                }
+                console.note(&format!(
+                    "{} is not listed, and keeps its address",
+                    row_name(row)
+                ));
+            }
+        }
+        if self.dry_run {
+            return Ok(found);
+        }
+        let set = AddressesSet(addresses(&found));
+        let deadline = Deadline::after(globals.timeout());
+        let tell = |address: &String| ask_cluster(std::slice::from_ref(address), &set, deadline);
+        for told in at_once(&all, tell) {
+            let told = told.map_err(|error| operator_failure(error, Named::Plainly))?;
+            told.map_err(|refusal| node_refused(&refusal))?;
+        }
+        match change::ask(&all, globals, NodeChange::Move(set.0), false) {
+            Ok(_) => Ok(found),
+            Err(failure) => Err(failure
+                .with("done", "the listed nodes have the addresses, and keep them")
+                .remedy("start the other nodes, and repeat this command with all addresses")),
+        }
+    }
+}
+
+/// Who runs at an address, and what it knows.
+fn identify(globals: &Globals, address: &str) -> Result<KnownNodes, Failure> {
+    let known = fetch_table(address, Deadline::after(globals.timeout()))?;
+    known.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
+}
+
+/// Is a node of the cluster of the first endpoint that answers?
+fn is_same_cluster(globals: &Globals, known: &KnownNodes) -> bool {
+    let endpoints = globals.addresses();
+    let mut answers = endpoints.iter().filter_map(|it| identify(globals, it).ok());
+    answers.next().is_some_and(|it| it.cluster == known.cluster)
+}
+
+/// The row of the node at each address, by number. All must be members of one cluster, and differ.
+fn match_rows(
+    table: &NodeTable,
+    all: &[String],
+    known: &[KnownNodes],
+) -> Result<Vec<Found>, Failure> {
+    let mut found: Vec<Found> = Vec::new();
+    for (address, node) in all.iter().zip(known) {
+        let refused = |reason: String| {
+            let failure = Failure::new(Code::Refused).with("node", address);
+            let failure = failure.with("reason", reason);
+            failure.remedy("list the running nodes of one cluster, each once")
+        };
+        if node.cluster.is_zero() {
+            return Err(refused("it belongs to no cluster".to_owned()));
+        }
+        if node.cluster != known[0].cluster {
+            return Err(refused(format!(
+                "it belongs to another cluster than {}",
+                all[0]
+            )));
+        }
+        let row = change::row_of(table, node.incarnation)?;
+        if let Some(end) = row.end {
+            return Err(refused(format!("it is gone: {end}")));
+        }
+        if let Some((_, other)) = found.iter().find(|(it, _)| it.node == row.node) {
+            return Err(refused(format!(
+                "it is node {}, and so is {other}",
+                row.node
+            )));
+        }
+        found.push((row, address.clone()));
+    }
+    found.sort_by_key(|(row, _)| row.node);
+    Ok(found)
+}
+
+/// An address that a row has already is named all the same: a node or group 0 may still lack it.
+fn addresses(found: &[Found]) -> Vec<NodeAddress> {
+    let address = |(row, address): &Found| match row.address == *address {
+        true => NodeAddress::of(row),
+        false => NodeAddress::next(row, address.clone()),
+    };
+    found.iter().map(address).collect()
+}
+
+fn text(report: &Report) -> String {
+    let verb = if report.dry_run { "would be" } else { "is" };
+    let line = |it: &Moved| match it.old_address == it.new_address {
+        true => format!("node {} is at {}, as before", it.node, it.new_address),
+        false => format!(
+            "node {} {verb} at {} instead of {}",
+            it.node, it.new_address, it.old_address
+        ),
+    };
+    let lines: Vec<String> = report.nodes.iter().map(line).collect();
+    lines.join("\n")
+}

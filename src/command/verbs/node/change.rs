@@ -1,0 +1,129 @@
+//! What the verbs share that change one row of the table of nodes: they find the row, ask, and report it.
+
+use crate::codes::{Code, Failure};
+use crate::command::cluster::NamedNode;
+use crate::command::cluster::node_tables::{change_table, leader_table, node_refused, row_name};
+use crate::command::terminal::Globals;
+use clap::Args;
+use margay_client::operator::{Deadline, node_info};
+use margay_types::Incarnation;
+use margay_wire::admin::{
+    MapNode, NodeChange, NodeChangeRequest, NodeChanged, NodeRefusal, NodeRow, NodeTable,
+};
+use serde::Serialize;
+use std::time::Duration;
+
+/// How long a node has to prove that it runs.
+const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
+
+/// The node that a verb is about.
+#[derive(Args, Debug)]
+pub(super) struct Target {
+    /// The node: its number or its address, from `margay node list`
+    #[arg(value_name = "NODE")]
+    pub(super) node: NamedNode,
+
+    /// Only show what would be done
+    #[arg(long)]
+    pub(super) dry_run: bool,
+}
+
+/// A node after a change, for programs.
+#[derive(Debug, Serialize)]
+pub(super) struct Report {
+    schema: u32,
+    dry_run: bool,
+    node: u16,
+    address: String,
+    zone: String,
+    /// `joining`, `active`, `draining`, `leaving` or `gone`.
+    life: String,
+}
+
+impl Report {
+    pub(super) fn new(row: &NodeRow, dry_run: bool) -> Self {
+        Self {
+            schema: 1,
+            dry_run,
+            node: row.node.number(),
+            address: row.address.clone(),
+            zone: row.zone.clone(),
+            life: row.state.to_string(),
+        }
+    }
+}
+
+impl Target {
+    /// The row that is meant, which may be a tombstone.
+    pub(super) fn row(&self, globals: &Globals) -> Result<NodeRow, Failure> {
+        find(&table(&globals.addresses(), globals)?, &self.node)
+    }
+
+    /// Plans or makes a change, and returns the node's row after it.
+    pub(super) fn change(
+        &self,
+        globals: &Globals,
+        change: impl FnOnce(Incarnation) -> NodeChange,
+    ) -> Result<(NodeRow, NodeChanged), Failure> {
+        let node = self.row(globals)?.incarnation;
+        let changed = ask(&globals.addresses(), globals, change(node), self.dry_run)?;
+        Ok((row_of(&changed.table, node)?, changed))
+    }
+
+    /// `node 2 (10.0.0.2:7400) is draining`, or that it would be.
+    pub(super) fn says(&self, row: &NodeRow, what: impl std::fmt::Display) -> String {
+        let verb = if self.dry_run { "would be" } else { "is" };
+        format!("{} {verb} {what}", row_name(row))
+    }
+}
+
+/// The table of the cluster, which must have rules 6.
+pub(super) fn table(endpoints: &[String], globals: &Globals) -> Result<NodeTable, Failure> {
+    let table = leader_table(endpoints, Deadline::after(globals.timeout()))?;
+    table.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
+}
+
+/// Plans or makes a change.
+pub(super) fn ask(
+    endpoints: &[String],
+    globals: &Globals,
+    change: NodeChange,
+    dry_run: bool,
+) -> Result<NodeChanged, Failure> {
+    let request = match dry_run {
+        true => NodeChangeRequest::Plan(change),
+        false => NodeChangeRequest::Make(change),
+    };
+    change_table(endpoints, &request, Deadline::after(globals.timeout()))
+}
+
+pub(super) fn row_of(table: &NodeTable, node: Incarnation) -> Result<NodeRow, Failure> {
+    let row = table.row_of(node).cloned();
+    row.ok_or_else(|| node_refused(&NodeRefusal::NoSuchNode))
+}
+
+/// The row that a name means. Nodes that are gone count, too, so that a verb can be repeated.
+pub(super) fn find(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, Failure> {
+    let found = match named {
+        NamedNode::Number(node) => table.node(*node),
+        NamedNode::Address(address) => {
+            let address = address.to_string();
+            let spelled_so = table.rows.iter().filter(|row| row.address == address);
+            let spelled_so = spelled_so.max_by_key(|row| (!row.is_gone(), row.has_number()));
+            spelled_so.or_else(|| table.row_of(node_info(&address, SIGN_OF_LIFE).ok()?.incarnation))
+        }
+    };
+    found.cloned().ok_or_else(|| {
+        let nodes: Vec<String> = table.members().map(row_name).collect();
+        Failure::new(Code::ValueRefused)
+            .with("node", named)
+            .with("reason", "the cluster has no such node")
+            .with("nodes", nodes.join(", "))
+            .remedy("name one of these, by its number or its address")
+    })
+}
+
+/// Does the data directory of a node answer at its address?
+pub(super) fn is_running(node: &MapNode) -> bool {
+    node_info(&node.address, SIGN_OF_LIFE).is_ok_and(|info| info.incarnation == node.incarnation)
+}

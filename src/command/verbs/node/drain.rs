@@ -1,0 +1,93 @@
+//! `margay node drain` and `margay node undrain`: a node leads nothing for a while, for example before a reboot.
+
+use super::change::{Report, Target};
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::Survey;
+use crate::command::cluster::node_tables::row_name;
+use crate::command::terminal::{Console, Globals, Outcome, counted};
+use clap::Args;
+use margay_client::operator::Deadline;
+use margay_types::NodeId;
+use margay_wire::admin::{
+    GroupStatus, MemberType, NodeChange, NodeRow, NodeState, NodeTable, ReplicaRole,
+};
+use std::time::Duration;
+
+/// The pause between two looks at the node.
+const LOOK_PAUSE: Duration = Duration::from_millis(100);
+
+/// Move all leaders off a node, and give it no new replicas; it keeps its data and its votes
+#[derive(Args, Debug)]
+pub(super) struct Drain {
+    #[command(flatten)]
+    target: Target,
+
+    /// Do not wait until the leaders have moved
+    #[arg(long)]
+    no_wait: bool,
+}
+
+/// Let a draining or leaving node lead and get replicas again
+#[derive(Args, Debug)]
+pub(super) struct Undrain {
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Drain {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let (row, changed) = self.target.change(globals, NodeChange::Drain)?;
+        let mut text = self.target.says(&row, row.state);
+        if !self.target.dry_run && !self.no_wait {
+            text += &match wait(globals, &changed.table, &row)? {
+                0 => ", and leads no group".to_owned(),
+                kept => format!(
+                    ", and leads only {} that no other node can",
+                    counted(kept, "group")
+                ),
+            };
+        }
+        console.result(&Report::new(&row, self.target.dry_run), |_| text);
+        Ok(Exit::Done)
+    }
+}
+
+/// Waits until a node has handed over what it can. Returns the number of groups that it still leads.
+fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Failure> {
+    let deadline = Deadline::after(globals.timeout());
+    loop {
+        let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
+        let may_lead = |node: NodeId| {
+            let state = table.node(node).map(|row| row.state);
+            state == Some(NodeState::Active) && survey.status(node).is_some()
+        };
+        let has_heir = |group: &&GroupStatus| {
+            let mut members = group.members.iter();
+            members.any(|it| it.member_type == MemberType::Active && may_lead(it.node))
+        };
+        let groups = survey.status(row.node).map_or(&[][..], |it| &it.groups);
+        let led = groups.iter().filter(|it| it.role == ReplicaRole::Leader);
+        let left = led.clone().filter(has_heir).count();
+        if left == 0 {
+            return Ok(led.count());
+        }
+        if !deadline.pause(LOOK_PAUSE) {
+            return Err(Failure::new(Code::NodeNotDone)
+                .with("node", row_name(row))
+                .with(
+                    "reason",
+                    format!("it still leads {}", counted(left, "group")),
+                )
+                .remedy("repeat this command to go on waiting"));
+        }
+    }
+}
+
+impl Undrain {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let (row, _) = self.target.change(globals, NodeChange::Undrain)?;
+        let report = Report::new(&row, self.target.dry_run);
+        console.result(&report, |_| self.target.says(&row, row.state));
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,32 @@
+//! `margay node set`: puts a node in a zone.
+
+use super::change::{Report, Target};
+use crate::codes::Exit;
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::Args;
+use margay_wire::admin::NodeChange;
+
+/// Put a node in a zone: the replicas of a group go to different zones
+#[derive(Args, Debug)]
+pub(super) struct Set {
+    #[command(flatten)]
+    target: Target,
+
+    /// Its zone, such as a rack; "" for none
+    #[arg(long, value_name = "ZONE")]
+    zone: String,
+}
+
+impl Set {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let zone = |node| NodeChange::Zone(node, self.zone.clone());
+        let (row, _) = self.target.change(globals, zone)?;
+        console.result(&Report::new(&row, self.target.dry_run), |_| {
+            match row.zone.as_str() {
+                "" => self.target.says(&row, "in no zone"),
+                zone => self.target.says(&row, format!("in zone {zone}")),
+            }
+        });
+        Ok(Exit::Done)
+    }
+}

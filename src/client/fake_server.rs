@@ -5,14 +5,15 @@ use margay_types::{
     ClusterId, GroupId, Incarnation, Index, NodeId, ProcessLife, SequenceNumber, SessionId, Term,
 };
 use margay_wire::admin::{
-    self, Formation, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceSlots, LeaderHint, Map,
-    MapGroup, MapNode, MapRequest, NodeInfo, NodeInfoRequest, SlotMap, SlotMapRequest, Slots,
+    self, ClusterMap, Formation, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceSlots,
+    LeaderHint, Map, MapFields, MapGroup, MapNode, NodeInfo, NodeInfoRequest, SlotMap, Slots,
 };
 use margay_wire::client::{
     self as wire, Attached, Attachment, ResponseHead, write_attached, write_detached, write_done,
     write_refusal,
 };
-use margay_wire::hello::{HELLO_BYTES, Hello};
+use margay_wire::frame::HEADER_BYTES;
+use margay_wire::hello::{HELLO_BYTES, Hello, PROTOCOL_MAX};
 use margay_wire::{Code, Frame, FrameKind, Refusal, Splitter};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -73,6 +74,10 @@ pub(crate) struct Memory {
     pub(crate) manner: Manner,
     /// The node belongs to no cluster, and says so when asked for one.
     pub(crate) is_blank: bool,
+    /// The id and the name of the cluster that the node says it belongs to.
+    pub(crate) cluster: Option<(ClusterId, &'static str)>,
+    /// It says that group 0 has not confirmed its map.
+    pub(crate) is_cut_off: bool,
     /// Address of the second node, which is the leader and does not answer.
     pub(crate) dead_leader: Option<String>,
     /// How many times it names the second node as leader before it leads itself.
@@ -92,6 +97,15 @@ pub(crate) fn hang() -> (TcpListener, String) {
 pub(crate) fn serve(cut_after: Option<u64>) -> String {
     let memory = Memory {
         cut_after,
+        ..Memory::default()
+    };
+    serve_from(memory).0
+}
+
+/// Starts a node of a cluster with this name, whose id consists of this byte, and returns its address.
+pub(crate) fn serve_cluster(name: &'static str, id: u8) -> String {
+    let memory = Memory {
+        cluster: Some((ClusterId::new([id; 16]), name)),
         ..Memory::default()
     };
     serve_from(memory).0
@@ -177,7 +191,9 @@ fn answer(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>) {
     } else if frame.kind == FrameKind::Map && memory.manner == Manner::Mute {
         // The client keeps waiting for the map.
     } else if frame.kind == FrameKind::Map {
-        write_map(out, (request, frame.body), head, &slot_map(memory));
+        let mut map = whole(&slot_map(memory));
+        map.is_unconfirmed = memory.is_cut_off;
+        write_map(out, (request, frame.body), head, &map);
     } else if matches!(frame.kind, FrameKind::Open | FrameKind::Attach) {
         let attached = attach(frame.kind, memory);
         write_attached(out, request, head, &attached);
@@ -233,20 +249,32 @@ fn attach(kind: FrameKind, memory: &mut Memory) -> Attached {
     }
 }
 
-/// Writes the map, with or without slots, as requested.
+/// A confirmed map with these slots.
+pub(crate) fn whole(map: &SlotMap) -> ClusterMap {
+    let mut whole = ClusterMap::from(map.map.clone());
+    whole.slots.clone_from(&map.slots);
+    whole
+}
+
+/// Writes the map with the fields that were requested.
 pub(crate) fn write_map(
     out: &mut Vec<u8>,
     (request, asked): (u64, &[u8]),
     head: ResponseHead,
-    map: &SlotMap,
+    map: &ClusterMap,
 ) {
-    let written = if admin::read_request::<SlotMapRequest>(asked).is_ok() {
-        admin::write_answer::<SlotMapRequest>(out, request, head, map)
-    } else {
-        admin::read_request::<MapRequest>(asked).expect("it asks for one of the two");
-        admin::write_answer::<MapRequest>(out, request, head, &map.map)
+    let is_asked = |fields: &MapFields| {
+        let mut frame = Vec::new();
+        fields.write_request(&mut frame, request);
+        frame[HEADER_BYTES..] == *asked
     };
-    written.expect("it fits");
+    let fields = (1..=PROTOCOL_MAX)
+        .map(MapFields::of_protocol)
+        .find(is_asked);
+    let mut output = Vec::new();
+    let encoded = map.encode(&mut output, fields.expect("some protocol has them"));
+    encoded.expect("a map can be encoded");
+    write_done(out, request, head, &output);
 }
 
 /// Applies the command, once per sequence number.
@@ -317,7 +345,7 @@ fn map(memory: &Memory) -> Map {
     let addresses = [Some(&memory.address), memory.dead_leader.as_ref()];
     let nodes = (1_u8..).zip(addresses.into_iter().flatten());
     Map {
-        cluster: ClusterId::ZERO,
+        cluster: memory.cluster.map_or(ClusterId::ZERO, |(id, _)| id),
         version: Index::new(4),
         nodes: nodes
             .map(|(number, address)| MapNode {
@@ -346,7 +374,13 @@ fn info(memory: &Memory) -> NodeInfo {
         version: "0.1.0".to_owned(),
         incarnation: Incarnation::new([1; 16]),
         life: ProcessLife::new(1),
-        formation: Formation::Blank,
+        formation: memory
+            .cluster
+            .map_or(Formation::Blank, |(cluster, name)| Formation::Member {
+                cluster,
+                name: name.to_owned(),
+                node: NodeId::new(1),
+            }),
         address: memory.address.clone(),
         shards: 1,
         shard_ports: vec![],

@@ -35,6 +35,7 @@
 //! | for | look at |
 //! | --- | --- |
 //! | other timeouts and limits | [`Options::builder`], `connect_with` |
+//! | making sure that it is the right cluster | `connect_to` |
 //! | your own machines | the crate `margay-machine`; their operations are called in the same way |
 //! | creating keyspaces, the state of a cluster | [`operator`] |
 //! | many commands at once from one task, cancelling one, queries answered by followers | [`tokio`], [`blocking`] |
@@ -92,7 +93,7 @@ pub use error::{ClientError, Conclusion, EventError, EventsLost, SubmitError};
 pub use option_builder::{OptionError, OptionsBuilder};
 pub use options::{Options, ReadFrom};
 pub use protocol::{
-    Completion, ConnectionId, Dial, Outcome, Protocol, QueryKey, Question, SessionKey,
+    Completion, ConnectionId, Contact, Dial, Outcome, Protocol, QueryKey, Question, SessionKey,
 };
 
 /// Old names of `protocol::keys`, kept for programs that use them.

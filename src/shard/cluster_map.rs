@@ -4,7 +4,7 @@ use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::question::Question;
 use crate::shard::links::seams::Seams;
-use crate::shard::requests::requester::{Purpose, Requester};
+use crate::shard::requests::requester::{Freshness, Purpose, Requester};
 use crate::shard::shard::Shard;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, SpreadKeyspaces};
@@ -17,7 +17,7 @@ impl<S: Seams> Shard<S> {
     /// Starts to answer a request for the map. Group 0 knows the members; the leaders are known only by all shards
     /// together.
     pub(crate) fn on_map(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
-        let purpose = Purpose::Map(fields);
+        let purpose = Purpose::Map(fields, Freshness::Unconfirmed);
         let (group, context) = self.enter_system()?;
         group.confirm_map(context, Requester { purpose, ..to });
         Ok(())
@@ -36,13 +36,14 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn send_maps(&mut self, to: &[Requester], map: Map) -> Result<(), Refusal> {
         let mut map = ClusterMap::from(map);
         map.slots = self.ask_system(&SpreadKeyspaces)?;
-        let mut by_fields: BTreeMap<MapFields, Vec<Requester>> = BTreeMap::new();
+        let mut by_form: BTreeMap<(MapFields, Freshness), Vec<Requester>> = BTreeMap::new();
         for to in to {
-            if let Purpose::Map(fields) = to.purpose {
-                by_fields.entry(fields).or_default().push(*to);
+            if let Purpose::Map(fields, freshness) = to.purpose {
+                by_form.entry((fields, freshness)).or_default().push(*to);
             }
         }
-        for (fields, to) in by_fields.into_iter().rev() {
+        for ((fields, freshness), to) in by_form.into_iter().rev() {
+            map.is_unconfirmed = freshness == Freshness::Unconfirmed;
             self.send_map(&to, &map, fields);
         }
         Ok(())

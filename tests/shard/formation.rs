@@ -4,8 +4,10 @@ use crate::client::{Client, Told, create, formed, leader_of};
 use crate::world::World;
 use margay::limits::{MAP_CONFIRMATION_MS, WAITING_FOUNDERS_MAX};
 use margay_simulation::disk_fault::FaultPlan;
-use margay_types::GroupId;
-use margay_wire::admin::{Bootstrap, BootstrapAnswer, MapRequest, read_answer};
+use margay_types::{GroupId, Rules};
+use margay_wire::admin::{
+    Bootstrap, BootstrapAnswer, ClusterMap, MapFields, MapRequest, read_answer,
+};
 use margay_wire::genesis::Genesis;
 use margay_wire::refusal::Refusal;
 
@@ -151,6 +153,27 @@ fn all_who_ask_for_the_map_at_once_get_it() {
     let told = ask(&mut world);
     let is_later = |told: &Told| matches!(told, Told::Refused(Refusal::NotReady { .. }));
     assert!(told.iter().all(is_later), "{told:?}");
+}
+
+#[test]
+fn only_the_map_of_a_node_that_is_cut_off_is_marked_as_unconfirmed() {
+    let mut world = formed(3, 1);
+    let fields = MapFields::of_protocol(Rules::MEMBERS.number());
+    let mut clients = [0, 1, 2].map(|place| Client::connect(&mut world, place, 1));
+    let mut is_marked = |world: &mut World, place: usize| {
+        let client = &mut clients[place];
+        let request = client.send(world, |out, number| fields.write_request(out, number));
+        let Told::Done(output) = client.wait(world, request) else {
+            panic!("every node gives a map");
+        };
+        ClusterMap::decode(&output, fields).unwrap().is_unconfirmed
+    };
+    assert_eq!([0, 1, 2].map(|at| is_marked(&mut world, at)), [false; 3]);
+    let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
+    for place in [(leader + 1) % 3, leader] {
+        world.isolate(place);
+        assert!(is_marked(&mut world, place));
+    }
 }
 
 /// A node that is cut off from the others still answers with the map.

@@ -107,6 +107,7 @@ impl Desk {
             } => ledger.close(protocol, session, deadline_ns, answer),
             Request::Ended { session, answer } => answer.send(ledger.ended(session)),
             Request::Recoveries { session, answer } => answer.send(protocol.recoveries(session)),
+            Request::Contact(answer) => answer.send(protocol.contact()),
             Request::Loose { group, command } => ledger.submit_loose(protocol, group, command),
             Request::Events { session, answer } => answer.send(ledger.events(session)),
             Request::Release(session) => ledger.release(protocol, session),

@@ -2,6 +2,7 @@
 
 use super::account::Account;
 use super::limits::{ENDED_SESSIONS_MAX, MAP_CALLS_MAX, QUERIES_MAX, SESSIONS_MAX};
+use super::map_call::MapCall;
 use super::request::{Command, Hold, Release, Result};
 use crate::calls::answer::{Answer, Ticket};
 use crate::calls::audience::Audience;
@@ -28,14 +29,6 @@ impl Turn {
     pub(crate) fn and(self, other: Self) -> Self {
         if self == Self::Moved { self } else { other }
     }
-}
-
-/// A call that waits for a map.
-struct MapCall {
-    /// The number of the first map that answers the call.
-    number: u64,
-    deadline_ns: u64,
-    answer: Answer<Result<SlotMap>>,
 }
 
 /// A call that waits for the answer to a query.
@@ -99,13 +92,9 @@ impl Ledger {
             answer.send(Err(SubmitError::QueueFull.into()));
             return;
         }
-        let number = protocol.ask_for_map();
-        self.deadline_ns = self.deadline_ns.min(deadline_ns);
-        self.maps.push(MapCall {
-            number,
-            deadline_ns,
-            answer,
-        });
+        let call = MapCall::begin(protocol, deadline_ns, answer);
+        self.deadline_ns = self.deadline_ns.min(call.due_ns());
+        self.maps.push(call);
     }
 
     /// Opens a session, unless there are too many.
@@ -273,10 +262,8 @@ impl Ledger {
         while self.deliver_one(protocol) == Turn::Moved {
             turn = Turn::Moved;
         }
-        let is_there = |call: &mut MapCall| protocol.has_map(call.number);
-        for call in self.maps.extract_if(.., is_there) {
-            let map = protocol.slot_map();
-            call.answer.send(Ok(map.expect("one was answered")));
+        for call in self.maps.extract_if(.., |call| call.is_settled(protocol)) {
+            call.end(protocol, &self.addresses);
             turn = Turn::Moved;
         }
         turn
@@ -374,19 +361,14 @@ impl Ledger {
             earliest_ns = earliest_ns.min(account.expire(now_ns, &why));
             account.refill(*session, protocol);
         }
-        for call in core::mem::take(&mut self.maps) {
-            if call.deadline_ns > now_ns {
-                earliest_ns = earliest_ns.min(call.deadline_ns);
+        for mut call in core::mem::take(&mut self.maps) {
+            call.on_time(now_ns);
+            if call.due_ns() <= now_ns || call.is_settled(protocol) {
+                call.end(protocol, &self.addresses);
+            } else {
+                earliest_ns = earliest_ns.min(call.due_ns());
                 self.maps.push(call);
-                continue;
             }
-            let reason = protocol
-                .last_failure()
-                .unwrap_or("no node sent the cluster map in time");
-            call.answer.send(Err(ClientError::NotReached {
-                addresses: self.addresses.clone(),
-                reason: reason.to_owned(),
-            }));
         }
         self.deadline_ns = earliest_ns;
     }

@@ -18,6 +18,7 @@ pub(crate) mod fate;
 mod ledger;
 pub mod limits;
 pub(crate) mod mailbox;
+mod map_call;
 pub(crate) mod request;
 
 pub(crate) use desk::Desk;

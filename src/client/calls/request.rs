@@ -4,6 +4,7 @@ use crate::calls::answer::{Answer, Awaited, Ticket, pair};
 use crate::calls::fate::Fate;
 use crate::calls::mailbox::Reader;
 use crate::error::ClientError;
+use crate::protocol::Contact;
 use crate::protocol::Question;
 use crate::protocol::SessionKey;
 use margay_types::Overflow;
@@ -107,6 +108,8 @@ pub(crate) enum Request {
         session: SessionKey,
         answer: Answer<Option<u32>>,
     },
+    /// Asks how well the client is in touch with its cluster.
+    Contact(Answer<Contact>),
     /// The last handle of a session was dropped.
     #[cfg_attr(
         not(feature = "tokio"),

@@ -7,11 +7,15 @@ use crate::protocol::Protocol;
 use margay_types::ClientId;
 use rustix::rand::{GetRandomFlags, getrandom};
 
-/// Creates a client of the cluster at these addresses.
+/// Creates a client of the cluster at these addresses, which must have this name if there is one.
 ///
 /// # Errors
 /// `NotReached` when the list is empty, an address is invalid, or the kernel returns no random bytes.
-pub(crate) fn start(endpoints: &[String], options: Options) -> Result<Protocol, ClientError> {
+pub(crate) fn start(
+    name: Option<&str>,
+    endpoints: &[String],
+    options: Options,
+) -> Result<Protocol, ClientError> {
     if endpoints.is_empty() {
         return Err(not_reached(endpoints, "no address was given"));
     }
@@ -22,7 +26,11 @@ pub(crate) fn start(endpoints: &[String], options: Options) -> Result<Protocol, 
     });
     let names = names.collect::<Result<Vec<String>, ClientError>>()?;
     let (client, seed) = drawn().map_err(|error| not_reached(endpoints, &error))?;
-    Ok(Protocol::new(options, names, client, seed))
+    let mut protocol = Protocol::new(options, names, client, seed);
+    if let Some(name) = name {
+        protocol.expect_cluster(name);
+    }
+    Ok(protocol)
 }
 
 /// Splits a list of addresses at its commas. `start` checks each address.

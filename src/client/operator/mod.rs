@@ -9,7 +9,9 @@
 //! repeat. Still, when such a request was sent and not answered, the error says that the outcome is unknown.
 
 mod asking;
+mod cluster_choice;
 mod deadline;
+mod detours;
 mod error;
 mod greeter;
 mod leader;
@@ -18,7 +20,9 @@ pub(crate) mod name;
 mod question;
 
 pub use asking::{PAUSE, ask, ask_cluster};
+pub use cluster_choice::{ChoiceError, ChosenCluster, Sighting, choose_cluster};
 pub use deadline::Deadline;
+pub use detours::locate;
 pub use error::OperatorError;
 pub use leader::ask_leader;
 pub use margay_wire::admin::{Claim, Claimed};
@@ -123,8 +127,9 @@ pub fn try_version_of_all(
     deadline: Deadline,
 ) -> Result<u32, OperatorError> {
     let mut versions = Vec::new();
-    for node in ask_cluster(endpoints, &MapRequest, deadline)?.nodes {
-        let told = ask(&node.address, &UpgradeRequest::default(), deadline)?;
+    let map = ask_cluster(endpoints, &MapRequest, deadline)?;
+    for address in locate(endpoints, &map.nodes, deadline).values() {
+        let told = ask(address, &UpgradeRequest::default(), deadline)?;
         let offer = told.machines.iter().find(|it| it.name == machine);
         match offer.filter(|it| it.in_force.is_none() && told.rules_in_force != Rules::FIRST) {
             Some(offer) => versions.push(offer.newest),

@@ -55,7 +55,7 @@ impl Protocol {
             Kind::Bind => self.on_bind_answer(connection, number, response)?,
             Kind::Close => self.on_close_answer(number, response),
             Kind::KeepAlive => self.on_keep_alive_answer(connection, response)?,
-            Kind::Map => self.on_map_answer(connection, response)?,
+            Kind::Map => self.on_map_answer(connection, number, response)?,
         }
         Ok(())
     }
@@ -255,10 +255,7 @@ impl Protocol {
             return;
         }
         if refusal.code() == Code::UnknownGroup {
-            if let Some(node) = node {
-                self.router.on_unreachable(node);
-            }
-            self.want_map();
+            self.on_group_absent(group, node);
         }
         let least_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
         self.rebind_later(key, least_ns);

@@ -10,7 +10,7 @@ use crate::protocol::events::Stream;
 use crate::protocol::state::link::{Link, Target};
 use crate::protocol::state::sequencer::Trace;
 use crate::protocol::state::session::{Binding, Closing};
-use margay_types::{GroupId, Index, NodeId, SequenceNumber, Term};
+use margay_types::{GroupId, Index, NodeId, SequenceNumber, ShardId, Term};
 use margay_wire::Refusal;
 use margay_wire::client::{Attach, Attached, Close, Command, Open};
 
@@ -158,11 +158,17 @@ impl Protocol {
         asked: Option<NodeId>,
     ) {
         self.router.on_hint(group, leader, term, asked);
-        if let Some(leader) = leader
-            && self.is_failing(leader, group)
-        {
-            self.router.on_unreachable(leader);
+        match leader {
+            Some(leader) if self.router.address(leader, ShardId::ANY).is_none() => self.want_map(),
+            Some(leader) if self.is_failing(leader, group) => self.router.on_unreachable(leader),
+            Some(_) | None => {}
         }
+    }
+
+    /// The node that was asked has no replica of the group: not yet, or not any more.
+    pub(super) fn on_group_absent(&mut self, group: GroupId, asked: Option<NodeId>) {
+        self.router.on_hint(group, None, Term::default(), asked);
+        self.want_map();
     }
 
     fn is_failing(&self, node: NodeId, group: GroupId) -> bool {

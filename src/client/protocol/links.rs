@@ -4,7 +4,7 @@ use super::binding::LASTING_NS;
 use super::{Dial, Protocol, Timer};
 use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
-use crate::protocol::state::link::{Link, LinkState, Target};
+use crate::protocol::state::link::{Link, LinkState, Target, Way};
 use crate::protocol::state::session::Binding;
 use margay_types::{ClusterId, Incarnation, NodeId, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
@@ -140,20 +140,14 @@ impl Protocol {
         };
         if let Some(code) = hello.refusal {
             let exact = Hello::exact_refusal(bytes).unwrap_or(code.any());
-            self.hang_up(connection, exact.text());
-            if let Some(link) = self.links.get_mut(connection.link as usize) {
-                link.refused = Refusal::without_detail(code);
-            }
-            self.look_for_cluster();
+            self.hang_up_refused(connection, Refusal::without_detail(code), exact.text());
             return false;
         }
         let now_ns = self.now_ns;
         let Some(link) = self.link_mut(connection) else {
             return false;
         };
-        link.state = LinkState::Ready;
-        link.protocol = hello.common_version().unwrap_or_default();
-        link.ready_ns = now_ns;
+        link.become_ready(&hello, now_ns);
         let waiting = core::mem::take(&mut link.waiting);
         self.last_failure = None;
         self.strange_since_ns = None;
@@ -165,6 +159,20 @@ impl Protocol {
         self.ask_map();
         self.send_waiting_queries();
         self.link(connection).is_some()
+    }
+
+    /// Closes a connection whose other side does not serve this client.
+    pub(super) fn hang_up_refused(
+        &mut self,
+        connection: ConnectionId,
+        refusal: Option<Refusal>,
+        reason: &str,
+    ) {
+        self.hang_up(connection, reason);
+        if let Some(link) = self.links.get_mut(connection.link as usize) {
+            link.refused = refusal;
+        }
+        self.look_for_cluster();
     }
 
     /// Loses all sessions when every address has belonged to another cluster for longer than the session timeout. By
@@ -213,15 +221,13 @@ impl Protocol {
             self.timers.insert((link.retry_at_ns, Timer::Dial(number)));
             return;
         }
-        let address = match link.target {
-            Target::Endpoint(place) => self.endpoints.get(place).cloned(),
-            Target::Shard { node, shard, .. } => self.router.address(node, shard),
+        let Some((address, way)) = self.address_for(link.target, link.way) else {
+            return;
         };
-        let Some(address) = address else { return };
         let Some(link) = self.links.get_mut(number as usize) else {
             return;
         };
-        link.become_dialing();
+        link.become_dialing(address.clone(), way);
         let connection = ConnectionId {
             link: number,
             life: link.life,
@@ -230,6 +236,9 @@ impl Protocol {
             connection,
             address,
         });
+        if way == Way::Own {
+            self.watch_dial(connection);
+        }
         self.expect_something(connection);
     }
 
@@ -243,12 +252,13 @@ impl Protocol {
 
     /// The connection of a link has ended. Its users continue elsewhere.
     fn fail_link(&mut self, connection: ConnectionId, reason: &str) {
-        self.last_failure = Some(self.describe(connection, reason));
         self.dials.retain(|dial| dial.connection != connection);
         let (now_ns, bounds) = (self.now_ns, self.retry_bounds());
         let Some(link) = self.links.get_mut(connection.link as usize) else {
             return;
         };
+        self.last_failure = Some(format!("{}: {reason}", link.address));
+        link.failure = Some(reason.to_owned());
         let was_ready = link.is_ready();
         if was_ready && now_ns - link.ready_ns > LASTING_NS {
             link.backoff.reset();
@@ -256,19 +266,27 @@ impl Protocol {
         link.refused = None;
         link.become_idle();
         link.retry_at_ns = now_ns + link.backoff.delay_ns(&mut self.random, bounds, 0);
-        // A node that stays unreachable may have a new address, which the map would show. Asking for the map after each
+        let (target, way) = (link.target, link.way);
+        if !was_ready {
+            link.way = match way {
+                Way::Own => Way::Endpoint,
+                Way::Endpoint => Way::Own,
+            };
+        }
+        // The node may have left, or have a new address, which the map would show. Asking for the map after each
         // failure would never end, so this asks after 1, 2, 4, 8 ... failures.
-        let may_have_moved = !was_ready && link.backoff.failures().is_power_of_two();
-        let target = link.target;
+        let may_have_moved = link.backoff.failures().is_power_of_two();
         let waiting = core::mem::take(&mut link.waiting);
         match target {
             Target::Endpoint(_) => self.endpoint_cursor += 1,
-            Target::Shard { node, .. } => {
-                self.router.on_unreachable(node);
-                if may_have_moved {
-                    self.want_map();
-                }
-            }
+            Target::Shard { node, .. } => self.router.on_unreachable(node),
+        }
+        if way == Way::Own && !was_ready {
+            self.explore_endpoints();
+        }
+        let is_contact = was_ready || matches!(target, Target::Shard { .. });
+        if may_have_moved && is_contact && self.router.map().is_some() {
+            self.want_map();
         }
         self.on_map_link_lost(connection);
         let bound: Vec<_> = self
@@ -283,25 +301,17 @@ impl Protocol {
         for key in bound {
             self.rebind_later(key, 0);
         }
+        self.rebind_waiting(waiting);
+        self.on_query_link_lost(connection);
+    }
+
+    /// These sessions waited for a link that will not become ready.
+    pub(super) fn rebind_waiting(&mut self, waiting: Vec<SessionKey>) {
         for key in waiting {
             if self.is_waiting(key) {
                 self.rebind_later(key, 0);
             }
         }
-        self.on_query_link_lost(connection);
-    }
-
-    fn describe(&self, connection: ConnectionId, reason: &str) -> String {
-        let target = self
-            .links
-            .get(connection.link as usize)
-            .map(|link| link.target);
-        let address = match target {
-            Some(Target::Endpoint(place)) => self.endpoints.get(place).cloned(),
-            Some(Target::Shard { node, shard, .. }) => self.router.address(node, shard),
-            None => None,
-        };
-        format!("{}: {reason}", address.unwrap_or_default())
     }
 
     /// The node of a connection; `None` if the address came from the user and not from the map.

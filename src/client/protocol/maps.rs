@@ -2,23 +2,41 @@
 //!
 //! ```text
 //!   wanted ──> asked at a ready connection ──> answered
-//!     ^            │ refused, lost, or late
-//!     └── pause ───┘ try the next address
+//!     ^            │ refused, lost, late, or not confirmed by group 0
+//!     └── pause ───┘ try the next endpoint, and the next node of the map
 //! ```
+//!
+//! The first map decides which cluster the client belongs to. If a name is expected, a node is asked for that first.
 
 use super::Protocol;
+use super::contacts::CHECK_NS;
 use super::number::{Kind, Number};
 use crate::protocol::keys::ConnectionId;
-use crate::protocol::state::link::{Link, LinkState, Target};
+use crate::protocol::state::link::Target;
 use crate::protocol::state::timer::Timer;
-use margay_wire::WireError;
-use margay_wire::admin::{ClusterMap, MapFields, MapNode};
+use margay_wire::admin::{self, ClusterMap, Formation, MapFields, NodeInfoRequest};
 use margay_wire::client::{Answer, Response};
+use margay_wire::{Refusal, WireError};
 
 /// While there is no connection, the next address is tried after this time: the first node may be frozen.
 const NEXT_ADDRESS_NS: u64 = 200_000_000;
 
+/// How long callers wait for a confirmed map when there is an unconfirmed one. Not for ever: the other groups go on
+/// serving while group 0 has no quorum.
+const CONFIRMED_PATIENCE_NS: u64 = 800_000_000;
+
+/// The number of a request for the name of the cluster.
+const NAME_REQUEST: Number = Number {
+    sequence: 1,
+    ..Number::plain(Kind::Map)
+};
+
 impl Protocol {
+    /// Uses only a cluster with this name: an endpoint of another cluster counts as one that refuses. Call it first.
+    pub fn expect_cluster(&mut self, name: &str) {
+        self.maps.expected_name = Some(name.to_owned());
+    }
+
     /// Asks for a newer map, which [`Self::map`] returns after it has arrived.
     pub fn refresh_map(&mut self) {
         self.ask_for_map();
@@ -41,6 +59,11 @@ impl Protocol {
     /// Whether the map with this number, or a later one, has arrived.
     pub(crate) const fn has_map(&self, number: u64) -> bool {
         self.maps.answered >= number
+    }
+
+    /// The same, but an unconfirmed map counts at once.
+    pub(crate) const fn has_any_map(&self, number: u64) -> bool {
+        self.maps.received >= number
     }
 
     /// Whether a map was requested that has not arrived yet.
@@ -72,14 +95,12 @@ impl Protocol {
         }
         // After a refusal, this asks on another connection, and also dials the next address.
         let count = self.links.len();
-        let ready = (0..count).find_map(|at| {
-            let number = at.wrapping_add(self.endpoint_cursor) % count;
-            u32::try_from(number)
-                .ok()
-                .and_then(|number| self.ready(number))
-        });
+        let in_turn = (0..count).map(|at| at.wrapping_add(self.endpoint_cursor) % count);
+        let ready = in_turn.filter_map(|number| self.ready(u32::try_from(number).ok()?));
+        let ready = ready.min_by_key(|it| self.link(*it).map(|link| link.unconfirmed_map));
         if ready.is_none() || self.maps.backoff.failures() > 0 {
             self.want_next_endpoint();
+            self.want_another_node();
         }
         let Some(connection) = ready else {
             self.look_at_map_in(NEXT_ADDRESS_NS);
@@ -88,6 +109,16 @@ impl Protocol {
         self.maps.asked = Some(connection);
         self.maps.asked_count += 1;
         self.look_at_map_in(self.options.silence_ns);
+        if self.router.map().is_some() || self.maps.expected_name.is_none() {
+            return self.send_map_request(connection);
+        }
+        self.write(connection, |out| {
+            let written = admin::write_request(out, NAME_REQUEST.pack(), &NodeInfoRequest);
+            written.expect("an empty request fits in a frame");
+        });
+    }
+
+    fn send_map_request(&mut self, connection: ConnectionId) {
         let number = Number::plain(Kind::Map).pack();
         let fields = self.map_fields(connection);
         self.write(connection, |out| fields.write_request(out, number));
@@ -141,55 +172,87 @@ impl Protocol {
         }
     }
 
-    /// Handles the answer to a map request: a map, or a refusal.
+    /// Handles the answer to a request for the map or the name of the cluster.
     pub(super) fn on_map_answer(
         &mut self,
         connection: ConnectionId,
+        number: Number,
         response: Response<'_>,
     ) -> Result<(), WireError> {
-        let Answer::Done(output) = response.answer else {
+        match response.answer {
+            Answer::Refused(_) => self.ask_elsewhere(),
+            Answer::Done(output) if number == NAME_REQUEST => {
+                let info = admin::read_answer::<NodeInfoRequest>(output)?;
+                self.on_formation(connection, info.formation);
+            }
+            Answer::Done(output) => {
+                let map = ClusterMap::decode(output, self.map_fields(connection))?;
+                self.on_map_received(connection, map);
+            }
+        }
+        Ok(())
+    }
+
+    fn ask_elsewhere(&mut self) {
+        self.endpoint_cursor += 1;
+        self.pause_map();
+    }
+
+    fn on_formation(&mut self, connection: ConnectionId, formation: Formation) {
+        let expected = self.maps.expected_name.clone().unwrap_or_default();
+        match formation {
+            Formation::Blank => self.ask_elsewhere(),
+            Formation::Member { name, .. } if name == expected => self.send_map_request(connection),
+            Formation::Member { name, .. } => {
+                let reason = format!("it belongs to cluster {name}, not to {expected}");
+                self.hang_up_refused(connection, Some(Refusal::OtherCluster), &reason);
+            }
+        }
+    }
+
+    fn on_map_received(&mut self, connection: ConnectionId, whole: ClusterMap) {
+        match self.router.map().map(|known| known.cluster) {
+            None => {
+                self.timers
+                    .insert((self.now_ns + CHECK_NS, Timer::Contacts));
+            }
+            // A connection from before the first map was not checked by its hello.
+            Some(cluster) if cluster != whole.map.cluster => {
+                let refusal = Refusal::OtherCluster;
+                return self.hang_up_refused(connection, Some(refusal), &refusal.to_string());
+            }
+            Some(_) => {}
+        }
+        let (known, is_unconfirmed) = (self.router.nodes().to_vec(), whole.is_unconfirmed);
+        let (now_ns, number) = (self.now_ns, self.maps.asked_count);
+        if !self.router.install(whole) {
+            // The node may be cut off from the others, so the next request goes elsewhere.
             self.endpoint_cursor += 1;
-            self.pause_map();
-            return Ok(());
-        };
-        let map = ClusterMap::decode(output, self.map_fields(connection))?;
-        let known = self.router.map().map(|map| map.nodes.clone());
-        let is_newer = self.router.install(map);
+        }
+        if let Some(link) = self.link_mut(connection) {
+            link.unconfirmed_map = if is_unconfirmed { number } else { 0 };
+        }
+        (self.maps.received, self.maps.received_ns) = (number, now_ns);
+        let since_ns = self.maps.unconfirmed_since_ns.or(Some(now_ns));
+        self.maps.unconfirmed_since_ns = since_ns.filter(|_| is_unconfirmed);
+        match self.maps.unconfirmed_since_ns {
+            Some(since_ns) if now_ns - since_ns < CONFIRMED_PATIENCE_NS => self.pause_map(),
+            Some(_) | None => self.end_search(),
+        }
+        self.follow_nodes(&known);
+        if is_unconfirmed {
+            self.want_next_endpoint();
+            self.want_another_node();
+        }
+        self.on_map();
+        self.ask_map();
+    }
+
+    /// The callers get the present map.
+    fn end_search(&mut self) {
         self.maps.asked = None;
         self.maps.answered = self.maps.asked_count;
         self.maps.is_wanted = core::mem::take(&mut self.maps.is_wanted_again);
         self.maps.backoff.reset();
-        if !is_newer {
-            // The node may be cut off from the others, so the next request goes elsewhere.
-            self.endpoint_cursor += 1;
-        }
-        self.leave_replaced(&known.unwrap_or_default());
-        self.on_map();
-        self.ask_map();
-        Ok(())
-    }
-
-    /// Closes the connections to nodes whose place another one has taken. They may still run, and know no leader.
-    fn leave_replaced(&mut self, known: &[MapNode]) {
-        for old in known {
-            let map = self.router.map();
-            let place = map.and_then(|map| map.node(old.node));
-            if place.is_none_or(|place| place.incarnation == old.incarnation) {
-                continue;
-            }
-            let links = (0..).zip(&self.links);
-            let is_there =
-                |link: &Link| matches!(link.target, Target::Shard { node, .. } if node == old.node);
-            let links = links.filter(|(_, link)| is_there(link) && link.state != LinkState::Idle);
-            let left: Vec<_> = links
-                .map(|(link, it)| ConnectionId {
-                    link,
-                    life: it.life,
-                })
-                .collect();
-            for connection in left {
-                self.hang_up(connection, "another node has its place");
-            }
-        }
     }
 }

@@ -13,8 +13,9 @@
 //! ```
 //!
 //! Files in this folder: `links` (connections), `binding` (sessions find their leader), `answers` and `reaction` (what
-//! a response means), `overload`, `events`, `queries`, `maps` and `timers`. `number` packs into a request number what
-//! is needed to find the request of an answer. These files make the decisions; their data is in `state`.
+//! a response means), `overload`, `events`, `queries`, `maps`, `contacts` (nodes come and go), `detours` (forwarded
+//! ports) and `timers`. `number` packs into a request number what is needed to find the request of an answer. These
+//! files make the decisions; their data is in `state`.
 //!
 //! Invariants:
 //! * Commands of a session are sent and complete in the order of their numbers.
@@ -24,6 +25,8 @@
 mod answers;
 mod binding;
 mod completion;
+mod contacts;
+mod detours;
 mod events;
 pub mod keys;
 mod links;
@@ -37,6 +40,7 @@ mod timers;
 
 pub use completion::{Completion, Outcome};
 pub use keys::{ConnectionId, QueryKey, SessionKey};
+pub use state::contact::Contact;
 
 use crate::error::SubmitError;
 use crate::options::Options;
@@ -147,7 +151,10 @@ impl Protocol {
             endpoint_cursor: 0,
             endpoints,
             router: Router::new(start),
-            maps: MapSearch::default(),
+            maps: MapSearch {
+                node_cursor: start,
+                ..MapSearch::default()
+            },
             links: Vec::new(),
             link_of: BTreeMap::new(),
             sessions: Sessions::default(),
@@ -185,22 +192,6 @@ impl Protocol {
     #[must_use]
     pub fn last_failure(&self) -> Option<&str> {
         self.last_failure.as_deref()
-    }
-
-    /// The refusal of the last hello, when no connection is ready and every address that the user gave refuses hellos.
-    /// Another cluster, or none, now uses these addresses. `None` while an address is silent, because the cluster may
-    /// still be there.
-    #[must_use]
-    pub fn stranger(&self) -> Option<Refusal> {
-        if self.links.iter().any(Link::is_ready) {
-            return None;
-        }
-        let refused = |place| {
-            let link = self.link_of.get(&Target::Endpoint(place))?;
-            self.links.get(*link as usize)?.refused
-        };
-        let refusals = (0..self.endpoints.len()).map(refused);
-        refusals.reduce(Option::and).flatten()
     }
 
     /// Why the commands of a session get no answer at present, as text.

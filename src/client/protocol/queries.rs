@@ -300,7 +300,7 @@ impl Protocol {
         if let Some(hint) = refusal.leader_hint() {
             self.follow_hint(group, hint, node);
         } else if refusal.code() == Code::UnknownGroup {
-            self.want_map();
+            self.on_group_absent(group, node);
         }
         let moves = refusal.leader_hint().is_some()
             || matches!(refusal.code(), Code::UnknownAttachment | Code::UnknownGroup);

@@ -33,6 +33,8 @@ impl Protocol {
                 Timer::Silence(connection) => self.on_silence_timer(connection, due_ns),
                 Timer::KeepAlive(connection) => self.on_keep_alive_timer(connection),
                 Timer::Map => self.on_map_timer(),
+                Timer::Contacts => self.on_contacts_timer(),
+                Timer::SlowDial(connection) => self.on_slow_dial_timer(connection),
                 Timer::Queries => self.send_waiting_queries(),
                 Timer::TopUp(group) => self.on_top_up_timer(group),
             }

@@ -58,6 +58,22 @@ impl Client {
         })
     }
 
+    /// Like [`Self::connect_with`], but only to a cluster with this name. Addresses of other clusters are passed over.
+    ///
+    /// # Errors
+    /// See [`Self::connect`]. `Refused` with `OtherCluster` when all addresses belong to other clusters.
+    pub fn connect_to(
+        cluster: &str,
+        addresses: &str,
+        options: Options,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        Ok(Self {
+            driver: blocking::Client::connect_to(cluster, &listed(addresses), options, timeout)?,
+            shared: Arc::default(),
+        })
+    }
+
     /// A handle to the same client with another timeout. Calls through this handle, and through keyspaces opened with
     /// it, wait for at most `timeout`.
     ///

@@ -6,7 +6,7 @@ use crate::shard::group::{Group, answers};
 use crate::shard::links::clock::Clock;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
-use crate::shard::requests::requester::{Purpose, Requester};
+use crate::shard::requests::requester::{Freshness, Purpose, Requester};
 use crate::shard::upkeep::Task;
 use margay_machine::{Host, Outcome, QueryError};
 use margay_raft::ReadId;
@@ -231,14 +231,15 @@ fn refuse<S: Seams>(
     refusal: &Refusal,
 ) {
     match to.purpose {
-        Purpose::Map(_) => context.deferred.maps.push(to),
+        Purpose::Map(..) => context.deferred.maps.push(to),
         Purpose::Output | Purpose::Open | Purpose::Close => context.refuse(to, head, refusal),
     }
 }
 
 fn answer<S: Seams>(host: &Host, term: Term, context: &mut ShardContext<S>, question: &Question) {
-    if question.to.purpose.is_map() {
-        context.deferred.maps.push(question.to);
+    if let Purpose::Map(fields, _) = question.to.purpose {
+        let (purpose, to) = (Purpose::Map(fields, Freshness::Confirmed), question.to);
+        context.deferred.maps.push(Requester { purpose, ..to });
         return;
     }
     let gone = question.session.and_then(|id| how_it_ended(host, id));

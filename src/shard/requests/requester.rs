@@ -12,14 +12,21 @@ pub(crate) enum Purpose {
     Open,
     /// To close a session.
     Close,
-    /// To get the map of the cluster with these fields, confirmed by group 0.
-    Map(MapFields),
+    /// To get the map of the cluster with these fields.
+    Map(MapFields, Freshness),
+}
+
+/// Whether a quorum of group 0 has confirmed that the replica here had everything when the map was asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Freshness {
+    Unconfirmed,
+    Confirmed,
 }
 
 impl Purpose {
     /// Whether the answer is a map.
     pub(crate) fn is_map(self) -> bool {
-        matches!(self, Self::Map(_))
+        matches!(self, Self::Map(..))
     }
 }
 

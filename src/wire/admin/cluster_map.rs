@@ -72,6 +72,8 @@ macro_rules! fields {
 fields! {
     /// The slots of the keyspaces whose keys are spread, by name.
     slots: Vec<KeyspaceSlots> = Rules::SLOTS;
+    /// Whether the node has answered without word from a quorum of group 0. Then the map may be of any age.
+    is_unconfirmed: bool = Rules::MEMBERS;
 }
 
 /// A request for the map: how many fields of [`ClusterMap`] shall follow the [`Map`].

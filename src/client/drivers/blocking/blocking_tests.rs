@@ -175,3 +175,18 @@ fn a_node_that_hangs_keeps_no_program_from_the_next_one() {
     let client = Client::connect(&endpoints, Options::default(), Duration::from_millis(1_500));
     assert!(client.is_ok(), "{client:?}");
 }
+
+/// The client would look for a confirmed map for longer than this call may take.
+#[test]
+fn a_call_with_little_time_gets_an_unconfirmed_map() {
+    let cut_off = Memory {
+        is_cut_off: true,
+        ..Memory::default()
+    };
+    let endpoints = [serve_from(cut_off).0];
+    // On a busy machine no map may come in a short time.
+    let connect = |ms| Client::connect(&endpoints, Options::default(), Duration::from_millis(ms));
+    let mut tries = [400, 600, 700, 700].into_iter().map(connect);
+    let client = tries.find_map(Result::ok).expect("a map has come");
+    assert!(client.contact().expect("it runs").is_map_unconfirmed);
+}

@@ -35,8 +35,8 @@ use crate::clock::now_ns;
 use crate::drivers::start::start;
 use crate::error::{ClientError, not_reached};
 use crate::options::Options;
-use crate::protocol::Question;
 use crate::protocol::SessionKey;
+use crate::protocol::{Contact, Question};
 use line::Line;
 use margay_machine::DecodeOwned;
 use margay_types::Overflow;
@@ -68,7 +68,29 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let protocol = start(endpoints, options)?;
+        Self::begin(None, endpoints, options, timeout)
+    }
+
+    /// Like [`Self::connect`], but only to a cluster with this name. Addresses of other clusters are passed over.
+    ///
+    /// # Errors
+    /// See [`Self::connect`]. `Refused` with `OtherCluster` when all addresses belong to other clusters.
+    pub fn connect_to(
+        cluster: &str,
+        endpoints: &[String],
+        options: Options,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        Self::begin(Some(cluster), endpoints, options, timeout)
+    }
+
+    fn begin(
+        cluster: Option<&str>,
+        endpoints: &[String],
+        options: Options,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        let protocol = start(cluster, endpoints, options)?;
         let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
         let line = Line::open(protocol, endpoints.join(","), timeout_ns);
         let line = line.map_err(|error| not_reached(endpoints, &error.to_string()))?;
@@ -116,6 +138,16 @@ impl Client {
         Ok(())
     }
 
+    /// How well the client is in touch with its cluster now. After a timeout, this names the addresses that failed.
+    ///
+    /// # Errors
+    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    pub fn contact(&self) -> Result<Contact, ClientError> {
+        let (answer, answered) = pair();
+        self.line.post(Request::Contact(answer))?;
+        answered.wait().ok_or_else(|| self.ended())
+    }
+
     /// The groups of a keyspace, in the order to which keys are mapped. Gets a new map when the present one lacks the
     /// keyspace.
     ///
@@ -132,7 +164,10 @@ impl Client {
     }
 
     /// The map with the slots of this keyspace. Gets a new map when the present one lacks the keyspace.
-    pub(crate) fn slot_map(&self, keyspace: &str) -> Result<SlotMap, ClientError> {
+    ///
+    /// # Errors
+    /// `NotReached` when no node sent a map in time.
+    pub fn slot_map(&self, keyspace: &str) -> Result<SlotMap, ClientError> {
         let keyspace = Some(keyspace.to_owned());
         ask_map(&self.line, &self.endpoints, self.timeout_ns, keyspace)
     }

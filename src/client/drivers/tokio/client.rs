@@ -13,7 +13,7 @@ use crate::clock::now_ns;
 use crate::drivers::start::start;
 use crate::error::{ClientError, SubmitError, not_reached};
 use crate::options::Options;
-use crate::protocol::Question;
+use crate::protocol::{Contact, Question};
 use margay_types::Overflow;
 use margay_types::{GroupId, OperationId};
 use margay_wire::Refusal;
@@ -51,7 +51,32 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let protocol = start(endpoints, options)?;
+        Self::begin(None, endpoints, options, timeout).await
+    }
+
+    /// Like [`Self::connect`], but only to a cluster with this name. Addresses of other clusters are passed over.
+    ///
+    /// # Errors
+    /// See [`Self::connect`]. `Refused` with `OtherCluster` when all addresses belong to other clusters.
+    ///
+    /// # Panics
+    /// See [`Self::connect`].
+    pub async fn connect_to(
+        cluster: &str,
+        endpoints: &[String],
+        options: Options,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        Self::begin(Some(cluster), endpoints, options, timeout).await
+    }
+
+    async fn begin(
+        cluster: Option<&str>,
+        endpoints: &[String],
+        options: Options,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        let protocol = start(cluster, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
         let (requests, queue) = mpsc::channel(QUEUE_PLACES);
         tokio::spawn(Driver::new(protocol, queue, endpoints.join(","), timeout_ns).run());
@@ -113,6 +138,16 @@ impl Client {
     /// `NotReached` when no node sent a map in time.
     pub async fn refresh_map(&self) -> Result<Map, ClientError> {
         Ok(self.map(None).await?.map)
+    }
+
+    /// How well the client is in touch with its cluster now. After a timeout, this names the addresses that failed.
+    ///
+    /// # Errors
+    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    pub async fn contact(&self) -> Result<Contact, ClientError> {
+        let (answer, answered) = pair();
+        self.post(Request::Contact(answer))?;
+        answered.await.ok_or_else(|| self.ended())
     }
 
     /// The groups of a keyspace, in the order to which keys are mapped. Gets a new map when the present one lacks the

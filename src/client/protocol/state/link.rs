@@ -11,8 +11,9 @@
 
 use crate::protocol::keys::SessionKey;
 use crate::protocol::state::backoff::Backoff;
-use margay_types::{NodeId, ShardId};
-use margay_wire::hello::HELLO_BYTES;
+use margay_types::{Incarnation, NodeId, ShardId};
+use margay_wire::admin::MapNode;
+use margay_wire::hello::{HELLO_BYTES, Hello};
 use margay_wire::{Refusal, Splitter};
 use std::collections::BTreeMap;
 
@@ -32,6 +33,15 @@ pub(crate) enum Target {
     },
 }
 
+/// The kind of address that a link dials.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Way {
+    /// The address of the node in the map.
+    Own,
+    /// An address that the user gave.
+    Endpoint,
+}
+
 /// The stage of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkState {
@@ -47,6 +57,18 @@ pub(crate) struct Link {
     pub(crate) target: Target,
     pub(crate) state: LinkState,
     pub(crate) life: u32,
+    /// The address of the last dial.
+    pub(crate) address: String,
+    /// The kind of that address. After a dial has failed, the kind to try next.
+    pub(crate) way: Way,
+    /// The data directory that last accepted a hello.
+    pub(crate) answerer: Option<Incarnation>,
+    /// Whether the map has shown that the node that last answered is gone, or elsewhere.
+    pub(crate) was_left: bool,
+    /// Why the last connection or dial failed, until a connection is ready.
+    pub(crate) failure: Option<String>,
+    /// The number of the request for the last map from here, if that was unconfirmed. Otherwise 0.
+    pub(crate) unconfirmed_map: u64,
     /// Bytes for the driver to send.
     pub(crate) out: Vec<u8>,
     /// Number of bytes in `out` that were already sent.
@@ -81,6 +103,12 @@ impl Link {
             target,
             state: LinkState::Idle,
             life: 0,
+            address: String::new(),
+            way: Way::Own,
+            answerer: None,
+            was_left: false,
+            failure: None,
+            unconfirmed_map: 0,
             out: Vec::new(),
             out_sent: 0,
             hello: Vec::new(),
@@ -102,20 +130,52 @@ impl Link {
         self.state == LinkState::Ready
     }
 
+    pub(crate) const fn is_of_endpoint(&self) -> bool {
+        matches!(self.target, Target::Endpoint(_))
+    }
+
+    /// Whether the link is meant for this node, or is to an endpoint at which it has last answered.
+    pub(crate) fn leads_to(&self, place: &MapNode) -> bool {
+        match self.target {
+            Target::Endpoint(_) => self.answerer == Some(place.incarnation),
+            Target::Shard { node, .. } => node == place.node,
+        }
+    }
+
+    /// Lets the next dial begin at once, at the node's own address.
+    pub(crate) fn forget_failures(&mut self) {
+        self.backoff.reset();
+        self.retry_at_ns = 0;
+        self.way = Way::Own;
+        self.failure = None;
+        self.refused = None;
+    }
+
     /// Whether the last dial failed, and the next one must still wait.
     pub(crate) fn is_failing(&self, now_ns: u64) -> bool {
         self.state == LinkState::Idle && self.retry_at_ns > now_ns
     }
 
     /// Starts a new life of the link.
-    pub(crate) fn become_dialing(&mut self) {
+    pub(crate) fn become_dialing(&mut self, address: String, way: Way) {
         assert!(
             self.state == LinkState::Idle,
             "{:?} is dialed twice",
             self.target
         );
+        (self.address, self.way) = (address, way);
         self.life += 1;
         self.state = LinkState::Dialing;
+    }
+
+    /// The server has accepted the hello.
+    pub(crate) fn become_ready(&mut self, hello: &Hello, now_ns: u64) {
+        self.state = LinkState::Ready;
+        self.protocol = hello.common_version().unwrap_or_default();
+        self.ready_ns = now_ns;
+        self.answerer = Some(hello.sender);
+        self.was_left = false;
+        self.failure = None;
     }
 
     /// Ends this life of the link. Unsent bytes are dropped, and the users of the link must find another one.

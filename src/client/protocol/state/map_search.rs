@@ -18,4 +18,14 @@ pub(crate) struct MapSearch {
     pub(crate) backoff: Backoff,
     /// No request is sent before this time.
     pub(crate) paused_until_ns: u64,
+    /// When the last map arrived.
+    pub(crate) received_ns: u64,
+    /// The number of the last request that got a map, even one with which the search goes on.
+    pub(crate) received: u64,
+    /// Since when all maps were unconfirmed.
+    pub(crate) unconfirmed_since_ns: Option<u64>,
+    /// The position in the map of the node that was last dialed for a map.
+    pub(crate) node_cursor: usize,
+    /// The name that the cluster must have.
+    pub(crate) expected_name: Option<String>,
 }

@@ -9,6 +9,7 @@
 pub(crate) mod allowance;
 pub(crate) mod backoff;
 pub(crate) mod buffers;
+pub(crate) mod contact;
 pub(crate) mod inbox;
 pub(crate) mod link;
 pub(crate) mod map_search;

@@ -10,7 +10,7 @@
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, NodeId, ShardId, Term};
-use margay_wire::admin::{ClusterMap, Map, SlotMap};
+use margay_wire::admin::{ClusterMap, Map, MapGroup, MapNode, SlotMap};
 use std::collections::BTreeMap;
 
 /// What the client knows about the leader of a group.
@@ -66,6 +66,11 @@ impl Router {
         }
     }
 
+    /// The nodes of the map; none before the first map.
+    pub(crate) fn nodes(&self) -> &[MapNode] {
+        self.map().map_or(&[], |map| &map.nodes)
+    }
+
     /// The map with the slots of keyspaces.
     pub(crate) fn slot_map(&self) -> Option<SlotMap> {
         let ClusterMap { map, slots, .. } = self.map.clone()?;
@@ -73,6 +78,7 @@ impl Router {
     }
 
     /// Installs a map unless it is older than the present one, and uses its leader hints. Returns whether it is newer.
+    /// Versions go on growing when group 0 is recovered with a shorter log.
     pub(crate) fn install(&mut self, whole: ClusterMap) -> bool {
         let map = &whole.map;
         let known = self.map();
@@ -85,12 +91,27 @@ impl Router {
         }
         for group in &map.groups {
             self.last_group = self.last_group.max(group.group);
+            self.forget_outdated_route(group);
             if let Some(hint) = group.leader {
                 self.on_hint(group.group, Some(hint.node), hint.term, None);
             }
         }
         self.map = Some(whole);
         is_newer
+    }
+
+    /// Forgets a leader that a new map shows to be no member any more, and the terms from before a recovery.
+    fn forget_outdated_route(&mut self, new: &MapGroup) {
+        let old = self.map.as_ref().and_then(|it| it.map.group(new.group));
+        let (Some(old), Some(route)) = (old, self.routes.get_mut(&new.group)) else {
+            return;
+        };
+        if old.incarnation != new.incarnation {
+            *route = Route::default();
+        }
+        let has_left =
+            |node: &mut NodeId| old.members.contains(node) && !new.members.contains(node);
+        route.leader.take_if(has_left);
     }
 
     /// Uses a hint about the leader. `asked` is the node that gave the hint because it does not lead itself.
@@ -109,8 +130,9 @@ impl Router {
         if asked.is_some() && route.leader == asked {
             route.leader = None;
         }
-        if route.leader.is_none() {
-            let map = self.map.as_ref().map(|whole| &whole.map);
+        let map = self.map.as_ref().map(|whole| &whole.map);
+        // While a map is installed, its own hints name nodes that the present one lacks.
+        if route.leader.is_none() || (asked.is_some() && route.mapped_leader(map).is_none()) {
             route.pass_over(map, group, self.start, asked);
         }
     }
@@ -129,10 +151,10 @@ impl Router {
         let map = self.map.as_ref().map(|whole| &whole.map);
         for (group, route) in &mut self.routes {
             let asked = route
-                .leader
+                .mapped_leader(map)
                 .or_else(|| route.member(map, *group, self.start));
             if asked == Some(node) {
-                route.leader = None;
+                route.leader.take_if(|leader| *leader == node);
                 route.pass_over(map, *group, self.start, asked);
             }
         }
@@ -142,10 +164,8 @@ impl Router {
     pub(crate) fn target(&mut self, group: GroupId) -> Option<NodeId> {
         let route = self.routes.entry(group).or_default();
         let map = &self.map.as_ref()?.map;
-        if let Some(leader) = route.leader.filter(|leader| map.node(*leader).is_some()) {
-            return Some(leader);
-        }
-        route.member(Some(map), group, self.start)
+        let leader = route.mapped_leader(Some(map));
+        leader.or_else(|| route.member(Some(map), group, self.start))
     }
 
     /// The members of a group; empty when there is no map or it lacks the group.
@@ -178,6 +198,11 @@ impl Router {
 }
 
 impl Route {
+    /// The leader, unless the map lacks its address.
+    fn mapped_leader(&self, map: Option<&Map>) -> Option<NodeId> {
+        Some(map?.node(self.leader?)?.node)
+    }
+
     /// The member to ask while no leader is known.
     fn member(&self, map: Option<&Map>, group: GroupId, start: usize) -> Option<NodeId> {
         let members = &map?.group(group)?.members;
@@ -204,7 +229,7 @@ impl Route {
 mod tests {
     use super::*;
     use margay_types::{ClusterId, Incarnation, Index};
-    use margay_wire::admin::{LeaderHint, MapGroup, MapNode};
+    use margay_wire::admin::LeaderHint;
 
     const GROUP: GroupId = GroupId::new(5);
 

@@ -16,6 +16,10 @@ pub(crate) enum Timer {
     KeepAlive(ConnectionId),
     /// The next map request may be sent, or the last one is late.
     Map,
+    /// Checks that the client is connected to enough nodes, and that its map is not too old.
+    Contacts,
+    /// Checks whether the own address of a node has accepted a connection.
+    SlowDial(ConnectionId),
     /// Sends the queries whose group was missing from the map.
     Queries,
     /// A few more commands may go to the overloaded leader of a group.

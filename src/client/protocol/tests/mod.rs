@@ -1,6 +1,7 @@
 //! Tests the protocol with scripts: each test writes the answers of the servers.
 
 mod chaos;
+mod following;
 mod links;
 mod maps;
 mod outcomes;
@@ -8,10 +9,11 @@ mod overload;
 mod queries;
 mod recovery;
 mod refusals;
+mod scene;
 mod skips;
 
 use super::*;
-use crate::fake_server::write_map;
+use crate::fake_server::{whole, write_map};
 use crate::options::ReadFrom;
 use margay_machine::{CommandView, SKIP};
 use margay_types::{ClusterId, Incarnation, NodeId, SessionId, Term};
@@ -263,7 +265,7 @@ impl World {
     fn tell_slots(&mut self, address: &str, asked: &Asked, map: &SlotMap) {
         let head = ResponseHead::default();
         self.answer(address, |out| {
-            write_map(out, (asked.request, &asked.body), head, map);
+            write_map(out, (asked.request, &asked.body), head, &whole(map));
         });
     }
 
@@ -386,7 +388,6 @@ fn after_a_reconnect_what_is_unanswered_is_sent_again_and_says_what_was_received
     let first = world.asked("n1:1");
     world.apply("n1:1", &first[0]);
     world.cut("n1:1");
-    world.pass(1_000);
     // The members are asked in order. The one that was dialed still names n1 as the leader.
     let other = world.dials.last().expect("somebody was dialed").clone();
     world.accept(&other);

@@ -73,7 +73,9 @@ fn a_command_that_is_given_up_while_its_session_moves_does_not_cost_the_session(
             }
         }
     }
-    assert_eq!(world.protocol.next_hangup(), None);
+    // The other nodes of this script are silent, and are given up.
+    let used = world.at(&next);
+    assert!(std::iter::from_fn(|| world.protocol.next_hangup()).all(|it| it != used));
     assert!(
         words_of_session > 0,
         "in a minute the leader answered {answered} queries on that connection, and heard nothing of the session: it \

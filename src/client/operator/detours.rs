@@ -1,0 +1,67 @@
+//! Finds the address at which each node answers from here. Behind a forwarded port, that is not the one in the map.
+
+use super::asking::ask;
+use super::deadline::Deadline;
+use margay_types::NodeId;
+use margay_wire::admin::{MapNode, NodeInfoRequest};
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
+
+/// How long an endpoint has to say which node it is.
+const ENDPOINT_PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long the own address of that node has to answer, too.
+const OWN_PATIENCE: Duration = Duration::from_millis(500);
+
+/// The address at which to ask each node: its own, unless it answers only at one of the endpoints. Nobody is asked if
+/// the map names all endpoints. It takes at most half of the time that is left.
+#[must_use]
+pub fn locate(
+    endpoints: &[String],
+    nodes: &[MapNode],
+    deadline: Deadline,
+) -> BTreeMap<NodeId, String> {
+    let answerer = |address: &str, patience| {
+        let info = ask(
+            address,
+            &NodeInfoRequest,
+            deadline.share(4).at_most(patience),
+        )
+        .ok()?;
+        nodes.iter().find(|it| it.incarnation == info.incarnation)
+    };
+    let detour = |endpoint: &String| {
+        let node = answerer(endpoint, ENDPOINT_PATIENCE)?;
+        (answerer(&node.address, OWN_PATIENCE) != Some(node)).then(|| (node.node, endpoint.clone()))
+    };
+    let is_unmapped = |endpoint: &&String| nodes.iter().all(|it| it.address != **endpoint);
+    let own = nodes.iter().map(|it| (it.node, it.address.clone()));
+    thread::scope(|scope| {
+        let unmapped = endpoints.iter().filter(is_unmapped);
+        let asked: Vec<_> = unmapped.map(|it| scope.spawn(|| detour(it))).collect();
+        let detours = asked.into_iter().filter_map(|it| it.join().ok().flatten());
+        own.chain(detours).collect()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake_server::{TIMEOUT, dead_address, serve};
+    use crate::operator::map;
+
+    #[test]
+    fn an_endpoint_is_used_only_for_the_node_that_answers_there_and_not_at_its_own_address() {
+        let endpoints = [serve(None)];
+        let mut nodes = map(&endpoints, TIMEOUT).expect("it answers").nodes;
+        let found = |nodes: &[MapNode]| {
+            let mut found = locate(&endpoints, nodes, Deadline::after(TIMEOUT));
+            found.remove(&nodes[0].node).expect("each node has one")
+        };
+        nodes[0].address = dead_address();
+        assert_eq!(found(&nodes), endpoints[0]);
+        nodes[0].incarnation = margay_types::Incarnation::new([9; 16]);
+        assert_eq!(found(&nodes), nodes[0].address);
+    }
+}

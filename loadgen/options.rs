@@ -134,6 +134,10 @@ pub(crate) struct Run {
     #[arg(short, long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = endpoint)]
     pub(crate) endpoints: Vec<String>,
 
+    /// Use only endpoints of the cluster with this name [env: MARGAY_CLUSTER]
+    #[arg(long, value_name = "NAME", requires = "endpoints")]
+    cluster: Option<String>,
+
     /// Nodes of the cluster to start for this run [default: 3]
     #[arg(long, value_name = "NODES", conflicts_with = "endpoints")]
     #[arg(value_parser = value_parser!(u16).range(1..=7))]
@@ -319,6 +323,13 @@ pub(crate) struct Floor {
 }
 
 impl Run {
+    /// The name that the cluster of the endpoints must have. An empty variable counts as missing.
+    pub(crate) fn cluster_name(&self) -> Option<String> {
+        let variable = || std::env::var("MARGAY_CLUSTER").ok();
+        let name = self.cluster.clone().or_else(variable)?.trim().to_owned();
+        (!name.is_empty() && !self.endpoints.is_empty()).then_some(name)
+    }
+
     /// The number of nodes to start; `None` if endpoints are given.
     pub(crate) fn nodes_to_spawn(&self) -> Option<u16> {
         self.endpoints

@@ -72,6 +72,10 @@ impl Testbed {
     ) -> Result<(Report, Result<(), Failure>), Failure> {
         let before = totals(&self.cluster, options.is_checked())?;
         let (load, tallied) = crew::drive(&mut self.cluster, options, console, stop)?;
+        let newest = tallied.as_ref().ok().and_then(|it| it.map.as_ref());
+        if let Some(newest) = newest.filter(|_| self.cluster.processes().is_none()) {
+            self.cluster.follow(newest);
+        }
         let proven = tallied.and_then(|it| prove(&self.cluster, options, it, &before, stop));
         let mut report = report(options, self, &load, proven.clone().unwrap_or_default());
         report.incomplete = proven.as_ref().err().map(|it| it.title().to_owned());

@@ -147,6 +147,10 @@ codes! {
     OutcomeUnknown = 145, OutcomeUnknown, "the outcome is unknown";
     /// A node listens on another address than the one that its cluster has for it.
     OtherAddress = 146, Done, "a node listens on another address";
+    /// No endpoint belongs to the cluster that the user has named.
+    WrongCluster = 147, Refused, "this is another cluster";
+    /// The nodes are asked through forwarded ports, and none of them leads to this node.
+    OutOfReach = 148, Done, "a node cannot be asked from here";
 
     /// A node for a new cluster already belongs to a cluster.
     NodeNotBlank = 150, Refused, "the node is not blank";

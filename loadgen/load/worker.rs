@@ -25,6 +25,7 @@ use crate::reports::report_text;
 use margay_client::epoll::Driver;
 use margay_client::{Options, Protocol};
 use margay_types::{ClientId, GroupId, Index};
+use margay_wire::admin::Map;
 use margay_wire::client::QueryLevel;
 use rustix::rand::{GetRandomFlags, getrandom};
 use rustix::thread::set_current_timer_slack;
@@ -98,6 +99,8 @@ pub(crate) struct Tallied {
     /// The highest index that was seen, by group.
     pub(crate) seen: BTreeMap<GroupId, Index>,
     pub(crate) check: Check,
+    /// The newest map that a client has seen.
+    pub(crate) map: Option<Map>,
 }
 
 impl Tallied {
@@ -111,6 +114,11 @@ impl Tallied {
             *known = index.max(*known);
         }
         self.check.add(other.check);
+        self.map = self
+            .map
+            .into_iter()
+            .chain(other.map)
+            .max_by_key(|it| it.version);
         self
     }
 }
@@ -131,6 +139,9 @@ impl<'a> Worker<'a> {
             ..Options::default()
         };
         let mut protocol = Protocol::new(settings, assignment.endpoints.clone(), client, seed);
+        if let Some(name) = options.cluster_name() {
+            protocol.expect_cluster(&name);
+        }
         let in_flight = usize::from(options.in_flight);
         let clients = assignment
             .groups
@@ -239,6 +250,7 @@ impl<'a> Worker<'a> {
             counted: self.accounts.counted(),
             seen: self.accounts.seen(),
             check: self.accounts.check,
+            map: self.driver.protocol.map().cloned(),
         })
     }
 

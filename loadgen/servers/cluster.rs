@@ -10,7 +10,7 @@ use crate::failure::{Exit, Failure};
 use crate::options::Run;
 use crate::servers::processes::Processes;
 use crate::stop::Stop;
-use margay_client::operator::{self, OperatorError};
+use margay_client::operator::{self, ChoiceError, Deadline, OperatorError};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
     Durability, IoSettings, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map, ReplicaRole,
@@ -55,6 +55,8 @@ pub(crate) struct Cluster {
     endpoints: Vec<String>,
     processes: Option<Processes>,
     map: Map,
+    /// Where each node of the map answers from here.
+    addresses: BTreeMap<NodeId, String>,
     keyspace: String,
     groups: Vec<GroupId>,
 }
@@ -87,7 +89,40 @@ impl Cluster {
 
     /// Joins a cluster that is running.
     pub(crate) fn join(options: &Run, stop: &Stop) -> Result<Self, Failure> {
-        Self::with_keyspace(options.endpoints.clone(), None, options, stop)
+        let expected = options.cluster_name();
+        let chosen = operator::choose_cluster(&options.endpoints, expected.as_deref(), ASK_TIME);
+        let chosen = chosen.map_err(|error| {
+            if let ChoiceError::Unanswered(error) = &error {
+                return Failure::of_operator("reach the cluster", error);
+            }
+            Failure::new(Exit::Refused, "cannot use these endpoints")
+                .with("reason", error)
+                .remedy("correct --endpoints, or name the cluster with --cluster")
+        })?;
+        let unchecked = chosen.unknown.into_iter().filter(|_| expected.is_none());
+        let endpoints = chosen.members.into_iter().chain(unchecked).collect();
+        Self::with_keyspace(endpoints, None, options, stop)
+    }
+
+    /// Follows the nodes and replicas that have moved during the load. `newest` is the last map of its clients.
+    pub(crate) fn follow(&mut self, newest: &Map) {
+        if newest.version > self.map.version {
+            self.take_map(newest.clone());
+        }
+        let members = self.addresses.values();
+        let former = self.endpoints.iter();
+        let former = former.filter(|it| !members.clone().any(|member| member == *it));
+        self.endpoints = members.clone().chain(former).cloned().collect();
+        let read = ask_map(&self.endpoints).ok();
+        let is_newer = |it: &Map| it.cluster == self.map.cluster && it.version > self.map.version;
+        if let Some(map) = read.filter(is_newer) {
+            self.take_map(map);
+        }
+    }
+
+    fn take_map(&mut self, map: Map) {
+        self.addresses = operator::locate(&self.endpoints, &map.nodes, Deadline::after(ASK_TIME));
+        self.map = map;
     }
 
     fn with_keyspace(
@@ -99,6 +134,7 @@ impl Cluster {
         let groups = keyspace_groups(&endpoints, options)?;
         let mut cluster = Self {
             map: ask_map(&endpoints)?,
+            addresses: BTreeMap::new(),
             endpoints,
             processes,
             keyspace: options.keyspace.clone(),
@@ -137,7 +173,7 @@ impl Cluster {
     /// How many groups of the keyspace the node at this address leads; `None` if it does not answer.
     pub(crate) fn led_count(&self, address: &str) -> Option<usize> {
         let node = self.map.nodes.iter().find(|node| node.address == address)?;
-        let groups = status_of(node)?.groups.into_iter();
+        let groups = status_of(&node.address)?.groups.into_iter();
         let led = groups.filter(|it| it.role == ReplicaRole::Leader);
         Some(led.filter(|it| self.groups.contains(&it.group)).count())
     }
@@ -145,7 +181,7 @@ impl Cluster {
     /// The nodes that are members of a group, with their addresses.
     pub(crate) fn members(&self, group: GroupId) -> Vec<(NodeId, String)> {
         let members = self.map.group(group).map(|group| group.members.as_slice());
-        let place = |node: &NodeId| Some((*node, self.map.node(*node)?.address.clone()));
+        let place = |node: &NodeId| Some((*node, self.addresses.get(node)?.clone()));
         members
             .unwrap_or_default()
             .iter()
@@ -155,7 +191,11 @@ impl Cluster {
 
     /// Collects the facts of the nodes that answer.
     pub(crate) fn node_facts(&self) -> NodeFacts {
-        let statuses: Vec<Status> = self.map.nodes.iter().filter_map(status_of).collect();
+        let statuses: Vec<Status> = self
+            .addresses
+            .values()
+            .filter_map(|it| status_of(it))
+            .collect();
         let own_version = self.processes.as_ref().and_then(Processes::version);
         let told = statuses.first().map(|status| status.version.clone());
         NodeFacts {
@@ -173,7 +213,7 @@ impl Cluster {
         let mut missing: BTreeSet<GroupId> = self.groups.iter().copied().collect();
         for _ in 0..LOOKS_MAX {
             self.check_alive()?;
-            self.map = ask_map(&self.endpoints)?;
+            self.take_map(ask_map(&self.endpoints)?);
             for (group, _) in self.leaders() {
                 missing.remove(&group);
             }
@@ -183,18 +223,22 @@ impl Cluster {
             missing = self.groups.iter().copied().collect();
             stop.pause(PAUSE)?;
         }
+        let numbers: Vec<String> = missing.iter().map(GroupId::to_string).collect();
         Err(Failure::new(Exit::NotReached, "groups have no leader")
-            .with("groups", format!("{missing:?}"))
+            .with("groups", numbers.join(" "))
             .remedy("margay status   shows what is wrong"))
     }
 
     /// The groups that have a leader, as the leaders' own nodes report.
     pub(crate) fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
         let mut leaders = BTreeMap::new();
-        for node in &self.map.nodes {
-            for group in status_of(node).into_iter().flat_map(|status| status.groups) {
+        for (node, address) in &self.addresses {
+            for group in status_of(address)
+                .into_iter()
+                .flat_map(|status| status.groups)
+            {
                 if group.role == ReplicaRole::Leader && group.stopped.is_none() {
-                    leaders.insert(group.group, node.node);
+                    leaders.insert(group.group, *node);
                 }
             }
         }
@@ -310,10 +354,10 @@ fn ask_map(endpoints: &[String]) -> Result<Map, Failure> {
 }
 
 /// The whole state of a node; `None` if it does not answer.
-fn status_of(node: &margay_wire::admin::MapNode) -> Option<Status> {
-    let mut status = page(&node.address, GroupId::SYSTEM).ok()?;
+fn status_of(address: &str) -> Option<Status> {
+    let mut status = page(address, GroupId::SYSTEM).ok()?;
     while let Some(from_group) = status.more_from {
-        let next = page(&node.address, from_group).ok()?;
+        let next = page(address, from_group).ok()?;
         status.groups.extend(next.groups);
         // Without this check, a node that always sends the same page would cause an endless loop.
         status.more_from = next.more_from.filter(|more| *more > from_group);

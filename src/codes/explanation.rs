@@ -81,6 +81,8 @@ impl Code {
             Self::NotMargay => &reaching::NOT_MARGAY,
             Self::OutcomeUnknown => &reaching::OUTCOME_UNKNOWN,
             Self::OtherAddress => &reaching::OTHER_ADDRESS,
+            Self::WrongCluster => &reaching::WRONG_CLUSTER,
+            Self::OutOfReach => &reaching::OUT_OF_REACH,
             Self::NodeNotBlank => &cluster::NODE_NOT_BLANK,
             Self::DuplicateNode => &cluster::DUPLICATE_NODE,
             Self::Refused => &cluster::REFUSED,

@@ -1,6 +1,6 @@
 //! The arguments of the command line: a verb and its options.
 
-use super::terminal::{ENDPOINTS_VARIABLE, Globals, version};
+use super::terminal::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, version};
 use super::verbs::Verb;
 use crate::codes::program;
 use clap::error::ErrorKind;
@@ -31,6 +31,8 @@ impl Arguments {
         if arguments.verb.asks_cluster() {
             let named = std::env::var_os(ENDPOINTS_VARIABLE);
             let taken = arguments.globals.take_endpoints(named);
+            let cluster = std::env::var_os(CLUSTER_VARIABLE);
+            let taken = taken.and_then(|()| arguments.globals.take_cluster(cluster));
             taken.map_err(|text| Self::command().error(ErrorKind::ValueValidation, text))?;
         }
         Ok(arguments)

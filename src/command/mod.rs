@@ -47,9 +47,12 @@ pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>, program: Progr
 }
 
 fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Outcome {
-    let Arguments { globals, verb } = arguments;
+    let Arguments { mut globals, verb } = arguments;
     if let Some(parent) = globals.parent {
         parent::end_with(parent)?;
+    }
+    if verb.asks_cluster() {
+        cluster::choose(console, &mut globals)?;
     }
     verb.execute(console, &globals, program)
 }

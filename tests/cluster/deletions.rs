@@ -8,7 +8,9 @@ fn a_deleted_keyspace_is_gone_on_every_shard_whoever_was_away() {
     let mut cluster = Cluster::with_groups_on(5, &[2, 3, 2]);
     cluster.succeeds(&["health", "--wait"]);
     cluster.nodes[1].kill();
-    cluster.succeeds(&["keyspace", "delete", "bench", "--yes"]);
+    let deleted = cluster.succeeds(&["keyspace", "delete", "bench", "--yes"]);
+    let pending = format!("({}) has not removed", cluster.nodes[1].address());
+    assert!(deleted.contains(&pending), "{deleted}");
     cluster.nodes[1].start();
     let alone = "HEALTHY  3 nodes, 1 group";
     let healthy = cluster.succeeds(&["health", "--wait"]);

@@ -2,6 +2,7 @@
 //!
 //! * `harness` — nodes as processes, and a load that proves exactly-once by the outputs.
 //! * `addresses` — nodes that are not where they are looked for.
+//! * `following` — clients while all nodes are replaced, and beside another cluster.
 //! * `formation` — a cluster comes to be, and serves.
 //! * `dev` — a cluster in the foreground, from one command.
 //! * `operators` — what operators are told while nodes come and go.
@@ -52,6 +53,7 @@ mod directories;
 mod events;
 mod failures;
 mod flips;
+mod following;
 mod formation;
 mod full_disk;
 mod half_open;

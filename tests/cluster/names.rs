@@ -7,6 +7,7 @@ use crate::harness::{
 };
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 /// The name that all nodes have, and what it means: it resolves for the clients of a test, too.
@@ -131,4 +132,49 @@ fn a_node_that_starts_without_names_says_so_and_finds_its_peers_when_they_resolv
     load.advance(100);
     load.finish();
     cluster.finish();
+}
+
+/// The names of the nodes resolve only for the nodes, as those of containers do, so the endpoints act as forwarded
+/// ports.
+#[test]
+fn commands_use_the_endpoints_of_nodes_whose_own_addresses_do_not_work_from_here() {
+    let Some((cluster, _names)) = cluster_by_names() else {
+        return;
+    };
+    let elsewhere = tempfile::tempdir_in(cluster.directory()).expect("it is ours");
+    let outside = Names::new(elsewhere.path());
+    outside.forget();
+    let before = outside.words().expect("it worked for the nodes");
+    let run = |endpoints: &[String], words: &str| {
+        let mut command = Command::new(&before[0]);
+        command.args(&before[1..]).arg(env!("CARGO_BIN_EXE_margay"));
+        command
+            .args(words.split(' '))
+            .args(["-e", &endpoints.join(",")]);
+        let output = command.output().expect("the binary was built");
+        let printed =
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        (output.status.code(), printed)
+    };
+    let all = cluster.endpoints();
+    for words in [
+        "keyspace create kv --machine map",
+        "kv put kv key value",
+        "health --wait",
+        "upgrade status",
+    ] {
+        let (code, printed) = run(&all, &format!("{words} --timeout 30s"));
+        assert_eq!(code, Some(0), "{words}: {printed}");
+    }
+    eventually("the truth through the port of one follower", || {
+        let leader = cluster.leader(margay_types::GroupId::new(2));
+        let one = [all[(leader + 1) % 3].clone()];
+        let (health, put) = (
+            run(&one, "health"),
+            run(&one, "kv put kv key value --timeout 1s"),
+        );
+        let is_true = health.1.contains("M148") && !health.1.contains("M305");
+        let is_named = put.0 == Some(4) && put.1.contains(&by_name(&cluster.nodes[leader]));
+        (is_true && is_named).then_some(()).ok_or((health, put))
+    });
 }

@@ -97,3 +97,25 @@ pub(super) const OTHER_ADDRESS: Explanation = Explanation {
         "M407",
     ],
 };
+
+pub(super) const WRONG_CLUSTER: Explanation = Explanation {
+    meaning: "You have named a cluster with --cluster or MARGAY_CLUSTER, but all endpoints that answer belong to \
+              clusters with other names. The facts list them.",
+    danger: "None. Without the name, the command would have used one of those clusters.",
+    done: "Asked each endpoint for the name of its cluster, and nothing else.",
+    remedy: "Correct the endpoints or the name. If an address has passed to another cluster, take it out of your list.",
+    avoid: "Do not leave the name out to make the command run.",
+    concerns: &["--cluster", "--endpoints", "MARGAY_ENDPOINTS"],
+};
+
+pub(super) const OUT_OF_REACH: Explanation = Explanation {
+    meaning: "Some nodes answer at your endpoints but not at their own addresses, as behind forwarded ports. This node \
+              answers at neither. It may be down, or well.",
+    danger: "Commands from here fail for the groups that it leads. The state of groups that have no replica on the \
+             other nodes is unknown.",
+    done: "Asked the other nodes at their endpoints, and believed what they say about leaders.",
+    remedy: "Forward one port for each node and name all of them in --endpoints, or run the command in the network \
+             of the nodes.",
+    avoid: "Do not restart or replace the node before you have looked at it from its own network.",
+    concerns: &["--endpoints", "margay health", "M141"],
+};

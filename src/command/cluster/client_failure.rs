@@ -2,8 +2,30 @@
 
 use super::operator_failure::refused;
 use crate::codes::{Code, Failure};
+use margay_client::blocking::Client;
 use margay_client::{ClientError, SubmitError};
 use margay_wire::Refusal;
+
+/// Like [`client_failure`], for a call of this client. A timeout names the nodes that the client cannot reach.
+pub(crate) fn call_failure(client: &Client, asked: &[String], error: ClientError) -> Failure {
+    let contact = (error == ClientError::TimedOut).then(|| client.contact().ok());
+    let unreached = contact.flatten().map(|it| it.unreached).unwrap_or_default();
+    match unreached.is_empty() {
+        true => client_failure(asked, error),
+        false => timed_out(&asked.join(","), &unreached)
+            .remedy("if ports are forwarded, name one for each node in --endpoints"),
+    }
+}
+
+fn timed_out(nodes: &str, unreached: &[String]) -> Failure {
+    let failure = Failure::new(Code::TimedOut).with("nodes", nodes);
+    let unreached = unreached.iter();
+    unreached
+        .fold(failure, |all, it| all.with("unreachable", it))
+        .with("changed", "nothing")
+        .remedy("repeat the command, with a longer --timeout;")
+        .remedy("margay health   shows what the cluster waits for")
+}
 
 /// The code of a client error, with its facts and its remedy. `asked` are the nodes that were asked.
 pub(crate) fn client_failure(asked: &[String], error: ClientError) -> Failure {
@@ -13,11 +35,7 @@ pub(crate) fn client_failure(asked: &[String], error: ClientError) -> Failure {
             .with("nodes", addresses)
             .with("reason", reason)
             .remedy("start a node, or name running nodes with --endpoints or MARGAY_ENDPOINTS"),
-        ClientError::TimedOut => Failure::new(Code::TimedOut)
-            .with("nodes", nodes)
-            .with("changed", "nothing")
-            .remedy("repeat the command, with a longer --timeout;")
-            .remedy("margay health   shows what the cluster waits for"),
+        ClientError::TimedOut => timed_out(&nodes, &[]),
         ClientError::Refused(Refusal::CommandTooLarge { bytes_max }) => {
             too_large(bytes_max as usize)
         }

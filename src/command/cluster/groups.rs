@@ -90,7 +90,13 @@ impl<'a> GroupOverview<'a> {
         groups
             .map(|group| {
                 let told = told.remove(&group.group).unwrap_or_default();
-                Self::new(group, keyspaces.get(&group.group).copied(), &told)
+                let mut overview = Self::new(group, keyspaces.get(&group.group).copied(), &told);
+                // A leader that cannot be asked from here is known by those who follow it.
+                let mut followed = told.iter().filter_map(|(_, replica)| replica.leader);
+                let unasked = followed.find(|node| survey.is_out_of_reach(*node));
+                overview.leader = overview.leader.or(unasked);
+                overview.state = overview.state();
+                overview
             })
             .collect()
     }
@@ -109,7 +115,7 @@ impl<'a> GroupOverview<'a> {
             member.lag_entries = member.told.map(|it| commit.since(it.applied));
         }
         members.sort_by_key(|member| member.node);
-        let mut overview = Self {
+        Self {
             group: group.group,
             keyspace: keyspace.map_or("", |keyspace| keyspace.name.as_str()),
             machine: match keyspace {
@@ -123,9 +129,7 @@ impl<'a> GroupOverview<'a> {
             commit,
             sessions: best.map_or(0, |(_, it)| it.sessions),
             members,
-        };
-        overview.state = overview.state();
-        overview
+        }
     }
 
     fn state(&self) -> GroupState {

@@ -3,10 +3,11 @@
 use super::client_failure::client_failure;
 use super::operator_failure::{Named, operator_failure};
 use crate::codes::{Code, Failure};
-use margay_client::ClientError;
+use crate::command::terminal::Globals;
+use margay_client::blocking::Client;
 use margay_client::operator::{Deadline, PAUSE, keyspace_list, slot_map};
-use margay_wire::admin::Keyspace;
-use margay_wire::admin::Slots;
+use margay_client::{ClientError, Options};
+use margay_wire::admin::{Keyspace, SlotMap, Slots};
 
 /// The keyspace with this name.
 ///
@@ -26,18 +27,32 @@ pub(crate) fn named<'a>(keyspaces: &'a [Keyspace], name: &str) -> Result<&'a Key
     })
 }
 
-/// The slots of a keyspace that must have this machine.
+/// Connects a client, and finds the slots of a keyspace that must have this machine.
 ///
 /// # Errors
 /// When no node answers, the keyspace does not exist, or it has another machine.
-pub(crate) fn slots_of(
-    endpoints: &[String],
+pub(crate) fn connect(
+    globals: &Globals,
     (name, machine): (&str, &str),
+    options: Options,
     deadline: Deadline,
-) -> Result<Slots, Failure> {
-    let (keyspace, slots) = find(endpoints, name, deadline)?;
-    if keyspace.machine == machine {
-        return Ok(slots);
+) -> Result<(Client, Slots), Failure> {
+    let mut known = find(&globals.addresses(), name, deadline)?;
+    let (cluster, endpoints) = globals.addresses_for_client();
+    let failed = |error| client_failure(&endpoints, error);
+    let left = deadline.left().unwrap_or_default();
+    let client = match cluster {
+        Some(cluster) => Client::connect_to(cluster, &endpoints, options, left),
+        None => Client::connect(&endpoints, options, left),
+    };
+    let client = client.map_err(failed)?;
+    // The client has looked for a map that group 0 confirms. There the name may belong to another keyspace, or none.
+    if client.map().version > known.map.version {
+        known = client.slot_map(name).map_err(failed)?;
+    }
+    let keyspace = named(&known.map.keyspaces, name)?;
+    if let Some(slots) = known.slots_of(name).filter(|_| keyspace.machine == machine) {
+        return Ok((client.within(globals.timeout()), slots));
     }
     Err(Failure::new(Code::Refused)
         .with("keyspace", name)
@@ -47,20 +62,16 @@ pub(crate) fn slots_of(
         )))
 }
 
-/// Finds a keyspace and its slots. A node may learn of a new keyspace a little after the cluster confirmed its
+/// Finds a map with a keyspace. A node may learn of a new keyspace a little after the cluster confirmed its
 /// creation, and one that is cut off never does. So this tries again, beginning with the next node.
-fn find(
-    endpoints: &[String],
-    name: &str,
-    deadline: Deadline,
-) -> Result<(Keyspace, Slots), Failure> {
+fn find(endpoints: &[String], name: &str, deadline: Deadline) -> Result<SlotMap, Failure> {
     let failed = |error| operator_failure(error, Named::WithEndpoints);
     let (mut is_there, mut in_turn) = (false, endpoints.to_vec());
     loop {
         let left = deadline.left().unwrap_or_default();
         let known = slot_map(&in_turn, left).map_err(failed)?;
-        if let (Some(keyspace), Some(slots)) = (known.map.keyspace(name), known.slots_of(name)) {
-            return Ok((keyspace.clone(), slots));
+        if known.slots_of(name).is_some() {
+            return Ok(known);
         }
         if !is_there {
             let list = keyspace_list(endpoints, left).map_err(failed)?;

@@ -4,6 +4,7 @@
 //!   survey ──> groups ──> reasons ──> overview      reports of the nodes, state of the groups, problems, summary
 //! ```
 
+mod choice;
 mod client_failure;
 mod group_number;
 mod groups;
@@ -20,7 +21,8 @@ mod replacing;
 pub(crate) mod samples;
 mod survey;
 
-pub(crate) use client_failure::{client_failure, too_large};
+pub(crate) use choice::choose;
+pub(crate) use client_failure::{call_failure, client_failure, too_large};
 pub(crate) use group_number::demand_known;
 pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
 pub(crate) use leader::{Unanswered, ask_leader, read_map};

@@ -131,7 +131,9 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
     };
     let (present, voters) = (group.voters_present().count(), group.voters().count());
     let fit = present - unfit(survey, group);
+    let is_unseen = group.voters().all(|it| survey.is_out_of_reach(it.node));
     let (code, text) = match group.state {
+        GroupState::NoQuorum if is_unseen => return None,
         GroupState::NoQuorum => {
             let here = match names(&mut group.voters_present()) {
                 none if none.is_empty() => "none".to_owned(),

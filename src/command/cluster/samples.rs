@@ -119,5 +119,6 @@ pub(crate) fn survey(groups: &[u32], one: Seen, two: Seen) -> Survey {
     Survey {
         map: map(groups),
         seen: BTreeMap::from([(ONE, one), (TWO, two)]),
+        detours: BTreeMap::new(),
     }
 }

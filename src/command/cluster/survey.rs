@@ -8,14 +8,16 @@
 //! A map is as new as the replica of group 0 that it comes from. The newest of all maps is used. An older one may lack
 //! a group that was just created, and then nobody would notice that it has no leader.
 //!
+//! A node that answers only at an endpoint, such as a forwarded port, is asked there.
+//!
 //! A silent node uses up at most half of the remaining time, and does not delay the other nodes.
 
 use super::operator_failure::{Named, operator_failure};
 use crate::codes::{Code, Failure};
-use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
+use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster, locate};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
-    Formation, Map, MapNode, MapRequest, NodeInfo, NodeInfoRequest, Status, StatusRequest,
+    Formation, Map, MapNode, MapRequest, NodeInfoRequest, Status, StatusRequest, is_elsewhere,
 };
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
@@ -31,6 +33,8 @@ pub(crate) struct Survey {
     pub(crate) map: Map,
     /// The state of each node in the map.
     pub(crate) seen: BTreeMap<NodeId, Seen>,
+    /// The endpoints of the nodes that do not answer at their own addresses.
+    pub(super) detours: BTreeMap<NodeId, String>,
 }
 
 /// The state of a node.
@@ -72,7 +76,7 @@ impl Survey {
     ) -> Result<Self, Failure> {
         let mut map = ask_cluster(endpoints, &MapRequest, deadline)
             .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
-        let mut seen = BTreeMap::new();
+        let (mut seen, mut detours) = (BTreeMap::new(), BTreeMap::new());
         loop {
             let unseen = |node: &&MapNode| !seen.contains_key(&node.node);
             let nodes: Vec<MapNode> = map.nodes.iter().filter(unseen).cloned().collect();
@@ -80,11 +84,13 @@ impl Survey {
                 break;
             }
             let asked = map.clone();
+            let mut addresses = locate(endpoints, &map.nodes, deadline);
             let reach = deadline.share(2);
             let ask_node = |node: &MapNode| -> Result<_, OperatorError> {
-                let status = status(&node.address, reach)?;
+                let address = &addresses[&node.node];
+                let status = status(address, reach)?;
                 // The node's state is used even without its map.
-                Ok((status, ask(&node.address, &MapRequest, reach).ok()))
+                Ok((status, ask(address, &MapRequest, reach).ok()))
             };
             for (node, answer) in nodes.iter().zip(at_once(&nodes, ask_node)) {
                 let (status, own) = match answer {
@@ -98,13 +104,51 @@ impl Survey {
                 }
                 seen.insert(node.node, found);
             }
+            addresses.retain(|node, at| asked.node(*node).is_some_and(|it| it.address != *at));
+            detours = addresses;
             // A node that was replaced is asked again where it is now.
             let address = |map: &Map, node| map.node(node).map(|node| node.address.clone());
             seen.retain(|node, _| address(&asked, *node) == address(&map, *node));
         }
-        let mut survey = Self { map, seen };
-        check_endpoints(&mut survey, endpoints, deadline)?;
+        let mut survey = Self { map, seen, detours };
+        survey.judge_detours(deadline);
         Ok(survey)
+    }
+
+    /// A node that answers only at an endpoint was started with another `listen`, or its port is forwarded. In the
+    /// second case the addresses of the other nodes may not work from here, either.
+    fn judge_detours(&mut self, deadline: Deadline) {
+        let mut is_outside = false;
+        for (node, endpoint) in &self.detours {
+            let info = ask(endpoint, &NodeInfoRequest, deadline.share(2));
+            let (Some(known), Ok(info)) = (self.map.node(*node), info) else {
+                continue;
+            };
+            if is_elsewhere(&info.address, &known.address) {
+                let failure = other_address(known, &info.address);
+                self.seen.insert(*node, Seen::Down(failure));
+            } else {
+                is_outside = true;
+            }
+        }
+        let silences = [Code::Unreachable, Code::TimedOut, Code::NameNotResolved];
+        for node in self.map.nodes.iter().filter(|_| is_outside) {
+            let code = self.failure(node.node).map(Failure::code);
+            let is_silent = code.is_some_and(|code| silences.contains(&code));
+            if is_silent && !self.detours.contains_key(&node.node) {
+                self.seen.insert(node.node, Seen::Down(out_of_reach(node)));
+            }
+        }
+    }
+
+    /// Where a node is asked: at its own address, or at the endpoint that leads to it.
+    pub(crate) fn reach<'a>(&'a self, node: &'a MapNode) -> &'a str {
+        self.detours.get(&node.node).unwrap_or(&node.address)
+    }
+
+    /// Whether a node may be well although it does not answer, because no forwarded port leads to it.
+    pub(crate) fn is_out_of_reach(&self, node: NodeId) -> bool {
+        self.failure(node).map(Failure::code) == Some(Code::OutOfReach)
     }
 
     /// The nodes that answer, with their states.
@@ -157,75 +201,18 @@ pub(crate) fn at_once<N: Sync, T: Send>(nodes: &[N], ask_node: impl Fn(&N) -> T 
     })
 }
 
-/// Asks each endpoint that is not in the map for its identity. It may be another name for a node in the map, a node
-/// that was started with another `listen`, or a node of another cluster. If a node is down at its known address but
-/// answers at another one, that becomes the reason.
-///
-/// # Errors
-/// `Refused` when the endpoints belong to different clusters.
-fn check_endpoints(
-    survey: &mut Survey,
-    endpoints: &[String],
-    deadline: Deadline,
-) -> Result<(), Failure> {
-    let nodes = &survey.map.nodes;
-    let is_on_map = |endpoint: &&String| nodes.iter().any(|node| node.address == **endpoint);
-    let others: Vec<&String> = endpoints.iter().filter(|it| !is_on_map(it)).collect();
-    let reach = deadline.share(2);
-    let answers = at_once(&others, |address| ask(address, &NodeInfoRequest, reach));
-    let answers = others.into_iter().zip(answers);
-    let told: Vec<(&str, NodeInfo)> = answers
-        .filter_map(|(address, answer)| Some((address.as_str(), answer.ok()?)))
-        .collect();
-    demand_one_cluster(survey, endpoints, &told)?;
-    for (_, info) in told {
-        let Formation::Member { node, .. } = info.formation else {
-            continue;
-        };
-        // One that was replaced does not get its place back by another address.
-        let is_this = |known: &&MapNode| known.incarnation == info.incarnation;
-        let known = survey.map.node(node).filter(is_this);
-        if let Some(known) = known.filter(|known| survey.failure(known.node).is_some()) {
-            let failure = other_address(known, &info);
-            survey.seen.insert(node, Seen::Down(failure));
-        }
-    }
-    Ok(())
+fn out_of_reach(node: &MapNode) -> Failure {
+    let reason = "other nodes answer only through forwarded ports, and no endpoint leads to this one: it is down, \
+                  or its port is missing in --endpoints";
+    Failure::new(Code::OutOfReach)
+        .with("node", &node.address)
+        .with("reason", reason)
 }
 
-fn demand_one_cluster(
-    survey: &Survey,
-    endpoints: &[String],
-    told: &[(&str, NodeInfo)],
-) -> Result<(), Failure> {
-    let is_foreign = |(_, info): &(&str, NodeInfo)| match info.formation {
-        Formation::Member { cluster, .. } => cluster != survey.map.cluster,
-        Formation::Blank => false,
-    };
-    if !told.iter().any(is_foreign) {
-        return Ok(());
-    }
-    let surveyed = survey.up();
-    let surveyed = surveyed.map(|(node, status)| (node.address.as_str(), &status.formation));
-    let told = told
-        .iter()
-        .map(|(address, info)| (*address, &info.formation));
-    let known: Vec<(&str, &Formation)> = surveyed.chain(told).collect();
-    let reason = "the nodes that were named belong to different clusters";
-    let mut failure = Failure::new(Code::Refused).with("reason", reason);
-    for endpoint in endpoints {
-        let found = known.iter().find(|(address, _)| address == endpoint);
-        if let Some((_, Formation::Member { cluster, name, .. })) = found {
-            failure = failure.with("node", format!("{endpoint} of cluster {name} {cluster}"));
-        }
-    }
-    Err(failure.remedy("name nodes of one cluster with --endpoints or MARGAY_ENDPOINTS"))
-}
-
-fn other_address(known: &MapNode, info: &NodeInfo) -> Failure {
+fn other_address(known: &MapNode, listens: &str) -> Failure {
     let reason = format!(
         "the cluster knows it as {}, but it listens on {}; correct its `listen` and restart it",
-        known.address, info.address
+        known.address, listens
     );
     Failure::new(Code::OtherAddress)
         .with("node", &known.address)

@@ -3,6 +3,7 @@
 use super::argument_value;
 use clap::{Args, ValueEnum};
 use margay_client::input::Endpoint;
+use margay_client::operator::ChosenCluster;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,6 +25,14 @@ pub(crate) struct Globals {
         value_delimiter = ','
     )]
     endpoints: Vec<Endpoint>,
+
+    /// Use only nodes of the cluster with this name [env: MARGAY_CLUSTER]
+    #[arg(long, global = true, value_name = "NAME", value_parser = argument_value::name)]
+    pub(crate) cluster: Option<String>,
+
+    /// What the endpoints have said about their cluster.
+    #[arg(skip)]
+    chosen: Option<ChosenCluster>,
 
     /// Output format
     #[arg(
@@ -61,6 +70,9 @@ pub(crate) struct Globals {
 /// The environment variable with the nodes to ask.
 pub(crate) const ENDPOINTS_VARIABLE: &str = "MARGAY_ENDPOINTS";
 
+/// The environment variable with the name of the cluster.
+pub(crate) const CLUSTER_VARIABLE: &str = "MARGAY_CLUSTER";
+
 /// The node to ask when the user names none.
 const ENDPOINT_DEFAULT: &str = "127.0.0.1:7400";
 
@@ -96,9 +108,44 @@ impl Globals {
         Ok(())
     }
 
-    /// The addresses of the nodes to ask.
+    /// If no cluster was named, reads its name from the environment. An empty variable counts as missing.
+    ///
+    /// # Errors
+    /// The variable, and what is wrong with it.
+    pub(crate) fn take_cluster(&mut self, variable: Option<OsString>) -> Result<(), String> {
+        let variable = variable.unwrap_or_default();
+        let variable = variable.to_string_lossy();
+        let name = variable.trim();
+        if self.cluster.is_none() && !name.is_empty() {
+            let refused = |reason| format!("{CLUSTER_VARIABLE} names `{name}`: {reason}");
+            self.cluster = Some(argument_value::name(name).map_err(refused)?);
+        }
+        Ok(())
+    }
+
+    /// Takes what the endpoints have said about their cluster.
+    pub(crate) fn take_choice(&mut self, chosen: ChosenCluster) {
+        self.chosen = Some(chosen);
+    }
+
+    /// The addresses of the nodes to ask, beginning with those that have answered. With `--cluster` there are no
+    /// others, because they may belong to any cluster.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        self.endpoints.iter().map(Endpoint::to_string).collect()
+        match (&self.chosen, &self.cluster) {
+            (Some(chosen), Some(_)) => chosen.members.clone(),
+            (Some(_), None) | (None, _) => self.addresses_for_client().1,
+        }
+    }
+
+    /// The name of the cluster if it is known, and the addresses for a client that checks this name by itself.
+    pub(crate) fn addresses_for_client(&self) -> (Option<&str>, Vec<String>) {
+        match &self.chosen {
+            Some(it) => (it.name.as_deref(), [&it.members[..], &it.unknown].concat()),
+            None => (
+                self.cluster.as_deref(),
+                self.endpoints.iter().map(Endpoint::to_string).collect(),
+            ),
+        }
     }
 }
 
@@ -146,6 +193,21 @@ mod tests {
         let named = Ok(vec!["n1:7400".to_owned(), "n2:7401".to_owned()]);
         assert_eq!(asked(&[], Some("n1, n2:7401")), named);
         assert_eq!(asked(&["-e", "n1,n2:7401"], Some("::1")), named);
+    }
+
+    #[test]
+    fn the_cluster_is_named_by_option_or_variable_and_an_empty_one_names_none() {
+        let named = |arguments: &[&str], variable: &str| {
+            let Typed { mut globals } = Typed::try_parse_from(arguments).expect("it makes sense");
+            let taken = globals.take_cluster(Some(variable.into()));
+            taken.map(|()| globals.cluster)
+        };
+        let prod = Ok(Some("prod".to_owned()));
+        assert_eq!(named(&["margay"], " "), Ok(None));
+        assert_eq!(named(&["margay"], "prod"), prod);
+        assert_eq!(named(&["margay", "--cluster", "prod"], "a b"), prod);
+        let refused = named(&["margay"], "a b").expect_err("it has a space");
+        assert!(refused.contains("MARGAY_CLUSTER names `a b`"), "{refused}");
     }
 
     #[test]

@@ -11,7 +11,7 @@ mod version;
 use crate::codes::{Exit, Failure};
 
 pub(crate) use console::Console;
-pub(crate) use globals::{ENDPOINTS_VARIABLE, Globals, Output};
+pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
 pub(crate) use quantity::{counted, exact_size, time};
 pub(crate) use table::{columns, paragraphs, table};
 pub(crate) use version::version;

@@ -7,7 +7,7 @@ use crate::codes::{Code, Exit, Failure};
 use crate::command::cluster::{Named, NamedNode, at_once, node_name, node_names, operator_failure};
 use crate::command::terminal::{Console, Globals, Outcome, table};
 use clap::{Args, Subcommand};
-use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster, newest_rules};
+use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster, locate, newest_rules};
 use margay_types::{NodeId, Rules};
 use margay_wire::admin::{
     MachineOffer, Map, MapNode, MapRequest, Raise, Upgrade as Versions, UpgradeRequest,
@@ -131,10 +131,11 @@ impl Survey {
         let map = ask_cluster(endpoints, &MapRequest, deadline).map_err(failed)?;
         let without = without.iter().map(|named| Ok(named.resolve(&map)?.node));
         let without = without.collect::<Result<Vec<NodeId>, Failure>>()?;
+        let addresses = locate(endpoints, &map.nodes, deadline);
         let reach = deadline.share(2);
         let versions = at_once(&map.nodes, |node| match without.contains(&node.node) {
             true => Err(Unseen::PassedOver),
-            false => versions_of(&node.address, reach),
+            false => versions_of(&addresses[&node.node], reach),
         });
         let seen = map.nodes.iter().cloned().zip(versions);
         let seen = seen.map(|(node, versions)| Seen { node, versions });

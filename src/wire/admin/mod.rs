@@ -8,6 +8,7 @@
 //! The encoding is postcard, whose structs have no field names and may not be followed by other bytes. So no field is
 //! added to a request or an answer: a new request takes its place. Only [`ClusterMap`] grows.
 
+mod address;
 mod ballots;
 mod census;
 mod chain;
@@ -30,6 +31,7 @@ mod status;
 pub mod system;
 mod upgrade;
 
+pub use address::is_elsewhere;
 pub use ballots::{
     GroupsCountOn, RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
     Run, Survivor,

@@ -42,7 +42,7 @@ impl Chains {
         let nodes: Vec<(NodeId, &str)> = survey
             .up()
             .filter(|(_, status)| has_replica(&status.groups))
-            .map(|(node, _)| (node.node, node.address.as_str()))
+            .map(|(node, _)| (node.node, survey.reach(node)))
             .collect();
         let mut chains = Self::default();
         for _ in 0..ROUNDS_MAX {

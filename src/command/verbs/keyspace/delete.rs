@@ -2,14 +2,20 @@
 
 use super::report::ReportKeyspace;
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Named, Survey, operator_failure};
+use crate::command::cluster::{Named, Survey, at_once, node_at, operator_failure};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted};
 use clap::Args;
-use margay_client::operator::{self, Deadline};
-use margay_types::GroupId;
-use margay_wire::admin::{GroupStatus, Keyspace, KeyspaceDelete, KeyspaceDeleted};
+use margay_client::operator::{self, Deadline, PAUSE, ask};
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{
+    GroupStatus, Keyspace, KeyspaceDelete, KeyspaceDeleted, MapNode, StatusRequest,
+};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long the nodes that answer have to remove their replicas before they are named.
+const REMOVAL_TIME: Duration = Duration::from_secs(2);
 
 /// Delete a keyspace with everything in it; this cannot be undone
 #[derive(Args, Debug)]
@@ -36,6 +42,15 @@ struct Report {
     /// not answer.
     entries: Option<u64>,
     sessions: Option<u64>,
+    /// The nodes that are not known to have removed their replicas.
+    pending_nodes: Vec<PendingNode>,
+}
+
+/// A node that may still have replicas of the deleted keyspace.
+#[derive(Serialize)]
+struct PendingNode {
+    node: u16,
+    address: String,
 }
 
 impl Delete {
@@ -55,6 +70,7 @@ impl Delete {
             created: keyspace.created,
         };
         let survey = Survey::of(&endpoints, deadline.share(2))?;
+        let groups = keyspace.groups.clone();
         let mut report = Report::of(keyspace, &survey);
         if !self.yes {
             console.result(&report, text);
@@ -66,6 +82,7 @@ impl Delete {
         match operator::keyspace_delete(&endpoints, &request, left()).map_err(failed)? {
             KeyspaceDeleted::Deleted(_) => {
                 report.deleted = true;
+                report.pending_nodes = pending(&survey, &groups, deadline.at_most(REMOVAL_TIME));
                 console.result(&report, text);
             }
             // Somebody else deleted it in between, or an answer was lost.
@@ -88,6 +105,38 @@ impl Delete {
     }
 }
 
+/// Waits until the members of these groups have removed their replicas. Returns those that have not, or do not answer.
+fn pending(survey: &Survey, groups: &[GroupId], deadline: Deadline) -> Vec<PendingNode> {
+    let known = groups.iter().filter_map(|group| survey.map.group(*group));
+    let members: BTreeSet<NodeId> = known.flat_map(|it| it.members.iter().copied()).collect();
+    let members: Vec<&MapNode> = members
+        .iter()
+        .filter_map(|it| survey.map.node(*it))
+        .collect();
+    // The groups of a keyspace have consecutive numbers, so the first replica from there on tells.
+    let request = StatusRequest {
+        from_group: groups.iter().copied().min().unwrap_or(GroupId::SYSTEM),
+        groups_max: 1,
+    };
+    let await_removal = |node: &&MapNode| {
+        while survey.status(node.node).is_some() {
+            let status = ask(survey.reach(node), &request, deadline);
+            if status.is_ok_and(|it| !it.groups.iter().any(|it| groups.contains(&it.group))) {
+                return None;
+            }
+            if !deadline.pause(PAUSE) {
+                break;
+            }
+        }
+        Some(PendingNode {
+            node: node.node.number(),
+            address: node.address.clone(),
+        })
+    };
+    let pending = at_once(&members, await_removal);
+    pending.into_iter().flatten().collect()
+}
+
 impl Report {
     const fn of_none() -> Self {
         Self {
@@ -97,6 +146,7 @@ impl Report {
             keyspace: None,
             entries: None,
             sessions: None,
+            pending_nodes: Vec::new(),
         }
     }
 
@@ -119,6 +169,7 @@ impl Report {
             entries: is_seen.then(|| entries.sum()),
             sessions: is_seen.then(|| sessions.sum()),
             keyspace: Some(keyspace.into()),
+            pending_nodes: Vec::new(),
         }
     }
 }
@@ -143,6 +194,12 @@ fn text(report: &Report) -> String {
             "open session",
         );
         text += &format!(", about {entries} log entries, {sessions}");
+    }
+    for pending in &report.pending_nodes {
+        let node = node_at(NodeId::new(pending.node), &pending.address);
+        text += &format!(
+            "\n{node} has not removed its replicas yet: it will when it hears from the cluster"
+        );
     }
     text
 }

@@ -1,7 +1,7 @@
 //! Finds the keys of a keyspace, in whichever groups they are.
 
 use crate::codes::{Code, Failure};
-use crate::command::cluster::{client_failure, keyspaces};
+use crate::command::cluster::{call_failure, keyspaces};
 use crate::command::terminal::Globals;
 use margay_client::blocking::Client;
 use margay_client::operator::Deadline;
@@ -37,13 +37,11 @@ impl Store {
     /// When no node answers, the keyspace does not exist, or it has another machine.
     pub(super) fn open(globals: &Globals, keyspace: &str) -> Result<Self, Failure> {
         let deadline = Deadline::after(globals.timeout());
-        let endpoints = globals.addresses();
-        let slots = keyspaces::slots_of(&endpoints, (keyspace, MACHINE), deadline)?;
-        let left = deadline.left().unwrap_or_default();
-        let client = Client::connect(&endpoints, Options::default(), left);
+        let options = Options::default();
+        let (client, slots) = keyspaces::connect(globals, (keyspace, MACHINE), options, deadline)?;
         Ok(Self {
-            client: client.map_err(|error| client_failure(&endpoints, error))?,
-            endpoints,
+            client,
+            endpoints: globals.addresses(),
             keyspace: keyspace.to_owned(),
             slots,
             timeout: globals.timeout(),
@@ -80,9 +78,10 @@ impl Store {
         let mut client = self.client();
         let opened = Session::<Map>::open_in(&mut client, group);
         let output = opened.and_then(|session| session.call(&mut client, command));
+        let output = output.map_err(|error| self.failure(group, error));
         // The result is already known, and a session that is not closed ends by its timeout.
         let _ = client.within(CLOSE_TIME).end();
-        output.map_err(|error| self.failure(group, error))
+        output
     }
 
     /// Asks a group, and decodes the answer.
@@ -134,7 +133,7 @@ impl Store {
                 .remedy("margay upgrade status   shows the versions; start the new binary on all nodes,")
                 .remedy("and put it in force: margay upgrade finalize");
         }
-        client_failure(&self.endpoints, error)
+        call_failure(&self.client, &self.endpoints, error)
     }
 }
 

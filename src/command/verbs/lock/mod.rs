@@ -11,7 +11,7 @@ mod lease;
 mod signals;
 
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{client_failure, keyspaces};
+use crate::command::cluster::{call_failure, client_failure, keyspaces};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value};
 use clap::Args;
 use job::{BY_SIGNAL, Job};
@@ -108,24 +108,22 @@ impl Lock {
             guard::run(group);
             return Ok(Exit::Done);
         }
-        let (endpoints, timeout) = (globals.addresses(), globals.timeout());
-        let slots = keyspaces::slots_of(
-            &endpoints,
-            (&self.keyspace, "lock"),
-            Deadline::after(timeout),
-        );
-        let slots = slots.map_err(|failure| match failure.exit() == Exit::Refused {
-            true => failure.remedy("to create one: margay keyspace create locks --machine lock"),
-            false => failure,
-        })?;
-        let failed = |error| client_failure(&endpoints, error);
         let options = Options {
             session_timeout_ms: self.ttl_ms,
             ..Options::default()
         };
-        let mut client = Client::connect(&endpoints, options, timeout).map_err(failed)?;
+        let deadline = Deadline::after(globals.timeout());
+        let found = keyspaces::connect(globals, (&self.keyspace, "lock"), options, deadline);
+        let (mut client, slots) =
+            found.map_err(|failure| match failure.exit() == Exit::Refused {
+                true => {
+                    failure.remedy("to create one: margay keyspace create locks --machine lock")
+                }
+                false => failure,
+            })?;
+        let session = Session::open_in(&mut client, slots.group_of(self.name.as_bytes()));
         let session =
-            Session::open_in(&mut client, slots.group_of(self.name.as_bytes())).map_err(failed)?;
+            session.map_err(|error| call_failure(&client, &globals.addresses(), error))?;
         let mut run = Run {
             lock: self,
             console,

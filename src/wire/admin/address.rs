@@ -1,0 +1,39 @@
+//! Compares the address on which a node listens with the one that its cluster has for it.
+
+use core::net::{IpAddr, SocketAddr};
+
+/// Whether a node that listens on `listens` cannot be the one at `known`. Host names are not resolved: for them only
+/// the port is compared.
+#[must_use]
+pub fn is_elsewhere(listens: &str, known: &str) -> bool {
+    let (Ok(listens), Some((host, port))) = (listens.parse::<SocketAddr>(), known.rsplit_once(':'))
+    else {
+        return false;
+    };
+    let host: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
+    let is_other_host =
+        !listens.ip().is_unspecified() && host.is_some_and(|host| host != listens.ip());
+    is_other_host || port.parse() != Ok(listens.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_elsewhere;
+
+    #[test]
+    fn only_an_address_that_cannot_be_the_same_is_another_one() {
+        for (listens, known, expected) in [
+            ("10.0.0.1:7400", "10.0.0.1:7400", false),
+            ("10.0.0.1:7401", "10.0.0.1:7400", true),
+            ("10.0.0.1:7400", "10.0.0.2:7400", true),
+            ("0.0.0.0:7400", "10.0.0.2:7400", false),
+            ("[::]:7400", "[fd00::1]:7400", false),
+            ("[fd00::1]:7400", "[fd00::2]:7400", true),
+            ("0.0.0.0:7401", "n1:7400", true),
+            // A name may resolve to this node.
+            ("10.0.0.1:7400", "n1:7400", false),
+        ] {
+            assert_eq!(is_elsewhere(listens, known), expected, "{listens} {known}");
+        }
+    }
+}

@@ -225,6 +225,8 @@ codes! {
     EntriesSetAside = 224, Done, "a replica has entries that its group lost";
     /// Two survivors of a group were each recovered, and know nothing of each other.
     GroupForked = 225, Done, "a group was recovered twice";
+    /// Groups go on without their replicas on this node, and these are gone.
+    ReplicasLeft = 235, Done, "replicas have left their groups";
 
     /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
     /// each other.

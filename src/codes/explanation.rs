@@ -117,6 +117,7 @@ impl Code {
             Self::GroupsDeleted => &history::GROUPS_DELETED,
             Self::EntriesSetAside => &history::ENTRIES_SET_ASIDE,
             Self::GroupForked => &history::GROUP_FORKED,
+            Self::ReplicasLeft => &history::REPLICAS_LEFT,
             Self::GroupNotLed => &whole::GROUP_NOT_LED,
             Self::NoQuorum => &whole::NO_QUORUM,
             Self::StrangerConnected => &connections::STRANGER_CONNECTED,

@@ -57,6 +57,7 @@ pub use interface::effects::{Effect, ReadId, ReadRefusal, Role, WriteId};
 pub use interface::entry::{EntryKind, EntryView, HardState, Position, Standing};
 pub use interface::message::{AppendEntries, Message, Round};
 pub use interface::options::Options;
+pub use interface::plan::{Intent, Plan};
 pub use interface::recollection::{Memory, Remembered};
 pub use interface::{configuration, message, options};
 pub use leadership::transfer::TransferError;

@@ -73,6 +73,12 @@ impl Replica {
             .1
     }
 
+    /// Index of the entry with [`Self::committed_configuration`].
+    #[must_use]
+    pub fn committed_configuration_index(&self) -> Index {
+        self.configurations.first().map_or(Index::ZERO, |it| it.0)
+    }
+
     /// The leader, if it is known.
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaNumber> {
@@ -113,7 +119,7 @@ impl Replica {
         self.log.floor()
     }
 
-    /// The last entry that is durable on every member, as far as the leaders have said so.
+    /// The last entry that is durable on every member that is not passive, as far as the leaders have said so.
     #[must_use]
     pub fn stable_index(&self) -> Index {
         self.stable_index

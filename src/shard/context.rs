@@ -14,7 +14,7 @@ use crate::shard::links::message::SiblingMessage;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::peers::Peers;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::NodeStates;
+use crate::shard::membership::{NodeStates, Steps};
 use crate::shard::requests::attachments::{Attachment, Attachments, NotAttached};
 use crate::shard::requests::requester::Requester;
 use crate::shard::requests::responses::Responses;
@@ -51,6 +51,8 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) homing_ticks: u64,
     /// The groups that need periodic upkeep.
     pub(crate) upkeep: Upkeep,
+    /// What changes of members wait for.
+    pub(crate) steps: Steps,
     /// The connections to other nodes.
     pub(crate) peers: Peers,
     /// The nodes of the cluster, and where each is in its life.
@@ -109,6 +111,7 @@ impl<S: Seams> ShardContext<S> {
             alarms: Alarms::new(u64::from(facts.raft.heartbeat_ticks.number())),
             homing_ticks: facts.homing_ticks,
             upkeep: Upkeep::default(),
+            steps: Steps::default(),
             peers: Peers::default(),
             nodes: NodeStates::default(),
             attachments: Attachments::new(facts.shard, facts.shard_count),

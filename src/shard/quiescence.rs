@@ -16,6 +16,7 @@ use crate::shard::group::Group;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
+use margay_raft::Member;
 use margay_types::{Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::peer::{RestSays, RestWord, rest};
 
@@ -45,8 +46,13 @@ impl Group {
             return false;
         }
         let nodes: Vec<NodeId> = self.relied_on().map(|(_, node)| node).collect();
-        let is_due = self.is_settled() && !self.is_busy(context);
         let group = self.id();
+        // Only a new connection wakes the group for a member that it rests without.
+        let is_missed =
+            |it: Member| self.replica.is_left_out(it.number) && context.peers.is_up(it.node, group);
+        let is_due = self.is_settled()
+            && !self.is_busy(context)
+            && !self.replica.configuration().members().any(is_missed);
         if !is_due || !context.peers.rely_on(&nodes, group, tick) {
             return false;
         }
@@ -60,14 +66,15 @@ impl Group {
         self.needs_upkeep(context) || self.on_agenda().sends() || self.on_agenda().applies()
     }
 
-    /// The members whose beats replace their messages. A leader relies on all other members, and a follower on its
-    /// leader.
+    /// The members whose beats replace their messages. A leader relies on all other members but absent passive ones,
+    /// and a follower on its leader.
     fn relied_on(&self) -> impl Iterator<Item = (ReplicaNumber, NodeId)> {
         let (own, leader) = (self.replica.number(), self.replica.leader());
         let members = self.replica.configuration().members();
         let others = members.filter(move |member| {
             member.number != own && (leader == Some(own) || leader == Some(member.number))
         });
+        let others = others.filter(|member| !self.replica.is_left_out(member.number));
         others.map(|member| (member.number, member.node))
     }
 

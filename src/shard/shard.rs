@@ -292,6 +292,7 @@ impl<S: Seams> Shard<S> {
             self.follow_system();
         }
         self.answer_maps();
+        self.flush_steps();
         self.raise_format();
         self.flush_groups();
         self.submit();

@@ -19,7 +19,7 @@ use crate::shard::group::events::listeners::Listeners;
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::reads::Reads;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::Invitations;
+use crate::shard::membership::Reconfiguration;
 use crate::shard::repair::Skips;
 use crate::shard::shard::Shard;
 use crate::shard::versions::Versions;
@@ -69,7 +69,7 @@ tasks![
     MachineInstance,
     Checkpoints,
     Versions,
-    Invitations,
+    Reconfiguration,
     OwnChain
 ];
 
@@ -85,6 +85,7 @@ impl<S: Seams> Shard<S> {
         self.check_space();
         self.watch_health();
         self.request_replacements();
+        self.ask_about_removals();
         self.persist_peers();
         self.follow_own_row();
         self.scrub_if_due();

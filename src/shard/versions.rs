@@ -25,7 +25,7 @@ use crate::shard::upkeep::Task;
 use crate::storage::node_manifest;
 use crate::storage::record::{RecordKind, RecordView};
 use margay_machine::{LimitsLayout, Settings};
-use margay_raft::EntryKind;
+use margay_raft::{Configuration, EntryKind};
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::system::{Directory, MachineVersions, MachinesRaise};
 use margay_wire::admin::{MachineOffer, Raise, Upgrade, UpgradeRequest};
@@ -366,7 +366,17 @@ impl<S: Seams> ShardContext<S> {
             (payload.len() != size_of::<LimitsLayout>()).then_some(payload)
         });
         let rules = settings.map(|it| Settings::decode(it).map_or(Rules::NEWEST, |it| it.rules));
-        rules.max().is_none_or(|rules| self.format.demand(rules))
+        let is_newer = |record: &RecordView<'_>| {
+            record.kind() == RecordKind::Entry(EntryKind::Configuration)
+                && record
+                    .entry()
+                    .is_some_and(|it| !Configuration::is_plain_payload(it.payload))
+        };
+        let members = records.iter().any(is_newer).then_some(Rules::MEMBERS);
+        rules
+            .max()
+            .max(members)
+            .is_none_or(|rules| self.format.demand(rules))
     }
 }
 

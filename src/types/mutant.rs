@@ -231,6 +231,18 @@ mutants! {
     /// What a replica acknowledges counts for the one whose place it takes, because both are on the same node.
     /// Test: `a_new_replica_counts_for_nobody_before_it_votes`.
     CountedByNode = "counted-by-node",
+    /// A new replica gets the number of one that has left.
+    /// Test: `the_number_of_a_replica_that_has_left_is_not_given_again`.
+    NumberUsedAgain = "number-used-again",
+    /// A late invitation creates a replica again that was removed.
+    /// Test: `a_late_invitation_does_not_bring_a_removed_replica_back`.
+    RemovedReturns = "removed-returns",
+    /// A learner takes the place of a voter although it is not up to date.
+    /// Test: `a_new_replica_votes_only_when_it_is_filled`.
+    PromotedTooEarly = "promoted-too-early",
+    /// A group follows the wishes of an older version of group 0.
+    /// Test: `older_wishes_and_wishes_for_other_members_are_refused`.
+    OlderStepTaken = "older-step-taken",
     /// A replica acts before the manifest knows of it.
     /// Noticed by its seed.
     ActsBeforeManifest = "acts-before-manifest",

@@ -188,6 +188,8 @@ kinds! {
         NodeChange = 0x0411, Operator;
         /// Gives a node new addresses of its peers (`admin::AddressesSet`). Since rules version 6.
         AddressesSet = 0x0412, Operator;
+        /// Which replicas were removed from their groups (`peer`). Since rules version 6.
+        PeerRemovals = 0x0111, Peer;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

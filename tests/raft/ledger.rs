@@ -407,7 +407,8 @@ impl Ledger {
         let was_member = |number| then.as_ref().is_some_and(|(_, it)| it.is_member(number));
         for waited in leader.core().configuration().members() {
             let went_back = members.get(&waited.number).is_some_and(|it| it.went_back);
-            if !was_member(waited.number) || went_back {
+            let is_passive = leader.core().configuration().is_passive(waited.number);
+            if !was_member(waited.number) || went_back || is_passive {
                 continue;
             }
             let is_durable = members.get(&waited.number).is_some_and(|it| {

@@ -13,7 +13,7 @@ use margay_wire::admin::{
     HealthReason, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
     KeyspaceListRequest, StatusRequest,
 };
-use margay_wire::frame::FrameKind;
+use margay_wire::frame::AnyKind;
 use margay_wire::peer::{StampWord, write_stamps};
 use margay_wire::refusal::Refusal;
 
@@ -293,8 +293,8 @@ fn an_invitation_does_not_bring_a_deleted_group_back() {
     let overheard = world.overheard.take().unwrap();
     let invitation = overheard.into_iter().find(|(_, _, bytes)| {
         let mut splitter = Splitter::default();
-        let mut frames = splitter.split(bytes).map(Result::unwrap);
-        frames.any(|frame| frame.kind == FrameKind::PeerInvitation)
+        let mut frames = splitter.split_any(bytes).map(Result::unwrap);
+        frames.any(|frame| frame.kind == AnyKind::PeerInvitation)
     });
     let (from, _, invitation) = invitation.unwrap();
     delete(&mut world);

@@ -24,6 +24,7 @@ mod formation;
 mod full_logs;
 mod histories;
 mod machine;
+mod moving;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod nodes;

@@ -36,6 +36,22 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         "replacing::a_new_replica_counts_for_nobody_before_it_votes",
     ),
     (
+        Mutant::NumberUsedAgain,
+        "moving::the_number_of_a_replica_that_has_left_is_not_given_again",
+    ),
+    (
+        Mutant::RemovedReturns,
+        "moving::a_late_invitation_does_not_bring_a_removed_replica_back",
+    ),
+    (
+        Mutant::PromotedTooEarly,
+        "moving::a_new_replica_votes_only_when_it_is_filled",
+    ),
+    (
+        Mutant::OlderStepTaken,
+        "moving::older_wishes_and_wishes_for_other_members_are_refused",
+    ),
+    (
         Mutant::StampsIgnored,
         "deletions::no_group_is_filled_by_another_one_of_its_number",
     ),

@@ -10,7 +10,7 @@ use margay_wire::admin::{
     Intent, KeyspaceCreate, MapNode, MemberType, NodeReplace, NodeReplaced, ReplaceRefusal,
     Replacement, ReplicaReplace, read_answer,
 };
-use margay_wire::frame::{FrameKind, header};
+use margay_wire::frame::{AnyKind, header};
 
 const NEW: ReplicaNumber = ReplicaNumber::new(4);
 
@@ -475,8 +475,8 @@ fn an_invitation_is_carried_out_once() {
     let overheard = world.overheard.take().unwrap();
     let invitation = overheard.iter().find_map(|(from, _, bytes)| {
         let mut splitter = Splitter::default();
-        let mut frames = splitter.split(bytes).map(Result::unwrap);
-        let found = frames.find(|frame| frame.kind == FrameKind::PeerInvitation)?;
+        let mut frames = splitter.split_any(bytes).map(Result::unwrap);
+        let found = frames.find(|frame| frame.kind == AnyKind::PeerInvitation)?;
         let head = header(found.kind, found.request, found.body.len());
         Some((*from, [&head[..], found.body].concat()))
     });

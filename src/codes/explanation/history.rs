@@ -78,3 +78,13 @@ pub(super) const GROUP_FORKED: Explanation = Explanation {
     avoid: "Do not drop replicas on both sides.",
     concerns: &["margay recover plan", "margay recover drop", "M224"],
 };
+
+pub(super) const REPLICAS_LEFT: Explanation = Explanation {
+    meaning: "Groups have moved to other nodes, or have fewer replicas now. Their leaders proved that this node is no \
+              member any more.",
+    danger: "None. The remaining members have everything that was committed.",
+    done: "Wrote to the log that the replicas are gone, and freed their room. Clients are sent to the members.",
+    remedy: "Nothing to do. `margay group list` shows where the groups are.",
+    avoid: "Do not put an older copy of the data directory back: the node would lose what it promised since.",
+    concerns: &["margay group list", "margay group show"],
+};

@@ -157,6 +157,7 @@ fn no_group_is_left_to_voters_that_forgot() {
         let target = Target {
             voters: members(numbers),
             learners: Vec::new(),
+            ..Target::default()
         };
         let effects = &mut stage.effects;
         stage.replica.change_members(Index::ZERO, target, effects)

@@ -14,17 +14,22 @@
 //!   force again.
 //! * There is one change at a time, and none before the first entry of the term is committed. Otherwise two leaders
 //!   could make changes that have no voter in common.
+//! * Each configuration knows the greatest number that a member ever had, so that the host gives none twice.
 
 use crate::interface::configuration::{Configuration, ConfigurationError, Member};
 use crate::interface::effects::Effect;
 use crate::interface::entry::EntryKind;
-use crate::replica::{Proposed, Replica, write_not_leader};
+use crate::interface::message::Round;
+use crate::interface::plan::{Intent, Plan};
+use crate::replica::{Proposed, Replica, in_force, write_not_leader};
 use crate::state::progress::Progress;
 use crate::state::quorum;
 use crate::state::role::RoleState;
 use alloc::vec::Vec;
 use core::fmt;
-use margay_types::{Index, ReplicaNumber};
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, ReplicaNumber, Revision};
 
 /// The members as they shall be; each list sorted by number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +38,46 @@ pub struct Target {
     pub voters: Vec<Member>,
     /// The new members that receive entries but do not vote.
     pub learners: Vec<Member>,
+    /// What the learners are there for.
+    pub intents: Vec<(ReplicaNumber, Intent)>,
+    /// The version of the wishes that ask for it.
+    pub wanted_at: Revision,
+}
+
+impl Target {
+    /// The members as they are, to be changed.
+    #[must_use]
+    pub fn of(configuration: &Configuration) -> Self {
+        Self {
+            voters: configuration.voters.clone(),
+            learners: configuration.learners.clone(),
+            intents: configuration.plan().intents.clone(),
+            wanted_at: configuration.plan().wanted_at.clone(),
+        }
+    }
+
+    /// Takes a member out.
+    pub fn remove(&mut self, number: ReplicaNumber) {
+        self.voters.retain(|it| it.number != number);
+        self.learners.retain(|it| it.number != number);
+        self.intents.retain(|it| it.0 != number);
+    }
+
+    /// Makes it a voter, whatever it was.
+    pub fn set_voter(&mut self, member: Member) {
+        self.remove(member.number);
+        self.voters.push(member);
+        self.voters.sort_unstable();
+    }
+
+    /// Makes it a learner, whatever it was.
+    pub fn set_learner(&mut self, member: Member, intent: Option<Intent>) {
+        self.remove(member.number);
+        self.learners.push(member);
+        self.learners.sort_unstable();
+        self.intents.extend(intent.map(|it| (member.number, it)));
+        self.intents.sort_unstable_by_key(|it| it.0);
+    }
 }
 
 /// Why a change of members did not start.
@@ -145,12 +190,30 @@ impl Replica {
         Ok(proposed)
     }
 
+    /// Asks the learners that have never answered again, without the usual pause: their nodes are creating them.
+    pub fn call_newcomers(&mut self, effects: &mut Vec<Effect>) {
+        let RoleState::Leader(leader) = &mut self.role else {
+            return;
+        };
+        let configuration = in_force(&self.configurations);
+        let mut is_missed = false;
+        for (number, progress) in &mut leader.members {
+            if !configuration.is_voter(*number) && progress.confirmed() == Round(0) {
+                progress.become_probe(progress.next_index());
+                is_missed = true;
+            }
+        }
+        if is_missed {
+            self.beat(effects);
+        }
+    }
+
     fn configuration_towards(&self, target: Target) -> Result<Configuration, ChangeError> {
         let current = self.configuration();
-        let Target { voters, learners } = target;
-        if voters == current.voters && learners == current.learners {
+        if target == Target::of(current) {
             return Err(ChangeError::Unchanged);
         }
+        let (voters, learners) = (target.voters, target.learners);
         let moves = |member: &Member| {
             current
                 .node_of(member.number)
@@ -170,6 +233,17 @@ impl Replica {
             learners,
             ..current.clone()
         };
+        let greatest = current.greatest();
+        #[cfg(feature = "mutants")]
+        let greatest = match mutant::is(Mutant::NumberUsedAgain) {
+            true => ReplicaNumber::new(0),
+            false => greatest,
+        };
+        let next = next.with_plan(Plan {
+            greatest,
+            intents: target.intents,
+            wanted_at: target.wanted_at,
+        });
         next.check().map(|()| next).map_err(ChangeError::Invalid)
     }
 

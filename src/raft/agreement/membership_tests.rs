@@ -6,6 +6,7 @@ fn target(voters: &[u16], learners: &[u16]) -> Target {
     Target {
         voters: members(voters),
         learners: members(learners),
+        ..Target::default()
     }
 }
 

@@ -123,6 +123,7 @@ fn a_joint_configuration_confirms_with_both_halves() {
     let target = crate::Target {
         voters: members(&[1, 4, 5]),
         learners: vec![],
+        ..crate::Target::default()
     };
     stage
         .replica

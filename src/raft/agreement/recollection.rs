@@ -124,7 +124,7 @@ impl Replica {
         self.send(member, Message::Recall(Recall { term }), effects);
     }
 
-    /// The other members that did not say yet what they remember.
+    /// The other members that did not say yet what they remember. Nobody waits for a passive one.
     fn unheard(&self) -> Vec<ReplicaNumber> {
         let Some(asked) = &self.memory.asked else {
             return Vec::new();
@@ -132,6 +132,7 @@ impl Replica {
         let others = self.configuration().members().map(|member| member.number);
         others
             .filter(|it| *it != self.number && !asked.heard.contains(it))
+            .filter(|it| !self.configuration().is_passive(*it))
             .collect()
     }
 
@@ -218,18 +219,18 @@ impl Replica {
             .map_or(known, |promised| known.and(promised))
     }
 
-    /// Did others take the place of this replica? New ones have greater numbers than all before them.
+    /// Was this replica removed? New ones have greater numbers than all before them.
     fn has_left(&self, replica: ReplicaNumber) -> bool {
-        let all = || self.configurations.iter().flat_map(|(_, it)| it.members());
-        all().all(|member| member.number != replica) && all().any(|member| member.number > replica)
+        let all = || self.configurations.iter().map(|(_, it)| it);
+        all().all(|it| !it.is_member(replica)) && all().any(|it| it.greatest() >= replica)
     }
 
-    /// What a member promised to this leader in its term.
+    /// What a member promised to this leader in its term. Nothing depends on what a passive one says.
     fn promised_here(&self, member: ReplicaNumber) -> Option<Remembered> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
         };
-        let progress = leader.progress(member)?;
+        let progress = leader.progress(member).filter(|it| !it.is_passive)?;
         let (matched, term) = (progress.match_index(), self.hard_state.term);
         if matched == Index::ZERO && progress.confirmed() == Round(0) {
             return None;

@@ -17,7 +17,7 @@
 //!   election.
 //! * The disk of the leader counts like that of any other voter. So followers may commit first, and a leader that is no
 //!   longer a voter does not count.
-//! * Entries up to `stable_index` are on the disks of all members. It never decreases.
+//! * Entries up to `stable_index` are on the disks of all members but the passive ones. It never decreases.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{EntryKind, Position};
@@ -243,6 +243,7 @@ impl Replica {
         let others = leader
             .members
             .iter()
+            .filter(|(_, it)| !it.is_passive)
             .map(|(_, it)| it.counted_index())
             .min();
         let own = self.all_vote || self.configuration().is_member(self.number);
@@ -326,7 +327,8 @@ impl Replica {
     }
 
     /// The own term's first entry is committed, so the commit index is up to date (thesis 6.4).
-    pub(crate) fn has_committed_in_term(&self) -> bool {
+    #[must_use]
+    pub fn has_committed_in_term(&self) -> bool {
         match &self.role {
             RoleState::Leader(leader) => self.commit_index >= leader.term_start,
             RoleState::Follower(_) | RoleState::PreCandidate(_) | RoleState::Candidate(_) => false,

@@ -9,21 +9,26 @@
 //!                  (count)  (count)    (count)   number u16 · node u16, little endian
 //! ```
 //!
-//! In version 2 the history of the group follows. It is written only if version 1 cannot say the same.
+//! In version 2 the history of the group and the [`Plan`] follow. It is written only if version 1 cannot say the same.
 //!
 //! Invariants of a configuration that was decoded or checked:
 //! * Each list is sorted by number without duplicates, and a number names one node in all lists.
 //! * There is at least one voter; there are at most [`VOTERS_MAX`] in each half and [`MEMBERS_MAX`] members.
 //! * No learner is in `voters`. It may be in `outgoing_voters`: a voter on its way to being a learner.
+//! * Only learners have intents.
 
+use crate::interface::plan::{Intent, NO_PLAN, Plan};
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 use margay_types::{History, NodeId, ReplicaNumber};
 
 /// Most voters in one half of a configuration.
 pub const VOTERS_MAX: usize = 7;
-/// Most members of a group, learners included.
-pub const MEMBERS_MAX: usize = 16;
+/// Most members of a group, learners included: one on each of 64 nodes, and some that take the places of others.
+pub const MEMBERS_MAX: usize = 72;
+/// Most members in version 1.
+const PLAIN_MEMBERS_MAX: usize = 16;
 
 const VERSION_FIRST: u8 = 1;
 const VERSION: u8 = 2;
@@ -55,6 +60,8 @@ pub struct Configuration {
     pub learners: Vec<Member>,
     /// The forced recoveries of the group up to this configuration.
     pub history: History,
+    /// In a box, because most groups never change. Set it with [`Configuration::with_plan`].
+    pub plan: Option<Box<Plan>>,
 }
 
 /// Why a list of members is not a valid configuration.
@@ -70,7 +77,7 @@ pub enum ConfigurationError {
     TooMany,
     /// Not sorted by number, or a number twice.
     Order,
-    /// A number with two nodes, a learner that votes, or the number 0.
+    /// A number with two nodes, a learner that votes, an intent without a learner, or the number 0.
     Contradiction,
 }
 
@@ -145,6 +152,58 @@ impl Configuration {
             .map(|member| member.node)
     }
 
+    /// What it remembers beside its members.
+    #[must_use]
+    pub fn plan(&self) -> &Plan {
+        self.plan.as_deref().unwrap_or(&NO_PLAN)
+    }
+
+    /// The same members with this plan. It keeps the greatest number only if no lasting member shows it.
+    #[must_use]
+    pub fn with_plan(self, mut plan: Plan) -> Self {
+        let mut lasting = self.voters.iter().chain(&self.learners);
+        if lasting.any(|member| member.number >= plan.greatest) {
+            plan.greatest = NO_PLAN.greatest;
+        }
+        let plan = (plan != NO_PLAN).then(|| Box::new(plan));
+        Self { plan, ..self }
+    }
+
+    /// The greatest number that a member ever had. A new replica gets a greater one.
+    #[must_use]
+    pub fn greatest(&self) -> ReplicaNumber {
+        let numbers = self.members().map(|member| member.number);
+        numbers.fold(self.plan().greatest, Ord::max)
+    }
+
+    /// The intent of a learner, if it has one.
+    #[must_use]
+    pub fn intent_of(&self, number: ReplicaNumber) -> Option<Intent> {
+        let mut intents = self.plan().intents.iter();
+        intents.find(|it| it.0 == number).map(|it| it.1)
+    }
+
+    /// Is it a member that nobody waits for?
+    #[must_use]
+    pub fn is_passive(&self, number: ReplicaNumber) -> bool {
+        let intent = self.intent_of(number);
+        intent.is_some_and(|intent| intent != Intent::Vote) && !self.is_voter(number)
+    }
+
+    /// Can version 1 say it? Binaries before rules 6 read no other.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.history.is_first()
+            && *self.plan() == NO_PLAN
+            && self.members().count() <= PLAIN_MEMBERS_MAX
+    }
+
+    /// Is this payload of a configuration entry in version 1?
+    #[must_use]
+    pub fn is_plain_payload(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&VERSION_FIRST)
+    }
+
     /// The configuration that follows a joint one.
     #[must_use]
     pub fn without_outgoing(&self) -> Self {
@@ -194,7 +253,12 @@ impl Configuration {
             .learners
             .iter()
             .any(|member| contains(&self.voters, member.number));
-        if learner_votes || !lists.copied().all(|member| agrees(&member)) {
+        let intents = &self.plan().intents;
+        if !intents.is_sorted_by(|a, b| a.0 < b.0) {
+            return Err(ConfigurationError::Order);
+        }
+        let is_stray = intents.iter().any(|it| !contains(&self.learners, it.0));
+        if learner_votes || is_stray || !lists.copied().all(|member| agrees(&member)) {
             return Err(ConfigurationError::Contradiction);
         }
         Ok(())
@@ -204,7 +268,7 @@ impl Configuration {
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         assert_eq!(self.check(), Ok(()), "only what can be decoded is encoded");
         let start = bytes.len();
-        let is_plain = self.history.is_first();
+        let is_plain = self.is_plain();
         bytes.push(if is_plain { VERSION_FIRST } else { VERSION });
         for list in [&self.voters, &self.outgoing_voters, &self.learners] {
             bytes.push(u8::try_from(list.len()).expect("checked against MEMBERS_MAX"));
@@ -220,6 +284,7 @@ impl Configuration {
         }
         if !is_plain {
             self.history.encode(bytes);
+            self.plan().encode(bytes);
         }
         debug_assert!(
             bytes.get(start..).map(Self::decode) == Some(Ok(self.clone())),
@@ -247,6 +312,10 @@ impl Configuration {
             VERSION_FIRST => (History::FIRST, behind),
             _ => History::decode(behind).ok_or(ConfigurationError::Length)?,
         };
+        let (plan, behind) = match version {
+            VERSION_FIRST => (Plan::default(), behind),
+            _ => Plan::decode(behind).ok_or(ConfigurationError::Length)?,
+        };
         if !behind.is_empty() {
             return Err(ConfigurationError::Length);
         }
@@ -258,6 +327,7 @@ impl Configuration {
             outgoing_voters,
             learners,
             history,
+            plan: (plan != NO_PLAN).then(|| Box::new(plan)),
         };
         configuration.check().map(|()| configuration)
     }
@@ -329,6 +399,33 @@ mod tests {
             Configuration::decode(&bytes),
             Err(ConfigurationError::Length)
         );
+    }
+
+    #[test]
+    fn version_2_is_written_only_for_what_version_1_cannot_say() {
+        let number = ReplicaNumber::new;
+        let plain = configuration(&[1, 2], &[], &[3]);
+        let with = |greatest, intents| {
+            plain.clone().with_plan(Plan {
+                greatest: number(greatest),
+                intents,
+                ..Plan::default()
+            })
+        };
+        assert_eq!(with(3, vec![]), plain);
+        assert_eq!(with(9, vec![]).greatest(), number(9));
+        let stray = with(0, vec![(number(2), Intent::Passive)]);
+        assert_eq!(stray.check(), Err(ConfigurationError::Contradiction));
+        let many = |last| configuration(&[1], &[], &(2..=last).collect::<Vec<_>>());
+        assert_eq!(many(73).check(), Err(ConfigurationError::TooMany));
+        let demoted = with(0, vec![(number(3), Intent::Demoted)]);
+        for it in [with(9, vec![]), demoted, many(17), many(72)] {
+            let mut bytes = Vec::new();
+            it.encode(&mut bytes);
+            assert!(!Configuration::is_plain_payload(&bytes));
+            assert!((0..bytes.len()).all(|cut| Configuration::decode(&bytes[..cut]).is_err()));
+            assert_eq!(Configuration::decode(&bytes), Ok(it));
+        }
     }
 
     #[test]

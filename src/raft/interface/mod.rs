@@ -10,4 +10,5 @@ pub(crate) mod effects;
 pub(crate) mod entry;
 pub mod message;
 pub mod options;
+pub(crate) mod plan;
 pub(crate) mod recollection;

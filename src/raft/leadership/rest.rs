@@ -30,12 +30,24 @@ impl Replica {
                 && member.confirmed() == leader.round
                 && !member.is_fenced()
         };
+        let mut members = leader.members.iter();
         self.is_calm_at(last)
             && leader.round > Round(0)
             && leader.reads.is_empty()
             && leader.transfer.is_none()
-            && leader.members.iter().all(|(_, member)| has_all(member))
+            && members.all(|(number, it)| has_all(it) || self.is_left_out(*number))
             && !self.has_to_remember()
+    }
+
+    /// Is it a passive member that does not answer this leader? The group rests without it.
+    #[must_use]
+    pub fn is_left_out(&self, member: ReplicaNumber) -> bool {
+        let RoleState::Leader(leader) = &self.role else {
+            return false;
+        };
+        let patience_ticks = self.options.election_ticks_min.number();
+        let progress = leader.progress(member);
+        progress.is_some_and(|it| is_absent(it, patience_ticks))
     }
 
     /// A leader says that its group rests with everything up to `last`. Is that so here?
@@ -64,12 +76,18 @@ impl Replica {
         match &mut self.role {
             RoleState::Leader(leader) => {
                 leader.heartbeat_ticks = 0;
-                for (_, member) in &mut leader.members {
-                    member.on_rested();
-                }
+                let patience_ticks = self.options.election_ticks_min.number();
+                let members = leader.members.iter_mut().map(|(_, member)| member);
+                members
+                    .filter(|member| !is_absent(member, patience_ticks))
+                    .for_each(Progress::on_rested);
             }
             RoleState::Follower(_) => self.election_ticks = 0,
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => {}
         }
     }
+}
+
+fn is_absent(member: &Progress, patience_ticks: u32) -> bool {
+    member.is_passive && member.silent_ticks() >= patience_ticks
 }

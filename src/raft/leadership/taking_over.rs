@@ -13,6 +13,7 @@
 use crate::interface::configuration::{Configuration, Member};
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
+use crate::interface::plan::{Intent, Plan};
 use crate::replica::Replica;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -44,7 +45,7 @@ impl Replica {
             history,
             ..alone.clone()
         };
-        self.memory.taken_over = Some(Box::new(lasting));
+        self.memory.taken_over = Some(Box::new(self.with_plan_kept(lasting)));
         self.memory.evidence = None;
         self.memory.asked = None;
         self.become_follower(self.hard_state.term, effects);
@@ -67,6 +68,27 @@ impl Replica {
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
         self.memory.taken_over.is_some() && self.alone
+    }
+
+    /// Each successor has the intent of the learner on its node, and no earlier number comes back.
+    fn with_plan_kept(&self, lasting: Configuration) -> Configuration {
+        let before = self.configuration();
+        if before.is_plain() && lasting.is_plain() {
+            return lasting;
+        }
+        let intent_of = |new: &Member| {
+            let old = before.members().find(|old| old.node == new.node)?;
+            match before.intent_of(old.number)? {
+                Intent::Vote => Some((new.number, Intent::Vote)),
+                Intent::Passive | Intent::Demoted => Some((new.number, Intent::Passive)),
+            }
+        };
+        let plan = Plan {
+            greatest: before.greatest(),
+            intents: lasting.learners.iter().filter_map(intent_of).collect(),
+            ..Plan::default()
+        };
+        lasting.with_plan(plan)
     }
 
     /// Stands aside for good, because an operator lets the group continue with the log of replica `kept`.

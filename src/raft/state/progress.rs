@@ -102,6 +102,8 @@ pub(crate) struct Progress {
     applies: bool,
     /// Did it forget earlier promises? Then it is sent entries, and counts for nothing.
     is_fenced: bool,
+    /// Does nobody wait for it?
+    pub(crate) is_passive: bool,
     /// Up to where a fenced member must hold the log to count again. It stays, however fast the log grows.
     readmission: Option<Index>,
     appetite: Appetite,
@@ -132,6 +134,7 @@ impl Progress {
             honoured: None,
             applies: false,
             is_fenced: false,
+            is_passive: false,
             readmission: None,
             appetite: Appetite::FULL,
         }

@@ -140,6 +140,9 @@ impl Leader {
                     .push((member.number, Progress::new(last_index)));
             }
         }
+        for (number, progress) in &mut self.members {
+            progress.is_passive = configuration.is_passive(*number);
+        }
         self.members.sort_unstable_by_key(|(number, _)| *number);
         assert!(
             self.progress(own).is_none(),

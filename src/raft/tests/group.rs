@@ -457,6 +457,7 @@ impl Group {
         let target = Target {
             voters: members(&voters),
             learners: members(&learners),
+            ..Target::default()
         };
         let expected = self.nodes[at].replica.configuration_index();
         self.turn(at, |replica, effects| {

@@ -1,7 +1,7 @@
 //! Switches a replica to a state that arrived: core, log and machine together, in one turn.
 
 use crate::limits::STREAM_USELESS_NS;
-use crate::shard::checkpoint::incoming::Incoming;
+use crate::shard::checkpoint::incoming::{Incoming, Stage};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::health::News;
@@ -19,6 +19,13 @@ impl Group {
             return self.drop_incoming(context);
         }
         if self.is_loading() || self.replica.role() != Role::Follower {
+            return;
+        }
+        // An older binary must not find members that it cannot read.
+        let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
+        if matches!(stage, Some(Stage::Read(it)) if !it.opening.configuration.1.is_plain())
+            && !context.format.demand(Rules::MEMBERS)
+        {
             return;
         }
         let Some((incoming, arrived)) = self.take_arrived(context) else {

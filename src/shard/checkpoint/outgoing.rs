@@ -121,6 +121,13 @@ impl Outgoing {
         (has_more && !self.is_waiting).then_some(self.next)
     }
 
+    /// The share of the checkpoint that was sent.
+    pub(super) fn sent_bytes(&self) -> Option<u64> {
+        let pointer = &self.checkpoint.as_ref()?.pointer;
+        let chunk_bytes = pointer.stream_bytes / u64::from(pointer.chunks.max(1));
+        Some(chunk_bytes * u64::from(self.next.min(pointer.chunks)))
+    }
+
     pub(crate) fn on_sent(&mut self, number: u32) {
         if number == self.next {
             self.next += 1;

@@ -79,6 +79,8 @@ impl<S: Seams> Shard<S> {
         for id in &holders {
             if let Some(group) = self.groups.get_mut(id) {
                 group.checkpoints.holds_space = true;
+            } else {
+                self.move_tombstone(*id);
             }
         }
         holders
@@ -102,6 +104,7 @@ impl<S: Seams> Shard<S> {
             {
                 group.machine.host.applied_index()
             }
+            None if self.has_tombstone(id) => Index::ZERO.next(),
             Some(_) | None => Index::ZERO,
         })
     }

@@ -211,6 +211,13 @@ impl Leader<'_> {
         }
     }
 
+    /// How much of the state a member was sent.
+    pub(crate) fn streamed_bytes(&self, to: ReplicaNumber) -> u64 {
+        let mut streams = self.state.streams.outgoing.iter();
+        let stream = streams.find(|stream| stream.to == to);
+        stream.and_then(Outgoing::sent_bytes).unwrap_or(0)
+    }
+
     fn stream_to(&mut self, to: ReplicaNumber) -> Option<&mut Outgoing> {
         self.state
             .streams

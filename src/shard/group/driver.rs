@@ -154,6 +154,7 @@ impl Group {
         if let Some(mut leader) = self.as_leader() {
             leader.on_followers_back(&numbers, context.now_ns);
         }
+        self.on_members_back(context, &numbers);
         self.report_chain_again(context, node);
         let is_new_life = self.peer_lives.insert(node, life) != Some(life);
         for number in numbers {
@@ -302,6 +303,7 @@ impl Group {
         if has_change {
             self.follow_role(context);
             self.members.follow(self.replica.configuration());
+            self.on_members_changed(context);
         }
         let mut lent = None;
         for effect in &effects {

@@ -20,7 +20,7 @@ use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::members::{Members, Routing};
 use crate::shard::group::{Group, LogTail};
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::{Identity, Invitations, PeerStamps};
+use crate::shard::membership::{Identity, PeerStamps, Reconfiguration};
 use crate::shard::repair::AppendedSkips;
 use crate::shard::requests::door::Door;
 use crate::shard::requests::requester::Requester;
@@ -106,7 +106,7 @@ pub(crate) struct LeaderState {
     pub(crate) streams: Streams,
     pub(crate) chains: ChainReports,
     pub(crate) skips: AppendedSkips,
-    pub(crate) invitations: Invitations,
+    pub(crate) reconfiguration: Reconfiguration,
 }
 
 impl Group {
@@ -380,7 +380,7 @@ impl LeaderState {
             streams: Streams::default(),
             chains: ChainReports::default(),
             skips: AppendedSkips::default(),
-            invitations: Invitations::default(),
+            reconfiguration: Reconfiguration::default(),
         }
     }
 

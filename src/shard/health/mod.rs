@@ -134,6 +134,7 @@ fn laggard(group: &Group) -> Option<String> {
     let least = group
         .replica
         .progress()
+        .filter(|member| !group.replica.configuration().is_passive(member.number))
         .min_by_key(|member| member.match_index)?;
     let node = group.routing().node_of(least.number)?;
     let behind = group.replica.last_index().since(least.match_index);

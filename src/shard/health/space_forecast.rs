@@ -111,7 +111,11 @@ impl<S: Seams> Shard<S> {
     fn away(&self) -> impl Iterator<Item = NodeId> {
         let led = self.groups.iter().filter(|(_, it)| it.is_leading());
         led.flat_map(move |(id, group)| {
-            let members = group.replica.progress();
+            let configuration = group.replica.configuration();
+            let members = group
+                .replica
+                .progress()
+                .filter(|it| !configuration.is_passive(it.number));
             let nodes = members.filter_map(|member| group.routing().node_of(member.number));
             nodes.filter(move |node| !self.context.peers.is_up(*node, id))
         })

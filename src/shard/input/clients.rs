@@ -105,8 +105,16 @@ impl<S: Seams> Shard<S> {
             Asked::Client(request) => match request {
                 ClientRequest::Command(command) => self.on_command(to, command),
                 ClientRequest::Listen(listen) => self.on_listen(to, listen),
-                ClientRequest::LooseCommand(command) => self.on_loose_command(to, command),
-                ClientRequest::Query(query) => self.on_query(to, query),
+                ClientRequest::LooseCommand(command) => {
+                    let group = command.group;
+                    let taken = self.on_loose_command(to, command);
+                    taken.map_err(|refusal| self.membership.send_on(group, refusal))
+                }
+                ClientRequest::Query(query) => {
+                    let group = query.group;
+                    let taken = self.on_query(to, query);
+                    taken.map_err(|refusal| self.membership.send_on(group, refusal))
+                }
                 ClientRequest::Open(open, overflow) => self.on_open(to, open, overflow),
                 ClientRequest::Attach(attach) => self.on_attach(to, attach),
                 ClientRequest::KeepAlive(items) => self.on_keep_alive(to, items),

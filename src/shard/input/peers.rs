@@ -77,6 +77,8 @@ impl<S: Seams> Shard<S> {
             PeerFrame::Pleas(body) => self.on_replacement_requests(peer, body),
             PeerFrame::Nodes(body) => self.on_node_word(peer, body),
             PeerFrame::Places(body) => self.on_places(body),
+            PeerFrame::Steps(body) => self.on_peer_step_word(peer.node, body),
+            PeerFrame::Removals(body) => self.on_removal_word(peer, body),
             PeerFrame::Missing(body) => self.on_missing(peer, body),
             // Clippy names a frame that has no arm.
             _ => {}

@@ -20,15 +20,19 @@ use crate::shard::requests::askers::Asked;
 use crate::shard::shard::Shard;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, ShardId};
+use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::admin::OperatorRequest;
 use margay_wire::client::{
     Attachment as AttachmentNumber, ClientRequest, KeepAlive, KeepAliveItem, keep_alive,
 };
 use margay_wire::frame::{AnyFrame, AnyKind, header};
+use margay_wire::peer::StepWord;
 use margay_wire::refusal::Refusal;
 use margay_wire::splitter::Splitter;
 use std::collections::BTreeMap;
+
+/// What a word about members counts for between shards.
+const STEP_WORD_BYTES: usize = 256;
 
 /// The shard that a frame belongs to.
 enum Home {
@@ -93,12 +97,26 @@ impl<S: Seams> Shard<S> {
             Word::CreateEmpty(new_replica) => self.create_empty(*new_replica),
             Word::Logged(groups) => self.on_logged(&groups),
             Word::Recorded(groups) => self.on_recorded(&groups),
+            Word::Step(node, word) => {
+                self.siblings.taken.entry(from).or_default().requests += STEP_WORD_BYTES;
+                self.on_sibling_step_word(node, *word);
+            }
             Word::Asked { survey, question } => {
                 let part = Box::new(self.part_of(&question));
                 let word = Word::Told { survey, part };
                 self.context.send_sibling(from, SiblingMessage(word));
             }
             Word::Told { survey, part } => self.on_told(survey, from, *part),
+        }
+    }
+
+    /// Sends a word about members to another shard. It counts like a request, and is dropped if there is no room.
+    pub(crate) fn hop_step_word(&mut self, shard: ShardId, node: Option<NodeId>, word: StepWord) {
+        if self.siblings.ready.contains(&shard)
+            && self.siblings.requests.try_cross(shard, STEP_WORD_BYTES)
+        {
+            let word = Word::Step(node, Box::new(word));
+            self.context.send_sibling(shard, SiblingMessage(word));
         }
     }
 

@@ -40,6 +40,7 @@ impl<S: Seams> Shard<S> {
         let idle = Duration::from_nanos(TICK_NS);
         let told = self.context.log.on_idle(idle);
         self.context.note(told);
+        self.hurry_changes();
         self.run_upkeep();
         if !self.is_stopping() {
             self.balance_leaders();

@@ -6,8 +6,9 @@ use crate::shard::links::question::{Part, Question};
 use crate::shard::membership::{NewReplica, NodeStates};
 use crate::shard::versions::Versions;
 use crate::storage::node_manifest::NodeManifest;
-use margay_types::{GroupId, Revision};
+use margay_types::{GroupId, NodeId, Revision};
 use margay_wire::admin::Census;
+use margay_wire::peer::StepWord;
 use std::sync::Arc;
 
 /// A message from one shard of a node to another. Drivers carry it without looking inside.
@@ -69,6 +70,8 @@ pub(crate) enum Word {
     Logged(Vec<GroupId>),
     /// From shard 0: the manifest covers these births.
     Recorded(Vec<GroupId>),
+    /// To shard 0: a word for this node, or for the leader of group 0. From shard 0: a word of this node.
+    Step(Option<NodeId>, Box<StepWord>),
     /// From shard 0: a question, whose answer shard 0 needs for an operator or a client.
     Asked {
         /// The number of the survey.

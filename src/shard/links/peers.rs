@@ -296,6 +296,13 @@ impl Peers {
         }
     }
 
+    /// Sends a frame that is repeated if it is lost. It is dropped if the peer is away or has a full backlog.
+    pub(crate) fn send_frame(&self, peer: PeerId, frame: &[u8], outbox: &mut impl Outbox) {
+        if self.link(peer).is_some() && outbox.peer_backlog_bytes(peer) < PEER_BACKLOG_BYTES_MAX {
+            outbox.send_peer(peer, frame);
+        }
+    }
+
     /// Asks every peer for new replicas. Only leaders act on it.
     pub(crate) fn plead(&mut self, pleas: &[Plea], outbox: &mut impl Outbox) {
         self.scratch.clear();

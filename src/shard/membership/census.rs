@@ -163,6 +163,7 @@ impl<S: Seams> Shard<S> {
         for group in nameless.collect::<Vec<_>>() {
             self.remove_replica(group);
         }
+        self.drop_tombstones_of_deleted();
         self.report_deleted();
     }
 

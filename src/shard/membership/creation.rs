@@ -27,11 +27,14 @@ use std::sync::Arc;
 impl<S: Seams> Shard<S> {
     /// Appends the record of a creation to the log.
     pub(super) fn log_creation(&mut self, new_replica: NewReplica) {
-        match self
-            .context
-            .log
-            .create_group(new_replica.group, &new_replica.created)
-        {
+        let written = match self.has_tombstone(new_replica.group) {
+            true => self.log_replica(&new_replica),
+            false => self
+                .context
+                .log
+                .create_group(new_replica.group, &new_replica.created),
+        };
+        match written {
             Ok(sequence) => self.membership.pending.on_logging(sequence, new_replica),
             Err(error) => self.fail(error.into()),
         }
@@ -41,7 +44,8 @@ impl<S: Seams> Shard<S> {
     /// created, too, as a stopped one that the status names: other groups must not wait for it.
     pub(super) fn make_space_for(&mut self, new_replica: &NewReplica) -> bool {
         let bytes = record::record_bytes(new_replica.created.encode().len());
-        let is_replaced = self.groups.contains_key(&new_replica.group);
+        let is_replaced =
+            self.groups.contains_key(&new_replica.group) || self.has_tombstone(new_replica.group);
         // The end of a damaged replica frees segments, so it may use the reserve.
         let frees_room = self.is_damaged(new_replica.group);
         let log = &mut self.context.log;
@@ -82,6 +86,9 @@ impl<S: Seams> Shard<S> {
                 continue;
             };
             new_replica.stamp(self.membership.inventory.stamp_of(new_replica.group));
+            if self.membership.tombstones.bars(&new_replica) {
+                continue;
+            }
             let keyspace = creation.keyspace;
             match &settings {
                 Some((known, settings)) if *known == keyspace => new_replica.put_in_force(settings),

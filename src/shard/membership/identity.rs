@@ -6,7 +6,7 @@ use margay_raft::{Configuration, Member};
 use margay_types::{GroupId, History, Incarnation, Index, NodeId, ReplicaNumber, Rules, Stamp};
 use margay_wire::admin::system::Creation;
 use margay_wire::genesis::Genesis;
-use margay_wire::peer::Invitation;
+use margay_wire::peer::{Invitation, Proof};
 use serde::{Deserialize, Serialize};
 
 /// Version of a [`Description`] without settings.
@@ -20,6 +20,14 @@ const FORMAT_WITH_STAMP: u16 = 3;
 
 /// The number of the replica with which a group starts again empty.
 const RESTART_NUMBER: u16 = 100;
+
+/// What a tombstone has in the place of a machine's name.
+const NO_MACHINE: &str = "(removed)";
+
+/// Does this record only say that the replicas up to its number have left?
+pub(super) fn is_tombstone(created: &Created) -> bool {
+    created.machine == NO_MACHINE
+}
 
 /// The part of a `created` record that storage does not read: postcard-encoded into the record's description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -153,6 +161,12 @@ impl Description {
         configuration.is_some_and(|first| first.is_member(replica))
     }
 
+    /// Does group 0 create a replica on this node?
+    pub(super) fn has_first_member_at(&self, node: NodeId) -> bool {
+        let configuration = self.configuration();
+        configuration.is_some_and(|first| first.members().any(|it| it.node == node))
+    }
+
     /// Encodes the description, followed by its stamp and its settings.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = postcard::to_allocvec(self).expect("plain data with known lengths encodes");
@@ -242,6 +256,35 @@ impl NewReplica {
             },
             description,
         })
+    }
+
+    /// What stays of a replica that has left its group. `None` if the proof names no replica.
+    pub(super) fn tombstone(
+        proof: &Proof,
+        (node, incarnation): (NodeId, Incarnation),
+    ) -> Option<Self> {
+        let number = proof.greatest;
+        let last = Configuration {
+            voters: vec![Member { number, node }],
+            history: proof.history.clone(),
+            ..Configuration::default()
+        };
+        last.check().ok()?;
+        let mut configuration = Vec::new();
+        last.encode(&mut configuration);
+        let description = Description {
+            format: FORMAT_WITH_STAMP,
+            created: proof.origin.0,
+            keyspace: String::new(),
+            machine_version: 0,
+            options: Vec::new(),
+            configuration,
+            settings: None,
+            stamp: proof.origin.1,
+        };
+        let mut tombstone = Self::new(proof.group, number, incarnation, NO_MACHINE, description);
+        tombstone.created.recovery_number = proof.recovery_number;
+        Some(tombstone)
     }
 
     /// Records the stamp of the group. Groups that older rules created have none.

@@ -5,7 +5,7 @@
 //!                   no: ignored                       └── one batch has both ──┘
 //! ```
 //!
-//! No number is created twice. The log never has less than one replica of the group, and only a greater number takes
+//! No number is created twice. The log keeps a replica of the group or its tombstone, and only a greater number takes
 //! its place. So an invitation that is repeated, late, or from a leader that was deposed long ago changes nothing.
 
 use crate::shard::links::address::PeerId;
@@ -52,7 +52,7 @@ impl<S: Seams> Shard<S> {
         if let Some(ended) = self.groups.remove(&group) {
             ended.end(&mut self.context);
         }
-        match self.context.log.replace_group(group, &new_replica.created) {
+        match self.log_replica(&new_replica) {
             Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
             Err(error) => self.fail(error.into()),
         }
@@ -83,6 +83,14 @@ impl<S: Seams> Shard<S> {
         {
             return false;
         }
+        // Nor must it end one whose replacement was cancelled.
+        if let Some(group) = intact
+            && group.recovery_number() == new_replica.created.recovery_number
+            && !group.replica.configuration().is_member(number)
+            && group.replica.configuration().greatest() >= number
+        {
+            return false;
+        }
         // If the number of the last one is lost, any may follow: only learners are invited, and what a learner promised
         // counts for nothing.
         let known = match (intact, damaged) {
@@ -90,10 +98,14 @@ impl<S: Seams> Shard<S> {
             (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
             // Group 0 has not created the first replica yet, and would do it later.
             (None, None)
-                if new_replica.description.created > self.membership.manifest.created_up_to =>
+                if new_replica.description.created > self.membership.manifest.created_up_to
+                    && new_replica
+                        .description
+                        .has_first_member_at(self.context.node) =>
             {
                 return false;
             }
+            (None, None) if self.membership.tombstones.bars(new_replica) => return false,
             // An old leader may ask for a replica of a deleted group.
             (None, None) if !self.is_living(id, origin) => return false,
             (None, None) => ReplicaNumber::default(),

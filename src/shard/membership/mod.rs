@@ -4,12 +4,14 @@
 //!   node      bootstrap ─┬──> manifest <── node_replacement <── node_changes ──> node_table ──> leaving
 //!                        v
 //!   replica   group 0 ──> creation, sibling_creation ──────┐
-//!             leader: replica_replacement ──> invitations ─┼──> it runs ──> census: it is deleted, or set aside
-//!             an earlier life of the process: restart ─────┘    stamps: do the peers mean the same group?
+//!             leader: reconfiguration ──> invitations ─────┼──> it runs ──> census: it is deleted, or set aside
+//!             an earlier life of the process: restart ─────┘                tombstones: it has left its group
+//!                                                               stamps: do the peers mean the same group?
 //!   recovery  promises ──> histories: which replicas end, which are set aside; system_history; lost_groups
 //! ```
 //!
-//! Learners exist only while a replica is replaced: `replica_replacement` adds and promotes them.
+//! A leader changes its members when group 0 wants others (`steps`), or when one must be replaced
+//! (`replica_replacement`). `next_step` decides how.
 
 mod bootstrap;
 mod census;
@@ -21,17 +23,20 @@ mod leaving;
 mod lost;
 mod lost_groups;
 mod manifest;
+mod next_step;
 mod node_changes;
 mod node_replacement;
 mod node_table;
 mod pending;
 mod promises;
+mod reconfiguration;
 mod replica_replacement;
 mod restart;
 mod sibling_creation;
 mod stamps;
 mod steps;
 mod system_history;
+mod tombstones;
 
 use crate::shard::disk::recovery::RecoveredReplica;
 use crate::shard::health::News;
@@ -50,14 +55,16 @@ use margay_wire::genesis::Genesis;
 use margay_wire::refusal::Refusal;
 use pending::PendingReplicas;
 use std::rc::Rc;
+use tombstones::Tombstones;
 
 pub(crate) use histories::whole_history;
 pub(crate) use identity::{Description, Identity, NewReplica};
 pub use node_table::NodeCopy;
 pub(crate) use node_table::NodeStates;
-pub(crate) use replica_replacement::Invitations;
+pub(crate) use reconfiguration::Reconfiguration;
 pub use restart::refusal_of;
 pub(crate) use stamps::PeerStamps;
+pub(crate) use steps::Steps;
 
 /// What a shard knows about its node, and about the replicas that it should have.
 pub(crate) struct Membership<D: Disk> {
@@ -67,7 +74,7 @@ pub(crate) struct Membership<D: Disk> {
     /// The table of nodes. Only shard 0 keeps it up to date.
     nodes: NodeCopy<D>,
     pending: PendingReplicas,
-    words: Vec<(margay_types::NodeId, margay_wire::peer::StepWord)>,
+    tombstones: Tombstones,
     inventory: Inventory,
     other_histories: OtherHistories,
     /// The greatest ballot of a recovery that this shard has learned of.
@@ -98,7 +105,7 @@ impl<D: Disk> Membership<D> {
             manifest_files,
             nodes,
             inventory: Inventory::default(),
-            words: Vec::new(),
+            tombstones: Tombstones::default(),
             forming: None,
             claimed: None,
             created_here: Default::default(),

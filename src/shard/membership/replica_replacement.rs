@@ -10,17 +10,18 @@
 //! leader continues where the last one ended, whether or not the operator still waits. Otherwise a group could stay
 //! with a dead voter because somebody closed a terminal.
 //!
-//! A new replica gets the greatest number in the configuration plus one. That number is new, because the greatest one
-//! leaves the configuration only when a greater one takes its place. No node creates a replica before the entry
-//! that names it is committed.
+//! A new replica gets the next number of the configuration. No node creates a replica before the entry that names it
+//! is committed. A learner is replaced at once, and its successor has its intent.
 
-use crate::limits::{INVITATION_PAUSE_NS, NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS};
+use crate::limits::{NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
-use crate::shard::upkeep::Task;
-use margay_raft::{ChangeError, Configuration, Member, MemberProgress, Target, Way};
+use crate::shard::membership::next_step::number_after;
+use margay_raft::{
+    ChangeError, Configuration, Intent as Purpose, Member, MemberProgress, Target, Way,
+};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, NodeId, ReplicaNumber, Rules};
@@ -50,6 +51,7 @@ impl Exchange {
             (&configuration.voters, &configuration.learners)
         };
         let new = to.iter().filter(|new| !from.contains(new)).copied();
+        let new = new.filter(|new| configuration.intent_of(new.number).is_none());
         let exchanges = new.map(|new| Self {
             old: from.iter().find(|old| old.node == new.node).copied(),
             new,
@@ -68,14 +70,6 @@ impl Exchange {
     }
 }
 
-/// These members, with `new`, and without the one whose place it takes.
-fn exchanged(members: &[Member], Exchange { old, new }: Exchange) -> Vec<Member> {
-    let others = members.iter().filter(|member| Some(**member) != old);
-    let mut members: Vec<Member> = others.copied().chain([new]).collect();
-    members.sort_by_key(|member| member.number);
-    members
-}
-
 /// Must this learner wait for a newer one before it may end the voter on its node?
 pub(super) fn is_overtaken(configuration: &Configuration, learner: ReplicaNumber) -> bool {
     let all = Exchange::all_of(configuration);
@@ -87,24 +81,6 @@ pub(super) fn is_overtaken(configuration: &Configuration, learner: ReplicaNumber
 enum Plan {
     Answer(Replacement),
     Begin(Exchange),
-}
-
-/// The invitations that a leader has sent.
-#[derive(Debug, Default)]
-pub(crate) struct Invitations {
-    /// When the node of a new replica was last asked to create it.
-    sent_ns: Option<u64>,
-}
-
-/// A leader takes the next step while a new replica waits for the place of another one.
-impl Task for Invitations {
-    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
-        group.is_leading() && !group.replica.configuration().learners.is_empty()
-    }
-
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
-        group.continue_replacement(context);
-    }
 }
 
 impl Group {
@@ -145,27 +121,25 @@ impl Group {
         }
     }
 
-    /// A leader cannot replace itself. If its machine has stopped, any other member leads as well as it does.
-    fn make_way<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        let is_stopped = self.machine.stopped.is_some();
-        self.hand_over(context, |member| member.applies);
-        self.hand_over(context, |_| is_stopped);
-    }
-
     fn begin_replacing<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
         exchange: Exchange,
     ) -> Result<Replacement, Refusal> {
         if exchange.old_number() == self.replica.number() {
-            self.make_way(context);
+            self.make_way(context, |_| true);
             return Err(NOT_READY);
         }
         let configuration = self.replica.configuration();
-        let target = Target {
-            learners: exchanged(&configuration.learners, exchange),
-            voters: configuration.voters.clone(),
-        };
+        let (mut target, old) = (Target::of(configuration), exchange.old_number());
+        if !configuration.is_voter(old) {
+            target.remove(old);
+        }
+        let purpose = configuration.intent_of(old).map(|purpose| match purpose {
+            Purpose::Vote => Purpose::Vote,
+            Purpose::Passive | Purpose::Demoted => Purpose::Passive,
+        });
+        target.set_learner(exchange.new, purpose);
         match self.change_to(context, target) {
             Ok(()) => Ok(self.leading()?.progress_of(exchange)),
             Err(ChangeError::Invalid(_)) => {
@@ -173,49 +147,6 @@ impl Group {
             }
             Err(_) => Err(NOT_READY),
         }
-    }
-
-    /// Takes the next step of a replacement, if this replica leads and the last step is committed.
-    fn continue_replacement<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        let Some(mut leader) = self.as_leader() else {
-            return;
-        };
-        let (replica, configuration) = (&leader.replica, leader.replica.configuration());
-        let all = Exchange::all_of(configuration);
-        let is_settled =
-            !configuration.is_joint() && replica.configuration_index() <= replica.commit_index();
-        if !is_settled || all.is_empty() {
-            return;
-        }
-        let is_own = |exchange: &Exchange| exchange.old_number() == replica.number();
-        if all.last().is_some_and(is_own) {
-            return self.make_way(context);
-        }
-        let mut ready = all.iter();
-        let ready = ready.find(|exchange| leader.step_of(**exchange) == ReplaceStep::Voters);
-        let Some(exchange) = ready else {
-            return leader.invite_all(context, &all);
-        };
-        let mut learners = configuration.learners.clone();
-        learners.retain(|learner| *learner != exchange.new);
-        let target = Target {
-            voters: exchanged(&configuration.voters, *exchange),
-            learners,
-        };
-        // If the change cannot begin now, the next visit tries again.
-        let _ = self.change_to(context, target);
-    }
-
-    fn change_to<S: Seams>(
-        &mut self,
-        context: &mut ShardContext<S>,
-        target: Target,
-    ) -> Result<(), ChangeError> {
-        let expected = self.replica.configuration_index();
-        let changed = self.ask_core(context, |core, effects| {
-            core.change_members(expected, target, effects)
-        });
-        changed.map(|_| ())
     }
 }
 
@@ -236,8 +167,8 @@ impl Leader<'_> {
             return Ok(Plan::Answer(self.progress_of(exchange)));
         }
         let last = exchange.map(|exchange| exchange.new);
-        let voter = || configuration.voters.iter().find(|it| it.node == asked.node);
-        let old = last.or_else(|| voter().copied());
+        let member = || configuration.members().find(|it| it.node == asked.node);
+        let old = last.or_else(member);
         let old = match old.map(|old| (old, asked.replica.unwrap_or(old.number))) {
             Some((old, wanted)) if wanted == old.number => old,
             Some((old, wanted)) if wanted < old.number => {
@@ -253,9 +184,7 @@ impl Leader<'_> {
         if let Err(refusal) = self.check_replaceable(context, asked.node)? {
             return Ok(Plan::Answer(Replacement::Refused(refusal)));
         }
-        let greatest = configuration.members().map(|member| member.number).max();
-        let next = greatest.and_then(|greatest| greatest.number().checked_add(1));
-        let Some(number) = next.map(ReplicaNumber::new) else {
+        let Some(number) = number_after(configuration.greatest()) else {
             return Ok(Plan::Answer(Replacement::Refused(
                 ReplaceRefusal::TooManyMembers,
             )));
@@ -303,13 +232,21 @@ impl Leader<'_> {
             self.is_silent_at(node)
                 && voters.any(|it| it.node == learner.node && self.is_counted(it, Index::ZERO))
         };
-        let mut others = configuration.learners.iter().filter(|it| it.node != node);
+        let has_purpose = |it: &&Member| configuration.intent_of(it.number).is_some();
+        let mut learners = configuration.learners.iter().filter(has_purpose);
+        if learners.any(|it| it.node == node) && !configuration.is_joint() {
+            return Ok(Ok(()));
+        }
+        let others = configuration.learners.iter().filter(|it| !has_purpose(it));
+        let mut others = others.filter(|it| it.node != node);
         if !others.all(can_wait) || configuration.is_joint() {
             return Ok(Err(ReplaceRefusal::ChangeUnderWay));
         }
         // A leader that has just been elected does not know yet who answers.
         let is_unheard = |member: MemberProgress| {
-            member.honoured.is_none() && member.silent.number() < TRANSFER_SILENCE_TICKS
+            member.honoured.is_none()
+                && member.silent.number() < TRANSFER_SILENCE_TICKS
+                && configuration.intent_of(member.number).is_none()
         };
         if self.replica.progress().any(is_unheard) {
             return Err(NOT_READY);
@@ -319,10 +256,25 @@ impl Leader<'_> {
         if mutant::is(Mutant::ReplacedWithoutQuorum) {
             return Ok(Ok(()));
         }
-        if others < needed {
-            return Ok(Err(ReplaceRefusal::QuorumLost { others, needed }));
+        if others >= needed {
+            return Ok(Ok(()));
         }
-        Ok(Ok(()))
+        // A voter that answers is behind only for a while, for example during a slow write.
+        let voters = configuration.voters.iter().filter(|it| it.node != node);
+        let heard = voters.filter(|voter| {
+            let mut progress = self.replica.progress();
+            let found = progress.find(|it| it.number == voter.number);
+            found.is_none_or(|it| !it.is_fenced && it.silent.number() < TRANSFER_SILENCE_TICKS)
+        });
+        match heard.count() >= usize::from(needed) {
+            true => Err(NOT_READY),
+            false => Ok(Err(ReplaceRefusal::QuorumLost { others, needed })),
+        }
+    }
+
+    fn has_voter_at(&self, node: NodeId) -> bool {
+        let voters = &self.replica.configuration().voters;
+        voters.iter().any(|voter| voter.node == node)
     }
 
     /// Does this voter answer, is it up to date, and has it the entry at `index`?
@@ -345,7 +297,7 @@ impl Leader<'_> {
     }
 
     /// Does this member answer, and has it everything but the newest entries?
-    fn is_up_to_date(&self, member: &MemberProgress) -> bool {
+    pub(super) fn is_up_to_date(&self, member: &MemberProgress) -> bool {
         member.honoured.is_some()
             && member.silent.number() < TRANSFER_SILENCE_TICKS
             && member.way == Way::Replicate
@@ -402,36 +354,36 @@ impl Leader<'_> {
         }
     }
 
-    /// Asks nodes to create the new replicas that do not answer yet.
-    fn invite_all<S: Seams>(&mut self, context: &mut ShardContext<S>, all: &[Exchange]) {
-        // Only one voter ends at a time.
-        let missing = all
-            .iter()
-            .filter(|it| !is_overtaken(self.replica.configuration(), it.new.number))
-            .filter(|it| self.step_of(**it) == ReplaceStep::Birth);
-        let missing: Vec<Exchange> = missing.copied().collect();
-        let invited_ns = self.state.invitations.sent_ns;
-        let is_early = |invited_ns: u64| context.now_ns < invited_ns + INVITATION_PAUSE_NS;
-        if missing.is_empty() || invited_ns.is_some_and(is_early) {
-            return;
-        }
-        self.state.invitations.sent_ns = Some(context.now_ns);
-        for exchange in missing {
-            self.invite(context, exchange);
-        }
+    /// Asks nodes to create the learners that do not answer. Returns whether there are any.
+    pub(super) fn invite_all<S: Seams>(&self, context: &mut ShardContext<S>) -> bool {
+        let configuration = self.replica.configuration();
+        let is_missing = |new: &&Member| {
+            let exchange = Exchange {
+                old: None,
+                new: **new,
+            };
+            self.step_of(exchange) == ReplaceStep::Birth
+                && configuration.intent_of(new.number) != Some(Purpose::Demoted)
+                // Only one voter ends at a time.
+                && !is_overtaken(configuration, new.number)
+        };
+        let missing = configuration.learners.iter().filter(is_missing);
+        let missing: Vec<Member> = missing.copied().collect();
+        missing.iter().for_each(|new| self.invite(context, *new));
+        !missing.is_empty()
     }
 
-    /// Asks the node to create the new replica. That ends the old one, so the others must be a quorum.
-    fn invite<S: Seams>(&self, context: &mut ShardContext<S>, exchange: Exchange) {
-        let node = exchange.new.node;
+    /// Asks the node to create the new replica. If that ends a voter, the others must be a quorum.
+    fn invite<S: Seams>(&self, context: &mut ShardContext<S>, new: Member) {
+        let node = new.node;
         // The old one may have helped to commit the change, just after another voter died.
         let (others, needed) = self.voters_without(node, self.replica.configuration_index());
-        if others < needed {
+        if others < needed && self.has_voter_at(node) {
             return;
         }
         let created = &self.identity.created;
         let invitation = Invitation {
-            envelope: self.routing().envelope(exchange.new.number),
+            envelope: self.routing().envelope(new.number),
             recovery_number: created.recovery_number,
             configuration: self.replica.configuration_index(),
             machine: &created.machine,
@@ -470,7 +422,7 @@ mod tests {
         configuration.learners = learners;
         assert_eq!(Exchange::all_of(&configuration), [exchange]);
         let joint = Configuration {
-            voters: exchanged(&voters, exchange),
+            voters: members(&[(1, 1), (2, 2), (4, 3)]),
             outgoing_voters: voters,
             learners: Vec::new(),
             ..Configuration::default()
@@ -488,7 +440,7 @@ mod tests {
         };
         let first = Exchange::at(&configuration, NodeId::new(2)).unwrap();
         assert_eq!(first.old, None);
-        configuration.voters = exchanged(&configuration.voters, first);
+        configuration.voters.push(first.new);
         configuration.learners.remove(0);
         assert_eq!(configuration.voters, members(&[(1, 1), (4, 2)]));
         assert_eq!(Exchange::all_of(&configuration).len(), 1);

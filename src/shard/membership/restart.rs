@@ -3,7 +3,7 @@
 use crate::shard::disk::recovery::{Base, RecoveredReplica};
 use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::identity::{Description, Identity, NewReplica};
+use crate::shard::membership::identity::{Description, Identity, NewReplica, is_tombstone};
 use crate::shard::shard::Shard;
 use crate::storage::payload::Created;
 use margay_machine::{Host, HostError, Registry, Stream};
@@ -16,6 +16,13 @@ impl<S: Seams> Shard<S> {
     /// Adds a replica that recovery found on the disk.
     pub(crate) fn add_recovered(&mut self, found: RecoveredReplica) {
         let id = found.group;
+        if is_tombstone(&found.created) {
+            return self.membership.tombstones.add(NewReplica {
+                group: id,
+                created: found.created,
+                description: found.description,
+            });
+        }
         let is_first = found.description.is_first_member(found.created.replica);
         let manifest = &self.membership.manifest;
         // The manifest has gone back with group 0, or the replica begins a history of its own.
@@ -121,6 +128,7 @@ pub fn refusal_of(
         None => Base::of_birth(group, created),
     };
     let host = match base {
+        Ok(base) if is_tombstone(&base.created) => return None,
         Ok(base) => host_of(registry, (&base.created, &base.description), base.host),
         Err(error) => return Some(error.to_string()),
     };

@@ -97,6 +97,7 @@ impl<S: Seams> Shard<S> {
                 continue;
             }
             let is_replaced = self.groups.contains_key(&new_replica.group)
+                || self.membership.tombstones.bars(&new_replica)
                 || self.membership.pending.has_invited_of(new_replica.group);
             if is_replaced || self.is_damaged(new_replica.group) {
                 self.membership.pending.on_damaged_here(new_replica.group);
@@ -146,6 +147,8 @@ impl<S: Seams> Shard<S> {
         let intact = groups.iter().filter(|group| !self.is_damaged(**group));
         let intact: Vec<GroupId> = intact.copied().collect();
         for new_replica in self.membership.pending.take_logged(&intact) {
+            let created_up_to = &mut self.membership.manifest.created_up_to;
+            *created_up_to = new_replica.description.created.max(*created_up_to);
             if let Err(error) = self.start_replica(&new_replica) {
                 self.fail(error);
             }

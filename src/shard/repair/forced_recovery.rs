@@ -303,8 +303,9 @@ impl Group {
         nodes.sort_unstable();
         nodes.dedup();
         nodes.retain(|node| *node != own);
-        let known = members.iter().map(|member| member.number).max();
-        let free = greatest.max(known.unwrap_or_default()).number();
+        let free = greatest
+            .max(self.replica.configuration().greatest())
+            .number();
         let free = free.saturating_add(1)..;
         let new = free.zip(nodes).map(|(number, node)| Member {
             number: ReplicaNumber::new(number),

@@ -264,7 +264,7 @@ impl Leader<'_> {
         let others = self
             .replica
             .progress()
-            .filter(|it| it.number != self.replica.number());
+            .filter(|it| !self.replica.is_left_out(it.number));
         let unsure = others.filter(|it| {
             it.applies || it.honoured.is_none() || it.is_fenced || it.match_index < index
         });

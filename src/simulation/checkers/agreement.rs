@@ -14,8 +14,8 @@ use crate::node::seams::VirtualSeams;
 use margay::shard::{ReplicaView, Shard};
 use margay::storage::record;
 use margay_machine::{StopReason, Stopped};
-use margay_raft::EntryKind;
-use margay_types::{GroupId, Index, LogTime, ReplicaNumber, SessionId, Term};
+use margay_raft::{Configuration, EntryKind, Member};
+use margay_types::{GroupId, Index, LogTime, NodeId, ReplicaNumber, SessionId, Term};
 use std::collections::BTreeMap;
 
 /// Most requests that may wait for one group.
@@ -42,9 +42,28 @@ pub struct Agreed {
     /// How long no leader had heard a session when its end was proposed, in nanoseconds.
     pub silences: BTreeMap<(Index, Term, SessionId), u64>,
     chains: BTreeMap<Index, [u8; 16]>,
+    /// The node of each replica that a committed configuration has named.
+    homes: BTreeMap<ReplicaNumber, NodeId>,
 }
 
 impl Agreed {
+    /// Checks that no number of a committed configuration was another replica's before. A forced recovery cannot know
+    /// all numbers.
+    fn note_members(&mut self, configuration: &Configuration) -> Result<(), String> {
+        let members = configuration
+            .members()
+            .filter(|_| configuration.history.is_first());
+        for Member { number, node } in members {
+            let first = *self.homes.entry(number).or_insert(node);
+            if first != node {
+                return Err(format!(
+                    "replica {number} is on node {node}, and was on node {first}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// The highest committed index.
     #[must_use]
     pub fn commit_index(&self) -> Index {
@@ -219,6 +238,9 @@ impl Agreement {
             return Err(format!(
                 "commit index {commit} or applied index {applied} went back"
             ));
+        }
+        if commit > seen.commit {
+            agreed.note_members(view.replica.committed_configuration())?;
         }
         let led = view.replica.is_leader().then(|| view.replica.term());
         let is_own = view.replica.term_at(commit) == led;

@@ -17,8 +17,11 @@ impl Node {
         let votes = |view: ReplicaView<'_>| {
             let (replica, configuration) = (view.replica, view.replica.configuration());
             replica.standing().is_whole()
-                && configuration.is_voter(replica.number())
-                && configuration.learners.is_empty()
+                && configuration.is_member(replica.number())
+                && configuration
+                    .learners
+                    .iter()
+                    .all(|it| configuration.is_passive(it.number))
                 && !configuration.is_joint()
                 && replica.configuration_index() <= replica.commit_index()
         };

@@ -6,7 +6,8 @@ use crate::network::{Order, Place};
 use crate::users::client::{Client, Offered};
 use crate::users::history::GroupHistory;
 use crate::world::world::World;
-use margay_types::{GroupId, Rules};
+use margay_raft::Configuration;
+use margay_types::{GroupId, ReplicaNumber, Rules};
 
 const MS: u64 = 1_000_000;
 /// How long a healed world may take to complete all work.
@@ -107,8 +108,18 @@ impl World {
                 let may_stop = chart.is_some_and(|chart| chart.may_stop(*place));
                 !self.limping.contains(place) && !may_stop && !self.is_full_for_good(*place)
             };
-            let places = self.member_places(*group).into_iter();
-            for place in places.filter(is_waited_for) {
+            let members = self.member_places(*group);
+            if *group != GroupId::SYSTEM && self.limping.is_empty() {
+                let others = (0..self.nodes.len()).filter(|it| !members.contains(it));
+                let stale =
+                    others.filter(|it| is_waited_for(it) && self.replica(*it, *group).is_some());
+                left.extend(
+                    stale.map(|it| {
+                        format!("node {it} keeps a replica that group {group} has removed")
+                    }),
+                );
+            }
+            for place in members.into_iter().filter(is_waited_for) {
                 let view = self.replica(place, *group);
                 let rules = view.as_ref().map(|view| view.host.rules());
                 if rules.is_some_and(|rules| rules != self.rulebook.at_last()) && hears_all {
@@ -200,7 +211,7 @@ impl World {
         let may_all_stop =
             chart.is_some_and(|chart| (0..self.nodes.len()).all(|place| chart.may_stop(place)));
         // Of the others, some may be broken for good, or have a full log.
-        let members = self.member_places(group);
+        let members = self.places_of(group, Configuration::is_voter);
         let may_serve = |place: &&Place| {
             let may_stop = chart.is_some_and(|chart| chart.may_stop(**place));
             !self.limping.contains(place) && !may_stop && !self.is_full_for_good(**place)
@@ -234,15 +245,29 @@ impl World {
         places.find(|place| chart.is_at(Mistake::Differs, *place))
     }
 
-    /// The places of a group's members, by the configuration of the first replica found.
+    /// The places of a group's members.
     fn member_places(&self, group: GroupId) -> Vec<Place> {
+        self.places_of(group, |_, _| true)
+    }
+
+    /// The places of some members, according to the replica that has committed most. Others may have been removed.
+    fn places_of(
+        &self,
+        group: GroupId,
+        is_meant: fn(&Configuration, ReplicaNumber) -> bool,
+    ) -> Vec<Place> {
         let places = 0..self.nodes.len();
         // A node that is cut off does not learn that a group was deleted.
-        let mut informed = places.clone().filter(|it| !self.limping.contains(it));
-        let Some(view) = informed.find_map(|place| self.replica(place, group)) else {
+        let informed = places.clone().filter(|it| !self.limping.contains(it));
+        let views = informed.filter_map(|place| self.replica(place, group));
+        let Some(view) = views.max_by_key(|it| it.replica.commit_index()) else {
             return Vec::new();
         };
-        let members: Vec<_> = view.replica.configuration().members().collect();
+        let configuration = view.replica.configuration();
+        let members: Vec<_> = configuration
+            .members()
+            .filter(|it| is_meant(configuration, it.number))
+            .collect();
         let is_member = |place: &Place| {
             let number = self.nodes[*place].membership().map(|(_, number)| number);
             members.iter().any(|member| Some(member.node) == number)

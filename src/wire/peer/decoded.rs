@@ -42,6 +42,8 @@ pub enum PeerFrame<'a> {
     Nodes(&'a [u8]),
     /// A step towards other members, or the answer to one.
     Steps(&'a [u8]),
+    /// Which replicas were removed from their groups.
+    Removals(&'a [u8]),
     /// Entries that a damaged replica lacks.
     Missing(&'a [u8]),
 }
@@ -75,6 +77,7 @@ impl<'a> PeerFrame<'a> {
             AnyKind::PeerNodes => Self::Nodes(body),
             AnyKind::PeerPlaces => Self::Places(body),
             AnyKind::PeerSteps => Self::Steps(body),
+            AnyKind::PeerRemovals => Self::Removals(body),
             AnyKind::PeerMissing => Self::Missing(body),
             other => return Err(other.unexpected()),
         })
@@ -98,6 +101,7 @@ impl<'a> PeerFrame<'a> {
             | Self::Places(_)
             | Self::Nodes(_)
             | Self::Steps(_)
+            | Self::Removals(_)
             | Self::Missing(_) => None,
         }
     }

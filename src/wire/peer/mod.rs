@@ -17,6 +17,7 @@
 //!   PeerNodes      │ header 24 │ encoded word │
 //!   PeerPlaces     │ header 24 │ encoded list │
 //!   PeerSteps      │ header 24 │ encoded word │
+//!   PeerRemovals   │ header 24 │ encoded word │
 //!   PeerMissing    │ header 24 │ fixed struct │ records as they stand in the log, or nothing
 //! ```
 //!
@@ -34,6 +35,7 @@ mod missing;
 mod nodes;
 mod places;
 mod plea;
+mod removal;
 mod rest;
 mod room;
 mod stamps;
@@ -51,6 +53,7 @@ pub use missing::{Missing, missing, write_missing};
 pub use nodes::NodeWord;
 pub use places::{places, write_places};
 pub use plea::{Plea, pleas, write_pleas};
+pub use removal::{Proof, RemovalWord, removal_word, write_removal_word};
 pub use rest::{RestSays, RestWord, rest, write_rest};
 pub use room::{room, write_room};
 pub use stamps::{StampWord, stamps, write_stamps};

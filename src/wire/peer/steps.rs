@@ -28,7 +28,7 @@ pub struct Wishes {
     pub voters: Vec<NodeId>,
     /// The nodes that shall have a replica without a vote.
     pub passive: Vec<NodeId>,
-    /// Nodes that have another data directory now. Each gets a new replica, once for each `wanted_at`.
+    /// Nodes that have another data directory now. Each gets a new replica, unless its member answers.
     pub renew: Vec<NodeId>,
 }
 
@@ -138,11 +138,13 @@ pub struct Report {
     pub leader: NodeId,
     /// All who vote, also those who are about to leave.
     pub voters: Vec<(ReplicaNumber, NodeId)>,
+    /// The voters are changing, so `voters` has the old and the new ones.
+    pub is_joint: bool,
     /// The members that never vote.
     pub passive: Vec<(ReplicaNumber, NodeId)>,
     /// The members that shall vote once they are filled.
     pub learners: Vec<Filling>,
-    /// The leader follows the wishes of `wanted_at`, and they are fulfilled.
+    /// The wishes of `wanted_at` are fulfilled. A leader says so once for each step, and then forgets them.
     pub is_settled: bool,
     /// Why they are not, unless the group is on its way.
     pub hold: Option<Hold>,
@@ -185,7 +187,15 @@ pub enum StepWord {
 /// # Errors
 /// When it cannot be encoded. Nothing is appended then.
 pub fn write_step_word(out: &mut Vec<u8>, word: &StepWord) -> Result<(), WireError> {
-    let mut frame = FrameWriter::begin(out, AnyKind::PeerSteps, 0);
+    write_encoded(out, AnyKind::PeerSteps, word)
+}
+
+pub(super) fn write_encoded(
+    out: &mut Vec<u8>,
+    kind: AnyKind,
+    word: &impl Serialize,
+) -> Result<(), WireError> {
+    let mut frame = FrameWriter::begin(out, kind, 0);
     match encode(frame.body(), word) {
         Ok(()) => frame.finish(),
         Err(error) => {

@@ -92,6 +92,7 @@ impl World {
         let mut target = Target {
             voters: now.voters.clone(),
             learners: now.learners.clone(),
+            ..Target::default()
         };
         let (voters, learners) = (target.voters.clone(), target.learners.clone());
         let (voter, learner) = (self.random.pick(&voters), self.random.pick(&learners));

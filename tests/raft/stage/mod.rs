@@ -12,7 +12,7 @@
 //! | `tick n1 [30]`, `tick all [30]` | the clock of one, or of all, one after another |
 //! | `run 30 [n1 n2]` | ticks (of those) with everything delivered in between; short trace |
 //! | `propose n1 a [b ..]`, `read n1`, `transfer n1 n2` | asks a replica |
-//! | `change n1 voters="1 2 4" [learners="3"] [expected=INDEX]` | asks for other members |
+//! | `change n1 voters="1 2 4" [learners="3"] [passive="3"] [expected=INDEX]` | asks for other members |
 //! | `deliver SELECT`, `drop SELECT`, `duplicate SELECT` | what stands in the queue |
 //! | `hold SELECT`, `release SELECT` | puts messages aside; brings them back behind all others |
 //! | `cut n1 n3`, `cut n1 to n3`, `isolate n1`, `heal` | links; what is under way on a cut link is lost |
@@ -22,7 +22,7 @@
 //! | `copy n1`, `back n1 [unnoticed]` | copies its disk; puts that back while it is down, and entries may be lost |
 //! | `reclaim n1 INDEX`, `refill n3 from n1` | the log up to there goes; n3 gets n1's checkpoint |
 //! | `inject n1 to n2 KIND key=..` | a forged message of n1 |
-//! | `status [n1 ..]`, `log n1`, `queue`, `progress n1` | shows |
+//! | `status [n1 ..]`, `log n1`, `queue`, `progress n1`, `stable n1` | shows |
 
 mod arguments;
 mod forge;

@@ -5,7 +5,7 @@ use super::{Detail, Stage};
 use crate::host::{Cluster, members};
 use margay_raft::configuration::Configuration;
 use margay_raft::options::Window;
-use margay_raft::{Options, Role, Target};
+use margay_raft::{Intent, Options, Role, Target};
 use margay_types::{Index, ReplicaNumber, Ticks};
 
 /// Ticks in scripts: few, so that a script can count them; a wide range, so that one waits while another asks.
@@ -37,7 +37,7 @@ impl Stage {
                 self.drive_process(name, arguments)
             }
             "inject" => self.inject(arguments),
-            "status" | "log" | "queue" | "progress" => self.show_state(name, arguments),
+            "status" | "log" | "queue" | "progress" | "stable" => self.show_state(name, arguments),
             other => Err(format!("unknown command {other}").into()),
         }
     }
@@ -191,9 +191,13 @@ impl Stage {
                 }
             }
             _ => {
+                let passive = arguments.numbers("passive")?.into_iter();
+                let passive = passive.map(|it| (ReplicaNumber::new(it), Intent::Passive));
                 let target = Target {
+                    intents: passive.collect(),
                     voters: members(&arguments.numbers("voters")?),
                     learners: members(&arguments.numbers("learners")?),
+                    ..Target::default()
                 };
                 let expected = match arguments.number("expected")? {
                     Some(index) => Index::new(index),

@@ -26,6 +26,11 @@ impl Stage {
                 let lines: Vec<String> = self.queue.iter().map(ToString::to_string).collect();
                 self.trace.extend(lines);
             }
+            "stable" => {
+                let number = arguments.member()?;
+                let stable = self.cluster()?.core(number).stable_index();
+                self.show(format!("n{number} calls {stable} stable"));
+            }
             "progress" => {
                 let number = arguments.member()?;
                 let mut lines = Vec::new();

@@ -1,0 +1,191 @@
+//! Takes step after step, as a leader does, and looks at the way.
+
+use super::*;
+use margay_raft::Plan;
+use margay_types::Revision;
+
+fn nodes(numbers: &[u16]) -> Vec<NodeId> {
+    numbers.iter().copied().map(NodeId::new).collect()
+}
+
+fn wishes(voters: &[u16], passive: &[u16]) -> Wishes {
+    let mut wishes = Wishes::new(Revision::default(), Revision::default(), nodes(voters));
+    wishes.passive = nodes(passive);
+    wishes
+}
+
+struct Walk {
+    configuration: Configuration,
+    leader: ReplicaNumber,
+    /// The nodes that are not up to date.
+    unfit: Vec<(u16, Fitness)>,
+}
+
+impl Walk {
+    /// Node 1 leads.
+    fn of(voters_count: u16) -> Self {
+        let member = |it| Member {
+            number: ReplicaNumber::new(it),
+            node: NodeId::new(it),
+        };
+        let configuration = Configuration {
+            voters: (1..=voters_count).map(member).collect(),
+            ..Configuration::default()
+        };
+        Self {
+            configuration,
+            leader: ReplicaNumber::new(1),
+            unfit: Vec::new(),
+        }
+    }
+
+    /// Returns the nodes of voters and learners after each step, and why it ended.
+    fn towards(&mut self, wishes: &Wishes) -> (Vec<String>, Next) {
+        let mut way = Vec::new();
+        while way.len() < 9 {
+            let fitness = |member: Member| {
+                let found = self.unfit.iter().find(|it| it.0 == member.node.number());
+                found.map_or(Fitness::UpToDate, |it| it.1)
+            };
+            let situation = Situation {
+                configuration: &self.configuration,
+                leader: self.leader,
+                fitness: &fitness,
+            };
+            match situation.next_step(Some(wishes)) {
+                Next::Change(target) => way.push(self.change(target)),
+                Next::HandOver(fit) => {
+                    self.leader = fit[0];
+                    way.push("hands over".to_owned());
+                }
+                end @ (Next::Done | Next::Wait(_)) => return (way, end),
+            }
+        }
+        panic!("it goes in circles: {way:?}");
+    }
+
+    fn change(&mut self, target: Target) -> String {
+        let text = |members: &[Member]| -> String {
+            members
+                .iter()
+                .map(|it| format!("{:x}", it.node.number()))
+                .collect()
+        };
+        let text = format!("{}|{}", text(&target.voters), text(&target.learners));
+        let plan = Plan {
+            greatest: self.configuration.greatest(),
+            intents: target.intents,
+            wanted_at: target.wanted_at,
+        };
+        let next = Configuration {
+            voters: target.voters,
+            learners: target.learners,
+            ..Configuration::default()
+        };
+        self.configuration = next.with_plan(plan);
+        assert_eq!(self.configuration.check(), Ok(()));
+        text
+    }
+
+    #[track_caller]
+    fn demand(&mut self, wishes: &Wishes, way: &[&str], end: Next) {
+        let way = way.iter().map(ToString::to_string).collect();
+        assert_eq!(self.towards(wishes), (way, end));
+    }
+}
+
+#[test]
+fn a_move_fills_first_and_then_takes_one_joint_step() {
+    let mut walk = Walk::of(3);
+    let moved = wishes(&[1, 2, 4], &[]);
+    walk.unfit = vec![(4, Fitness::Behind)];
+    walk.demand(&moved, &["123|4"], Next::Wait(None));
+    walk.unfit = vec![(4, Fitness::Silent)];
+    walk.demand(&moved, &[], Next::Wait(Some(Hold::Silent(NodeId::new(4)))));
+    walk.unfit.clear();
+    walk.demand(&moved, &["124|"], Next::Done);
+}
+
+#[test]
+fn a_leader_that_is_to_go_hands_over_to_one_that_stays() {
+    let way = ["123|4", "hands over", "234|"];
+    Walk::of(3).demand(&wishes(&[2, 3, 4], &[]), &way, Next::Done);
+    let way = ["1|2", "12|", "hands over", "2|"];
+    Walk::of(1).demand(&wishes(&[2], &[]), &way, Next::Done);
+    let way = ["1234567|89abcde", "189abcd|e", "hands over", "89abcde|"];
+    let others = wishes(&[8, 9, 10, 11, 12, 13, 14], &[]);
+    Walk::of(7).demand(&others, &way, Next::Done);
+}
+
+#[test]
+fn a_cancelled_move_drops_its_learner_and_its_number() {
+    let mut walk = Walk::of(3);
+    walk.unfit = vec![(4, Fitness::Behind)];
+    walk.towards(&wishes(&[1, 2, 4], &[]));
+    walk.demand(&wishes(&[1, 2, 3], &[]), &["123|"], Next::Done);
+    walk.towards(&wishes(&[1, 2, 4], &[]));
+    assert_eq!(walk.configuration.learners[0].number, ReplicaNumber::new(5));
+}
+
+#[test]
+fn voters_become_passive_and_vote_again_without_a_new_replica() {
+    let mut walk = Walk::of(3);
+    walk.unfit = vec![(4, Fitness::Silent)];
+    walk.demand(&wishes(&[1], &[2, 3, 4]), &["123|4", "1|234"], Next::Done);
+    walk.demand(&wishes(&[1, 2, 3], &[]), &["1|23", "123|"], Next::Done);
+    assert_eq!(walk.configuration.voters, Walk::of(3).configuration.voters);
+}
+
+#[test]
+fn voters_that_are_up_to_date_are_counted() {
+    let mut walk = Walk::of(3);
+    walk.unfit = vec![(3, Fitness::Silent)];
+    let (up_to_date, needed) = (1, 2);
+    let hold = Some(Hold::NoQuorum { up_to_date, needed });
+    walk.demand(&wishes(&[1, 3], &[]), &[], Next::Wait(hold));
+    walk.demand(&wishes(&[1, 3, 4], &[]), &["123|4", "134|"], Next::Done);
+}
+
+#[test]
+fn a_dead_voter_goes_first() {
+    let mut walk = Walk::of(3);
+    walk.unfit = vec![(3, Fitness::Silent), (5, Fitness::Behind)];
+    let way = ["123|45", "124|5"];
+    walk.demand(&wishes(&[1, 4, 5], &[]), &way, Next::Wait(None));
+    // Node 4 forgot, and waits to hear node 5.
+    let mut walk = Walk::of(5);
+    walk.unfit = vec![(4, Fitness::Behind), (5, Fitness::Silent)];
+    assert_eq!(walk.towards(&wishes(&[1, 4], &[])).0, ["1234|"]);
+}
+
+#[test]
+fn only_a_silent_member_is_renewed() {
+    let mut walk = Walk::of(4);
+    let mut renewed = wishes(&[1, 2, 3], &[4]);
+    renewed.renew = nodes(&[3, 4]);
+    walk.demand(&renewed, &["123|4"], Next::Done);
+    walk.unfit = vec![(3, Fitness::Silent), (4, Fitness::Silent)];
+    assert_eq!(walk.towards(&renewed).0, ["123|34"]);
+    assert_eq!(walk.configuration.greatest(), ReplicaNumber::new(6));
+    walk.unfit.clear();
+    walk.demand(&renewed, &["123|4"], Next::Done);
+}
+
+#[test]
+fn what_cannot_be_is_named() {
+    let eight = [1, 2, 3, 4, 5, 6, 7, 8];
+    for it in [
+        wishes(&[], &[1]),
+        wishes(&[1, 2], &[2]),
+        wishes(&eight, &[]),
+    ] {
+        assert!(!are_valid(&it), "{it:?}");
+    }
+    let mut walk = Walk::of(1);
+    walk.configuration = walk.configuration.with_plan(Plan {
+        greatest: ReplicaNumber::new(u16::MAX),
+        ..Plan::default()
+    });
+    let end = Next::Wait(Some(Hold::NoNumbers));
+    walk.demand(&wishes(&[1, 2], &[]), &[], end);
+}

@@ -1,0 +1,504 @@
+//! A group changes its members step by step, whatever happens in between. The tests play the part of group 0, with
+//! wishes that are newer than all of its own.
+
+use crate::client::{Client, GROUP, Told, formed, keyspace, leader_of};
+use crate::deletions::delete;
+use crate::replacing::{begin, finish};
+use crate::world::World;
+use margay::shard::ReplicaView;
+use margay_raft::Configuration;
+use margay_types::{GroupId, History, Index, NodeId, ReplicaNumber, Revision, Stamp};
+use margay_wire::admin::KeyspaceCreate;
+use margay_wire::client::QueryLevel;
+use margay_wire::frame::header;
+use margay_wire::peer::{Hold, Report, Step, StepWord, Wishes, stamps, step_word, write_step_word};
+use margay_wire::{AnyKind, Refusal, Splitter};
+
+const NODES_COUNT: usize = 5;
+
+fn node(place: usize) -> NodeId {
+    NodeId::new(u16::try_from(place + 1).unwrap())
+}
+
+fn view(world: &World, place: usize) -> Option<ReplicaView<'_>> {
+    let shard = world.nodes[place].shard.as_ref()?;
+    shard.replicas().find(|it| it.group == GROUP)
+}
+
+fn leader(world: &World) -> Option<usize> {
+    let views = (0..NODES_COUNT).filter_map(|place| Some((view(world, place)?, place)));
+    let leaders = views.filter(|(it, _)| it.replica.is_leader());
+    leaders
+        .max_by_key(|(it, _)| it.replica.term())
+        .map(|it| it.1)
+}
+
+fn holders(world: &World) -> Vec<usize> {
+    let places = 0..NODES_COUNT;
+    places.filter(|it| view(world, *it).is_some()).collect()
+}
+
+/// Takes the frames of a kind that were overheard: sender, receiver and body.
+fn overheard(world: &World, kind: AnyKind) -> Vec<(usize, usize, Vec<u8>)> {
+    let mut found = Vec::new();
+    for (from, to, bytes) in world.overheard.iter().flatten() {
+        let mut splitter = Splitter::default();
+        let frames = splitter.split_any(bytes).map(Result::unwrap);
+        let frames = frames.filter(|frame| frame.kind == kind);
+        found.extend(frames.map(|frame| (*from, *to, frame.body.to_vec())));
+    }
+    found
+}
+
+/// Five nodes, and a group with three replicas.
+struct Scene {
+    world: World,
+    stamp: Stamp,
+    /// The first leader, its two followers, and the two nodes without a replica.
+    places: [usize; NODES_COUNT],
+    /// The version of the last wishes.
+    version: u64,
+    clients_count: u64,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let mut world = formed(NODES_COUNT, 1);
+        let first = leader(&world).unwrap();
+        let mut places: [usize; NODES_COUNT] = std::array::from_fn(|it| it);
+        places.sort_by_key(|it| (*it != first, view(&world, *it).is_none()));
+        world.overheard = Some(Vec::new());
+        world.isolate(places[1]);
+        world.cuts.clear();
+        world.steps(20);
+        let told = overheard(&world, AnyKind::PeerStamps);
+        let mut words = told.iter().flat_map(|it| stamps(&it.2).unwrap());
+        let stamp = words.find(|it| it.group == GROUP).unwrap().stamp;
+        drop(words);
+        Self {
+            world,
+            stamp,
+            places,
+            version: 1 << 40,
+            clients_count: 0,
+        }
+    }
+
+    fn wishes(&mut self, voters: &[usize], passive: &[usize]) -> Wishes {
+        self.version += 1;
+        let wanted_at = Revision::new(History::FIRST, Index::new(self.version));
+        let nodes = |places: &[usize]| places.iter().copied().map(node).collect();
+        let mut wishes = Wishes::new(wanted_at, Revision::default(), nodes(voters));
+        wishes.passive = nodes(passive);
+        wishes
+    }
+
+    /// Gives a step to whoever leads, in the name of another node that runs.
+    fn send(&mut self, wishes: &Wishes) {
+        let Some(leader) = leader(&self.world) else {
+            return;
+        };
+        let mut wishes = wishes.clone();
+        let replica = view(&self.world, leader).unwrap().replica;
+        wishes.expected.index = replica.committed_configuration_index();
+        self.send_as_it_is(leader, wishes);
+    }
+
+    fn send_as_it_is(&mut self, to: usize, wishes: Wishes) {
+        let runs = |it: &usize| *it != to && self.world.nodes[*it].shard.is_some();
+        let from = (0..NODES_COUNT).find(runs).unwrap();
+        let mut frame = Vec::new();
+        let step = Step::new(GROUP, self.stamp, Some(wishes));
+        write_step_word(&mut frame, &StepWord::Step(step)).unwrap();
+        self.world.tell_as_peer(to, from, frame);
+    }
+
+    /// The reports since the last call.
+    fn take_reports(&mut self) -> Vec<Report> {
+        let words = overheard(&self.world, AnyKind::PeerSteps).into_iter();
+        self.world.overheard = Some(Vec::new());
+        let reports = words.filter_map(|(.., body)| match step_word(&body).unwrap() {
+            StepWord::Report(report) => Some(report),
+            StepWord::Step(_) | StepWord::Hint(_) | StepWord::Noted(..) => None,
+            _ => unreachable!(),
+        });
+        reports.filter(|it| it.group == GROUP).collect()
+    }
+
+    /// Repeats a step until a report is as it should be.
+    fn drive_until(&mut self, wishes: &Wishes, is_it: impl Fn(&Report) -> bool) -> Report {
+        let mut last = None;
+        for _ in 0..300 {
+            self.send(wishes);
+            self.world.steps(5);
+            for report in self.take_reports() {
+                if is_it(&report) {
+                    return report;
+                }
+                last = Some(report);
+            }
+        }
+        panic!("{wishes:?} end in {last:?}");
+    }
+
+    fn drive(&mut self, wishes: &Wishes) -> Report {
+        self.drive_until(wishes, |it| {
+            it.is_settled && it.wanted_at == wishes.wanted_at
+        })
+    }
+
+    /// Changes the members, and demands that exactly these nodes have a replica then.
+    fn change(&mut self, voters: &[usize], passive: &[usize]) -> Report {
+        let wishes = self.wishes(voters, passive);
+        let report = self.drive(&wishes);
+        self.demand_members(voters, passive);
+        report
+    }
+
+    fn demand_members(&mut self, voters: &[usize], passive: &[usize]) {
+        let is_as_wanted = |world: &World, place: usize| match view(world, place) {
+            None => !voters.contains(&place) && !passive.contains(&place),
+            Some(it) => {
+                let (own, members) = (it.replica.number(), it.replica.configuration());
+                members.voters.len() == voters.len()
+                    && members.learners.len() == passive.len()
+                    && members.is_voter(own) == voters.contains(&place)
+                    && members.is_passive(own) == passive.contains(&place)
+                    && members.is_member(own)
+            }
+        };
+        self.world.until("each node has what it should", |world| {
+            let mut running = (0..NODES_COUNT).filter(|it| world.nodes[*it].shard.is_some());
+            running
+                .all(|place| is_as_wanted(world, place))
+                .then_some(())
+        });
+    }
+
+    fn configuration(&mut self) -> Configuration {
+        let leader = self.world.until("a leader", |world| leader(world));
+        view(&self.world, leader)
+            .unwrap()
+            .replica
+            .configuration()
+            .clone()
+    }
+
+    /// Sends commands of a new session, and demands their answers.
+    fn write(&mut self, count: u64, bytes: usize) {
+        self.world.steps(5);
+        let leader = self.world.until("a leader", |world| leader(world));
+        self.clients_count += 1;
+        let mut client = Client::connect(&mut self.world, leader, self.clients_count);
+        let clients = u8::try_from(self.clients_count).unwrap();
+        let session = client.open_many(&mut self.world, clients).pop().unwrap();
+        for sequence in 1..=count {
+            let request = client.count_large(&mut self.world, session, sequence, bytes);
+            let told = client.wait(&mut self.world, request);
+            assert!(matches!(told, Told::Done(_)), "{told:?}");
+        }
+    }
+
+    fn demand_equal(&mut self) {
+        self.world.until("all have applied the same", |world| {
+            let views = holders(world).into_iter().filter_map(|it| view(world, it));
+            let chains: Vec<_> = views.map(|it| it.host.chain()).collect();
+            chains.iter().all(|it| *it == chains[0]).then_some(())
+        });
+    }
+
+    fn restart(&mut self, place: usize) {
+        self.world.crash(place);
+        self.world.start(place);
+    }
+}
+
+#[test]
+fn a_group_moves_to_other_nodes_and_back() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, e] = scene.places;
+    for voters in [
+        &[a, b, d][..],
+        &[c, d, e],
+        &[a],
+        &[b],
+        &[a, b, c, d, e],
+        &[a, b, c],
+    ] {
+        scene.write(3, 10);
+        let report = scene.change(voters, &[]);
+        assert_eq!(report.voters.len(), voters.len());
+        scene.demand_equal();
+    }
+    (0..NODES_COUNT).for_each(|place| scene.restart(place));
+    scene.demand_members(&[a, b, c], &[]);
+    scene.write(3, 10);
+}
+
+/// Each message takes a tick here. One step is enough, also for a group at rest.
+#[test]
+fn an_empty_group_moves_in_a_few_round_trips() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, _] = scene.places;
+    scene.world.steps(300);
+    scene.take_reports();
+    let wishes = scene.wishes(&[a, b, d], &[]);
+    scene.send(&wishes);
+    scene.world.steps(25);
+    assert!(view(&scene.world, d).is_some() && view(&scene.world, c).is_none());
+    assert_eq!(scene.configuration().voters.len(), 3);
+}
+
+/// The leader, the new node or the old one fails after each number of steps.
+#[test]
+fn a_move_goes_on_whoever_fails_in_between() {
+    let mut scene = Scene::new();
+    scene.write(3, 10);
+    for fails_after in 0..20 {
+        for victim in 0..3 {
+            let leader = scene.world.until("a leader", |world| leader(world));
+            let mut voters = holders(&scene.world);
+            let to = (0..NODES_COUNT).find(|it| !voters.contains(it)).unwrap();
+            let from = std::mem::replace(&mut voters[fails_after % 3], to);
+            let wishes = scene.wishes(&voters, &[]);
+            scene.send(&wishes);
+            scene.world.steps(fails_after);
+            scene.restart([leader, to, from][victim]);
+            scene.drive(&wishes);
+            scene.demand_members(&voters, &[]);
+        }
+    }
+    scene.write(3, 10);
+    scene.demand_equal();
+}
+
+/// The log is gone, and the new node's disk is slow. The old voter stays for so long.
+#[test]
+fn a_new_replica_votes_only_when_it_is_filled() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, e] = scene.places;
+    scene.write(40, 200 << 10);
+    scene.world.crash(e);
+    let wishes = scene.wishes(&[a, d, e], &[]);
+    scene.drive_until(&wishes, |it| it.hold == Some(Hold::Silent(node(e))));
+    scene.world.until("one of the two is filled", |world| {
+        let (own, new) = (view(world, a)?.replica, view(world, d)?.replica);
+        (new.durable_index() == own.last_index()).then_some(())
+    });
+    // It was up to date once, and falls behind.
+    scene.world.node(d).holds_writes = true;
+    scene.write(3, 10);
+    scene.world.steps(250);
+    scene.world.start(e);
+    scene.world.steps(300);
+    scene.take_reports();
+    let report = scene.drive_until(&wishes, |it| it.hold != Some(Hold::Outdated));
+    let voters: Vec<NodeId> = report.voters.iter().map(|it| it.1).collect();
+    assert!(
+        voters.contains(&node(b)) && voters.contains(&node(c)),
+        "{report:?}"
+    );
+    let behind = report.learners.iter().find(|it| it.node == node(d));
+    assert!(behind.unwrap().left_bytes > 0, "{report:?}");
+    scene.world.node(d).holds_writes = false;
+    scene.drive(&wishes);
+    scene.demand_members(&[a, d, e], &[]);
+    scene.demand_equal();
+}
+
+#[test]
+fn the_number_of_a_replica_that_has_left_is_not_given_again() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, e] = scene.places;
+    scene.change(&[a, b, c, d], &[]);
+    scene.change(&[a, b, c], &[]);
+    scene.change(&[a, b, c], &[e]);
+    let number = view(&scene.world, e).unwrap().replica.number();
+    assert_eq!(number, ReplicaNumber::new(5));
+}
+
+#[test]
+fn a_move_to_a_dead_node_is_cancelled_and_a_dead_voter_is_removed() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, e] = scene.places;
+    scene.world.crash(c);
+    scene.world.crash(d);
+    let wishes = scene.wishes(&[a, b, d], &[]);
+    scene.drive_until(&wishes, |it| it.hold == Some(Hold::Silent(node(d))));
+    scene.change(&[a, b, c], &[]);
+    let wishes = scene.wishes(&[a, c], &[]);
+    scene.drive_until(&wishes, |it| matches!(it.hold, Some(Hold::NoQuorum { .. })));
+    scene.change(&[a, b, e], &[]);
+    scene.write(3, 10);
+}
+
+/// The wishes that cancel a move overtake those that begin it, and then another replica leads.
+#[test]
+fn older_wishes_and_wishes_for_other_members_are_refused() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, _] = scene.places;
+    let older = scene.wishes(&[a, b, d], &[]);
+    scene.change(&[a, b, c], &[]);
+    scene.restart(a);
+    scene.write(1, 10);
+    let before = scene.configuration();
+    scene.send(&older);
+    scene.world.steps(30);
+    assert_eq!(scene.configuration(), before);
+    scene.drive_until(&older, |it| it.hold == Some(Hold::Outdated));
+    let (blind, leader) = (scene.wishes(&[a, b, d], &[]), leader(&scene.world));
+    scene.send_as_it_is(leader.unwrap(), blind);
+    scene.world.steps(30);
+    let mut reports = scene.take_reports().into_iter();
+    assert!(reports.any(|it| it.hold == Some(Hold::Unexpected)));
+    let twice = scene.wishes(&[a, b, c], &[c]);
+    scene.drive_until(&twice, |it| it.hold == Some(Hold::Invalid));
+    assert_eq!(scene.configuration(), before);
+}
+
+/// None of the members that it knows is left.
+#[test]
+fn a_replica_that_was_away_ends_on_proof_and_not_on_silence() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, e] = scene.places;
+    scene.write(3, 10);
+    scene.world.crash(c);
+    scene.change(&[d, e], &[]);
+    scene.world.isolate(c);
+    scene.world.start(c);
+    scene.world.steps(300);
+    assert!(view(&scene.world, c).is_some());
+    scene.world.cuts.clear();
+    scene.demand_members(&[d, e], &[]);
+    let mut client = Client::connect(&mut scene.world, c, 900);
+    let told = [(); 2].map(|()| {
+        let request = client.query(&mut scene.world, QueryLevel::Linearizable);
+        client.wait(&mut scene.world, request)
+    });
+    assert!(told.contains(&Told::Refused(Refusal::UnknownGroup)));
+    let is_sent_on = |it: &Told| matches!(it, Told::Refused(Refusal::NotLeader { .. }));
+    assert!(told.iter().any(is_sent_on), "{told:?}");
+    scene.change(&[a, b, c], &[]);
+}
+
+#[test]
+fn a_damaged_replica_that_was_removed_ends_too() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, _] = scene.places;
+    scene.write(3, 10);
+    scene.world.steps(20);
+    scene.world.crash(c);
+    scene.world.node(c).damage_before(GROUP, 1);
+    scene.world.node(c).may_be_damaged();
+    scene.change(&[a, b, d], &[]);
+    scene.world.start(c);
+    assert_eq!(scene.world.shard(c).damaged_groups().count(), 1);
+    scene.world.until("it is gone", |world| {
+        let is_damaged = world.shard(c).damaged_groups().count() > 0;
+        (!is_damaged && view(world, c).is_none()).then_some(())
+    });
+}
+
+/// The tombstone outlives its process and its segment, and holds no space. It goes with its keyspace.
+#[test]
+fn a_late_invitation_does_not_bring_a_removed_replica_back() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, _] = scene.places;
+    let wishes = scene.wishes(&[a, b, c, d], &[]);
+    scene.send(&wishes);
+    scene.world.steps(30);
+    let (from, _, body) = overheard(&scene.world, AnyKind::PeerInvitation).remove(0);
+    let invitation = [&header(AnyKind::PeerInvitation, 0, body.len())[..], &body].concat();
+    scene.drive(&wishes);
+    scene.change(&[a, b, c], &[]);
+    scene.world.overheard = None;
+    fill_log_of(&mut scene.world, d);
+    for _ in 0..2 {
+        scene.world.tell_as_peer(d, from, invitation.clone());
+        for _ in 0..5 {
+            scene.world.step();
+            assert!(view(&scene.world, d).is_none());
+        }
+        scene.restart(d);
+        scene.world.steps(100);
+    }
+    delete(&mut scene.world);
+    scene.world.steps(20);
+    let mut client = Client::connect(&mut scene.world, d, 900);
+    let request = client.query(&mut scene.world, QueryLevel::Linearizable);
+    let told = client.wait(&mut scene.world, request);
+    assert_eq!(told, Told::Refused(Refusal::NotFound));
+}
+
+/// Another group writes more than the log of a node can hold, and that group is replaced there again and again.
+fn fill_log_of(world: &mut World, place: usize) {
+    let other = GroupId::new(2);
+    let asked = KeyspaceCreate {
+        name: "more".to_owned(),
+        replicas: 5,
+        ..keyspace(1)
+    };
+    let leader = leader_of(world, GroupId::SYSTEM).unwrap();
+    Client::operate(world, leader, 901).insist(world, &asked);
+    let leader = world.until("a leader", |world| leader_of(world, other));
+    let mut client = Client::connect(world, leader, 902);
+    client.group = other;
+    let session = client.open(world);
+    for sequence in 1..=130 {
+        // Each start leaves a record that must outlive all older segments.
+        if sequence % 4 == 0 && leader != place {
+            world.crash(place);
+            world.start(place);
+            world.steps(45);
+        }
+        let request = client.count_large(world, session, sequence, 200 << 10);
+        let told = client.wait(world, request);
+        assert!(matches!(told, Told::Done(_)), "{told:?}");
+    }
+    world.steps(100);
+    let segments = world.nodes[place].segments();
+    assert!(leader != place && segments < 16, "{segments} segments");
+}
+
+#[test]
+fn nobody_waits_for_a_passive_member() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, e] = scene.places;
+    scene.world.crash(e);
+    scene.change(&[a, b], &[c, d, e]);
+    scene.write(3, 10);
+    scene.world.steps(400);
+    let replica = view(&scene.world, a).unwrap().replica;
+    assert_eq!(replica.stable_index(), replica.last_index());
+    assert!(replica.may_rest());
+    // It is created when its node is back, and catches up after each absence.
+    for _ in 0..2 {
+        scene.world.start(e);
+        scene.demand_members(&[a, b], &[c, d, e]);
+        scene.demand_equal();
+        scene.world.crash(e);
+        scene.write(3, 10);
+        scene.world.steps(400);
+    }
+    let old = begin(&mut scene.world, GROUP, c);
+    assert!(finish(&mut scene.world, GROUP, c, old) > old);
+    scene.demand_members(&[a, b], &[c, d, e]);
+    scene.change(&[c, d], &[a, e]);
+    scene.write(3, 10);
+}
+
+#[test]
+fn a_member_whose_replica_is_lost_is_renewed_and_one_that_answers_is_not() {
+    let mut scene = Scene::new();
+    let [a, b, c, ..] = scene.places;
+    scene.world.crash(c);
+    scene.world.node(c).lose(GROUP);
+    scene.world.start(c);
+    let mut wishes = scene.wishes(&[a, b, c], &[]);
+    wishes.renew = vec![node(b), node(c)];
+    for _ in 0..2 {
+        scene.drive(&wishes);
+        scene.demand_members(&[a, b, c], &[]);
+        assert_eq!(scene.configuration().greatest(), ReplicaNumber::new(4));
+    }
+}

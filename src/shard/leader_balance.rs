@@ -12,20 +12,28 @@
 //!
 //! A transfer costs the group a new term and a short time without proposals. So there is none while the node stops,
 //! while members change, or if the preferred leader is behind, silent, full, draining, leaving or does not apply.
+//! A leader that an operator has chosen stays for its term.
 
-use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, HOMING_SILENCE_TICKS};
+use crate::limits::{
+    HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, HOMING_SILENCE_TICKS,
+    NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS,
+};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use margay_raft::{Member, Way};
 use margay_types::{GroupId, ReplicaNumber};
+use margay_wire::admin::{GroupTransfer, Intent, Transferred};
+use margay_wire::refusal::Refusal;
 
 /// How long a replica has led in place of the preferred leader, and how long it waits before it hands over.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tenure {
     since_tick: u64,
     doublings: u32,
+    /// An operator wants this replica to lead.
+    is_chosen: bool,
     /// When it last handed over leadership.
     given_tick: Option<u64>,
 }
@@ -38,6 +46,7 @@ impl Tenure {
         if self.given_tick.is_none_or(|given| tick - given > soon) {
             self.doublings = 0;
         }
+        self.is_chosen = false;
         self.since_tick = tick;
     }
 
@@ -59,7 +68,7 @@ impl Tenure {
     }
 
     pub(crate) fn is_over(&self, tick: u64, patience_ticks: u64) -> bool {
-        tick - self.since_tick >= self.wait_ticks(patience_ticks)
+        !self.is_chosen && tick - self.since_tick >= self.wait_ticks(patience_ticks)
     }
 }
 
@@ -143,6 +152,42 @@ impl Default for Balancer {
 }
 
 impl<S: Seams> Shard<S> {
+    /// An operator wants a node to lead a group. Commands wait during a transfer, so it begins only when the node has
+    /// nearly everything.
+    pub(crate) fn transfer(&mut self, asked: GroupTransfer) -> Result<Transferred, Refusal> {
+        let (group, context) = self.enter(asked.group)?;
+        let leader = group.leading()?;
+        if asked.to == context.node {
+            group.tenure.is_chosen |= asked.intent == Intent::Begin;
+            return Ok(Transferred::Done);
+        }
+        let mut voters = leader.replica.configuration().voters.iter();
+        let number = voters.find(|it| it.node == asked.to).map(|it| it.number);
+        let Some(member) = leader
+            .replica
+            .progress()
+            .find(|it| Some(it.number) == number)
+        else {
+            return Ok(Transferred::NoVoter);
+        };
+        if member.silent.number() >= TRANSFER_SILENCE_TICKS {
+            return Ok(Transferred::Silent);
+        }
+        if member.is_fenced || (member.honoured.is_some() && !member.applies) {
+            return Ok(Transferred::Unfit);
+        }
+        if asked.intent == Intent::Plan {
+            return Ok(Transferred::Possible(context.node));
+        }
+        let is_close = member.way == Way::Replicate && !leader.state.is_behind(member.match_index);
+        if is_close && context.peers.is_up(asked.to, asked.group) {
+            group.hand_over(context, |it| it.number == member.number);
+        }
+        Err(Refusal::NotReady {
+            retry_after_ms: NOT_READY_RETRY_MS,
+        })
+    }
+
     /// Every [`HOMING_PAUSE_TICKS`], hands over one group that is led here but should be led on another node.
     pub(crate) fn balance_leaders(&mut self) {
         if !self

@@ -190,6 +190,8 @@ kinds! {
         AddressesSet = 0x0412, Operator;
         /// Which replicas were removed from their groups (`peer`). Since rules version 6.
         PeerRemovals = 0x0111, Peer;
+        /// Lets another node lead a group (`admin::GroupTransfer`). Since protocol 6.
+        GroupTransfer = 0x0420, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

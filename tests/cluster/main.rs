@@ -72,6 +72,7 @@ mod open_loop;
 mod operators;
 mod other_sessions;
 mod pauses;
+mod rebooting;
 mod recovering;
 mod refusals;
 mod replacing;

@@ -8,7 +8,7 @@ use crate::world::World;
 use margay::shard::ReplicaView;
 use margay_raft::Configuration;
 use margay_types::{GroupId, History, Index, NodeId, ReplicaNumber, Revision, Stamp};
-use margay_wire::admin::KeyspaceCreate;
+use margay_wire::admin::{GroupTransfer, Intent, KeyspaceCreate, Transferred, read_answer};
 use margay_wire::client::QueryLevel;
 use margay_wire::frame::header;
 use margay_wire::peer::{Hold, Report, Step, StepWord, Wishes, stamps, step_word, write_step_word};
@@ -501,4 +501,32 @@ fn a_member_whose_replica_is_lost_is_renewed_and_one_that_answers_is_not() {
         scene.demand_members(&[a, b, c], &[]);
         assert_eq!(scene.configuration().greatest(), ReplicaNumber::new(4));
     }
+}
+
+/// The first leader is the preferred one.
+#[test]
+fn a_leader_that_an_operator_has_chosen_stays() {
+    let mut scene = Scene::new();
+    let [_, b, c, d, _] = scene.places;
+    let world = &mut scene.world;
+    let ask = |world: &mut World, to: usize| {
+        let asked = GroupTransfer::new(GROUP, node(to), Intent::Begin);
+        let at = leader(world).unwrap();
+        let mut operator = Client::operate(world, at, 900);
+        world.answers.remove(&(at, operator.connection));
+        let request = operator.send_admin(world, &asked);
+        match operator.wait(world, request) {
+            Told::Done(output) => Some(read_answer::<GroupTransfer>(&output).unwrap()),
+            Told::Refused(_) => None,
+        }
+    };
+    assert_eq!(ask(world, d), Some(Transferred::NoVoter));
+    assert_eq!(ask(world, b), None);
+    world.steps(10);
+    assert_eq!(ask(world, b), Some(Transferred::Done));
+    world.steps(usize::try_from(margay::limits::HOMING_TICKS).unwrap() + 100);
+    assert_eq!(leader(world), Some(b));
+    world.crash(c);
+    world.steps(40);
+    assert_eq!(ask(world, c), Some(Transferred::Silent));
 }

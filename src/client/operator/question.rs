@@ -2,10 +2,10 @@
 
 use margay_types::Rules;
 use margay_wire::admin::{
-    AddressesSet, Bootstrap, ChainRequest, Claim, GroupSkip, KeyspaceCreate, KeyspaceCreateSpread,
-    KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest, KnownNodesRequest, MapRequest,
-    NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover, ReplicaReplace, Request,
-    SlotMapRequest, StatusRequest, UpgradeRequest,
+    AddressesSet, Bootstrap, ChainRequest, Claim, GroupSkip, GroupTransfer, KeyspaceCreate,
+    KeyspaceCreateSpread, KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest,
+    KnownNodesRequest, MapRequest, NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover,
+    ReplicaReplace, Request, SlotMapRequest, StatusRequest, UpgradeRequest,
 };
 use margay_wire::admin::{GroupsCountOn, RecoveryPromise, RecoveryRestart, RecoveryStep};
 
@@ -56,6 +56,11 @@ questions! {
 impl Question for ReplicaReplace {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::HEALING;
+}
+
+impl Question for GroupTransfer {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::MEMBERS;
 }
 
 impl Question for ReplicaRecover {

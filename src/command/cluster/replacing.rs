@@ -109,11 +109,17 @@ impl ReplicaPlace<'_> {
                 refusal,
                 ReplaceRefusal::QuorumLost { .. } | ReplaceRefusal::ChangeUnderWay
             );
-            if !may_pass || !deadline.pause(LOOK_MAX) {
+            if !may_pass || self.needs_all(refusal) || !deadline.pause(LOOK_MAX) {
                 return Err(Unanswered::Failed(self.refused(refusal)));
             }
             last = Some(refusal);
         }
+    }
+
+    /// Is it refused because the group has too few voters to spare one, however well they are?
+    fn needs_all(&self, refusal: ReplaceRefusal) -> bool {
+        let members = self.map.group(self.group).map(|group| group.members.len());
+        matches!(refusal, ReplaceRefusal::QuorumLost { needed, .. } if members == Some(needed.into()))
     }
 
     fn unfinished(&self, told: &str) -> Unanswered {
@@ -134,6 +140,10 @@ impl ReplicaPlace<'_> {
             ReplaceRefusal::NoReplica => failure
                 .with("reason", "the node has no such replica of this group")
                 .remedy(format!("margay group show {group}   lists the replicas and their nodes")),
+            ReplaceRefusal::QuorumLost { needed, .. } if self.needs_all(refusal) => failure
+                .with("reason", format!("the group needs {needed} voters and has no more, so it would stop"))
+                .remedy("give the keyspace three replicas first: margay keyspace alter NAME --replicas 3")
+                .remedy(format!("if the replica is lost: margay recover plan {group}")),
             ReplaceRefusal::QuorumLost { others, needed } => failure
                 .with(
                     "reason",
@@ -200,7 +210,14 @@ mod tests {
         let (others, needed) = (1, 2);
         for (refusal, words) in [
             (ReplaceRefusal::NoReplica, "margay group show 7"),
-            (ReplaceRefusal::QuorumLost { others, needed }, "needs 2"),
+            (
+                ReplaceRefusal::QuorumLost { others, needed },
+                "needs 2 voters and has no more",
+            ),
+            (
+                ReplaceRefusal::QuorumLost { others, needed: 3 },
+                "needs 3, and would stop",
+            ),
             (ReplaceRefusal::ChangeUnderWay, "wait"),
             (ReplaceRefusal::RulesNeeded(Rules::HEALING), "version 4"),
             (ReplaceRefusal::TooManyMembers, "no further"),

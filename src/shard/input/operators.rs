@@ -45,6 +45,7 @@ impl<S: Seams> Shard<S> {
                     group.replace(context, &asked)
                 })
             }
+            OperatorRequest::GroupTransfer(asked) => self.answer_with(to, asked, Self::transfer),
             OperatorRequest::GroupSkip(asked) => self.answer_with(to, asked, |shard, asked| {
                 let (group, context) = shard.enter(asked.group)?;
                 group.leading()?.skip(context, &asked)

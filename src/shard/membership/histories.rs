@@ -155,6 +155,12 @@ impl<S: Seams> Shard<S> {
         meeting.is_some_and(|it| it.outcome != Outcome::Replaceable)
     }
 
+    /// Is this history a descendant that has all that matters of the replica here?
+    pub(super) fn is_covered_by(&self, id: GroupId, history: &History) -> bool {
+        let meeting = self.meeting_of(id);
+        meeting.is_some_and(|it| it.outcome == Outcome::Replaceable && it.history == *history)
+    }
+
     /// How the history of an invited replica stands to that of the replica here. If that is not known yet, the peer is
     /// asked, and invites again.
     pub(super) fn succession_of(&mut self, peer: PeerId, invited: &NewReplica) -> Succession {

@@ -67,7 +67,7 @@ impl<S: Seams> Shard<S> {
             return;
         }
         if self.context.format.demand(Rules::MEMBERS) && self.make_space_for(&new_replica) {
-            match self.context.log.replace_group(id, &new_replica.created) {
+            match self.log_replica(&new_replica) {
                 Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
                 Err(error) => self.fail(error.into()),
             }

@@ -198,6 +198,7 @@ impl<S: Seams> Shard<S> {
         let place = (self.context.node, self.facts.incarnation);
         if NewReplica::tombstone(proof, place).is_some_and(|it| self.try_write_tombstone(it)) {
             self.repairs.on_replaced(id);
+            self.membership.other_histories.forget(id);
             if let Some(ended) = self.groups.remove(&id) {
                 ended.end(&mut self.context);
             }
@@ -205,9 +206,15 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    /// The number of the replica here, if it is of the same group and history as the proof. 0 if damage hides it.
+    /// The number of the replica here, if it is of the same group and history as the proof. 0 if it is unknown, or of
+    /// an earlier history.
     fn number_to_end(&self, proof: &Proof) -> Option<ReplicaNumber> {
         if let Some(group) = self.groups.get(&proof.group) {
+            // A recovery has left it behind, and no successor comes to take its place.
+            if self.is_covered_by(proof.group, &proof.history) {
+                return (group.identity.description.origin() == proof.origin)
+                    .then(ReplicaNumber::default);
+            }
             let is_same = group.identity.description.origin() == proof.origin
                 && group.recovery_number() == proof.recovery_number
                 && *group.history() <= proof.history;
@@ -218,7 +225,8 @@ impl<S: Seams> Shard<S> {
         let damaged = self.repairs.find(proof.group)?;
         let history = damaged.members.as_ref().map(|it| it.history.clone());
         let is_same = damaged.origin.is_none_or(|origin| origin == proof.origin)
-            && history.unwrap_or_default() == proof.history;
+            && (history.unwrap_or_default() == proof.history
+                || self.is_covered_by(proof.group, &proof.history));
         is_same.then(|| damaged.replica.unwrap_or_default())
     }
 

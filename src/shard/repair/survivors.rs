@@ -96,6 +96,5 @@ fn pairs(members: &[Member]) -> Vec<(ReplicaNumber, NodeId)> {
 
 /// A new replica may lack the entry that names it.
 fn greatest(configuration: &Configuration, own: ReplicaNumber) -> ReplicaNumber {
-    let known = configuration.members().map(|member| member.number);
-    known.fold(own, Ord::max)
+    configuration.greatest().max(own)
 }

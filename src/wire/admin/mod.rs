@@ -29,6 +29,7 @@ mod skip;
 mod slots;
 mod status;
 pub mod system;
+mod transfer;
 mod upgrade;
 
 pub use address::is_elsewhere;
@@ -69,6 +70,7 @@ pub use status::{
     Durability, GroupStatus, HealthReason, IoSettings, MemberStatus, MemberType, ReplicaRole,
     ShardStatus, SpaceMark, Status, StatusRequest,
 };
+pub use transfer::{GroupTransfer, Transferred};
 pub use upgrade::{MachineOffer, Raise, Upgrade, UpgradeRequest};
 
 use crate::client::{ResponseHead, ResponseWriter};

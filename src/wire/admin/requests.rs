@@ -26,6 +26,7 @@ use super::recovery::{ReplicaRecover, ReplicaRecovered};
 use super::skip::{GroupSkip, SkipState};
 use super::slots::{KeyspaceCreateSpread, SlotMap, SlotMapRequest, SpreadCreated};
 use super::status::{Status, StatusRequest};
+use super::transfer::{GroupTransfer, Transferred};
 use super::upgrade::{Upgrade, UpgradeRequest};
 use crate::error::WireError;
 use crate::frame::{AnyFrame, AnyKind, FrameKind};
@@ -141,6 +142,7 @@ requests! {
     NodeChange(NodeChangeRequest) = NodeChange -> NodeChangeAnswer, for Cluster;
     AddressesSet(AddressesSet) = AddressesSet -> Result<(), NodeRefusal>, for Cluster;
     Chain(ChainRequest) = Chain -> Chain, for Group;
+    GroupTransfer(GroupTransfer) = GroupTransfer -> Transferred, for Group;
     ReplicaReplace(ReplicaReplace) = GroupMembers -> Replacement, for Group;
     ReplicaRecover(ReplicaRecover) = ReplicaRecover -> ReplicaRecovered, for Group;
     RecoveryPromise(RecoveryPromise) = RecoveryPromise -> Ballot, for Cluster;

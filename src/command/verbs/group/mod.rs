@@ -6,6 +6,7 @@ mod effect_chains;
 mod replace;
 mod show;
 mod skip;
+mod transfer;
 
 use crate::codes::{Exit, Failure};
 use crate::command::cluster::{
@@ -29,6 +30,7 @@ pub(crate) struct Group {
 enum Verb {
     List(List),
     Show(Show),
+    Transfer(transfer::Transfer),
     Replace(Replace),
     Skip(skip::Skip),
 }
@@ -66,6 +68,7 @@ impl Group {
         match &self.verb {
             Verb::List(list) => list.execute(console, globals),
             Verb::Show(show) => show.execute(console, globals),
+            Verb::Transfer(transfer) => transfer.execute(console, globals),
             Verb::Skip(skip) => skip.execute(console, globals),
             Verb::Replace(replace) => replace.execute(console, globals),
         }

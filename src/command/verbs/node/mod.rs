@@ -6,6 +6,7 @@ mod drain;
 mod refill;
 mod replace;
 mod set;
+mod stop_check;
 
 use crate::codes::Exit;
 use crate::command::cluster::node_tables::{fetch_table, newest_table};
@@ -32,6 +33,7 @@ enum Verb {
     Drain(drain::Drain),
     Undrain(drain::Undrain),
     Move(addresses::Move),
+    StopCheck(stop_check::StopCheck),
     Replace(Replace),
 }
 
@@ -69,6 +71,7 @@ impl Node {
 
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         match &self.verb {
+            Verb::StopCheck(check) => check.execute(console, globals),
             Verb::List(list) => list.execute(console, globals),
             Verb::Set(set) => set.execute(console, globals),
             Verb::Drain(drain) => drain.execute(console, globals),

@@ -1,0 +1,79 @@
+//! `margay group transfer`: lets another voter lead a group.
+
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::{NamedNode, ask_leader, node_at, node_name, read_map};
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::Args;
+use margay_client::operator::Deadline;
+use margay_types::GroupId;
+use margay_wire::admin::{GroupTransfer, Intent, Transferred};
+use serde::Serialize;
+
+/// Let another node lead a group, until the next election
+#[derive(Args, Debug)]
+pub(super) struct Transfer {
+    /// Number of the group, from `margay group list`
+    #[arg(value_name = "GROUP")]
+    group: u32,
+
+    /// The node: its number or its address, from `margay node list`
+    #[arg(long, value_name = "NODE")]
+    to: NamedNode,
+
+    /// Only show what would be done
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The transfer, for programs.
+#[derive(Debug, Serialize)]
+struct Report {
+    schema: u32,
+    group: u32,
+    node: u16,
+    address: String,
+    /// `possible` or `done`.
+    state: &'static str,
+}
+
+impl Transfer {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let map = &read_map(globals)?;
+        let (group, to) = (GroupId::new(self.group), self.to.resolve(map)?);
+        let name = node_at(to.node, &to.address);
+        let intent = match self.dry_run {
+            true => Intent::Plan,
+            false => Intent::Begin,
+        };
+        let asked = GroupTransfer::new(group, to.node, intent);
+        let deadline = Deadline::after(globals.timeout());
+        let refused = |reason: &str| {
+            Failure::new(Code::Refused)
+                .with("group", group)
+                .with("node", &name)
+                .with("reason", reason)
+                .remedy(format!("margay group show {group}   lists the voters"))
+        };
+        let (state, text) = match ask_leader(globals, (map, group), &asked, deadline)? {
+            Transferred::Done => ("done", format!("{name} leads group {group}")),
+            Transferred::Possible(leader) => {
+                let leader = node_name(map, leader);
+                let text = format!("{name} would lead group {group} instead of {leader}");
+                ("possible", text)
+            }
+            Transferred::NoVoter => return Err(refused("the node does not vote in this group")),
+            Transferred::Silent => return Err(refused("the node does not answer the leader")),
+            Transferred::Unfit => return Err(refused("its replica must be repaired first")),
+            _ => return Err(refused("this version does not know the answer")),
+        };
+        let report = Report {
+            schema: 1,
+            group: self.group,
+            node: to.node.number(),
+            address: to.address.clone(),
+            state,
+        };
+        console.result(&report, |_| text.clone());
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,180 @@
+//! `margay node stop-check`: whether every group goes on if some nodes stop now. For scripts that reboot hosts.
+//!
+//! ```text
+//!   exit 0    each group with a voter on these nodes keeps a quorum of voters that are up to date
+//!   exit 10   some do not: each one is a line
+//! ```
+//!
+//! Under load, a voter nearly always lacks the newest entries. So it is up to date if it has, at a second look, what
+//! was committed at the first.
+
+use crate::codes::Exit;
+use crate::command::cluster::{GroupOverview, MemberOverview, NamedNode, Survey, node_names};
+use crate::command::terminal::{Console, Globals, Outcome, counted, table};
+use clap::Args;
+use margay_client::operator::Deadline;
+use margay_types::{GroupId, Index, NodeId};
+use margay_wire::admin::ReplicaRole;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The time between the two looks.
+const LOOK_PAUSE: Duration = Duration::from_millis(500);
+
+/// A voter that its leader has not heard for this long does not count, even if its node answers here.
+const SILENT_MS: u64 = 1_000;
+
+/// Say whether nodes can be stopped now (exit 0), or which groups would stop with them (exit 10)
+#[derive(Args, Debug)]
+pub(super) struct StopCheck {
+    /// The nodes that would be down together: numbers or addresses, from `margay node list`
+    #[arg(value_name = "NODE", required = true)]
+    nodes: Vec<NamedNode>,
+}
+
+/// The verdict, for programs.
+#[derive(Debug, Serialize)]
+struct Report {
+    schema: u32,
+    safe: bool,
+    nodes: Vec<u16>,
+    /// The groups that would stop.
+    groups: Vec<Stopping>,
+}
+
+/// A group that would lack a quorum.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Stopping {
+    group: u32,
+    keyspace: String,
+    needed: usize,
+    /// The other nodes whose voters are up to date.
+    left: Vec<u16>,
+    /// The other nodes whose voters are not.
+    lacking: Vec<u16>,
+}
+
+impl StopCheck {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let look = || Survey::of(&globals.addresses(), Deadline::after(globals.timeout()));
+        let first = look()?;
+        let nodes = self.nodes.iter().map(|it| it.resolve(&first.map));
+        let nodes = nodes.map(|found| found.map(|it| it.node));
+        let mut nodes: Vec<NodeId> = nodes.collect::<Result<_, _>>()?;
+        nodes.sort_unstable();
+        nodes.dedup();
+        let commits = commits_of(&first);
+        let mut groups = stopping(&first, &nodes, &commits);
+        if groups.iter().any(|it| !it.lacking.is_empty()) {
+            std::thread::sleep(LOOK_PAUSE);
+            groups = stopping(&look()?, &nodes, &commits);
+        }
+        let report = Report {
+            schema: 1,
+            safe: groups.is_empty(),
+            nodes: nodes.iter().map(|it| it.number()).collect(),
+            groups,
+        };
+        console.result(&report, |report| text(report, &first));
+        Ok(match report.safe {
+            true => Exit::Done,
+            false => Exit::ConditionFalse,
+        })
+    }
+}
+
+fn commits_of(survey: &Survey) -> BTreeMap<GroupId, Index> {
+    let groups = GroupOverview::all(survey).into_iter();
+    groups.map(|it| (it.group, it.commit)).collect()
+}
+
+fn stopping(
+    survey: &Survey,
+    nodes: &[NodeId],
+    commits: &BTreeMap<GroupId, Index>,
+) -> Vec<Stopping> {
+    let of = |group: GroupOverview<'_>| {
+        let commit = commits.get(&group.group).copied().unwrap_or(group.commit);
+        let others = || group.voters().filter(|it| !nodes.contains(&it.node));
+        let numbers = |is_fit: bool| -> Vec<u16> {
+            let meant = others().filter(|it| is_up_to_date(it, commit) == is_fit);
+            meant.map(|it| it.node.number()).collect()
+        };
+        let (left, needed) = (numbers(true), group.quorum());
+        let is_concerned = others().count() < group.voters().count();
+        (is_concerned && left.len() < needed).then(|| Stopping {
+            group: group.group.number(),
+            keyspace: group.keyspace.to_owned(),
+            needed,
+            left,
+            lacking: numbers(false),
+        })
+    };
+    let groups = GroupOverview::all(survey).into_iter();
+    groups.filter_map(of).collect()
+}
+
+fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
+    voter.told.is_some_and(|own| {
+        own.role != ReplicaRole::Inactive
+            && voter.match_index.unwrap_or(own.durable) >= commit
+            && voter
+                .silent_ms
+                .is_none_or(|silent_ms| silent_ms < SILENT_MS)
+    })
+}
+
+fn text(report: &Report, survey: &Survey) -> String {
+    let names = |nodes: &[u16]| match nodes {
+        [] => "none".to_owned(),
+        _ => node_names(&survey.map, nodes.iter().copied().map(NodeId::new)),
+    };
+    let nodes = names(&report.nodes);
+    if report.safe {
+        return format!("safe to stop: yes   every group keeps its quorum without {nodes}");
+    }
+    let rows = report.groups.iter().map(|it| {
+        let (group, needed) = (it.group.to_string(), it.needed.to_string());
+        let keyspace = it.keyspace.clone();
+        vec![group, keyspace, needed, names(&it.left), names(&it.lacking)]
+    });
+    let header = ["GROUP", "KEYSPACE", "NEEDS", "LEFT", "DOWN OR BEHIND"];
+    format!(
+        "safe to stop: no   {} would have no quorum without {nodes}\n{}",
+        counted(report.groups.len(), "group"),
+        table(&header, rows)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::cluster::samples::{ONE, TWO, group, survey, up};
+    use margay_types::ReplicaNumber;
+    use margay_wire::admin::MemberStatus;
+
+    /// Node 3 is the third voter, and is to stop.
+    #[test]
+    fn a_voter_counts_only_if_it_has_what_was_committed_at_the_first_look() {
+        let three = NodeId::new(3);
+        let with = |role, durable| {
+            let mut leader = group(1, ReplicaRole::Leader, 9, 9);
+            leader.members.push(MemberStatus {
+                node: three,
+                replica: ReplicaNumber::new(3),
+                ..leader.members[0].clone()
+            });
+            let follower = group(1, role, durable, durable);
+            survey(&[1], up(ONE, vec![leader]), up(TWO, vec![follower]))
+        };
+        let behind = with(ReplicaRole::Follower, 7);
+        let found = stopping(&behind, &[three], &commits_of(&behind));
+        assert_eq!((&found[0].left, &found[0].lacking), (&vec![1], &vec![2]));
+        let earlier = BTreeMap::from([(GroupId::new(1), Index::new(7))]);
+        assert_eq!(stopping(&behind, &[three], &earlier), []);
+        let forgot = with(ReplicaRole::Inactive, 9);
+        assert_eq!(stopping(&forgot, &[three], &earlier).len(), 1);
+        assert_eq!(stopping(&forgot, &[NodeId::new(4)], &earlier), []);
+    }
+}

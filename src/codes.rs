@@ -233,6 +233,10 @@ codes! {
     GroupNotLed = 304, Done, "a group has no leader";
     /// Too few voters of a group answer, so its commands wait.
     NoQuorum = 305, Done, "a group has no quorum";
+    /// A group cannot get the members that the cluster wants it to have.
+    ChangeStuck = 306, Done, "a change cannot go on";
+    /// A command has stopped waiting for a change, which the cluster goes on with.
+    ChangeUnfinished = 307, NotReached, "the change has not finished";
 
     /// Something connected that does not speak Margay's protocol.
     StrangerConnected = 401, Done, "a stranger connected";

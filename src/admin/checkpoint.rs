@@ -1,9 +1,11 @@
 //! The content of a checkpoint of group 0, in the format of each version of its machine. Nodes that have never
 //! changed come from the genesis.
 
+use super::creation::Founded;
 use super::deletions::Deletions;
 use super::nodes::Table;
-use super::system::{Founded, Founding, System};
+use super::placements::Placements;
+use super::system::{Founding, System};
 use margay_machine::{Decode, DecodeError, Encode, Machine, Residual, Sink, shared};
 use margay_types::Stamp;
 use margay_wire::admin::system::{Creation, Placed};
@@ -15,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub struct FrozenSystem {
     first: FrozenSystem4,
     table: Option<Table>,
+    placements: Placements,
 }
 
 /// The format of versions 4 and 5.
@@ -59,11 +62,13 @@ impl Residual for System {
         FrozenSystem {
             first: self.freeze_4(),
             table: self.table.clone(),
+            placements: self.placements.clone(),
         }
     }
 
     fn restore(options: Founding, frozen: FrozenSystem) -> Self {
         let mut system = Self::restore_4(options, frozen.first);
+        system.placements = frozen.placements;
         if let Some(table) = frozen.table {
             system.put_table(table);
         }

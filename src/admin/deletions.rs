@@ -78,7 +78,7 @@ impl System {
     }
 
     /// The last entry that created or deleted a keyspace.
-    fn changed(&self) -> Index {
+    pub(super) fn changed(&self) -> Index {
         let created = self.groups.last().map(|(_, last)| last.created);
         let deleted = self.deletions.known.last();
         let deleted = deleted.map(|(index, _)| Index::new(*index));
@@ -109,6 +109,7 @@ impl Apply<KeyspaceDelete> for System {
         }
         for group in &keyspace.groups {
             self.groups.remove(&group.number());
+            self.placements.forget(*group);
         }
         self.keyspaces.remove(&name);
         self.founded.remove(&name);

@@ -1,6 +1,7 @@
 //! The options with which group 0 starts.
 
 use margay_machine::{Decode, DecodeError, Encode};
+use margay_types::Rules;
 use margay_wire::admin::MapNode;
 use margay_wire::genesis::Genesis;
 
@@ -13,6 +14,11 @@ impl Founding {
     /// The nodes with which the cluster was formed.
     pub(super) fn nodes(&self) -> Vec<MapNode> {
         self.0.iter().flat_map(MapNode::all_of).collect()
+    }
+
+    /// The rules under which it was formed.
+    pub(super) fn rules(&self) -> Rules {
+        self.0.as_ref().map_or(Rules::FIRST, Genesis::rules)
     }
 }
 

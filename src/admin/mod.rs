@@ -1,11 +1,13 @@
 //! The data that the cluster has about itself: the machine of group 0.
 //!
-//! Not done: changes of members and placement, and the HTTP endpoint for health and metrics.
+//! Not done: the HTTP endpoint for health and metrics.
 
 mod checkpoint;
+mod creation;
 mod deletions;
 mod founding;
 mod nodes;
+mod placements;
 mod places;
 pub mod system;
 

@@ -270,7 +270,7 @@ impl Apply<NodeChange> for System {
 
     fn apply(&mut self, commit: Commit<NodeChange>, _: &mut Context<Self>) -> Self::Output {
         let table = self.table_after(commit.command, commit.index)?;
-        self.put_table(table);
+        self.change_table(table, commit.index);
         Ok(())
     }
 }

@@ -64,7 +64,7 @@ impl Apply<PlaceChange> for System {
         let (PlaceChange { lost, new }, since) = (commit.command, commit.index);
         if context.version() >= 6 {
             if let Some(table) = self.table_with(lost, &new, since) {
-                self.put_table(table);
+                self.change_table(table, since);
             }
             return;
         }

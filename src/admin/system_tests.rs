@@ -1,9 +1,15 @@
 use super::*;
+use crate::admin::creation::GROUPS_PER_CLUSTER_MAX;
 use crate::admin::deletions::DELETIONS_MAX;
-use margay_machine::{Answers, CommandHeader, CommandView, Host, Input, Limits, Registry};
+use crate::limits::{GROUPS_PER_KEYSPACE_MAX, GROUPS_PER_NODE_MAX};
+use margay_machine::{
+    Answers, CommandHeader, CommandView, Host, Input, Limits, Registry, Settings,
+};
+use margay_types::GroupId;
 use margay_types::{Incarnation, Index, LogTime, Rules, Term};
 use margay_wire::admin::KeyspaceDeleted;
 use margay_wire::admin::system::{SystemCommand, SystemQuery};
+use margay_wire::admin::{KeyspaceCreated, KeyspaceRefusal, SpreadCreated};
 use margay_wire::genesis::{Genesis, GenesisNode};
 
 /// Group 0 of a cluster with one node.
@@ -215,7 +221,7 @@ fn what_would_make_the_map_too_large_is_refused_where_it_is_applied() {
 #[test]
 fn a_keyspace_takes_so_many_groups_and_all_together_as_many_as_a_node_may_have() {
     let mut system = System::new(Founding::default());
-    assert_eq!(system.groups_max(), GROUPS_PER_KEYSPACE_MAX);
+    assert_eq!(system.groups_max(None), GROUPS_PER_KEYSPACE_MAX);
     let node_max = u32::try_from(GROUPS_PER_NODE_MAX).unwrap();
     // Group 0 counts, too.
     let creation = Creation {
@@ -230,9 +236,15 @@ fn a_keyspace_takes_so_many_groups_and_all_together_as_many_as_a_node_may_have()
     for number in 1..node_max - 1 {
         system.groups.insert(number, creation.clone());
     }
-    assert_eq!(system.groups_max(), 1);
-    system.groups.insert(node_max - 1, creation);
-    assert_eq!(system.groups_max(), 0);
+    assert_eq!(system.groups_max(None), 1);
+    system.groups.insert(node_max - 1, creation.clone());
+    assert_eq!(system.groups_max(None), 0);
+    // A leader that chooses the members has checked each node.
+    assert_eq!(system.groups_max(Some(&[])), GROUPS_PER_KEYSPACE_MAX);
+    for number in node_max..u32::try_from(GROUPS_PER_CLUSTER_MAX).unwrap() {
+        system.groups.insert(number, creation.clone());
+    }
+    assert_eq!(system.groups_max(Some(&[])), 0);
 }
 
 fn wanted(options: &[u8]) -> KeyspaceCreate {

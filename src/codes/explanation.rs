@@ -120,6 +120,8 @@ impl Code {
             Self::ReplicasLeft => &history::REPLICAS_LEFT,
             Self::GroupNotLed => &whole::GROUP_NOT_LED,
             Self::NoQuorum => &whole::NO_QUORUM,
+            Self::ChangeStuck => &whole::CHANGE_STUCK,
+            Self::ChangeUnfinished => &whole::CHANGE_UNFINISHED,
             Self::StrangerConnected => &connections::STRANGER_CONNECTED,
             Self::HelloRefused => &connections::HELLO_REFUSED,
             Self::HelloLate => &connections::HELLO_LATE,

@@ -7,11 +7,11 @@ use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::{Freshness, Purpose, Requester};
 use crate::shard::shard::Shard;
 use margay_types::{GroupId, NodeId};
-use margay_wire::admin::system::{Directory, DirectoryAnswer, SpreadKeyspaces};
+use margay_wire::admin::system::{Directory, DirectoryAnswer, DirectoryGroup, SpreadKeyspaces};
 use margay_wire::admin::{ClusterMap, LeaderHint, Map, MapFields, MapGroup};
 use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
 use margay_wire::refusal::Refusal;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl<S: Seams> Shard<S> {
     /// Starts to answer a request for the map. Group 0 knows the members; the leaders are known only by all shards
@@ -71,26 +71,34 @@ impl<S: Seams> Shard<S> {
 
     pub(crate) fn map(&mut self, leaders: &BTreeMap<GroupId, LeaderHint>) -> Result<Map, Refusal> {
         let directory: DirectoryAnswer = self.ask_system(&Directory)?;
-        let version = self.enter_system()?.0.applied_revision().flat();
-        let all_nodes: Vec<NodeId> = directory.nodes.iter().map(|node| node.node).collect();
-        let system = MapGroup {
+        let system = self.enter_system()?.0;
+        let applied = system.applied_revision();
+        let members = system.machine.applied_configuration.1.members();
+        let members: BTreeSet<NodeId> = members.map(|member| member.node).collect();
+        let system = DirectoryGroup {
             group: GroupId::SYSTEM,
-            incarnation: 0,
-            members: all_nodes,
-            leader: leaders.get(&GroupId::SYSTEM).copied(),
+            incarnation: u32::try_from(applied.history.recoveries().len()).unwrap_or(u32::MAX),
+            members: members.into_iter().collect(),
         };
-        let others = directory.groups.into_iter().map(|known| MapGroup {
+        // A node that is gone stays a member until another one has its replica, but nobody can ask it.
+        let is_listed = |node: &NodeId| {
+            let found = directory.nodes.binary_search_by_key(node, |it| it.node);
+            found.is_ok()
+        };
+        let groups = std::iter::once(system).chain(directory.groups);
+        let groups = groups.map(|known| MapGroup {
             group: known.group,
             incarnation: known.incarnation,
-            members: known.members,
+            members: known.members.into_iter().filter(is_listed).collect(),
             leader: leaders.get(&known.group).copied(),
         });
+        let groups = groups.collect();
         Ok(Map {
             cluster: self.membership.cluster(),
-            version,
+            version: applied.flat(),
             nodes: directory.nodes,
             keyspaces: directory.keyspaces,
-            groups: std::iter::once(system).chain(others).collect(),
+            groups,
         })
     }
 

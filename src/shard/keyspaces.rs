@@ -1,11 +1,12 @@
 //! Operators create, delete and list keyspaces. The leader of group 0 checks a request, and the machine of group 0
-//! (`src/admin/system.rs`) decides it.
+//! (`src/admin/creation.rs`) decides it.
 
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use margay_machine::Settings;
-use margay_types::Rules;
+use margay_types::{Ballot, Rules};
+use margay_wire::admin::placement::{KeyspacePlace, KeyspacePlaceSpread};
 use margay_wire::admin::system::{
     BirthSettings, Creations, Directory, KeyspaceFound, KeyspaceFoundSpread, SystemQuery,
 };
@@ -16,6 +17,14 @@ use margay_wire::admin::{
 };
 use margay_wire::refusal::Refusal;
 
+/// How a keyspace is created.
+enum Creating {
+    /// On the nodes that this leader chose.
+    Placed(KeyspacePlace),
+    /// Under older rules: apply takes consecutive nodes.
+    InRing(KeyspaceFound),
+}
+
 impl<S: Seams> Shard<S> {
     /// Proposes the creation of a keyspace to group 0. The answer is sent when the entry is applied.
     pub(crate) fn on_keyspace_create(
@@ -23,17 +32,16 @@ impl<S: Seams> Shard<S> {
         to: Requester,
         asked: KeyspaceCreate,
     ) -> Result<(), Refusal> {
-        let settings = match self.settings_of_new(&asked)? {
-            Ok(settings) => settings,
-            Err(refusal) => {
-                let refused = KeyspaceCreated::Refused(refusal);
-                return self.send_answer::<KeyspaceCreate>(to, &refused);
+        match self.plan_creation(asked)? {
+            Ok(Creating::Placed(place)) => self.propose_to_system(Some(to), &place),
+            Ok(Creating::InRing(found)) if self.rules() == Rules::FIRST => {
+                self.propose_to_system(Some(to), &found.asked)
             }
-        };
-        if self.rules() == Rules::FIRST {
-            return self.propose_to_system(Some(to), &asked);
+            Ok(Creating::InRing(found)) => self.propose_to_system(Some(to), &found),
+            Err(refusal) => {
+                self.send_answer::<KeyspaceCreate>(to, &KeyspaceCreated::Refused(refusal))
+            }
         }
-        self.propose_to_system(Some(to), &KeyspaceFound { asked, settings })
     }
 
     /// The same for a keyspace whose keys are spread. Under older rules, the machine of group 0 does not know this
@@ -48,10 +56,12 @@ impl<S: Seams> Shard<S> {
         let answer = if self.rules() < Rules::SLOTS {
             SpreadCreated::RulesNeeded(Rules::SLOTS)
         } else {
-            match self.settings_of_new(&asked)? {
-                Ok(settings) => {
-                    let found = KeyspaceFoundSpread(KeyspaceFound { asked, settings });
-                    return self.propose_to_system(Some(to), &found);
+            match self.plan_creation(asked)? {
+                Ok(Creating::Placed(place)) => {
+                    return self.propose_to_system(Some(to), &KeyspacePlaceSpread(place));
+                }
+                Ok(Creating::InRing(found)) => {
+                    return self.propose_to_system(Some(to), &KeyspaceFoundSpread(found));
                 }
                 Err(refusal) => SpreadCreated::Answered(KeyspaceCreated::Refused(refusal)),
             }
@@ -73,32 +83,45 @@ impl<S: Seams> Shard<S> {
         self.send_answer::<KeyspaceDelete>(to, &needed)
     }
 
-    /// The settings for the groups of a new keyspace. Refuses if the shards cannot hold that many groups, or if a
-    /// different keyspace has the same name.
-    fn settings_of_new(
+    /// The command for a new keyspace. Refuses if the nodes cannot hold its groups, or if a different keyspace has the
+    /// same name.
+    fn plan_creation(
         &mut self,
-        asked: &KeyspaceCreate,
-    ) -> Result<Result<Vec<u8>, KeyspaceRefusal>, Refusal> {
-        let settings = match self.settings_of(asked) {
+        asked: KeyspaceCreate,
+    ) -> Result<Result<Creating, KeyspaceRefusal>, Refusal> {
+        let settings = match self.settings_of(&asked) {
             Ok(settings) => settings,
             Err(refusal) => return Ok(Err(refusal)),
         };
+        self.demand_system_leader()?;
+        if self.find_other_replicas(&asked)? {
+            return Ok(Err(KeyspaceRefusal::Exists));
+        }
+        let known = self.options_of_keyspace(&asked.name)?;
+        // Under the first rules, the machine does not compare the options if the keyspace exists already.
+        if self.rules() == Rules::FIRST && known.as_ref().is_some_and(|it| *it != asked.options) {
+            return Ok(Err(KeyspaceRefusal::Exists));
+        }
+        let found = KeyspaceFound { asked, settings };
+        if self.rules() >= Rules::MEMBERS {
+            return Ok(match known {
+                Some(_) => Ok(Creating::Placed(KeyspacePlace::new(
+                    found,
+                    Ballot::default(),
+                ))),
+                None => self.place_keyspace(found)?.map(Creating::Placed),
+            });
+        }
         let log = &self.context.log;
         // The groups of a keyspace are spread over the shards evenly.
         let room = (log.groups_max() - log.group_count()) * usize::from(self.facts.shard_count);
         let max = u32::try_from(room).unwrap_or(u32::MAX);
-        if self.find_other_replicas(asked)? {
-            return Ok(Err(KeyspaceRefusal::Exists));
-        }
-        let known = self.options_of_keyspace(&asked.name)?;
-        if known.is_none() && asked.groups > max {
-            return Ok(Err(KeyspaceRefusal::BadGroupCount { max }));
-        }
-        // Under the first rules, the machine does not compare the options if the keyspace exists already.
-        if self.rules() == Rules::FIRST && known.is_some_and(|known| known != asked.options) {
-            return Ok(Err(KeyspaceRefusal::Exists));
-        }
-        Ok(Ok(settings))
+        let checked = match known {
+            Some(_) => Ok(()),
+            None if found.asked.groups > max => Err(KeyspaceRefusal::BadGroupCount { max }),
+            None => self.check_ring(&found.asked)?,
+        };
+        Ok(checked.map(|()| Creating::InRing(found)))
     }
 
     /// The settings for the groups of a new keyspace: the requested version or else the one that groups of this machine
@@ -150,10 +173,14 @@ impl<S: Seams> Shard<S> {
         let mut keyspaces = directory.keyspaces.iter();
         let known = keyspaces.find(|known| known.name == asked.name);
         let first = known.and_then(|known| known.groups.first());
-        let mut groups = directory.groups.iter();
-        let group = first.and_then(|first| groups.find(|group| group.group == *first));
-        let is_other = |members: usize| members != usize::from(asked.replicas);
-        Ok(asked.replicas != 0 && group.is_some_and(|group| is_other(group.members.len())))
+        let Some(first) = first.copied().filter(|_| asked.replicas != 0) else {
+            return Ok(false);
+        };
+        if self.rules() >= Rules::MEMBERS {
+            return Ok(self.wanted_replicas(first)? != Some(asked.replicas));
+        }
+        let group = directory.groups.iter().find(|group| group.group == first);
+        Ok(group.is_some_and(|group| group.members.len() != usize::from(asked.replicas)))
     }
 
     /// All keyspaces. Only the leader answers, so that the list contains a keyspace that was just created.

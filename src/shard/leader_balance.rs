@@ -74,17 +74,19 @@ impl Tenure {
 
 /// The preferred leader of a group among its voters. It is chosen by the digit sum of the group's id, in a base equal
 /// to the number of voters. So leaders are spread evenly even if the voters themselves were chosen by the id.
-fn preferred_among(group: GroupId, voters: &[Member]) -> Option<ReplicaNumber> {
-    let base = voters.len();
+pub(crate) fn preferred_position(group: GroupId, voter_count: usize) -> usize {
     let mut rest = usize::try_from(group.number()).expect("32 bits fit");
     let mut sum = 0;
-    while base > 1 && rest > 0 {
-        sum += rest % base;
-        rest /= base;
+    while voter_count > 1 && rest > 0 {
+        sum += rest % voter_count;
+        rest /= voter_count;
     }
-    voters
-        .get(sum.checked_rem(base)?)
-        .map(|member| member.number)
+    sum % voter_count.max(1)
+}
+
+fn preferred_among(group: GroupId, voters: &[Member]) -> Option<ReplicaNumber> {
+    let preferred = voters.get(preferred_position(group, voters.len()));
+    preferred.map(|member| member.number)
 }
 
 impl Group {

@@ -11,6 +11,7 @@
 //! | subject | what it decides |
 //! | --- | --- |
 //! | `membership` | which nodes and replicas there are: bootstrap, creation, deletion, replacement |
+//! | `changes` | on which nodes the replicas of each group should be, and which groups move now |
 //! | `checkpoint` | when a state is written, which entries may go, and how a member gets a state |
 //! | `catch_up` | how fast a follower that is far behind gets its entries |
 //! | `repair` | what becomes of a damaged replica, a lost quorum, and a callback that fails everywhere |
@@ -33,6 +34,7 @@
 //! Not done: adding and removing nodes; reads by lease.
 
 mod catch_up;
+mod changes;
 mod checkpoint;
 mod cluster_map;
 mod context;

@@ -11,6 +11,7 @@
 //! ```
 
 use crate::limits::{GROUPS_AT_ONCE, STOP_TICKS};
+use crate::shard::changes::Changes;
 use crate::shard::context::ShardContext;
 use crate::shard::disk::boot::RecoveredShard;
 use crate::shard::facts::NodeFacts;
@@ -69,6 +70,7 @@ pub struct Shard<S: Seams> {
     pub(crate) groups: GroupTable<Box<Group>>,
     pub(crate) context: ShardContext<S>,
     pub(crate) membership: Membership<S::Disk>,
+    pub(crate) changes: Changes,
     pub(crate) repairs: Repairs,
     pub(crate) health: Health,
     pub(crate) balancer: Balancer,
@@ -111,6 +113,7 @@ impl<S: Seams> Shard<S> {
                 recovered.manifest_files,
                 recovered.nodes,
             ),
+            changes: Changes::default(),
             repairs: Repairs::new(recovered.found.damaged),
             health: Health::new(context.now_ns),
             context,

@@ -88,6 +88,7 @@ impl<S: Seams> Shard<S> {
         self.ask_about_removals();
         self.persist_peers();
         self.follow_own_row();
+        self.drive_changes();
         self.scrub_if_due();
         self.visit_groups();
         self.retry_removals();

@@ -192,6 +192,12 @@ kinds! {
         PeerRemovals = 0x0111, Peer;
         /// Lets another node lead a group (`admin::GroupTransfer`). Since protocol 6.
         GroupTransfer = 0x0420, Operator;
+        /// Plans, begins or cancels a change of members (`admin::ChangeRequest`). Since protocol 6.
+        ChangeOrder = 0x0418, Operator;
+        /// Lists the changes of members (`admin::ChangeListRequest`). Since protocol 6.
+        ChangeList = 0x0419, Operator;
+        /// Reads and sets the settings of the cluster (`admin::SettingsRequest`). Since protocol 6.
+        Settings = 0x041A, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -66,6 +66,7 @@ mod locks;
 mod manual;
 mod many_groups;
 mod measurements;
+mod moves;
 mod names;
 mod older_disks;
 mod open_loop;

@@ -10,6 +10,7 @@
 
 mod askers;
 mod births;
+mod changes;
 mod checking;
 mod client;
 mod damage;

@@ -246,8 +246,9 @@ pub(crate) fn replace_node(world: &mut World, place: usize, lost: Incarnation) {
 /// The power fails at any time, and the operator repeats the command. Later groups are created on the new node, too.
 #[test]
 fn a_blank_node_takes_the_place_of_a_lost_one() {
-    for fails_after in [None, Some(0), Some(3), Some(20)] {
-        let mut world = formed(3, 2);
+    let failures = [None, Some(0), Some(3), Some(20)].into_iter();
+    for (rules, fails_after) in failures.flat_map(|it| [(Rules::EVENTS, it), (Rules::NEWEST, it)]) {
+        let mut world = formed_by(rules, 3, 2);
         count(&mut world, 1);
         let place = (leader_of(&mut world, GroupId::SYSTEM).unwrap() + 1) % 3;
         world.crash(place);
@@ -263,9 +264,13 @@ fn a_blank_node_takes_the_place_of_a_lost_one() {
         }
         for id in 0..=2 {
             let id = GroupId::new(id);
-            let old = begin(&mut world, id, place);
-            assert_eq!(finish(&mut world, id, place, old), NEW);
+            // Since then, the cluster does it by itself.
+            if rules < Rules::MEMBERS {
+                let old = begin(&mut world, id, place);
+                assert_eq!(finish(&mut world, id, place, old), NEW);
+            }
             demand_whole(&mut world, id);
+            assert_eq!(group(&mut world, place, id).unwrap().replica, NEW);
         }
         count(&mut world, 2);
         let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();

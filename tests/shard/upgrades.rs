@@ -78,7 +78,7 @@ fn ask(world: &mut World, without: &[NodeId]) -> Upgrade {
     operator.insist(world, &UpgradeRequest { raise })
 }
 
-fn finalize(world: &mut World, without: &[NodeId]) {
+pub(crate) fn finalize(world: &mut World, without: &[NodeId]) {
     for _ in 0..100 {
         let answer = ask(world, without);
         assert_eq!(answer.lacking, []);

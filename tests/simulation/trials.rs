@@ -15,6 +15,12 @@ fn replicas_are_replaced_under_all_faults() {
     demand_kept(&[Trial::Replacing], 2_000, 1..=40);
 }
 
+/// Each change of members ends, cancelled or not, and no promise is broken meanwhile.
+#[test]
+fn replicas_are_moved_under_all_faults() {
+    demand_kept(&[Trial::Moving], 2_000, 1..=30);
+}
+
 /// Damaged replicas are repaired by others, and nothing is lost.
 #[test]
 fn bits_that_flip_are_repaired_under_all_faults() {

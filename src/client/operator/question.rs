@@ -2,10 +2,11 @@
 
 use margay_types::Rules;
 use margay_wire::admin::{
-    AddressesSet, Bootstrap, ChainRequest, Claim, GroupSkip, GroupTransfer, KeyspaceCreate,
-    KeyspaceCreateSpread, KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest,
-    KnownNodesRequest, MapRequest, NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover,
-    ReplicaReplace, Request, SlotMapRequest, StatusRequest, UpgradeRequest,
+    AddressesSet, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest, Claim, GroupSkip,
+    GroupTransfer, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceDelete, KeyspaceDetailsRequest,
+    KeyspaceListRequest, KnownNodesRequest, MapRequest, NodeChangeRequest, NodeInfoRequest,
+    NodeReplace, ReplicaRecover, ReplicaReplace, Request, SettingsRequest, SlotMapRequest,
+    StatusRequest, UpgradeRequest,
 };
 use margay_wire::admin::{GroupsCountOn, RecoveryPromise, RecoveryRestart, RecoveryStep};
 
@@ -104,6 +105,21 @@ impl Question for NodeChangeRequest {
 }
 
 impl Question for AddressesSet {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for ChangeRequest {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for ChangeListRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for SettingsRequest {
     const EFFECT: Effect = Effect::Changes;
     const SINCE: Rules = Rules::MEMBERS;
 }

@@ -44,3 +44,26 @@ pub(super) const NO_QUORUM: Explanation = Explanation {
         "M213",
     ],
 };
+
+pub(super) const CHANGE_STUCK: Explanation = Explanation {
+    meaning: "A group cannot get the members that the cluster wants it to have. A node that should get a replica \
+              does not answer, the group has no quorum, or no node is left that could take a replica. The text names \
+              the change, one of its groups, and the cause.",
+    danger: "The group keeps the replicas that it has. If one of them was on a node that is gone, it survives one \
+             failure less than it should.",
+    done: "All other groups go on. This one continues by itself when the cause is gone.",
+    remedy: "Start the node that is named. If no node can take a replica, add one, or ask for fewer replicas with \
+             `margay keyspace alter`. A change that you began ends with `margay change cancel`.",
+    avoid: "Do not stop a node that is leaving: it still has replicas that groups count on.",
+    concerns: &["margay change list", "margay group show", "M305"],
+};
+
+pub(super) const CHANGE_UNFINISHED: Explanation = Explanation {
+    meaning: "The command has stopped waiting for a change of members: its time is up, or all groups that are left \
+              have been unable to go on for a while.",
+    danger: "None. A replica is removed only after another one has taken its place.",
+    done: "The change has begun, and the cluster goes on with it without the command.",
+    remedy: "Repeat the command to wait again, or watch it with `margay change list`. If a cause is named, see M306.",
+    avoid: "Do not take this for a failure of the change. Only `margay change cancel` ends it early.",
+    concerns: &["margay change list", "--timeout", "M306"],
+};

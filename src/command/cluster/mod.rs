@@ -4,6 +4,7 @@
 //!   survey ──> groups ──> reasons ──> overview      reports of the nodes, state of the groups, problems, summary
 //! ```
 
+pub(crate) mod changes;
 mod choice;
 mod client_failure;
 mod group_number;

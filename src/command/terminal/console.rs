@@ -105,6 +105,11 @@ impl Console {
         }
     }
 
+    /// Can a line about the progress be drawn again and again?
+    pub(crate) fn can_redraw(&self) -> bool {
+        !self.is_quiet && stderr().is_terminal()
+    }
+
     /// Prints a detail, if `--verbose` is set.
     pub(crate) fn detail(&self, text: &str) {
         if self.is_verbose {

@@ -3,6 +3,7 @@
 pub(crate) mod argument_value;
 mod console;
 mod globals;
+mod progress;
 mod quantity;
 pub(crate) mod shell_word;
 mod table;
@@ -12,7 +13,8 @@ use crate::codes::{Exit, Failure};
 
 pub(crate) use console::Console;
 pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
-pub(crate) use quantity::{counted, exact_size, time};
+pub(crate) use progress::Progress;
+pub(crate) use quantity::{counted, exact_size, rough_size, time};
 pub(crate) use table::{columns, paragraphs, table};
 pub(crate) use version::version;
 

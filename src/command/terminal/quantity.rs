@@ -34,6 +34,14 @@ pub(crate) fn exact_size(bytes: u64) -> String {
     }
 }
 
+/// A size to read at a glance: `1.5 GiB`.
+pub(crate) fn rough_size(bytes: u64) -> String {
+    match SIZES.iter().find(|(unit, _)| bytes >= *unit) {
+        Some((unit, name)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
+        None => format!("{bytes} B"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,7 @@
 //! ```
 
 mod bootstrap;
+mod change;
 mod check;
 mod config;
 mod dev;
@@ -52,6 +53,7 @@ pub(crate) enum Verb {
     Health(health::Health),
     Node(node::Node),
     Group(group::Group),
+    Change(change::Change),
     Recover(recover::Recover),
     Format(format::Format),
     Run(run::Run),
@@ -83,6 +85,7 @@ impl Verb {
             Self::Upgrade(upgrade) => upgrade.execute(console, globals),
             Self::Node(node) => node.execute(console, globals),
             Self::Group(group) => group.execute(console, globals),
+            Self::Change(change) => change.execute(console, globals),
             Self::Recover(recover) => recover.execute(console, globals),
             Self::Config(config) => config.execute(console, globals),
             Self::Check(check) => check.execute(console, globals),
@@ -106,6 +109,7 @@ impl Verb {
             | Self::Health(_)
             | Self::Node(_)
             | Self::Group(_)
+            | Self::Change(_)
             | Self::Recover(_)
             | Self::Upgrade(_)
             | Self::Explain(_) => false,
@@ -123,12 +127,13 @@ impl Verb {
             | Self::Health(_)
             | Self::Upgrade(_)
             | Self::Group(_)
+            | Self::Change(_)
             | Self::Recover(_) => true,
+            Self::Config(config) => config.asks_cluster(),
             Self::Format(_)
             | Self::Run(_)
             | Self::Dev(_)
             | Self::Bootstrap(_)
-            | Self::Config(_)
             | Self::Check(_)
             | Self::Explain(_)
             | Self::Inspect(_) => false,

@@ -36,6 +36,9 @@ impl<S: Seams> Shard<S> {
             OperatorRequest::Chain(asked) => {
                 self.answer_with(to, asked, |shard, asked| shard.chain(asked.group))
             }
+            OperatorRequest::ChangeOrder(asked) => self.answer_with(to, asked, Self::order_change),
+            OperatorRequest::ChangeList(asked) => self.answer_with(to, asked, Self::list_changes),
+            OperatorRequest::Settings(asked) => self.answer_with(to, asked, Self::cluster_settings),
             OperatorRequest::KeyspaceDelete(asked) => self.on_keyspace_delete(to, asked),
             OperatorRequest::Map(fields) => self.on_map(to, fields),
             OperatorRequest::Upgrade(asked) => self.on_upgrade(to, &asked),

@@ -4,9 +4,11 @@ use crate::codes::Code;
 use crate::shard::health::reason;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
-use margay_types::{GroupId, Index, ShardId};
+use margay_types::{GroupId, Index, NodeId, Rules, ShardId};
 use margay_wire::admin::HealthReason;
+use margay_wire::admin::placement::GroupsOn;
 use margay_wire::admin::system::{Creation, Creations};
+use margay_wire::refusal::Refusal;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -43,14 +45,21 @@ impl<S: Seams> Shard<S> {
         };
         let applied = group.machine.host.applied_index();
         if self.membership.created_here.0 != applied {
-            let node = self.context.node;
-            let list = self.ask_system(&Creations { above: Index::ZERO });
-            let Ok(list) = list else { return Rc::default() };
-            let is_here = |creation: &Creation| creation.members.iter().any(|it| it.node == node);
-            let here = list.creations.into_iter().filter(is_here);
-            let here = here.map(|creation| (creation.group, creation.created));
-            self.membership.created_here = (applied, here.collect());
+            let here = self.groups_on(self.context.node);
+            let Ok(here) = here else { return Rc::default() };
+            self.membership.created_here = (applied, here.into());
         }
         Rc::clone(&self.membership.created_here.1)
+    }
+
+    /// Under older rules, groups keep their first nodes.
+    fn groups_on(&mut self, node: NodeId) -> Result<Vec<(GroupId, Index)>, Refusal> {
+        if self.rules() >= Rules::MEMBERS {
+            return self.ask_system(&GroupsOn(node));
+        }
+        let list = self.ask_system(&Creations { above: Index::ZERO })?;
+        let is_there = |creation: &Creation| creation.members.iter().any(|it| it.node == node);
+        let there = list.creations.into_iter().filter(is_there);
+        Ok(there.map(|it| (it.group, it.created)).collect())
     }
 }

@@ -138,12 +138,3 @@ impl<S: Seams> Shard<S> {
         }
     }
 }
-
-impl<S: Seams> Shard<S> {
-    /// Group 0 keeps no members, so it needs no report.
-    fn on_group_report(&mut self, _: &margay_wire::peer::Report) -> bool {
-        true
-    }
-
-    fn on_group_hint(&mut self, _: NodeId, _: Hint) {}
-}

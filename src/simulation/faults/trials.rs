@@ -15,6 +15,8 @@ pub enum Trial {
     LargeState,
     /// An operator replaces replicas, whatever else goes wrong.
     Replacing,
+    /// An operator moves replicas to other nodes, changes their number, and cancels that.
+    Moving,
     /// An operator creates keyspaces and deletes them, whatever else goes wrong.
     Deleting,
     /// A fault: bits flip on the disk of one node at a time.
@@ -29,7 +31,7 @@ pub enum Trial {
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -41,6 +43,7 @@ impl Trial {
         Self::LargeState,
         Self::Heard,
         Self::Replacing,
+        Self::Moving,
         Self::Flips,
         Self::Deleting,
         Self::OlderDisk,
@@ -61,6 +64,7 @@ impl Trial {
             Self::Mistake(Mistake::Differs) => "replica-differs",
             Self::LargeState => "large-state",
             Self::Replacing => "replacing",
+            Self::Moving => "moving",
             Self::Deleting => "deleting",
             Self::Flips => "flips",
             Self::OlderDisk => "older-disk",
@@ -75,7 +79,7 @@ impl Trial {
         Self::ALL.into_iter().find(|trial| trial.name() == name)
     }
 
-    fn bit(self) -> u16 {
+    fn bit(self) -> u32 {
         let at = Self::ALL.iter().position(|it| *it == self);
         1 << at.expect("all are listed")
     }
@@ -83,7 +87,7 @@ impl Trial {
 
 /// A set of trials, one bit for each.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub struct Trials(u16);
+pub struct Trials(u32);
 
 impl Trials {
     /// The trials that every run has.

@@ -1,6 +1,7 @@
 //! What the options and the seed decide about a whole run: its keyspaces, its rules, and when an operator raises them.
 
 pub(crate) mod keyspaces;
+pub(crate) mod moves;
 pub mod options;
 pub(crate) mod passing;
 pub(crate) mod replacements;

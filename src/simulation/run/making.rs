@@ -8,6 +8,7 @@ use crate::faults::trials::Trial;
 use crate::network::{Network, Order, between};
 use crate::node::node::{Node, small_log_options};
 use crate::plan::keyspaces::{Others, plan_herald, plan_usual};
+use crate::plan::moves::plan_moves;
 use crate::plan::options::RunOptions;
 use crate::plan::passing::plan_passing;
 use crate::plan::replacements::plan_replacements;
@@ -112,6 +113,7 @@ fn plan_changes(
     }
     rulebook.plan(operator);
     plan_replacements(operator, options, node_count);
+    plan_moves(operator, options, node_count);
     plan_passing(operator, options, rulebook);
 }
 

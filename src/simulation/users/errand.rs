@@ -6,13 +6,18 @@
 
 use crate::faults::mistaken::MISTAKEN;
 use crate::network::Place;
+use crate::users::moving::Moving;
 use margay_types::{GroupId, Index};
 use margay_wire::WireError;
 use margay_wire::admin::{
     Bootstrap, BootstrapAnswer, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
-    KeyspaceListRequest, Raise, ReplaceRefusal, Replacement, ReplicaReplace, Request, Upgrade,
-    UpgradeRequest, read_answer, write_request,
+    KeyspaceListRequest, KeyspaceRefusal, Raise, ReplaceRefusal, Replacement, ReplicaReplace,
+    Request, Upgrade, UpgradeRequest, read_answer, write_request,
 };
+
+/// Under older rules, a keyspace is refused while some of its groups would have no quorum.
+const TOO_FEW_ANSWER: KeyspaceCreated =
+    KeyspaceCreated::Refused(KeyspaceRefusal::BadReplicaCount { max: 0 });
 
 /// Something that the operator must get done. Each errand is safe to repeat.
 #[derive(Clone, Debug)]
@@ -27,6 +32,8 @@ pub enum Errand {
     Raise(Raise),
     /// Give a node a new replica of a group.
     Replace(ReplicaReplace),
+    /// Change the members of groups.
+    Moving(Moving),
     /// Create this keyspace and delete it again.
     Passing(Passing),
 }
@@ -75,6 +82,7 @@ impl Errand {
             | Self::Doubted(_)
             | Self::Raise(_)
             | Self::Replace(_)
+            | Self::Moving(_)
             | Self::Passing(_) => None,
         }
     }
@@ -90,6 +98,7 @@ impl Errand {
                 let (group, node) = (replace.group.number(), replace.node.number());
                 (60 + 11 * u64::from(group) + 3 * u64::from(node)) * 1_000_000
             }
+            Self::Moving(moving) => moving.pause_ns(),
             Self::Passing(passing) => (20 + 70 * u64::from(passing.left)) * 1_000_000,
         }
     }
@@ -104,6 +113,7 @@ impl Errand {
             Self::Keyspace(create) => write_request(out, 1, create),
             Self::Doubted(_) => write_request(out, 1, &KeyspaceListRequest),
             Self::Replace(replace) => write_request(out, 1, replace),
+            Self::Moving(moving) => moving.write(out),
             Self::Passing(passing) => match passing.deletion() {
                 Some(delete) => write_request(out, 1, &delete),
                 None => write_request(out, 1, &passing.create),
@@ -129,6 +139,7 @@ impl Errand {
                         groups: keyspace.groups,
                     })
                 }
+                Some(TOO_FEW_ANSWER) => Verdict::Again,
                 // The leader's node cannot create the machine of this keyspace.
                 Some(KeyspaceCreated::Refused(_)) if create.machine == MISTAKEN => {
                     Verdict::Then(Self::Doubted(create.clone()))
@@ -156,6 +167,10 @@ impl Errand {
                 Some(Replacement::Refused(refusal)) => judge_refusal(refusal),
                 other => Verdict::Wrong(format!("a replacement is answered {other:?}")),
             },
+            Self::Moving(moving) => match moving.after(output) {
+                Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Moving(it))),
+                Err(what) => Verdict::Wrong(what),
+            },
             Self::Passing(passing) => passing.judge(output),
         }
     }
@@ -181,6 +196,7 @@ impl Passing {
                 Some(KeyspaceCreated::Created(it) | KeyspaceCreated::Existed(it)) => {
                     then(Some(it.created), self.left)
                 }
+                Some(TOO_FEW_ANSWER) => Verdict::Again,
                 other => Verdict::Wrong(format!("a passing keyspace is answered {other:?}")),
             };
         }

@@ -11,6 +11,7 @@ pub mod ears;
 pub mod errand;
 pub mod herald;
 pub mod history;
+pub mod moving;
 pub(crate) mod news;
 pub mod operator;
 pub mod workload;

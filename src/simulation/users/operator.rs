@@ -72,9 +72,12 @@ impl Operator {
         self.errands.insert((at_ns, self.errand_count), errand);
     }
 
-    /// Waits no longer for new replicas of this group.
+    /// Waits no longer for new replicas of this group, which any change of members may include.
     pub fn give_up_replacing(&mut self, group: GroupId) {
-        let is_meant = |errand: &Errand| matches!(errand, Errand::Replace(it) if it.group == group);
+        let is_meant = |errand: &Errand| {
+            matches!(errand, Errand::Replace(it) if it.group == group)
+                || matches!(errand, Errand::Moving(_))
+        };
         self.errands.retain(|_, errand| !is_meant(errand));
     }
 

@@ -12,6 +12,7 @@ mod address;
 mod ballots;
 mod census;
 mod chain;
+mod changes;
 mod claim;
 mod cluster_map;
 mod encoding;
@@ -22,6 +23,7 @@ mod members;
 mod node;
 mod node_requests;
 mod node_table;
+pub mod placement;
 mod places;
 mod recovery;
 mod requests;
@@ -39,6 +41,10 @@ pub use ballots::{
 };
 pub use census::{Census, CensusRequest, Origin, Standing};
 pub use chain::{CHAIN_SAMPLE_STEP, CHAIN_SAMPLES_MAX, Chain, ChainLink, ChainRequest};
+pub use changes::{
+    Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, ClusterSetting, Members, Move,
+    Obstacle, Order, SettingsRequest,
+};
 pub use claim::{Claim, Claimed};
 pub use cluster_map::{ClusterMap, MapFields};
 pub use encoding::{decode, encode};

@@ -7,6 +7,9 @@ use super::ballots::{
     GroupsCountOn, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
 use super::chain::{Chain, ChainRequest};
+use super::changes::{
+    Change, ChangeListRequest, ChangeRefusal, ChangeRequest, Move, SettingsRequest,
+};
 use super::claim::{Claim, Claimed};
 use super::cluster_map::MapFields;
 use super::encoding::decode;
@@ -141,6 +144,9 @@ requests! {
     KnownNodes(KnownNodesRequest) = KnownNodes -> KnownNodes, for Cluster;
     NodeChange(NodeChangeRequest) = NodeChange -> NodeChangeAnswer, for Cluster;
     AddressesSet(AddressesSet) = AddressesSet -> Result<(), NodeRefusal>, for Cluster;
+    ChangeOrder(ChangeRequest) = ChangeOrder -> Result<Vec<Move>, ChangeRefusal>, for Cluster;
+    ChangeList(ChangeListRequest) = ChangeList -> Result<Vec<Change>, ChangeRefusal>, for Cluster;
+    Settings(SettingsRequest) = Settings -> Result<Vec<(String, u64)>, ChangeRefusal>, for Cluster;
     Chain(ChainRequest) = Chain -> Chain, for Group;
     GroupTransfer(GroupTransfer) = GroupTransfer -> Transferred, for Group;
     ReplicaReplace(ReplicaReplace) = GroupMembers -> Replacement, for Group;

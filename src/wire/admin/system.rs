@@ -23,6 +23,8 @@
 //!   queries    9 NodeRows            -> (Index, Vec<NodeRow>)
 //!             10 NodeChangeCheck     -> Result<Vec<NodeRow>, NodeRefusal>
 //! ```
+//!
+//! Those from 16 on are in [`placement`](super::placement).
 
 use super::census::{Census, CensusRequest};
 use super::keyspace::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted};
@@ -243,7 +245,7 @@ pub struct Creation {
     pub machine_version: u32,
     /// The machine's options, encoded by its own codec.
     pub options: Vec<u8>,
-    /// Its first members, by node. They are the initial configuration of each replica.
+    /// Its first members, by number. They are the initial configuration of each replica.
     pub members: Vec<CreationMember>,
 }
 
@@ -274,7 +276,7 @@ pub struct DirectoryAnswer {
     pub nodes: Vec<MapNode>,
     /// The keyspaces, by name.
     pub keyspaces: Vec<Keyspace>,
-    /// The groups, by id. Group 0 is not included; its members are all nodes.
+    /// The groups, by id. Group 0 is not included.
     pub groups: Vec<DirectoryGroup>,
 }
 

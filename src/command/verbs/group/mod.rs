@@ -1,8 +1,7 @@
 //! `margay group`: lists the groups of a cluster, or shows one with its members.
-//!
-//! Not done: moving replicas to other nodes, and rebalancing.
 
 mod effect_chains;
+mod moving;
 mod replace;
 mod show;
 mod skip;
@@ -19,7 +18,7 @@ use replace::Replace;
 use serde::Serialize;
 use show::Show;
 
-/// List groups, show one, or repair one
+/// List groups, show, move or repair one
 #[derive(Args, Debug)]
 pub(crate) struct Group {
     #[command(subcommand)]
@@ -31,6 +30,8 @@ enum Verb {
     List(List),
     Show(Show),
     Transfer(transfer::Transfer),
+    Move(moving::Move),
+    Rebalance(moving::Rebalance),
     Replace(Replace),
     Skip(skip::Skip),
 }
@@ -69,6 +70,8 @@ impl Group {
             Verb::List(list) => list.execute(console, globals),
             Verb::Show(show) => show.execute(console, globals),
             Verb::Transfer(transfer) => transfer.execute(console, globals),
+            Verb::Move(verb) => verb.execute(console, globals),
+            Verb::Rebalance(verb) => verb.execute(console, globals),
             Verb::Skip(skip) => skip.execute(console, globals),
             Verb::Replace(replace) => replace.execute(console, globals),
         }

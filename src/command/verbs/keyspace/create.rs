@@ -170,10 +170,20 @@ impl Create {
                 "reason",
                 format!("the cluster has room for 1 to {max} more groups"),
             ),
-            KeyspaceRefusal::BadReplicaCount { max } => failure.with(
-                "reason",
-                format!("a group can have 1 to {max} members here"),
-            ),
+            KeyspaceRefusal::BadReplicaCount { max: 0 } => failure
+                .with(
+                    "reason",
+                    "too few nodes answer, so some of its groups would have no quorum",
+                )
+                .remedy("margay status   shows the nodes that are down; start or replace them"),
+            KeyspaceRefusal::BadReplicaCount { max } => failure
+                .with(
+                    "reason",
+                    format!("a group can have 1 to {max} members here"),
+                )
+                .remedy(
+                    "each needs a node of its own, and most of those must answer: margay status",
+                ),
         }
     }
 }

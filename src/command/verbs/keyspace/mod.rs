@@ -1,5 +1,6 @@
 //! `margay keyspace`: keyspaces, which are named sets of groups.
 
+mod alter;
 mod create;
 mod delete;
 mod list;
@@ -10,7 +11,7 @@ mod show;
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
-/// Create, list, show and delete keyspaces, where programs keep their data
+/// Create, list, show, alter and delete keyspaces, where programs keep their data
 #[derive(Args, Debug)]
 pub(crate) struct Keyspace {
     #[command(subcommand)]
@@ -22,6 +23,7 @@ enum Verb {
     Create(create::Create),
     List(list::List),
     Show(show::Show),
+    Alter(alter::Alter),
     Delete(delete::Delete),
 }
 
@@ -31,6 +33,7 @@ impl Keyspace {
             Verb::Create(create) => create.execute(console, globals),
             Verb::List(list) => list.execute(console, globals),
             Verb::Show(show) => show.execute(console, globals),
+            Verb::Alter(alter) => alter.execute(console, globals),
             Verb::Delete(delete) => delete.execute(console, globals),
         }
     }

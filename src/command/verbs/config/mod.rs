@@ -1,4 +1,7 @@
-//! `margay config`: the settings that exist, and their present values. It asks no node.
+//! `margay config`: the settings that exist, and their present values. Those of a node come from this machine, and
+//! those of the cluster from its nodes.
+
+mod cluster;
 
 use crate::codes::{Exit, Failure};
 use crate::command::local::settings::SettingOptions;
@@ -7,7 +10,7 @@ use crate::config::{self, Layers, Problems, Restart, SETTINGS, Setting, Source};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-/// Show all settings, or the values that a node would use
+/// Show the settings of a node, or change those of the cluster
 #[derive(Args, Debug)]
 pub(crate) struct Config {
     #[command(subcommand)]
@@ -20,6 +23,9 @@ enum ConfigVerb {
     /// List all settings with their defaults, units and ranges
     Reference,
     Show(Show),
+    Get(cluster::Get),
+    Set(cluster::Set),
+    Unset(cluster::Unset),
 }
 
 /// Show the values that `margay run` would use, given the same options
@@ -86,16 +92,21 @@ impl Config {
                 console.result(&reference, text);
             }
             ConfigVerb::Show(show) => show.execute(console, globals)?,
+            ConfigVerb::Get(get) => get.execute(console, globals)?,
+            ConfigVerb::Set(set) => set.execute(console, globals)?,
+            ConfigVerb::Unset(unset) => unset.execute(console, globals)?,
         }
         Ok(Exit::Done)
     }
 
     /// Whether this reads the configuration of a node.
     pub(super) const fn reads_file(&self) -> bool {
-        match self.verb {
-            ConfigVerb::Reference => false,
-            ConfigVerb::Show(_) => true,
-        }
+        matches!(self.verb, ConfigVerb::Show(_))
+    }
+
+    /// Whether this is about the settings of the cluster.
+    pub(super) const fn asks_cluster(&self) -> bool {
+        !matches!(self.verb, ConfigVerb::Reference | ConfigVerb::Show(_))
     }
 }
 

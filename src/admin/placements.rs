@@ -1,0 +1,216 @@
+//! The wanted and the actual members of each group, and the settings of the cluster.
+//!
+//! A group that an older version created has no record until it has reported. Until then, its first members stand for
+//! both, and are marked as unconfirmed. So raising the machine converts nothing.
+
+use super::nodes::Table;
+use super::system::System;
+use margay_machine::{Answer, Apply, Commit, Context, View, shared};
+use margay_types::{Ballot, GroupId, Index, NodeId, Rules};
+use margay_wire::admin::placement::{
+    Actual, Edit, GroupsOn, Placement, PlacementList, PlacementsEdit, PlacementsRead, SettingPut,
+    Wanted,
+};
+use margay_wire::admin::system::{Creation, DirectoryGroup};
+use margay_wire::admin::{ClusterSetting, Keyspace, NodeRow};
+use serde::{Deserialize, Serialize};
+
+/// The part of group 0's state that says where replicas are and should be.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Placements {
+    groups: shared::Map<u32, (Wanted, Actual)>,
+    /// The last entry that gave a node another data directory.
+    replaced: Index,
+    settings: shared::Map<String, u64>,
+}
+
+impl Placements {
+    /// The state of a cluster that was founded under these rules. An upgrade must not start to move replicas.
+    pub(super) fn new(founded: Rules) -> Self {
+        let mut settings = shared::Map::new();
+        if founded < Rules::MEMBERS {
+            let name = ClusterSetting::DEAD_AFTER.name.to_owned();
+            settings.insert(name, ClusterSetting::NEVER);
+        }
+        Self {
+            groups: shared::Map::new(),
+            replaced: Index::ZERO,
+            settings,
+        }
+    }
+
+    /// The group is deleted.
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.groups.remove(&group.number());
+    }
+}
+
+/// The record of a group that still has its first members.
+fn first_of(creation: &Creation) -> (Wanted, Actual) {
+    let (mut wanted, mut actual) = (Wanted::default(), Actual::default());
+    let members = creation.members.iter();
+    actual.voters = members.map(|it| (it.replica, it.node)).collect();
+    wanted.at = creation.created;
+    wanted.members = actual.members();
+    wanted.counts = (u16::try_from(actual.voters.len()).unwrap_or(u16::MAX), 0);
+    (wanted, actual)
+}
+
+impl System {
+    /// `None` if there is no such group.
+    fn record_of(&self, group: GroupId) -> Option<(Wanted, Actual)> {
+        let known = self.placements.groups.get(&group.number()).cloned();
+        let first = || self.groups.get(&group.number()).map(first_of);
+        let system = || (group == GroupId::SYSTEM).then(Default::default);
+        known.or_else(first).or_else(system)
+    }
+
+    fn all_groups(&self) -> impl Iterator<Item = GroupId> {
+        let others = self.groups.iter().map(|(_, creation)| creation.group);
+        std::iter::once(GroupId::SYSTEM).chain(others)
+    }
+
+    /// The groups of a new keyspace need not be asked for their members.
+    pub(super) fn confirm(&mut self, keyspace: &Keyspace, replicas: u16, ballot: Ballot) {
+        for group in &keyspace.groups {
+            if let Some((mut wanted, actual)) = self.record_of(*group) {
+                wanted.made_for = Some((ballot, Ballot::default()));
+                wanted.counts.0 = replicas;
+                let groups = &mut self.placements.groups;
+                groups.insert(group.number(), (wanted, actual));
+            }
+        }
+    }
+
+    /// Puts the table of the entry at `index` in force. A number that has another data directory now has lost all its
+    /// replicas.
+    pub(super) fn change_table(&mut self, table: Table, index: Index) {
+        let before = self.table().rows;
+        let is_successor = |new: &&NodeRow| {
+            before.iter().any(|row| row.node == new.node)
+                && before.iter().all(|row| row.incarnation != new.incarnation)
+        };
+        for row in table.members().filter(is_successor) {
+            self.renew_replicas(row.node, index);
+        }
+        self.put_table(table);
+    }
+
+    fn renew_replicas(&mut self, node: NodeId, index: Index) {
+        self.placements.replaced = index;
+        for group in self.all_groups().collect::<Vec<_>>() {
+            if let Some((mut wanted, actual)) = self.record_of(group)
+                && (wanted.members.has(node) || group == GroupId::SYSTEM)
+            {
+                wanted.renew.retain(|other| *other != node);
+                wanted.renew.push(node);
+                (wanted.at, wanted.is_open) = (index, true);
+                let groups = &mut self.placements.groups;
+                groups.insert(group.number(), (wanted, actual));
+            }
+        }
+    }
+
+    /// A group as maps show it: with its actual members.
+    pub(super) fn group_of(&self, creation: &Creation) -> DirectoryGroup {
+        let known = self.placements.groups.get(&creation.group.number());
+        let (mut members, recovery_count): (Vec<NodeId>, _) = match known {
+            Some((_, actual)) => (
+                actual.members().nodes().collect(),
+                actual.revision.history.recoveries().len(),
+            ),
+            None => (creation.members.iter().map(|it| it.node).collect(), 0),
+        };
+        members.sort_unstable();
+        DirectoryGroup {
+            group: creation.group,
+            incarnation: u32::try_from(recovery_count).unwrap_or(u32::MAX),
+            members,
+        }
+    }
+
+    fn placement_of(&self, group: GroupId) -> Option<Placement> {
+        let mut placement = Placement::default();
+        placement.group = group;
+        (placement.wanted, placement.actual) = self.record_of(group)?;
+        let creation = self.groups.get(&group.number());
+        let stamp = creation.and_then(|creation| self.stamps.get(&creation.keyspace));
+        placement.stamp = stamp.copied().unwrap_or_default();
+        Some(placement)
+    }
+}
+
+impl Apply<PlacementsEdit> for System {
+    type Output = ();
+    const SINCE: u32 = 6;
+
+    fn apply(&mut self, commit: Commit<PlacementsEdit>, _: &mut Context<Self>) {
+        for (group, edit) in commit.command.0 {
+            let Some((mut wanted, mut actual)) = self.record_of(group) else {
+                continue;
+            };
+            match edit {
+                Edit::Want(new) if new.at == wanted.at => {
+                    wanted = new;
+                    wanted.at = commit.index;
+                }
+                Edit::Note(new) if new.rank() > actual.rank() => actual = new,
+                Edit::Close(at) if at == wanted.at => {
+                    (wanted.is_open, wanted.undo) = (false, None);
+                    wanted.renew.clear();
+                }
+                Edit::Want(_) | Edit::Note(_) | Edit::Close(_) | _ => continue,
+            }
+            let groups = &mut self.placements.groups;
+            groups.insert(group.number(), (wanted, actual));
+        }
+    }
+}
+
+impl Apply<SettingPut> for System {
+    type Output = ();
+    const SINCE: u32 = 6;
+
+    fn apply(&mut self, commit: Commit<SettingPut>, _: &mut Context<Self>) {
+        let SettingPut(name, value) = commit.command;
+        self.placements.settings.remove(&name);
+        if let Some(value) = value {
+            self.placements.settings.insert(name, value);
+        }
+    }
+}
+
+impl Answer<PlacementsRead> for System {
+    type Output<'a> = PlacementList;
+
+    fn answer(&self, query: PlacementsRead, _: &View) -> PlacementList {
+        let mut list = PlacementList::default();
+        list.reshaped = self.changed().max(self.placements.replaced);
+        list.next_group = self.next_group();
+        list.founder_count = u16::try_from(self.founders.len()).unwrap_or(u16::MAX);
+        list.rows = self.table().rows;
+        let settings = self.placements.settings.iter();
+        list.settings = settings.map(|(name, it)| (name.clone(), *it)).collect();
+        let groups = match query.reshaped {
+            Some(known) if known != Some(list.reshaped) => self.all_groups().collect(),
+            Some(_) | None => query.groups,
+        };
+        let groups = groups.into_iter();
+        list.placements = groups.filter_map(|it| self.placement_of(it)).collect();
+        list
+    }
+}
+
+impl Answer<GroupsOn> for System {
+    type Output<'a> = Vec<(GroupId, Index)>;
+
+    fn answer(&self, GroupsOn(node): GroupsOn, _: &View) -> Vec<(GroupId, Index)> {
+        let is_there = |creation: &&Creation| {
+            let record = self.record_of(creation.group);
+            record.is_some_and(|(wanted, it)| wanted.members.has(node) && it.members().has(node))
+        };
+        let creations = self.groups.iter().map(|(_, creation)| creation);
+        let there = creations.filter(is_there);
+        there.map(|it| (it.group, it.created)).collect()
+    }
+}

@@ -1,0 +1,381 @@
+//! What all verbs share that change the members of groups: they plan, begin, and wait.
+//!
+//! The cluster carries a change out. A verb only watches, so it may end at any time, and be repeated.
+
+use super::leader::{Unanswered, read_map};
+use super::named_node::node_name;
+use super::operator_failure::{Named, operator_failure};
+use crate::codes::{Code, Exit, Failure};
+use crate::command::terminal::{Console, Globals, Outcome, Progress, counted, rough_size, table};
+use clap::Args;
+use margay_client::operator::{Deadline, Question, ask_cluster};
+use margay_types::NodeId;
+use margay_wire::Refusal;
+use margay_wire::admin::{
+    Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, Intent, Map, Members, Move,
+    Obstacle, Order,
+};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The time between two looks at a change.
+const LOOK_PAUSE: Duration = Duration::from_millis(200);
+/// Without `--timeout`, a verb waits this long for a change that cannot go on, or for a cluster that does not answer.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Most moves in a table for people. The others are only counted.
+const MOVES_SHOWN_MAX: usize = 20;
+
+/// How far a verb goes.
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct Pace {
+    /// Only show what would be done
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+
+    /// Return once the change has begun; the cluster goes on with it
+    #[arg(long, conflicts_with = "dry_run")]
+    pub(crate) no_wait: bool,
+}
+
+/// Asks the leader of group 0.
+///
+/// # Errors
+/// When it does not answer in time. Its refusal is the inner error.
+pub(crate) fn ask<T, Q: Question<Answer = Result<T, ChangeRefusal>>>(
+    globals: &Globals,
+    question: &Q,
+) -> Result<Q::Answer, Failure> {
+    let deadline = Deadline::after(globals.timeout());
+    ask_cluster(&globals.addresses(), question, deadline).map_err(|error| {
+        if error.refusal() == Some(&Refusal::BadRequest) {
+            return Unanswered::NotUnderstood.into();
+        }
+        operator_failure(error, Named::WithEndpoints)
+    })
+}
+
+/// The changes that are under way.
+///
+/// # Errors
+/// When the cluster does not answer, or cannot change yet.
+pub(crate) fn list(globals: &Globals) -> Result<Vec<Change>, Failure> {
+    ask(globals, &ChangeListRequest::default())?.map_err(|refusal| refused(&refusal, None))
+}
+
+/// Why a change was refused, and what to do. With a map, nodes are named with their addresses.
+pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
+    use ChangeRefusal as Why;
+    let name = |node: &NodeId| map.map_or(format!("node {node}"), |map| node_name(map, *node));
+    let show = |group| format!("margay group show {group}   shows its members");
+    let nodes = || "margay node list   shows the nodes and their states".to_owned();
+    let changes = || "margay change list   shows what is under way".to_owned();
+    let (reason, remedy) = match refusal {
+        Why::RulesNeeded => (
+            "this needs newer rules than those in force".to_owned(),
+            "margay upgrade finalize   puts them in force once all nodes run the new version"
+                .to_owned(),
+        ),
+        Why::Busy(cause) => (format!("the change {cause} must end first"), changes()),
+        Why::NoSuchGroup(group) => (
+            format!("there is no group {group}"),
+            "margay group list   shows all groups".to_owned(),
+        ),
+        Why::NoSuchKeyspace(name) => (
+            format!("there is no keyspace {name}"),
+            "margay keyspace list   shows all keyspaces".to_owned(),
+        ),
+        Why::NoSuchNode(node) => (format!("the cluster has no node {node}"), nodes()),
+        Why::SystemGroup => ("every node has a replica of group 0".to_owned(), show(0)),
+        Why::NoReplica(group, node) => (
+            format!("{} has no replica of group {group}", name(node)),
+            show(group.number()),
+        ),
+        Why::HasReplica(group, node) => (
+            format!("{} has a replica of group {group} already", name(node)),
+            show(group.number()),
+        ),
+        Why::NotActive(node) => (format!("{} is draining or leaving", name(node)), nodes()),
+        Why::Full(node) => (format!("{} has no room for a replica", name(node)), nodes()),
+        Why::Down(node) => (format!("{} does not answer", name(node)), nodes()),
+        Why::NoQuorum(group) => (
+            format!("too few voters of group {group} answer, now or after the change"),
+            show(group.number()),
+        ),
+        Why::NoNode(group) => (
+            format!(
+                "group {group} would lack a replica: no other node is active, answers and has room"
+            ),
+            "add a node, or ask for fewer replicas: margay keyspace alter NAME --replicas N"
+                .to_owned(),
+        ),
+        Why::LastNode => ("no other node would remain".to_owned(), nodes()),
+        Why::NotCancellable(cause) => (
+            format!("{cause} is no order: it follows from the nodes, and ends by itself"),
+            changes(),
+        ),
+        Why::Invalid(text) => (text.clone(), "correct the command".to_owned()),
+        _ => (format!("{refusal:?}"), changes()),
+    };
+    let failure = Failure::new(Code::Refused).with("reason", reason);
+    failure.with("changed", "nothing").remedy(remedy)
+}
+
+/// Is nothing left of this change that waiting could bring about? What the cluster does by itself for other reasons
+/// holds no verb, and neither do replicas of a lost node that have nowhere to go.
+fn has_ended(change: &Change) -> bool {
+    let is_aside = matches!(change.cause, Cause::Refill | Cause::Survey);
+    let is_homeless = matches!(
+        (&change.cause, &change.stuck),
+        (Cause::Remove(_), Some((_, Obstacle::NoNode)))
+    );
+    change.stuck_count == change.left_count && (is_aside || is_homeless)
+}
+
+/// How far some changes are, in thousandths and in words. `count` groups were left at most.
+pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
+    let sum = |of: fn(&Change) -> u64| changes.iter().map(of).sum::<u64>();
+    let done_count = count.saturating_sub(sum(|it| it.left_count.into()));
+    let (done_bytes, left_bytes) = (sum(|it| it.done_bytes), sum(|it| it.left_bytes));
+    let bytes = done_bytes + left_bytes;
+    let filled = (done_bytes * 1_000).checked_div(bytes).unwrap_or(0);
+    let permille = (done_count * 1_000 + filled * sum(|it| it.filling_count.into())) / count.max(1);
+    let mut text = format!("{done_count} of {count} groups");
+    if bytes > 0 {
+        text += &format!(
+            ", copying {} of {}",
+            rough_size(done_bytes),
+            rough_size(bytes)
+        );
+    }
+    (permille, text)
+}
+
+/// Waits until these changes have ended, and shows their progress.
+///
+/// # Errors
+/// When `--timeout` has passed. Without one: when nothing could go on for a while.
+pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Result<(), Failure> {
+    let whole = Deadline::after(globals.timeout.unwrap_or(Duration::MAX));
+    let (mut progress, mut count, mut moved) = (Progress::new(console), 0, Duration::ZERO);
+    // A group that is being asked may turn out to lack a member.
+    let is_meant = |it: &Change| {
+        causes.contains(&it.cause) || (it.cause == Cause::Survey && causes.contains(&Cause::Refill))
+    };
+    let mut told = BTreeSet::new();
+    loop {
+        let mut failure = Failure::new(Code::ChangeUnfinished);
+        match list(globals) {
+            Ok(mut changes) => {
+                changes.retain(is_meant);
+                let stuck = changes.iter().filter_map(|it| Some((it, it.stuck_text()?)));
+                for (change, text) in stuck {
+                    if told.insert((
+                        change.cause.clone(),
+                        change.stuck.as_ref().map(|it| it.1.to_string()),
+                    )) {
+                        progress.note(&format!("{} waits for {text}", change.cause));
+                    }
+                    failure = failure.with("stuck", text);
+                }
+                changes.retain(|change| !has_ended(change));
+                let Some(first) = changes.first() else {
+                    return Ok(());
+                };
+                if changes.iter().any(|it| it.stuck_count < it.left_count) {
+                    moved = whole.elapsed();
+                }
+                count = count.max(changes.iter().map(|it| u64::from(it.left_count)).sum());
+                let (permille, text) = progress_of(&changes, count);
+                progress.show(
+                    whole.elapsed(),
+                    permille,
+                    &format!("{}: {text}", first.cause),
+                );
+                failure = failure.with("change", &first.cause).with("done", text);
+            }
+            Err(silence) => failure = failure.with("reason", silence.summary()),
+        }
+        let is_hopeless = globals.timeout.is_none() && whole.elapsed() > moved + PATIENCE;
+        if is_hopeless || !whole.pause(LOOK_PAUSE) {
+            return Err(failure
+                .remedy("the cluster goes on with it; margay change list   shows how far it is"));
+        }
+    }
+}
+
+/// A change, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    change: String,
+    /// `planned`, `begun` or `done`.
+    state: &'static str,
+    moves: Vec<ReportMove>,
+}
+
+/// A move, for programs.
+#[derive(Serialize)]
+pub(crate) struct ReportMove {
+    group: u32,
+    voters_before: Vec<u16>,
+    passive_before: Vec<u16>,
+    voters: Vec<u16>,
+    passive: Vec<u16>,
+}
+
+impl From<&Move> for ReportMove {
+    fn from(it: &Move) -> Self {
+        let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.number()).collect();
+        Self {
+            group: it.group.number(),
+            voters_before: numbers(&it.before.voters),
+            passive_before: numbers(&it.before.passive),
+            voters: numbers(&it.after.voters),
+            passive: numbers(&it.after.passive),
+        }
+    }
+}
+
+/// A table of moves, with the numbers of the nodes.
+pub(crate) fn moves_text(moves: &[Move]) -> String {
+    let list = |nodes: &[NodeId]| {
+        let numbers: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+        numbers.join(" ")
+    };
+    let words = |members: &Members| match list(&members.passive) {
+        none if none.is_empty() => list(&members.voters),
+        passive => format!("{}, passive {passive}", list(&members.voters)),
+    };
+    let shown = moves.iter().take(MOVES_SHOWN_MAX);
+    let rows = shown.map(|it| vec![it.group.to_string(), words(&it.before), words(&it.after)]);
+    let text = table(&["GROUP", "NODES BEFORE", "NODES AFTER"], rows);
+    match moves.len().saturating_sub(MOVES_SHOWN_MAX) {
+        0 => text,
+        more => format!("{text}\nand {}", counted(more, "more group")),
+    }
+}
+
+/// An order of an operator, with what its verb says about it.
+pub(crate) struct Errand {
+    pub(crate) order: Order,
+    /// The name of the change that it begins.
+    pub(crate) cause: Cause,
+    /// What is true once it is done.
+    pub(crate) done: String,
+}
+
+impl Errand {
+    /// Plans the change, begins it, waits for it, and prints the result.
+    ///
+    /// # Errors
+    /// When it is refused, cancelled meanwhile, or not finished in time.
+    pub(crate) fn carry_out(&self, console: &Console, globals: &Globals, pace: Pace) -> Outcome {
+        let moves = self.send((console, globals), Intent::Plan, pace)?;
+        let is_under_way = |it: &Change| it.cause == self.cause;
+        let mut state = "planned";
+        if !pace.dry_run {
+            self.send((console, globals), Intent::Begin, pace)?;
+            state = "begun";
+        }
+        if !pace.dry_run && !pace.no_wait {
+            wait(console, globals, std::slice::from_ref(&self.cause))?;
+            self.demand_kept(globals)?;
+            state = "done";
+        } else if moves.is_empty() {
+            let is_begun = list(globals)?.iter().any(is_under_way);
+            state = if is_begun { "begun" } else { "done" };
+        }
+        let report = Report {
+            schema: 1,
+            change: self.cause.to_string(),
+            state,
+            moves: moves.iter().map(ReportMove::from).collect(),
+        };
+        console.result(&report, |_| self.text(state, &moves));
+        Ok(Exit::Done)
+    }
+
+    /// Sends the order. If another change is in its way, it waits for that one.
+    fn send(
+        &self,
+        (console, globals): (&Console, &Globals),
+        intent: Intent,
+        pace: Pace,
+    ) -> Result<Vec<Move>, Failure> {
+        let request = ChangeRequest::new(self.order.clone(), intent);
+        let mut awaited = BTreeSet::new();
+        loop {
+            match ask(globals, &request)? {
+                Ok(moves) => return Ok(moves),
+                Err(ChangeRefusal::Busy(other))
+                    if !pace.no_wait && !pace.dry_run && awaited.insert(other.clone()) =>
+                {
+                    console.note(&format!("waiting for the change {other}"));
+                    wait(console, globals, &[other])?;
+                }
+                Err(refusal) => return Err(refused(&refusal, read_map(globals).ok().as_ref())),
+            }
+        }
+    }
+
+    /// A change also leaves the list when it is cancelled. Then there is something to do again.
+    fn demand_kept(&self, globals: &Globals) -> Result<(), Failure> {
+        let request = ChangeRequest::new(self.order.clone(), Intent::Plan);
+        if self.order == Order::Rebalance || ask(globals, &request)? == Ok(Vec::new()) {
+            return Ok(());
+        }
+        Err(Failure::new(Code::Refused)
+            .with("change", &self.cause)
+            .with(
+                "reason",
+                "it was cancelled, or another change has taken its place",
+            )
+            .remedy("margay group list   shows the groups as they are now"))
+    }
+
+    fn text(&self, state: &str, moves: &[Move]) -> String {
+        let last = match state {
+            "planned" => format!(
+                "{} would change; nothing was changed",
+                counted(moves.len(), "group")
+            ),
+            "begun" => format!("{} is under way: margay change list", self.cause),
+            _ if moves.is_empty() => format!("nothing to move: {}", self.done),
+            _ => self.done.clone(),
+        };
+        if moves.is_empty() {
+            return last;
+        }
+        format!("{}\n{last}", moves_text(moves))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::GroupId;
+
+    #[test]
+    fn a_group_that_is_being_filled_counts_by_its_bytes() {
+        let mut change = Change::new(Cause::Rebalance);
+        (change.left_count, change.filling_count) = (2, 1);
+        (change.done_bytes, change.left_bytes) = (3 << 19, 3 << 19);
+        let text = "2 of 4 groups, copying 1.5 MiB of 3.0 MiB".to_owned();
+        assert_eq!(progress_of(&[change], 4), (625, text));
+    }
+
+    #[test]
+    fn only_replicas_that_are_lost_anyway_may_stay_without_a_node() {
+        let stuck = |cause, obstacle| {
+            let mut change = Change::new(cause);
+            (change.left_count, change.stuck_count) = (1, 1);
+            change.stuck = Some((GroupId::new(1), obstacle));
+            has_ended(&change)
+        };
+        let node = NodeId::new(3);
+        assert!(stuck(Cause::Remove(node), Obstacle::NoNode));
+        assert!(!stuck(Cause::Remove(node), Obstacle::NoQuorum));
+        assert!(!stuck(Cause::Leave(node), Obstacle::NoNode));
+    }
+}

@@ -1,0 +1,147 @@
+//! `margay change`: lists the changes of members that the cluster is carrying out, or cancels one.
+
+use crate::codes::Exit;
+use crate::command::cluster::changes::{self, Pace, ReportMove};
+use crate::command::terminal::{Console, Globals, Outcome, counted, rough_size, table};
+use clap::{Args, Subcommand};
+use margay_wire::admin::{self, Cause, ChangeRequest, Intent, Order};
+use serde::Serialize;
+
+/// List the moves of replicas that are under way, or cancel one
+#[derive(Args, Debug)]
+pub(crate) struct Change {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// List the changes that are under way, and why one cannot go on
+    List,
+    Cancel(Cancel),
+}
+
+/// Cancel a change: the groups that have not finished it keep their members
+#[derive(Args, Debug)]
+struct Cancel {
+    /// Name of the change, from `margay change list`
+    #[arg(value_name = "CHANGE")]
+    cause: Cause,
+
+    #[command(flatten)]
+    pace: Pace,
+}
+
+/// The changes, for programs.
+#[derive(Serialize)]
+struct Listed {
+    schema: u32,
+    changes: Vec<Row>,
+}
+
+/// One change.
+#[derive(Serialize)]
+struct Row {
+    change: String,
+    groups_left: u32,
+    groups_stuck: u32,
+    /// Of the replicas that are being filled now.
+    done_bytes: u64,
+    left_bytes: u64,
+    /// Why groups cannot go on; null if all can.
+    stuck: Option<String>,
+}
+
+/// A cancellation, for programs.
+#[derive(Serialize)]
+struct Cancelled {
+    schema: u32,
+    change: String,
+    /// `planned`, `cancelled`, or `absent` if no such change was under way.
+    state: &'static str,
+    moves: Vec<ReportMove>,
+}
+
+impl Change {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        if let Verb::Cancel(cancel) = &self.verb {
+            return cancel.execute(console, globals);
+        }
+        let changes = changes::list(globals)?.iter().map(row).collect();
+        console.result(&Listed { schema: 1, changes }, text);
+        Ok(Exit::Done)
+    }
+}
+
+impl Cancel {
+    fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let cause = &self.cause;
+        let send = |intent| {
+            let request = ChangeRequest::new(Order::Cancel(cause.clone()), intent);
+            changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))
+        };
+        let is_listed = changes::list(globals)?.iter().any(|it| it.cause == *cause);
+        let moves = send(Intent::Plan)?;
+        let groups = counted(moves.len(), "group");
+        let (state, text) = if !is_listed {
+            ("absent", format!("no change {cause} is under way"))
+        } else if self.pace.dry_run {
+            (
+                "planned",
+                format!("{groups} would return; nothing was changed"),
+            )
+        } else {
+            send(Intent::Begin)?;
+            if !self.pace.no_wait {
+                changes::wait(console, globals, &[Cause::Refill])?;
+            }
+            (
+                "cancelled",
+                format!("{cause} is cancelled; {groups} had not finished it"),
+            )
+        };
+        let report = Cancelled {
+            schema: 1,
+            change: cause.to_string(),
+            state,
+            moves: moves.iter().map(ReportMove::from).collect(),
+        };
+        console.result(&report, |_| match moves.as_slice() {
+            [] => text,
+            moves => format!("{}\n{text}", changes::moves_text(moves)),
+        });
+        Ok(Exit::Done)
+    }
+}
+
+fn row(change: &admin::Change) -> Row {
+    Row {
+        change: change.cause.to_string(),
+        groups_left: change.left_count,
+        groups_stuck: change.stuck_count,
+        done_bytes: change.done_bytes,
+        left_bytes: change.left_bytes,
+        stuck: change.stuck_text(),
+    }
+}
+
+fn text(listed: &Listed) -> String {
+    if listed.changes.is_empty() {
+        return "no change is under way".to_owned();
+    }
+    let cells = |row: &Row| {
+        let copying = match row.done_bytes + row.left_bytes {
+            0 => "-".to_owned(),
+            bytes => format!("{} of {}", rough_size(row.done_bytes), rough_size(bytes)),
+        };
+        let stuck = row.stuck.clone().unwrap_or_else(|| "-".to_owned());
+        vec![
+            row.change.clone(),
+            row.groups_left.to_string(),
+            copying,
+            stuck,
+        ]
+    };
+    let header = ["CHANGE", "GROUPS LEFT", "COPYING", "STUCK"];
+    table(&header, listed.changes.iter().map(cells))
+}

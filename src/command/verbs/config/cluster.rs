@@ -1,0 +1,155 @@
+//! `margay config get|set|unset`: the settings of the cluster, which group 0 keeps for all nodes.
+
+use crate::codes::Failure;
+use crate::command::cluster::changes;
+use crate::command::terminal::{Console, Globals, argument_value, table, time};
+use clap::Args;
+use margay_wire::admin::{ClusterSetting, SettingsRequest};
+use serde::Serialize;
+
+const NEVER: &str = "never";
+
+/// Show the settings of the cluster
+#[derive(Args, Debug)]
+pub(super) struct Get {
+    /// Show only this one
+    #[arg(value_name = "KEY", value_parser = setting)]
+    setting: Option<ClusterSetting>,
+}
+
+/// Change a setting of the cluster, for all nodes at once
+#[derive(Args, Debug)]
+pub(super) struct Set {
+    #[command(flatten)]
+    named: Unset,
+
+    /// A time such as 30m, or `never`
+    #[arg(value_name = "VALUE", value_parser = value)]
+    value_ms: u64,
+}
+
+/// Give a setting of the cluster its default
+#[derive(Args, Debug)]
+pub(super) struct Unset {
+    /// Name of the setting, from `margay config get`
+    #[arg(value_name = "KEY", value_parser = setting)]
+    setting: ClusterSetting,
+
+    /// Only show what would be done
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn setting(name: &str) -> Result<ClusterSetting, String> {
+    ClusterSetting::named(name).ok_or_else(|| {
+        let names: Vec<&str> = ClusterSetting::ALL.iter().map(|it| it.name).collect();
+        format!(
+            "the settings of the cluster are: {}; for those of a node, see `margay config reference`",
+            names.join(" ")
+        )
+    })
+}
+
+fn value(text: &str) -> Result<u64, String> {
+    if text == NEVER {
+        return Ok(ClusterSetting::NEVER);
+    }
+    let time = argument_value::time(text).map_err(|reason| format!("{reason}; or `{NEVER}`"))?;
+    Ok(u64::try_from(time.as_millis()).unwrap_or(ClusterSetting::NEVER))
+}
+
+/// The settings, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    /// Whether these are only the values that would be set.
+    dry_run: bool,
+    settings: Vec<Row>,
+}
+
+/// One setting.
+#[derive(Serialize)]
+struct Row {
+    key: &'static str,
+    value: String,
+    /// Null for `never`.
+    value_ms: Option<u64>,
+    is_default: bool,
+    meaning: &'static str,
+}
+
+impl Row {
+    fn new(setting: ClusterSetting, set: Option<u64>) -> Self {
+        let value_ms = Some(set.unwrap_or(setting.default_ms));
+        let value_ms = value_ms.filter(|it| *it != ClusterSetting::NEVER);
+        Self {
+            key: setting.name,
+            value: value_ms.map_or(NEVER.to_owned(), time),
+            value_ms,
+            is_default: set.is_none(),
+            meaning: setting.meaning,
+        }
+    }
+}
+
+fn ask(
+    globals: &Globals,
+    put: Option<(String, Option<u64>)>,
+) -> Result<Vec<(String, u64)>, Failure> {
+    let mut request = SettingsRequest::default();
+    request.put = put;
+    changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))
+}
+
+fn print(console: &Console, settings: Vec<Row>, dry_run: bool) {
+    let report = Report {
+        schema: 1,
+        dry_run,
+        settings,
+    };
+    console.result(&report, |report| {
+        let rows = report.settings.iter().map(|row| {
+            let source = match (dry_run, row.is_default) {
+                (true, _) => "would be",
+                (false, true) => "default",
+                (false, false) => "set",
+            };
+            [row.key, &row.value, source, row.meaning]
+                .map(str::to_owned)
+                .to_vec()
+        });
+        table(&["KEY", "VALUE", "SOURCE", "MEANING"], rows)
+    });
+}
+
+impl Get {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Result<(), Failure> {
+        let set = ask(globals, None)?;
+        let all = ClusterSetting::ALL.iter();
+        let meant = all.filter(|it| self.setting.is_none_or(|named| named == **it));
+        let rows = meant.map(|it| Row::new(*it, it.among(&set)));
+        print(console, rows.collect(), false);
+        Ok(())
+    }
+}
+
+impl Set {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Result<(), Failure> {
+        self.named.put(console, globals, Some(self.value_ms))
+    }
+}
+
+impl Unset {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Result<(), Failure> {
+        self.put(console, globals, None)
+    }
+
+    fn put(&self, console: &Console, globals: &Globals, value: Option<u64>) -> Result<(), Failure> {
+        let checked = self.setting.check(value);
+        checked.map_err(|refusal| changes::refused(&refusal, None))?;
+        let put = (self.setting.name.to_owned(), value);
+        ask(globals, Some(put).filter(|_| !self.dry_run))?;
+        print(console, vec![Row::new(self.setting, value)], self.dry_run);
+        Ok(())
+    }
+}

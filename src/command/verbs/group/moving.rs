@@ -1,0 +1,75 @@
+//! `margay group move` and `margay group rebalance`: replicas go to other nodes.
+
+use crate::command::cluster::changes::{Errand, Pace};
+use crate::command::cluster::{NamedNode, node_name, read_map};
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::Args;
+use margay_types::GroupId;
+use margay_wire::admin::{Cause, Order};
+
+/// Move a replica of a group to another node; the new one is filled first
+#[derive(Args, Debug)]
+pub(super) struct Move {
+    /// Number of the group, from `margay group list`
+    #[arg(value_name = "GROUP")]
+    group: u32,
+
+    /// Number or address of the node that has the replica
+    #[arg(long, value_name = "NODE")]
+    from: NamedNode,
+
+    /// Number or address of the node that gets it
+    #[arg(long, value_name = "NODE")]
+    to: NamedNode,
+
+    #[command(flatten)]
+    pace: Pace,
+}
+
+impl Move {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let (map, group) = (read_map(globals)?, GroupId::new(self.group));
+        let (from, to) = (self.from.resolve(&map)?.node, self.to.resolve(&map)?.node);
+        let errand = Errand {
+            order: Order::Move { group, from, to },
+            cause: Cause::Move(group),
+            done: format!(
+                "group {group} has a replica on {}, and none on {}",
+                node_name(&map, to),
+                node_name(&map, from)
+            ),
+        };
+        errand.carry_out(console, globals, self.pace)
+    }
+}
+
+/// Show the moves that spread replicas over zones and even out the shards
+#[derive(Args, Debug)]
+pub(super) struct Rebalance {
+    /// Carry the moves out
+    #[arg(long, conflicts_with = "dry_run")]
+    apply: bool,
+
+    #[command(flatten)]
+    pace: Pace,
+}
+
+impl Rebalance {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let errand = Errand {
+            order: Order::Rebalance,
+            cause: Cause::Rebalance,
+            done: "the groups whose nodes all answer are spread evenly".to_owned(),
+        };
+        let pace = Pace {
+            dry_run: !self.apply,
+            ..self.pace
+        };
+        let exit = errand.carry_out(console, globals, pace)?;
+        if !self.apply && !self.pace.dry_run {
+            console
+                .note("margay group rebalance --apply   carries out the moves, if there are any");
+        }
+        Ok(exit)
+    }
+}

@@ -1,0 +1,243 @@
+//! The changes that operators order: what each would do, or why it is refused.
+
+use super::layout::{Layout, Liveness};
+use super::mirror::Mirror;
+use super::needs::{exchanged, filled, must_go, of_group, of_system, wanting};
+use margay_raft::configuration::VOTERS_MAX;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::placement::{Placement, Wanted};
+use margay_wire::admin::{Cause, ChangeRefusal, Members, NodeState};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Most passive members of a group, so that the map stays small.
+/// Test: `an_alteration_that_cannot_be_is_refused`.
+const PASSIVE_MAX: usize = 7;
+/// How often a rebalancing looks at each group. The last times find next to nothing.
+const PASSES_MAX: usize = 6;
+
+/// The groups whose wanted members an order changes.
+pub(super) type Plan = Result<Vec<(GroupId, Wanted)>, ChangeRefusal>;
+
+/// Checks that no other change that can be cancelled has this group.
+fn demand_free(
+    mirror: &Mirror,
+    placement: &Placement,
+    own: Option<&Cause>,
+) -> Result<(), ChangeRefusal> {
+    match &placement.wanted.undo {
+        _ if !mirror.is_confirmed(placement) => Err(ChangeRefusal::Busy(Cause::Survey)),
+        Some((cause, ..)) if Some(cause) != own => Err(ChangeRefusal::Busy(cause.clone())),
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn demand_quorum(
+    placement: &Placement,
+    layout: &Layout,
+    after: &Members,
+) -> Result<(), ChangeRefusal> {
+    if layout.has_quorum(&placement.actual.members().voters) && layout.has_quorum(&after.voters) {
+        return Ok(());
+    }
+    Err(ChangeRefusal::NoQuorum(placement.group))
+}
+
+/// Moves one replica.
+pub(super) fn move_replica(
+    (mirror, layout): (&Mirror, &Layout),
+    group: GroupId,
+    (from, to): (NodeId, NodeId),
+) -> Plan {
+    let placement = mirror.get(group).ok_or(ChangeRefusal::NoSuchGroup(group))?;
+    let members = &placement.wanted.members;
+    if group == GroupId::SYSTEM {
+        return Err(ChangeRefusal::SystemGroup);
+    }
+    if from == to {
+        let text = "a replica cannot move to the node that has it";
+        return Err(ChangeRefusal::Invalid(text.to_owned()));
+    }
+    match (members.has(from), members.has(to)) {
+        _ if !mirror.is_confirmed(placement) => return Err(ChangeRefusal::Busy(Cause::Survey)),
+        (false, true) => return Ok(Vec::new()),
+        (false, false) => return Err(ChangeRefusal::NoReplica(group, from)),
+        (true, true) => return Err(ChangeRefusal::HasReplica(group, to)),
+        (true, false) => demand_free(mirror, placement, None)?,
+    }
+    match layout.state(to) {
+        None | Some(NodeState::Gone) => return Err(ChangeRefusal::NoSuchNode(to)),
+        Some(_) if !layout.answers(to) => return Err(ChangeRefusal::Down(to)),
+        Some(NodeState::Joining) => return Err(ChangeRefusal::Busy(Cause::Join(to))),
+        Some(state) if state != NodeState::Active => return Err(ChangeRefusal::NotActive(to)),
+        Some(_) if !layout.can_take(to, group) => return Err(ChangeRefusal::Full(to)),
+        Some(_) => {}
+    }
+    let after = exchanged(members, from, Some(to));
+    demand_quorum(placement, layout, &after)?;
+    let cause = Cause::Move(group);
+    Ok(vec![(group, wanting(placement, after, Some(cause)))])
+}
+
+/// Gives the groups of a keyspace other numbers of voters and of passive members.
+pub(super) fn alter(
+    (mirror, layout): (&Mirror, &mut Layout),
+    (keyspace, groups): (&str, &[GroupId]),
+    (replicas, passive): (Option<u16>, Option<u16>),
+) -> Plan {
+    if replicas.is_some_and(|it| !(1..=VOTERS_MAX).contains(&usize::from(it)))
+        || passive.is_some_and(|it| usize::from(it) > PASSIVE_MAX)
+    {
+        return Err(ChangeRefusal::Invalid(format!(
+            "a group has 1 to {VOTERS_MAX} replicas that vote, and 0 to {PASSIVE_MAX} passive ones"
+        )));
+    }
+    let (cause, mut plan) = (Cause::Alter(keyspace.to_owned()), Vec::new());
+    for placement in groups.iter().filter_map(|group| mirror.get(*group)) {
+        let known = placement.wanted.counts;
+        let counts = (replicas.unwrap_or(known.0), passive.unwrap_or(known.1));
+        if counts == known && mirror.is_confirmed(placement) {
+            continue;
+        }
+        demand_free(mirror, placement, Some(&cause))?;
+        let after = resized(placement, layout, counts);
+        if (after.voters.len(), after.passive.len()) != (counts.0.into(), counts.1.into()) {
+            return Err(ChangeRefusal::NoNode(placement.group));
+        }
+        demand_quorum(placement, layout, &after)?;
+        layout.shift(placement.group, &placement.wanted.members, &after);
+        let mut wanted = wanting(placement, after, Some(cause.clone()));
+        wanted.counts = counts;
+        plan.push((placement.group, wanted));
+    }
+    Ok(plan)
+}
+
+/// The members for other counts. A replica that one role does not need any more takes the other, which saves a copy.
+fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Members {
+    let actual = placement.actual.members();
+    let shrink = |nodes: &mut Vec<NodeId>, count: u16| {
+        let mut spare = Vec::new();
+        while nodes.len() > usize::from(count) {
+            let worst = nodes.iter().copied().max_by_key(|node| {
+                let is_bad = (must_go(placement, layout, *node), !layout.answers(*node));
+                let burden = layout.burden(*node, placement.group, nodes);
+                (is_bad, !actual.has(*node), burden)
+            });
+            nodes.retain(|node| Some(*node) != worst);
+            spare
+                .extend(worst.filter(|it| layout.answers(*it) && !must_go(placement, layout, *it)));
+        }
+        spare
+    };
+    let mut members = placement.wanted.members.clone();
+    let demoted = shrink(&mut members.voters, counts.0);
+    let promoted = shrink(&mut members.passive, counts.1);
+    members.voters.extend(promoted);
+    members.voters.truncate(counts.0.into());
+    members.passive.extend(demoted);
+    members.passive.truncate(counts.1.into());
+    filled(placement, layout, members, counts)
+}
+
+/// Moves replicas as long as that spreads them over more zones, or evens out the shards. Groups that change, or lack a
+/// member, are left alone.
+pub(super) fn rebalance(mirror: &Mirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
+    let is_calm = |it: &&Placement| {
+        let mut nodes = it.wanted.members.nodes();
+        mirror.is_confirmed(it) && !it.wanted.is_open && nodes.all(|node| layout.answers(node))
+    };
+    let calm: Vec<&Placement> = mirror.ordinary().filter(is_calm).collect();
+    let mut moved: BTreeMap<GroupId, Members> = BTreeMap::new();
+    for _ in 0..PASSES_MAX {
+        let mut is_even = true;
+        for Placement { group, wanted, .. } in calm.iter().copied() {
+            let before = moved.get(group).unwrap_or(&wanted.members);
+            if let Some(after) = better(layout, *group, before) {
+                layout.shift(*group, before, &after);
+                moved.insert(*group, after);
+                is_even = false;
+            }
+        }
+        if is_even {
+            break;
+        }
+    }
+    let plan = calm.into_iter().filter_map(|it| {
+        let after = moved.remove(&it.group)?;
+        let is_other = after != it.wanted.members;
+        is_other.then(|| (it.group, wanting(it, after, Some(Cause::Rebalance))))
+    });
+    plan.collect()
+}
+
+/// The members after one move that helps, which begins at the replica that is placed worst.
+fn better(layout: &Layout, group: GroupId, members: &Members) -> Option<Members> {
+    let burden = |node| (layout.burden(node, group, &members.voters), node);
+    let mut burdens: Vec<_> = members.nodes().map(burden).collect();
+    burdens.sort_unstable();
+    burdens.into_iter().rev().find_map(|(burden, from)| {
+        let mut others = members.voters.clone();
+        others.retain(|other| *other != from);
+        let to = layout.choose(group, members, &others)?;
+        (layout.next_burden(to, group, &others) < burden)
+            .then(|| exchanged(members, from, Some(to)))
+    })
+}
+
+/// The groups that have not finished a change return to their earlier members.
+pub(super) fn cancel(mirror: &Mirror, cause: &Cause) -> Plan {
+    use Cause::{Alter, Leave, Move, Rebalance};
+    if !matches!(cause, Move(_) | Alter(_) | Rebalance | Leave(_)) {
+        return Err(ChangeRefusal::NotCancellable(cause.clone()));
+    }
+    let plan = mirror.ordinary().filter_map(|placement| {
+        let (known, members, counts) = placement.wanted.undo.as_ref()?;
+        (known == cause && mirror.is_confirmed(placement)).then(|| {
+            let mut wanted = wanting(placement, members.clone(), None);
+            (wanted.counts, wanted.undo) = (*counts, None);
+            (placement.group, wanted)
+        })
+    });
+    Ok(plan.collect())
+}
+
+/// What happens if a node leaves. No group may lose its quorum or a replica.
+pub(super) fn leave(mirror: &Mirror, layout: &mut Layout, node: NodeId) -> Plan {
+    match layout.state(node) {
+        None => return Err(ChangeRefusal::NoSuchNode(node)),
+        Some(NodeState::Leaving | NodeState::Gone) => return Ok(Vec::new()),
+        Some(_) if layout.liveness(node) >= Liveness::Down => {
+            return Err(ChangeRefusal::Down(node));
+        }
+        Some(_) => layout.suppose_leaving(node),
+    }
+    if layout.founders().next().is_none() {
+        return Err(ChangeRefusal::LastNode);
+    }
+    let mut plan = Vec::new();
+    for placement in mirror.all().filter(|it| it.wanted.members.has(node)) {
+        let (group, before) = (placement.group, &placement.wanted.members);
+        let after = if group == GroupId::SYSTEM {
+            let after = of_system(placement, layout, &BTreeSet::new());
+            if after.voters.contains(&node) {
+                return Err(ChangeRefusal::NoNode(group));
+            }
+            exchanged(&after, node, None)
+        } else {
+            of_group(placement, layout)
+        };
+        demand_quorum(placement, layout, &after)?;
+        // Another node that leaves may need the same target.
+        let is_leaving = |it: NodeId| layout.state(it) == Some(NodeState::Leaving);
+        if group != GroupId::SYSTEM && after.nodes().any(is_leaving) {
+            return Err(ChangeRefusal::NoNode(group));
+        }
+        layout.shift(group, before, &after);
+        plan.push((group, wanting(placement, after, None)));
+    }
+    Ok(plan)
+}
+
+#[cfg(test)]
+#[path = "orders_tests.rs"]
+mod tests;

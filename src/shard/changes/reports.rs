@@ -1,0 +1,181 @@
+//! Takes the reports of the groups' leaders into group 0.
+
+use super::mirror::Mirror;
+use super::needs::adopted;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use margay_types::{GroupId, NodeId, Revision, Rules};
+use margay_wire::admin::placement::{Actual, Edit, Placement};
+use margay_wire::peer::{Hint, Report};
+
+/// What a report means for group 0.
+#[derive(Debug, Default)]
+struct Meaning {
+    edits: Vec<Edit>,
+    /// The group needs no further step for what it has been asked.
+    is_done: bool,
+    /// It cannot be taken yet, and must be repeated.
+    is_early: bool,
+}
+
+/// `None` if the report is outdated, or of another group with this number.
+fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Meaning> {
+    let (wanted, known) = (&placement.wanted, &placement.actual);
+    let mut actual = Actual::default();
+    actual.revision = report.actual.clone();
+    (actual.voters, actual.passive) = (report.voters.clone(), report.passive.clone());
+    actual.voters.sort_unstable();
+    actual.learners = report.learners.iter().map(|it| it.node).collect();
+    if report.stamp != placement.stamp || actual.rank() < known.rank() || actual.voters.is_empty() {
+        return None;
+    }
+    let mut meaning = Meaning::default();
+    let is_ordinary = placement.group != GroupId::SYSTEM;
+    // Until a group takes wishes of this history of group 0, it may be carrying out those of an earlier one.
+    let follows_earlier =
+        report.wanted_at.history != mirror.history() && actual.members() != known.members();
+    let is_unconfirmed = !mirror.is_confirmed(placement) || actual.rank().0 != known.rank().0;
+    if is_ordinary && (is_unconfirmed || follows_earlier) {
+        // Both halves of a joint configuration are more members than anybody wanted. The next one follows at once.
+        if report.is_joint || mirror.is_edited(placement.group) {
+            meaning.is_early = true;
+            return Some(meaning);
+        }
+        let rows = mirror.rows();
+        let is_member = |node| rows.iter().any(|row| row.node == node && !row.is_gone());
+        let adopted = adopted(wanted, &actual, mirror.ballot(), is_member);
+        meaning.edits.push(Edit::Want(adopted));
+        meaning.is_done = true;
+    } else if wanted.is_open
+        && report.is_settled
+        && report.wanted_at == Revision::new(mirror.history(), wanted.at)
+    {
+        meaning.edits.push(Edit::Close(wanted.at));
+        meaning.is_done = true;
+    }
+    if is_ordinary && actual.rank() > known.rank() {
+        meaning.edits.insert(0, Edit::Note(actual));
+    }
+    Some(meaning)
+}
+
+impl<S: Seams> Shard<S> {
+    /// The leader of a group reports. Returns whether group 0 has all that the report says.
+    pub(crate) fn on_group_report(&mut self, report: &Report) -> bool {
+        if self.rules() < Rules::MEMBERS {
+            return false;
+        }
+        let (group, tick) = (report.group, self.context.alarms.tick());
+        let is_known = self.with_driver(|shard, driver| {
+            let (mirror, steps) = (&driver.mirror, &mut driver.steps);
+            let Some(Meaning {
+                edits,
+                is_done,
+                is_early,
+            }) = mirror.get(group).and_then(|it| meaning(mirror, it, report))
+            else {
+                return Ok(true);
+            };
+            if is_done {
+                steps.on_done(group);
+            }
+            steps.on_report(report, tick);
+            if let Some(step) = steps.on_leader(mirror, group, (report.leader, tick)) {
+                shard.send_step(report.leader, step);
+            }
+            if edits.is_empty() {
+                return Ok(!is_early);
+            }
+            driver.note(group, edits);
+            Ok(false)
+        });
+        is_known.unwrap_or(false)
+    }
+
+    /// A node that got a step does not lead the group.
+    pub(crate) fn on_group_hint(&mut self, from: NodeId, hint: Hint) {
+        let Some(leader) = hint.leader.filter(|leader| *leader != from) else {
+            return;
+        };
+        let tick = self.context.alarms.tick();
+        if let Some(driver) = &mut self.changes.driver
+            && let Some(step) = driver
+                .steps
+                .on_leader(&driver.mirror, hint.group, (leader, tick))
+        {
+            self.send_step(leader, step);
+        }
+    }
+}
+
+impl super::Driver {
+    /// Keeps the edits for the next entry. Those of a later configuration take the place of earlier ones.
+    fn note(&mut self, group: GroupId, edits: Vec<Edit>) {
+        let worth = |edits: &[Edit]| {
+            let rank = match edits.first() {
+                Some(Edit::Note(actual)) => Some(actual.rank()),
+                Some(_) | None => None,
+            };
+            (rank, edits.len())
+        };
+        let known = self.noted.entry(group).or_default();
+        if worth(&edits) >= worth(known) {
+            *known = edits;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{Sample, members, nodes, numbered};
+    use super::*;
+    use margay_types::{Ballot, History, Index};
+
+    fn edits(sample: &Sample, report: &Report) -> Vec<Edit> {
+        let meaning = meaning(&sample.seen().0, &sample.placements[1], report);
+        meaning.unwrap_or_default().edits
+    }
+
+    fn report(voters: &[u16]) -> Report {
+        let mut report = Report::default();
+        report.actual = Revision::new(History::FIRST, Index::new(8));
+        report.voters = numbered(&nodes(voters));
+        report
+    }
+
+    #[test]
+    fn a_group_that_went_on_for_a_lost_group_0_keeps_its_members() {
+        let mut sample = Sample::new(5, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        let mut report = report(&[1, 2, 4]);
+        assert!(matches!(edits(&sample, &report)[..], [Edit::Note(_)]));
+        sample.history = History::FIRST.and(Ballot::new(7), Index::new(5)).unwrap();
+        // Also if it went on only after it was asked.
+        for made_for in [Ballot::default(), Ballot::new(7)] {
+            sample.placements[1].wanted.made_for = Some((made_for, Ballot::default()));
+            let [Edit::Note(_), Edit::Want(wanted)] = &edits(&sample, &report)[..] else {
+                panic!("it is adopted");
+            };
+            assert_eq!(wanted.members, members(&[1, 2, 4], &[]));
+        }
+        report.is_joint = true;
+        assert_eq!(edits(&sample, &report), []);
+    }
+
+    #[test]
+    fn only_the_answer_to_the_last_wishes_ends_a_change() {
+        let mut sample = Sample::new(5, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        let wanted = &mut sample.placements[1].wanted;
+        (wanted.is_open, wanted.at) = (true, Index::new(6));
+        let mut report = report(&[1, 2, 3]);
+        report.is_settled = true;
+        for (at, is_closed) in [(5, false), (6, true)] {
+            report.wanted_at.index = Index::new(at);
+            let edits = edits(&sample, &report);
+            assert_eq!(edits.contains(&Edit::Close(Index::new(6))), is_closed);
+        }
+        sample.placements[1].actual.revision.index = Index::new(9);
+        assert_eq!(edits(&sample, &report), []);
+    }
+}

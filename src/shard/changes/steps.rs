@@ -1,0 +1,322 @@
+//! Hands out steps: many groups at once, and a bounded number for each node.
+//!
+//! ```text
+//!   waiting, by node ──> under way ──> settled
+//!        ^                   │ no progress for five seconds
+//!        └───── stuck <──────┘         so a group that cannot go on keeps no other from its turn
+//! ```
+//!
+//! The leader of a group goes through all stages by itself. A step is repeated because it may be lost, the leader may
+//! change, and each repeat is answered with the progress.
+
+use super::Driver;
+use super::layout::Layout;
+use super::listing::step_obstacle;
+use super::mirror::Mirror;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use margay_types::{GroupId, Index, NodeId, Revision};
+use margay_wire::admin::placement::Placement;
+use margay_wire::admin::{NodeState, Obstacle};
+use margay_wire::peer::{Hold, Report, Step, Wishes};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Most groups at once that a node gains or loses a replica of. The others wait.
+/// Test: `each_node_has_a_bounded_number_of_steps`.
+pub(super) const STEPS_PER_NODE_MAX: usize = 64;
+/// Most of those that begin in one visit. The next visit knows their sizes.
+const STARTS_PER_NODE_MAX: usize = 16;
+/// While the replicas that a node gains or loses lack this many bytes, no other begins.
+const LEFT_BYTES_MAX: u64 = 256 << 20;
+/// The time after which a step is repeated.
+const REPEAT_TICKS: u64 = 50;
+/// The time without progress after which a group counts as stuck.
+const STUCK_TICKS: u64 = 500;
+
+/// A group that has a step.
+#[derive(Debug)]
+struct Flight {
+    /// The entry whose wishes it has; `None` if the group is only asked.
+    at: Option<Index>,
+    /// The nodes that it counts for.
+    nodes: Vec<NodeId>,
+    leader: Option<NodeId>,
+    /// The newest configuration that is known. Group 0 may not have noted it yet.
+    expected: Revision,
+    sent_tick: Option<u64>,
+    progress_tick: u64,
+    hold: Option<Hold>,
+    /// The bytes that its learners have and lack.
+    filling: Option<(u64, u64)>,
+}
+
+/// The groups that have steps or wait for them.
+#[derive(Debug, Default)]
+pub(super) struct Steps {
+    /// By the first node that each counts for, so that a visit does not look at all of them.
+    waiting: BTreeMap<NodeId, VecDeque<GroupId>>,
+    flights: BTreeMap<GroupId, Flight>,
+    /// Why a group did not go on, and when that was last seen.
+    stuck: BTreeMap<GroupId, (u64, Obstacle)>,
+    /// `stuck` has changed since the last plan.
+    has_news: bool,
+}
+
+/// The wishes that a group should have, as in [`Flight::at`]. `None` if it needs no step.
+fn need_of(mirror: &Mirror, placement: &Placement) -> Option<Option<Index>> {
+    if !mirror.is_confirmed(placement) {
+        return Some(None);
+    }
+    (placement.wanted.is_open).then_some(Some(placement.wanted.at))
+}
+
+/// The nodes that gain a replica, and then those that lose one. If there are none, a voter.
+fn nodes_of(placement: &Placement) -> Vec<NodeId> {
+    let (wanted, actual) = (&placement.wanted, placement.actual.members());
+    let mut nodes = wanted.renew.clone();
+    nodes.extend(wanted.members.nodes().filter(|it| !actual.has(*it)));
+    nodes.extend(actual.nodes().filter(|it| !wanted.members.has(*it)));
+    if nodes.is_empty() {
+        let turn = placement.group.number() as usize % actual.voters.len().max(1);
+        nodes.extend(actual.voters.get(turn));
+    }
+    nodes
+}
+
+impl Steps {
+    pub(super) fn is_idle(&self) -> bool {
+        self.flights.is_empty() && self.waiting.is_empty()
+    }
+
+    pub(super) fn has_news(&self) -> bool {
+        self.has_news
+    }
+
+    pub(super) fn obstacle(&self, group: GroupId) -> Option<&Obstacle> {
+        self.stuck.get(&group).map(|(_, obstacle)| obstacle)
+    }
+
+    /// The bytes that the new replicas of a group have and lack.
+    pub(super) fn filling(&self, group: GroupId) -> Option<(u64, u64)> {
+        self.flights.get(&group)?.filling
+    }
+
+    /// Lines up the groups that need a step and can use one. Those that were stuck come last.
+    pub(super) fn line_up(&mut self, mirror: &Mirror, layout: &Layout) {
+        let is_due = |it: &Placement| match need_of(mirror, it) {
+            Some(Some(_)) if it.group != GroupId::SYSTEM => {
+                // A node creates other replicas only once it has group 0.
+                let is_joining = |node: &NodeId| layout.state(*node) == Some(NodeState::Joining);
+                step_obstacle(layout, it).is_none() && !it.wanted.renew.iter().any(is_joining)
+            }
+            need => need.is_some(),
+        };
+        let is_still_due = |group: &GroupId| mirror.get(*group).is_some_and(is_due);
+        self.flights.retain(|group, _| is_still_due(group));
+        self.stuck.retain(|group, _| is_still_due(group));
+        let mut due: Vec<&Placement> = mirror.all().filter(|it| is_due(it)).collect();
+        due.sort_by_key(|it| self.stuck.get(&it.group).map(|(tick, _)| *tick));
+        self.waiting.clear();
+        self.has_news = false;
+        due.into_iter().for_each(|it| self.queue(it));
+    }
+
+    fn queue(&mut self, placement: &Placement) {
+        let first = nodes_of(placement).first().copied();
+        // Group 0 has a line of its own.
+        let line = first.filter(|_| placement.group != GroupId::SYSTEM);
+        let line = self.waiting.entry(line.unwrap_or_default()).or_default();
+        line.push_back(placement.group);
+    }
+
+    /// Ends the flights that are outdated or stuck.
+    pub(super) fn land(&mut self, mirror: &Mirror, tick: u64) {
+        let mut again = Vec::new();
+        self.flights.retain(|group, flight| {
+            let Some(placement) = mirror.get(*group) else {
+                return false;
+            };
+            let is_stuck = tick >= flight.progress_tick + STUCK_TICKS;
+            if is_stuck {
+                let held = flight.hold.map(|hold| Obstacle::Held(hold.to_string()));
+                let obstacle = held.unwrap_or(Obstacle::NoLeader);
+                self.stuck.insert(*group, (tick, obstacle));
+                self.has_news = true;
+                again.push(placement);
+            }
+            !is_stuck && need_of(mirror, placement) == Some(flight.at)
+        });
+        again.into_iter().for_each(|it| self.queue(it));
+    }
+
+    /// Begins as many flights as the nodes have room for. The lines take turns.
+    pub(super) fn start(&mut self, mirror: &Mirror, tick: u64) {
+        let mut loads: BTreeMap<NodeId, (usize, usize, u64)> = BTreeMap::new();
+        for flight in self.flights.values() {
+            for node in &flight.nodes {
+                let (count, started, left_bytes) = loads.entry(*node).or_default();
+                *count += 1;
+                *started += usize::from(flight.sent_tick == Some(tick) && flight.leader.is_none());
+                *left_bytes += flight.filling.map_or(0, |(_, left)| left);
+            }
+        }
+        let mut lines: VecDeque<_> = self.waiting.values_mut().collect();
+        while let Some(line) = lines.pop_front() {
+            let Some(group) = line.front().copied() else {
+                continue;
+            };
+            let placement = mirror
+                .get(group)
+                .filter(|_| !self.flights.contains_key(&group));
+            if let Some((placement, at)) = placement.and_then(|it| Some((it, need_of(mirror, it)?)))
+            {
+                let mut nodes = nodes_of(placement);
+                nodes.retain(|_| group != GroupId::SYSTEM);
+                let is_full = |(count, started, left_bytes): &(usize, usize, u64)| {
+                    *count >= STEPS_PER_NODE_MAX
+                        || *started >= STARTS_PER_NODE_MAX
+                        || *left_bytes >= LEFT_BYTES_MAX
+                };
+                if nodes.iter().filter_map(|it| loads.get(it)).any(is_full) {
+                    continue;
+                }
+                for node in &nodes {
+                    let (count, started, _) = loads.entry(*node).or_default();
+                    (*count, *started) = (*count + 1, *started + 1);
+                }
+                let flight = Flight::new(placement, (at, nodes), tick);
+                self.flights.insert(group, flight);
+            }
+            line.pop_front();
+            lines.push_back(line);
+        }
+        self.waiting.retain(|_, line| !line.is_empty());
+    }
+
+    /// The steps that are due, each with a node to send it to.
+    pub(super) fn take_due(&mut self, mirror: &Mirror, tick: u64) -> Vec<(NodeId, Step)> {
+        let mut due = Vec::new();
+        for (group, flight) in &mut self.flights {
+            if flight.sent_tick.is_none_or(|it| tick >= it + REPEAT_TICKS)
+                && let Some(placement) = mirror.get(*group)
+            {
+                let step = flight.step(mirror, placement);
+                let nodes = flight.take_receivers(mirror, placement, tick);
+                due.extend(nodes.into_iter().map(|node| (node, step.clone())));
+            }
+        }
+        due
+    }
+
+    /// Learns who leads a group. Returns the step for that node, if it has not got one.
+    pub(super) fn on_leader(
+        &mut self,
+        mirror: &Mirror,
+        group: GroupId,
+        (leader, tick): (NodeId, u64),
+    ) -> Option<Step> {
+        let (flight, placement) = (self.flights.get_mut(&group)?, mirror.get(group)?);
+        let is_news = flight.leader.replace(leader) != Some(leader);
+        // Two nodes may name each other for a moment.
+        let is_early = flight.sent_tick == Some(tick);
+        if is_news && is_early {
+            flight.sent_tick = None;
+        }
+        let is_due = is_news && !is_early && need_of(mirror, placement) == Some(flight.at);
+        is_due.then(|| {
+            flight.sent_tick = Some(tick);
+            flight.step(mirror, placement)
+        })
+    }
+
+    /// The group needs no further step.
+    pub(super) fn on_done(&mut self, group: GroupId) {
+        self.flights.remove(&group);
+        self.has_news |= self.stuck.remove(&group).is_some();
+    }
+
+    /// The group is on its way, or says why not.
+    pub(super) fn on_report(&mut self, report: &Report, tick: u64) {
+        let Some(flight) = self.flights.get_mut(&report.group) else {
+            return;
+        };
+        let is_further = report.actual > flight.expected;
+        if is_further {
+            flight.expected = report.actual.clone();
+            if report.hold == Some(Hold::Unexpected) {
+                flight.sent_tick = None;
+            }
+        }
+        let bytes = report
+            .learners
+            .iter()
+            .map(|it| (it.done_bytes, it.left_bytes));
+        flight.filling = bytes.reduce(|sum, it| (sum.0 + it.0, sum.1 + it.1));
+        flight.hold = report.hold;
+        if is_further || report.hold.is_none() {
+            flight.progress_tick = tick;
+            self.has_news |= self.stuck.remove(&report.group).is_some();
+        }
+    }
+}
+
+impl Flight {
+    fn new(placement: &Placement, (at, nodes): (Option<Index>, Vec<NodeId>), tick: u64) -> Self {
+        Self {
+            at,
+            nodes,
+            leader: None,
+            expected: placement.actual.revision.clone(),
+            sent_tick: None,
+            progress_tick: tick,
+            hold: None,
+            filling: None,
+        }
+    }
+
+    fn step(&self, mirror: &Mirror, placement: &Placement) -> Step {
+        let wishes = self.at.map(|at| {
+            let (wanted, wanted_at) = (&placement.wanted, Revision::new(mirror.history(), at));
+            let voters = wanted.members.voters.clone();
+            let mut wishes = Wishes::new(wanted_at, self.expected.clone(), voters);
+            wishes.passive.clone_from(&wanted.members.passive);
+            wishes.renew.clone_from(&wanted.renew);
+            wishes
+        });
+        Step::new(placement.group, placement.stamp, wishes)
+    }
+
+    /// The leader that has answered since the last step, or else all who may lead. A group whose members may have gone
+    /// back can be on any node.
+    fn take_receivers(&mut self, mirror: &Mirror, placement: &Placement, tick: u64) -> Vec<NodeId> {
+        let is_repeat = self.sent_tick.replace(tick).is_some();
+        let has_answered = tick < self.progress_tick + 2 * REPEAT_TICKS;
+        if let Some(leader) = self.leader.filter(|_| has_answered) {
+            return vec![leader];
+        }
+        let mut nodes: Vec<NodeId> = placement.actual.members().voters;
+        if is_repeat {
+            nodes.extend(&placement.wanted.members.voters);
+            let members = mirror.rows().iter().filter(|row| !row.is_gone());
+            nodes.extend(members.filter(|_| self.at.is_none()).map(|row| row.node));
+        }
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// Begins steps for groups that wait, and repeats those that are due.
+    pub(super) fn hand_out_steps(&mut self, driver: &mut Driver) {
+        let (steps, tick) = (&mut driver.steps, self.context.alarms.tick());
+        if steps.is_idle() {
+            return;
+        }
+        steps.land(&driver.mirror, tick);
+        steps.start(&driver.mirror, tick);
+        for (node, step) in steps.take_due(&driver.mirror, tick) {
+            self.send_step(node, step);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Draws which replicas an operator moves during the run. The random source is separate.
+
+use crate::faults::trials::Trial;
+use crate::plan::options::RunOptions;
+use crate::users::errand::Errand;
+use crate::users::moving::Moving;
+use crate::users::operator::Operator;
+use margay_types::{GroupId, NodeId, Random};
+use margay_wire::admin::{Cause, Order};
+
+/// Plans some moves, alterations and rebalancings, if the run has them. Groups keep three voters, because the other
+/// faults count on that, so a world needs more nodes.
+pub(crate) fn plan_moves(operator: &mut Operator, options: &RunOptions, node_count: usize) {
+    if node_count <= 3 || !options.trials.has(Trial::Moving) {
+        return;
+    }
+    let mut random = Random::new(options.seed ^ 0x6D6F_7665);
+    let node_count = u32::try_from(node_count).expect("few nodes");
+    let short = |number: u32| u16::try_from(number).expect("few nodes");
+    for _ in 0..=random.between(4, 10) {
+        let (order, cause) = match random.below(8) {
+            0 => (Order::Rebalance, Cause::Rebalance),
+            1..=3 => {
+                let name = *random.pick(&["first", "second"]);
+                let replicas = random.between(3, node_count + 1);
+                let passive = random.between(0, 2).min(node_count - replicas);
+                let order = Order::Alter {
+                    keyspace: name.to_owned(),
+                    replicas: Some(short(replicas)),
+                    passive: Some(short(passive)),
+                };
+                (order, Cause::Alter(name.to_owned()))
+            }
+            _ => {
+                let group = GroupId::new(random.between(1, 4));
+                let [from, to] = [(); 2].map(|()| random.between(1, node_count + 1));
+                let [from, to] = [from, to].map(|it| NodeId::new(short(it)));
+                (Order::Move { group, from, to }, Cause::Move(group))
+            }
+        };
+        let moving = Moving::new(order, random.chance(1, 3).then_some(cause));
+        let at_ns = random.below(options.faulty_ns.max(1));
+        operator.add(at_ns, Errand::Moving(moving));
+    }
+}

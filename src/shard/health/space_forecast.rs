@@ -20,6 +20,9 @@ pub(super) const PAUSE_NS: u64 = 10_000_000_000;
 /// segments.
 const CALM_NS: u64 = 60_000_000_000;
 
+/// A log that has space for longer than a week is no reason yet.
+const HORIZON_SECONDS: u64 = 7 * 86_400;
+
 /// Why entries must be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Keeper {
@@ -38,43 +41,56 @@ impl fmt::Display for Keeper {
     }
 }
 
+/// The size of the log at one moment.
+#[derive(Clone, Copy, Debug)]
+struct Reading {
+    at_ns: u64,
+    used_bytes: u64,
+    written_bytes: u64,
+}
+
 /// The growth of the log while entries must be kept.
 #[derive(Debug, Default)]
 pub(super) struct SpaceForecast {
     pub(super) looked_ns: Option<u64>,
     keepers: BTreeSet<Keeper>,
-    /// When the measurement began, and the bytes in use then.
-    since: Option<(u64, u64)>,
-    /// When the log was last seen to have grown, and the bytes in use then.
-    grown: Option<(u64, u64)>,
+    /// Where the measurement began.
+    since: Option<Reading>,
+    /// When the log was last seen to have grown.
+    grown: Option<Reading>,
     free_bytes: Option<u64>,
 }
 
 impl SpaceForecast {
-    /// Notes the bytes in use. Growth after a calm period starts a new measurement, because earlier growth says nothing
-    /// about the current pace.
-    fn see(&mut self, now_ns: u64, used_bytes: u64) {
-        let since = *self.since.get_or_insert((now_ns, used_bytes));
-        let (grown_ns, before_bytes) = *self.grown.get_or_insert(since);
-        if used_bytes > before_bytes {
-            if now_ns - grown_ns > CALM_NS {
-                self.since = Some((now_ns, before_bytes));
+    /// Notes the size of the log. Growth after a calm period starts a new measurement, because earlier growth says
+    /// nothing about the current pace.
+    fn see(&mut self, now: Reading) {
+        let since = *self.since.get_or_insert(now);
+        let grown = *self.grown.get_or_insert(since);
+        if now.used_bytes > grown.used_bytes {
+            if now.at_ns - grown.at_ns > CALM_NS {
+                self.since = Some(Reading {
+                    used_bytes: grown.used_bytes,
+                    ..now
+                });
             }
-            self.grown = Some((now_ns, used_bytes));
+            self.grown = Some(now);
         }
     }
 
-    /// How many seconds the free space lasts at the current pace. `None` if the log does not grow, or was not watched
-    /// long enough.
-    pub(super) fn seconds_left(&self, now_ns: u64, used_bytes: u64) -> Option<u64> {
-        let (since_ns, before_bytes) = self.since?;
-        let watched_ns = now_ns.saturating_sub(since_ns);
-        let grown_bytes = used_bytes.saturating_sub(before_bytes);
-        let (grown_ns, _) = self.grown?;
-        if watched_ns < PAUSE_NS || now_ns.saturating_sub(grown_ns) > CALM_NS {
+    /// How many seconds the free space lasts at the current pace. `None` if the log does not grow, was not watched long
+    /// enough, or has space beyond the horizon.
+    fn seconds_left(&self, now: Reading) -> Option<u64> {
+        let since = self.since?;
+        let watched_ns = now.at_ns.saturating_sub(since.at_ns);
+        if watched_ns < PAUSE_NS || now.at_ns.saturating_sub(self.grown?.at_ns) > CALM_NS {
             return None;
         }
-        seconds_at_pace(self.free_bytes?, grown_bytes, watched_ns)
+        // A few bytes may begin another segment, and a new log leaves its first one early.
+        let grown_bytes = now.used_bytes.saturating_sub(since.used_bytes);
+        let grown_bytes = grown_bytes.min(now.written_bytes - since.written_bytes);
+        let seconds = seconds_at_pace(self.free_bytes?, grown_bytes, watched_ns);
+        seconds.filter(|seconds| *seconds <= HORIZON_SECONDS)
     }
 }
 
@@ -97,14 +113,22 @@ impl<S: Seams> Shard<S> {
             (self.health.forecast.since, self.health.forecast.grown) = (None, None);
             return;
         }
-        let used_bytes = self.context.log.used_bytes();
-        self.health.forecast.see(now_ns, used_bytes);
+        let now = self.log_reading();
+        self.health.forecast.see(now);
         let (free, inbox) = (self.context.log.free_bytes(), self.context.cold.clone());
         self.context.log.disk().spawn(Box::pin(async move {
             if let Ok(bytes) = free.await {
                 inbox.push(ColdDone::Free(bytes));
             }
         }));
+    }
+
+    fn log_reading(&self) -> Reading {
+        Reading {
+            at_ns: self.context.now_ns,
+            used_bytes: self.context.log.used_bytes(),
+            written_bytes: self.context.log.written_bytes(),
+        }
     }
 
     /// Nodes that have a member of a group led here, but no connection.
@@ -128,11 +152,7 @@ impl<S: Seams> Shard<S> {
 
     /// How long there is space, if the log grows because entries must be kept.
     pub(super) fn forecast_reason(&self) -> Option<HealthReason> {
-        let used_bytes = self.context.log.used_bytes();
-        let seconds = self
-            .health
-            .forecast
-            .seconds_left(self.context.now_ns, used_bytes)?;
+        let seconds = self.health.forecast.seconds_left(self.log_reading())?;
         let named = self.health.forecast.keepers.iter().take(HOLDERS_NAMED_MAX);
         let named: Vec<String> = named.map(Keeper::to_string).collect();
         let text = format!(
@@ -148,20 +168,45 @@ impl<S: Seams> Shard<S> {
 mod tests {
     use super::*;
 
+    fn reading(at_ns: u64, used_bytes: u64) -> Reading {
+        Reading {
+            at_ns,
+            used_bytes,
+            written_bytes: used_bytes + at_ns,
+        }
+    }
+
     #[test]
     fn the_time_left_follows_from_what_was_seen() {
         let mut log = SpaceForecast {
             free_bytes: Some(5_000),
             ..SpaceForecast::default()
         };
-        log.see(0, 100);
-        assert_eq!(log.seconds_left(PAUSE_NS - 1, 200), None, "too early");
-        assert_eq!(log.seconds_left(PAUSE_NS, 100), None, "it does not grow");
-        log.see(PAUSE_NS, 200);
-        assert_eq!(log.seconds_left(PAUSE_NS, 200), Some(500));
+        let left = |log: &SpaceForecast, at_ns, bytes| log.seconds_left(reading(at_ns, bytes));
+        log.see(reading(0, 100));
+        assert_eq!(left(&log, PAUSE_NS - 1, 200), None, "too early");
+        assert_eq!(left(&log, PAUSE_NS, 100), None, "it does not grow");
+        log.see(reading(PAUSE_NS, 200));
+        assert_eq!(left(&log, PAUSE_NS, 200), Some(500));
         let later_ns = 2 * PAUSE_NS + CALM_NS;
-        assert_eq!(log.seconds_left(later_ns, 200), None, "it grows no more");
-        log.see(later_ns, 300);
-        assert_eq!(log.seconds_left(later_ns + PAUSE_NS, 300), Some(500));
+        assert_eq!(left(&log, later_ns, 200), None, "it grows no more");
+        log.see(reading(later_ns, 300));
+        assert_eq!(left(&log, later_ns + PAUSE_NS, 300), Some(500));
+    }
+
+    #[test]
+    fn an_idle_log_that_begins_another_segment_does_not_grow_by_all_of_it() {
+        let mut log = SpaceForecast {
+            free_bytes: Some(70 << 30),
+            ..SpaceForecast::default()
+        };
+        let [before, after] = [(0, 8, 400), (PAUSE_NS, 16, 600)].map(|(at_ns, mib, kib)| Reading {
+            at_ns,
+            used_bytes: mib << 20,
+            written_bytes: kib << 10,
+        });
+        log.see(before);
+        log.see(after);
+        assert_eq!(log.seconds_left(after), None);
     }
 }

@@ -119,6 +119,8 @@ pub struct Log<D: Disk> {
     pub(super) next_sequence: u64,
     /// Offset in the last segment at which the next batch opens.
     pub(super) tail_offset: u64,
+    /// Bytes of all batches of this process life.
+    pub(super) written_bytes: u64,
     pub(super) last_hash: HeaderHash,
     /// The next group to get a head record in this segment. `None` when every group has one.
     pub(super) heads_from: Option<GroupId>,
@@ -182,6 +184,7 @@ impl<D: Disk> Log<D> {
             index_items_max: limits::INDEX_ITEMS_MAX,
             next_sequence: restart.sequence + 1,
             tail_offset: u64::from(restart.offset) + u64::from(restart.length),
+            written_bytes: 0,
             last_hash: restart.hash,
             commit: GroupCommit::new(options.writes_in_flight, restart, contents.covered_sequence),
             memory: BatchMemory::default(),

@@ -321,6 +321,12 @@ impl<D: Disk> Log<D> {
         self.segments.len() as u64 * self.segment_bytes
     }
 
+    /// Bytes of all batches since the start of the process.
+    #[must_use]
+    pub fn written_bytes(&self) -> u64 {
+        self.written_bytes
+    }
+
     /// How many bytes the log can still grow: the free space of the disk, limited by the largest number of segments.
     pub fn free_bytes(&self) -> impl Future<Output = io::Result<u64>> + use<D> {
         let (disk, spares) = (self.disk.clone(), self.spares.clone());

@@ -200,6 +200,7 @@ impl<D: Disk> Log<D> {
             self.rest = Some(rest);
         }
         self.last_hash = sealed.item.hash;
+        self.written_bytes += u64::from(sealed.item.length);
         let sequence = sealed.item.sequence;
         let end = u64::from(sealed.item.offset) + u64::from(sealed.item.length);
         assert!(

@@ -192,6 +192,10 @@ codes! {
     GroupRecovered = 206, Done, "a group continues with one replica";
     /// A check found damaged data in a log. The replicas still have it in memory, and write it again.
     DamageFound = 207, Done, "data on the disk was damaged";
+    /// The machine of a replica had stopped, and got the state of the others. No operator has acknowledged that yet.
+    StateReplaced = 208, Done, "a stopped replica was refilled";
+    /// A replica deleted entries that may have been committed with the help of a member that forgot them.
+    CommandsMayBeLost = 209, Done, "answered commands may be lost";
     /// A replica has damaged records, or this binary cannot run it. It does not take part in its group.
     DamagedReplica = 210, Done, "a replica is damaged";
     /// The machine of a group cannot apply an entry. The replica applies no more entries.

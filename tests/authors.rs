@@ -23,6 +23,10 @@ struct Share(u64);
 #[derive(Serialize, Deserialize)]
 struct Reset;
 
+/// Panics in the process with this id only.
+#[derive(Serialize, Deserialize)]
+struct Break(u32);
+
 /// The first version, as the old binary has it. Its option is a factor.
 struct Old {
     factor: u64,
@@ -74,7 +78,7 @@ struct Sum {
     options: NewOptions,
     sum: u64,
 }
-operations! { Sum { command 1 Add; command 2 Reset; command 3 Share; residual } }
+operations! { Sum { command 1 Add; command 2 Reset; command 3 Share; command 4 Break; residual } }
 
 impl Machine for Sum {
     type Options = NewOptions;
@@ -131,6 +135,15 @@ impl Apply<Share> for Sum {
         context
             .schedule((0, commit.command.0), Duration::from_millis(50), None)
             .unwrap();
+    }
+}
+
+impl Apply<Break> for Sum {
+    type Output = ();
+    const SINCE: u32 = 2;
+
+    fn apply(&mut self, commit: Commit<Break>, _: &mut Context<Self>) {
+        assert_ne!(commit.command.0, std::process::id());
     }
 }
 
@@ -227,6 +240,25 @@ fn a_timer_that_panics_is_skipped_and_its_session_goes_on() {
     }));
     assert_eq!(sum.call_until(&Share(2), |event| *event < 6), Ok(((), 3)));
     assert!(events.within(PATIENCE).take(3).eq([Ok(6), Ok(6), Ok(3)]));
+    cluster.wait_until_healthy();
+}
+
+#[test]
+fn a_machine_that_panics_on_one_node_is_refilled_and_is_a_reason_until_it_is_acknowledged() {
+    let cluster = Cluster::start(3);
+    let sum = session(&cluster, "sum");
+    cluster.wait_until_healthy();
+    let acknowledge = || cluster.margay(&["group", "acknowledge", "1"]);
+    assert!(acknowledge().contains("nothing to acknowledge"));
+    let broken = cluster.node(cluster.leader("sum") % 3 + 1);
+    sum.call(&Break(broken.process().id())).unwrap();
+    assert!((0..10_000).any(|_| {
+        sum.call(&Add(1)).unwrap();
+        let health = broken.status().unwrap().health;
+        health.iter().any(|reason| reason.code == 208)
+    }));
+    let said = acknowledge();
+    assert!(said.contains(&broken.address()), "{said}");
     cluster.wait_until_healthy();
 }
 

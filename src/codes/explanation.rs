@@ -99,6 +99,8 @@ impl Code {
             Self::ReplicaForgot => &forgetting::REPLICA_FORGOT,
             Self::GroupSplit => &forgetting::GROUP_SPLIT,
             Self::GroupRecovered => &forgetting::GROUP_RECOVERED,
+            Self::StateReplaced => &forgetting::STATE_REPLACED,
+            Self::CommandsMayBeLost => &forgetting::COMMANDS_MAY_BE_LOST,
             Self::DirectoryGone => &log::DIRECTORY_GONE,
             Self::DamageFound => &log::DAMAGE_FOUND,
             Self::DamagedReplica => &log::DAMAGED_REPLICA,

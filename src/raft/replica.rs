@@ -180,7 +180,7 @@ impl Replica {
             recovered.last_index,
             options.tail_entries_max,
         );
-        let memory = Memories::new(Memory::decode(&recovered.memory));
+        let memory = Memories::new(Memory::decode(&recovered.memory), recovered.floor.index);
         let commit_index = recovered.commit_index.max(memory.committed_in(&log));
         let mut configurations = recovered.configurations;
         if configurations
@@ -354,6 +354,7 @@ impl Replica {
             "{floor:?} is above commit {}",
             self.commit_index
         );
+        self.keep_terms_up_to(floor.index);
         self.log.raise_floor(floor);
     }
 

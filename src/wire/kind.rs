@@ -198,6 +198,10 @@ kinds! {
         ChangeList = 0x0419, Operator;
         /// Reads and sets the settings of the cluster (`admin::SettingsRequest`). Since protocol 6.
         Settings = 0x041A, Operator;
+        /// The terms of a replica's log (`peer`). Since rules version 6.
+        PeerLineage = 0x011A, Peer;
+        /// Acknowledges what a replica may have lost (`admin::GroupAcknowledge`). Since rules version 6.
+        GroupAcknowledge = 0x042A, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -31,14 +31,10 @@ fn a_majority_that_forgot_is_named_and_the_history_with_the_answers_can_be_kept(
     cluster.nodes[0].start();
     cluster.nodes[2].start();
     cluster.succeeds(&["keyspace", "create", "other", "--machine", "map"]);
-    // If both histories have the same terms, only their results tell them apart, and the node ends. That may be
-    // before it has answered anybody.
     cluster.nodes[1].spawn();
     eventually("the two histories are named", || {
         let said = cluster.nodes[1].log();
-        (said.contains("M205") || said.contains("M202"))
-            .then_some(())
-            .ok_or(said)
+        said.contains("M205").then_some(()).ok_or(said)
     });
     assert_eq!(
         cluster.operator_within(&["health"], "10s").status.code(),

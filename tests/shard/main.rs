@@ -24,6 +24,7 @@ mod forgetting;
 mod formation;
 mod full_logs;
 mod histories;
+mod lineages;
 mod machine;
 mod moving;
 #[cfg(feature = "mutants")]

@@ -1,9 +1,11 @@
 //! A member that needs entries which the others have released receives the state instead, and then the log from there.
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
+use crate::lineages::acknowledge;
 use crate::machine::break_at;
 use crate::replacing::{begin, finish};
 use crate::world::{Node, World};
+use margay::codes::Code;
 use margay::limits::{LAG_SEGMENTS_MIN, STREAM_PATIENCE_NS, TICK_NS};
 use margay::storage::Room;
 use margay_simulation::disk_fault::{Fault, FaultPlan};
@@ -355,6 +357,7 @@ fn a_machine_that_stopped_alone_gets_the_state_of_the_others() {
     stage.until_whole();
     stage.write(1);
     stage.until_whole();
+    acknowledge(&mut stage.world, away, Code::StateReplaced);
 }
 
 /// Recovery ranks checkpoints by the number of refills before them.

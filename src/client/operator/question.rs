@@ -2,11 +2,11 @@
 
 use margay_types::Rules;
 use margay_wire::admin::{
-    AddressesSet, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest, Claim, GroupSkip,
-    GroupTransfer, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceDelete, KeyspaceDetailsRequest,
-    KeyspaceListRequest, KnownNodesRequest, MapRequest, NodeChangeRequest, NodeInfoRequest,
-    NodeReplace, ReplicaRecover, ReplicaReplace, Request, SettingsRequest, SlotMapRequest,
-    StatusRequest, UpgradeRequest,
+    AddressesSet, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest, Claim,
+    GroupAcknowledge, GroupSkip, GroupTransfer, KeyspaceCreate, KeyspaceCreateSpread,
+    KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest, KnownNodesRequest, MapRequest,
+    NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover, ReplicaReplace, Request,
+    SettingsRequest, SlotMapRequest, StatusRequest, UpgradeRequest,
 };
 use margay_wire::admin::{GroupsCountOn, RecoveryPromise, RecoveryRestart, RecoveryStep};
 
@@ -132,4 +132,10 @@ impl Question for KeyspaceDelete {
 impl Question for GroupSkip {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::EVENTS;
+}
+
+/// Safe to repeat.
+impl Question for GroupAcknowledge {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::MEMBERS;
 }

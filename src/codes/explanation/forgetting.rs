@@ -1,4 +1,4 @@
-//! M204 to M206: members that lack what they had acknowledged, and what an operator decides then.
+//! M204 to M206, M208 and M209: members that lack what they had acknowledged, and what an operator decides then.
 
 use super::Explanation;
 
@@ -22,13 +22,18 @@ pub(super) const REPLICA_FORGOT: Explanation = Explanation {
 pub(super) const GROUP_SPLIT: Explanation = Explanation {
     meaning: "Two members of a group have different entries at the same index, and both were committed. That happens \
               when more than half of the members forget what they had acknowledged before anybody notices: older \
-              copies of their data directories were put back while the member that remembers was down.",
+              copies of their data directories were put back while the member that remembers was down. If that \
+              member did not know yet that its last entries were committed, the text says that they may have been \
+              answered.",
     danger: "Commands were answered on both sides. Whichever history goes on, commands of the other one are lost.",
-    done: "Stopped the group on both members. Nothing was deleted: each keeps its whole log.",
+    done: "Stopped the group on both members; or only this replica, if its entries are not known to be committed. \
+           Nothing was deleted: each keeps its whole log, and takes no state of the others.",
     remedy: "Keep the data directories of all members. `margay recover plan` shows how far each \
              history goes; `margay inspect log --group` reads them. Then choose: `margay recover apply` \
-             continues one of them.",
-    avoid: "Do not format or replace any member of the group: each may have the only copy of answered commands.",
+             continues one of them. If the group still has a leader, and you can do without the entries of this \
+             replica, `margay group replace` gives them up.",
+    avoid: "Do not format or replace any member before you have chosen: each may have the only copy of answered \
+            commands.",
     concerns: &[
         "margay recover plan",
         "margay recover apply",
@@ -53,4 +58,29 @@ pub(super) const GROUP_RECOVERED: Explanation = Explanation {
         "margay node replace",
         "margay health",
     ],
+};
+
+pub(super) const STATE_REPLACED: Explanation = Explanation {
+    meaning: "The machine of one replica had stopped (M202, M211) while the others went on, so it got their state. The \
+              replica works again. This reason stays, also across restarts, until an operator acknowledges it.",
+    danger: "The cause is still there: a machine that is not deterministic, binaries that differ, faulty memory or a \
+             faulty disk. If this replica led, clients may have got answers from the state that is gone.",
+    done: "Compared the history of this replica's log with its leader's, found no difference, and replaced the state.",
+    remedy: "Read in the log of that node why the machine stopped, and remove the cause. Then end this reason with \
+             `margay group acknowledge GROUP`.",
+    avoid: "Do not acknowledge it by a script: nobody would notice a machine that stops again and again.",
+    concerns: &["margay group acknowledge", "M202", "M211"],
+};
+
+pub(super) const COMMANDS_MAY_BE_LOST: Explanation = Explanation {
+    meaning: "This replica deleted its last entries for a new leader, as it does with entries that were never \
+              committed. Later it learnt that a member had started with an older copy of its disk, and had taken part \
+              in an election before anybody could tell it. So those entries may have been committed.",
+    danger: "Commands that were answered in the last second before this node went down, or was cut off, may be lost.",
+    done: "The group goes on with the history of the others. This reason stays, also across restarts, until an \
+           operator acknowledges it.",
+    remedy: "Check the commands of that time with their clients, and repeat those that are missing. Then end this \
+             reason with `margay group acknowledge GROUP`.",
+    avoid: "Do not put back copies of data directories; for a lost disk, use `margay node replace`.",
+    concerns: &["margay group acknowledge", "M204", "M205"],
 };

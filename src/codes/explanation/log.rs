@@ -28,7 +28,7 @@ pub(super) const REPLICA_DIVERGED: Explanation = Explanation {
              numbers, memory addresses and the order of hash maps. If it is always the same node, test its memory. \
              Where all replicas stopped, `margay group show` names each hash.",
     avoid: "Do not restart all nodes in the hope that it goes away: the same entries are applied again.",
-    concerns: &["margay group show", "margay group replace", "M211"],
+    concerns: &["margay group show", "margay group replace", "M208", "M211"],
 };
 
 pub(super) const DIRECTORY_GONE: Explanation = Explanation {

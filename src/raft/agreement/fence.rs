@@ -27,6 +27,7 @@
 //!
 //! **Split.** If a leader's log contradicts an entry that is committed here, a majority forgot before anybody noticed.
 //! Clients were told that both entries are done. Neither side may delete its own, so both stop and name the other.
+//! `lineage` has more ways to find that out. A split replica stores and deletes nothing.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -55,6 +56,21 @@ impl Replica {
     pub fn evidence(&self) -> Option<Evidence> {
         let evidence = self.memory.evidence.as_deref().copied();
         evidence.filter(|_| self.standing() != Standing::Whole)
+    }
+
+    /// The host found that the committed entries here are of two histories.
+    pub fn on_mixed_histories(&mut self, effects: &mut Vec<Effect>) {
+        if self.memory.heals && self.standing() != Standing::Split {
+            self.memory.evidence = None;
+            self.lose_standing(Standing::Split, effects);
+            self.settle(effects);
+        }
+    }
+
+    /// Must the log stay as it is? Until the members compare lineages, a split replica needs the entries of a leader to
+    /// find out that they contradict its own.
+    pub(crate) fn is_set_aside(&self) -> bool {
+        self.hard_state.standing == Standing::Split && self.compares_lineages()
     }
 
     pub(crate) fn is_whole(&self) -> bool {
@@ -232,10 +248,30 @@ impl Replica {
             committed,
             ..Remembered::default()
         };
-        let evidence = Evidence {
-            by: with,
-            remembered,
+        self.become_split(with, remembered, effects);
+    }
+
+    /// The entries up to `last` may be committed with a promise that `member` forgot, and the leader lacks them.
+    pub(crate) fn keep_tail(
+        &mut self,
+        member: ReplicaNumber,
+        last: Position,
+        effects: &mut Vec<Effect>,
+    ) {
+        let remembered = Remembered {
+            matched: last,
+            ..Remembered::default()
         };
+        self.become_split(member, remembered, effects);
+    }
+
+    fn become_split(
+        &mut self,
+        by: ReplicaNumber,
+        remembered: Remembered,
+        effects: &mut Vec<Effect>,
+    ) {
+        let evidence = Evidence { by, remembered };
         self.memory.evidence = Some(Box::new(evidence));
         if self.hard_state.standing != Standing::Split {
             self.lose_standing(Standing::Split, effects);

@@ -117,6 +117,7 @@ impl Replica {
             self.note_stable(heartbeat.stable_index);
             let proven = self.proven();
             self.answer_heartbeat(from, heartbeat.round, proven, effects);
+            self.ask_for_lineage(from, effects);
             self.remember(effects);
         }
     }
@@ -155,7 +156,7 @@ impl Replica {
 
     /// Accepts `from` as the leader of this term. Returns `false` if another leader of this term is known; a correct
     /// peer never causes that.
-    fn follow(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) -> bool {
+    pub(crate) fn follow(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) -> bool {
         match &self.role {
             RoleState::Leader(_) => return false,
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => {
@@ -175,6 +176,7 @@ impl Replica {
         self.election_ticks = 0;
         if known.is_none() {
             self.memory.note_term(from, self.hard_state.term);
+            self.memory.meet(from);
             self.report_role(effects);
         }
         true
@@ -193,6 +195,9 @@ impl Replica {
             append.term,
             self.hard_state.term
         );
+        if self.is_set_aside() {
+            return;
+        }
         if !self.agrees_at(append.previous) {
             let index = append.previous.index;
             if self.memory.heals && index <= self.commit_index {
@@ -211,6 +216,9 @@ impl Replica {
                 }
                 if index <= self.commit_index.max(self.proven()) {
                     return self.refuse_append(from, append, effects);
+                }
+                if !self.agree_to_delete(index, effects) {
+                    return;
                 }
                 self.truncate(index, effects);
                 at
@@ -258,13 +266,14 @@ impl Replica {
         }
     }
 
-    /// Do the logs agree up to here? Entries below the floor are committed, so they agree with every leader.
+    /// Do the logs agree up to here? Entries below the floor are committed, so they agree with every leader that has
+    /// the same history.
     fn agrees_at(&self, previous: Position) -> bool {
         #[cfg(feature = "mutants")]
         if mutant::is(Mutant::AppendWithoutCheck) && previous.index <= self.log.last_index() {
             return true;
         }
-        previous.index < self.log.floor().index
+        previous.index < self.log.floor().index && self.was_released(previous)
             || self.log.term_at(previous.index) == Some(previous.term)
     }
 

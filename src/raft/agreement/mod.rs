@@ -7,13 +7,14 @@
 //! ```
 //!
 //! All of this rests on what members promised. `recollection` finds out who forgot that, and `fence` keeps such a
-//! member from doing harm.
+//! member from doing harm. `lineage` finds the harm that was done before anybody knew.
 
 pub(crate) mod membership;
 pub(crate) mod refill;
 
 mod fence;
 mod following;
+mod lineage;
 mod reads;
 mod recollection;
 mod replication;

@@ -61,8 +61,9 @@ impl Replica {
         self.settle(effects);
     }
 
-    /// There is a new connection to a member, so it can be asked.
+    /// There is a new connection to a member, so it can be asked, and told the lineage of a leader.
     pub fn on_connected(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
+        self.send_own_lineage(member, effects);
         let asked = self.memory.asked.as_ref();
         if asked.is_some_and(|asked| !asked.heard.contains(&member)) {
             self.ask(member, effects);
@@ -77,6 +78,7 @@ impl Replica {
             term: self.hard_state.term,
             last: self.log.last_index(),
             heard: Vec::new(),
+            met: self.leader().into_iter().collect(),
             asked_ticks: self.age_ticks,
         }));
         self.end_asking();
@@ -120,6 +122,7 @@ impl Replica {
     }
 
     fn ask(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
+        self.send_start(member, effects);
         let term = self.hard_state.term;
         self.send(member, Message::Recall(Recall { term }), effects);
     }
@@ -173,7 +176,8 @@ impl Replica {
         let Some(asked) = &mut self.memory.asked else {
             return;
         };
-        if !asked.heard.contains(&from) {
+        let is_first_answer = !asked.heard.contains(&from);
+        if is_first_answer {
             asked.heard.push(from);
         }
         if has_forgotten {
@@ -185,6 +189,9 @@ impl Replica {
         }
         self.learn_term(it.term, effects);
         self.end_asking();
+        if is_first_answer && self.is_leader() && self.compares_lineages() {
+            self.share_with(from, effects);
+        }
     }
 
     /// Is this proof? See the header of this file.
@@ -198,14 +205,20 @@ impl Replica {
             matched,
             answered,
         } = *remembered;
-        let holds = |it: Position| {
-            it.index <= self.log.floor().index
-                || it.index <= last && self.log.term_at(it.index) == Some(it.term)
+        let holds = |it: Position| match it.index <= self.log.floor().index {
+            true => self.was_released(it),
+            false => it.index <= last && self.log.term_at(it.index) == Some(it.term),
         };
         !holds(committed) || answered > term || (matched.term == term && matched.index > last)
     }
 
-    /// What is known now of the promises of a member.
+    /// Was this the entry at an index that the log has released? Yes, unless another term is known there.
+    pub(crate) fn was_released(&self, entry: Position) -> bool {
+        let known = self.memory.past_term_at(entry.index);
+        known.is_none_or(|term| term == entry.term)
+    }
+
+    /// What a member is told that asks what is remembered of it.
     fn remembered_of(&self, member: ReplicaNumber) -> Remembered {
         if self.has_left(member) {
             // Otherwise it could form a quorum with others that do not know either that it has left.
@@ -214,6 +227,11 @@ impl Replica {
                 ..Remembered::default()
             };
         }
+        self.promises_of(member)
+    }
+
+    /// What is known now of the promises of a member.
+    pub(crate) fn promises_of(&self, member: ReplicaNumber) -> Remembered {
         let known = self.memory.of(member);
         self.promised_here(member)
             .map_or(known, |promised| known.and(promised))
@@ -288,8 +306,15 @@ impl Replica {
         if !self.memory.heals || !is_due || !self.has_to_remember() {
             return;
         }
+        self.memory.ticks = 0;
+        self.write_memory(effects);
+        self.share(effects);
+    }
+
+    /// Writes down all that is remembered, now.
+    pub(crate) fn write_memory(&mut self, effects: &mut Vec<Effect>) {
         self.keep_all_in_mind();
-        let committed = self.committed_and_durable();
+        let (committed, lineage) = (self.committed_and_durable(), self.lineage_to_remember());
         let Self {
             memory,
             configurations,
@@ -298,9 +323,8 @@ impl Replica {
         } = self;
         let is_member =
             |member| member != *own && configurations.iter().any(|(_, it)| it.is_member(member));
-        let memory = memory.take(committed, is_member).encode();
+        let memory = memory.take(committed, lineage, is_member).encode();
         effects.push(Effect::SaveMemory { memory });
-        self.share(committed, effects);
     }
 
     /// Does this replica know more than it wrote down?
@@ -320,21 +344,26 @@ impl Replica {
         self.log.position_at(index).unwrap_or(self.log.floor())
     }
 
-    /// Nobody acknowledges anything to itself, so a leader tells the others what its own disk has.
-    fn share(&mut self, committed: Position, effects: &mut Vec<Effect>) {
-        if !self.is_leader() {
-            return;
+    /// Nobody acknowledges anything to itself, so a leader tells the others what its own disk has. A member that has
+    /// not said yet what it remembers is told when it has: until then, all that it remembers is of earlier lives.
+    fn share(&mut self, effects: &mut Vec<Effect>) {
+        let waiting = match self.compares_lineages() {
+            true => self.unheard(),
+            false => Vec::new(),
+        };
+        let others: Vec<_> = self.progress().map(|member| member.number).collect();
+        for member in others.into_iter().filter(|it| !waiting.contains(it)) {
+            self.share_with(member, effects);
         }
+    }
+
+    fn share_with(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
         let share = Share {
             term: self.hard_state.term,
-            committed,
+            committed: self.committed_and_durable(),
         };
-        let own = self.number;
-        let others = self.configuration().members().map(|member| member.number);
-        let others: Vec<_> = others.filter(|number| *number != own).collect();
-        for member in others {
-            self.send(member, Message::Share(share), effects);
-        }
+        self.memory.meet(member);
+        self.send(member, Message::Share(share), effects);
     }
 
     pub(crate) fn on_share(&mut self, from: ReplicaNumber, share: Share) {

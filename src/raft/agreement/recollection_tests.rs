@@ -193,6 +193,7 @@ fn a_memory_outlives_the_process() {
     let memory = Memory {
         committed: position(1, 2),
         members: vec![(number(2), remembered)],
+        lineage: None,
     };
     let mut stage = Stage::remembering(voters(&[1, 2, 3]), &[1, 1, 1], memory.encode());
     assert_eq!(stage.replica.commit_index(), index(2));

@@ -107,6 +107,7 @@ impl Replica {
             index <= at.index,
             "the configuration at {index} was in force at {at:?}"
         );
+        self.prepare_replacement();
         let committed = self.commit_index;
         let tail_entries_max = self.options.tail_entries_max;
         self.log = Log::new(at, vec![], at.index, tail_entries_max);

@@ -6,6 +6,7 @@
 //! message at once.
 
 use crate::interface::entry::{EntryKind, HardState, Position, Standing};
+use crate::interface::lineage::LineageMessage;
 use crate::interface::message::{AppendEntries, Message};
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
@@ -98,6 +99,13 @@ pub enum Effect {
         to: ReplicaNumber,
         /// The range of entries, and the fields that go with them.
         append: AppendEntries,
+    },
+    /// Send a message about the history of the log. It must not arrive later than what is sent after it.
+    SendLineage {
+        /// The receiver.
+        to: ReplicaNumber,
+        /// The message.
+        message: LineageMessage,
     },
     /// Everything up to here is committed; apply at your own pace.
     Commit {

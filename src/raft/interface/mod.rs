@@ -8,6 +8,7 @@
 pub mod configuration;
 pub(crate) mod effects;
 pub(crate) mod entry;
+pub(crate) mod lineage;
 pub mod message;
 pub mod options;
 pub(crate) mod plan;

@@ -6,16 +6,22 @@
 //!
 //!         0       2     4         8               12            16               24            32
 //!         number  zero  answered  committed term  matched term  committed index  matched index
+//!
+//!   since version 2, behind the members:
+//!         0               8             16
+//!         state replaced  tail deleted  lineage
 //! ```
 //!
 //! The host stores these bytes as they are.
 
 use crate::interface::configuration::MEMBERS_MAX;
 use crate::interface::entry::Position;
+use crate::interface::lineage::Lineage;
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
 const VERSION: u8 = 1;
+const VERSION_WITH_LINEAGE: u8 = 2;
 const HEADER_BYTES: usize = 16;
 const MEMBER_BYTES: usize = 32;
 
@@ -44,6 +50,15 @@ impl Remembered {
     }
 }
 
+/// What a replica gave up by itself, although it may have been the only copy of something that clients were told.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PossibleLosses {
+    /// Its machine had stopped at this entry, and got the state of the others.
+    pub state_replaced: Option<Index>,
+    /// It deleted its entries from this one on, and learnt too late that a member had forgotten what it acknowledged.
+    pub tail_deleted: Option<Index>,
+}
+
 /// Everything that one member remembers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
@@ -51,6 +66,8 @@ pub struct Memory {
     pub committed: Position,
     /// What the others promised, sorted by number.
     pub members: Vec<(ReplicaNumber, Remembered)>,
+    /// The terms of the committed entries, and what may be lost. `None` before the members compare their lineages.
+    pub lineage: Option<(Lineage, PossibleLosses)>,
 }
 
 impl Memory {
@@ -62,7 +79,8 @@ impl Memory {
         bytes.extend_from_slice(&self.committed.index.number().to_le_bytes());
         bytes.extend_from_slice(&self.committed.term.number().to_le_bytes());
         bytes.extend_from_slice(&count.to_le_bytes());
-        bytes.extend_from_slice(&[VERSION, 0]);
+        let version = self.lineage.as_ref();
+        bytes.extend_from_slice(&[version.map_or(VERSION, |_| VERSION_WITH_LINEAGE), 0]);
         for (number, it) in &self.members {
             bytes.extend_from_slice(&number.number().to_le_bytes());
             bytes.extend_from_slice(&[0; 2]);
@@ -72,6 +90,12 @@ impl Memory {
             for index in [it.committed.index, it.matched.index] {
                 bytes.extend_from_slice(&index.number().to_le_bytes());
             }
+        }
+        if let Some((lineage, losses)) = &self.lineage {
+            for index in [losses.state_replaced, losses.tail_deleted] {
+                bytes.extend_from_slice(&index.unwrap_or_default().number().to_le_bytes());
+            }
+            bytes.extend_from_slice(&lineage.encode());
         }
         debug_assert!(
             Self::decode(&bytes).as_ref() == Some(self),
@@ -85,9 +109,15 @@ impl Memory {
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
         let count = usize::from(u16::from_le_bytes([header[12], header[13]]));
-        if header[14] != VERSION || count > MEMBERS_MAX * 2 || rest.len() != count * MEMBER_BYTES {
+        if count > MEMBERS_MAX * 2 {
             return None;
         }
+        let (rest, behind) = rest.split_at_checked(count * MEMBER_BYTES)?;
+        let lineage = match header[14] {
+            VERSION if behind.is_empty() => None,
+            VERSION_WITH_LINEAGE => Some(lineage_and_losses(behind)?),
+            _ => return None,
+        };
         let mut members = Vec::with_capacity(count);
         for bytes in rest.chunks_exact(MEMBER_BYTES) {
             let number = u16::from_le_bytes([*bytes.first()?, *bytes.get(1)?]);
@@ -101,8 +131,20 @@ impl Memory {
         Some(Self {
             committed: position(header, 8, 0)?,
             members,
+            lineage,
         })
     }
+}
+
+fn lineage_and_losses(bytes: &[u8]) -> Option<(Lineage, PossibleLosses)> {
+    let (replaced, bytes) = bytes.split_first_chunk()?;
+    let (deleted, lineage) = bytes.split_first_chunk()?;
+    let index = |bytes| Some(Index::new(u64::from_le_bytes(bytes))).filter(|it| *it > Index::ZERO);
+    let losses = PossibleLosses {
+        state_replaced: index(*replaced),
+        tail_deleted: index(*deleted),
+    };
+    Some((Lineage::decode(lineage)?, losses))
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
@@ -133,12 +175,23 @@ mod tests {
         Memory {
             committed: position(3, 71),
             members: vec![(ReplicaNumber::new(2), remembered)],
+            lineage: None,
         }
     }
 
     #[test]
     fn what_is_written_down_is_read_again() {
-        for memory in [Memory::default(), memory()] {
+        let mut lineage = Lineage::default();
+        lineage.add(Term::new(3), Index::new(9), Index::new(71));
+        let losses = PossibleLosses {
+            tail_deleted: Some(Index::new(12)),
+            ..PossibleLosses::default()
+        };
+        let with_lineage = Memory {
+            lineage: Some((lineage, losses)),
+            ..memory()
+        };
+        for memory in [Memory::default(), memory(), with_lineage] {
             assert_eq!(Memory::decode(&memory.encode()), Some(memory));
         }
     }

@@ -137,6 +137,7 @@ impl Replica {
             first == term_start,
             "the term starts at {first}, not at {term_start}"
         );
+        self.mark_term(effects);
         // If another leader came first, it had a quorum after all.
         let taken_over = self.memory.taken_over.take();
         if let Some(members) = taken_over.filter(|_| self.alone) {

@@ -18,6 +18,7 @@
 //! * The tail ends at the last entry and never reaches down to the floor.
 
 use crate::interface::entry::Position;
+use crate::interface::lineage::Lineage;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use margay_types::{Index, Term};
@@ -110,6 +111,18 @@ impl Log {
         }
         let behind = self.runs.partition_point(|run| run.first <= index);
         self.runs.get(behind.checked_sub(1)?).map(|run| run.term)
+    }
+
+    /// Adds the terms of the floor and of all entries.
+    pub(crate) fn add_terms(&self, lineage: &mut Lineage) {
+        let mut last = self.last_index;
+        for run in self.runs.iter().rev() {
+            lineage.add(run.term, run.first, last);
+            last = run.first.previous();
+        }
+        if self.floor.index > Index::ZERO {
+            lineage.add(self.floor.term, self.floor.index, self.floor.index);
+        }
     }
 
     /// The runs changed.

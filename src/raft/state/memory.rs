@@ -2,7 +2,8 @@
 
 use crate::interface::configuration::Configuration;
 use crate::interface::entry::Position;
-use crate::interface::recollection::{Memory, Remembered};
+use crate::interface::lineage::Lineage;
+use crate::interface::recollection::{Memory, PossibleLosses, Remembered};
 use crate::state::log::Log;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -29,6 +30,24 @@ pub(crate) struct Memories {
     pub(crate) evidence: Option<Box<Evidence>>,
     /// The members to write down when this replica leads, because an operator lets it take over.
     pub(crate) taken_over: Option<Box<Configuration>>,
+    /// Present since the members compare their lineages.
+    pub(crate) ancestry: Option<Box<Ancestry>>,
+}
+
+/// What a replica knows of its history beyond the entries that it holds.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ancestry {
+    /// The terms up to the floor, and the marks of later ones.
+    pub(crate) past: Lineage,
+    /// The term of the last leader whose lineage has all that is committed here.
+    pub(crate) compared: Term,
+    /// Where that leader's log contradicts entries here that are not known to be committed.
+    pub(crate) conflict: Option<Index>,
+    /// A member that forgot its promises, and the last entry here when that was proven.
+    pub(crate) doubt: Option<(ReplicaNumber, Position)>,
+    /// The term in which entries were deleted last, and the first of them.
+    pub(crate) deleted: Option<(Term, Index)>,
+    pub(crate) losses: PossibleLosses,
 }
 
 /// What a replica found out about itself since its start.
@@ -41,6 +60,8 @@ pub(crate) struct Asked {
     pub(crate) last: Index,
     /// Who answered.
     pub(crate) heard: Vec<ReplicaNumber>,
+    /// Who may remember promises that were given since.
+    pub(crate) met: Vec<ReplicaNumber>,
     /// The age of the replica when it asked all others last.
     pub(crate) asked_ticks: u32,
 }
@@ -55,14 +76,20 @@ pub struct Evidence {
 }
 
 impl Memories {
-    /// What an earlier process wrote down.
-    pub(crate) fn new(memory: Option<Memory>) -> Self {
+    /// What an earlier process wrote down, whose log now begins behind `floor`.
+    pub(crate) fn new(memory: Option<Memory>, floor: Index) -> Self {
         let heals = memory.is_some();
-        let Memory { committed, members } = memory.unwrap_or_default();
+        let memory = memory.unwrap_or_default();
+        let ancestry = memory.lineage.map(|(lineage, losses)| Ancestry {
+            past: lineage.up_to(floor),
+            losses,
+            ..Ancestry::default()
+        });
         Self {
             heals,
-            committed,
-            members,
+            committed: memory.committed,
+            members: memory.members,
+            ancestry: ancestry.map(Box::new),
             ticks: u32::MAX,
             ..Self::default()
         }
@@ -113,6 +140,18 @@ impl Memories {
         }
     }
 
+    /// A member gets promises of this process, or word of its log.
+    pub(crate) fn meet(&mut self, member: ReplicaNumber) {
+        if let Some(asked) = self.asked.as_mut().filter(|it| !it.met.contains(&member)) {
+            asked.met.push(member);
+        }
+    }
+
+    /// The term of an entry below the floor, if it is known.
+    pub(crate) fn past_term_at(&self, index: Index) -> Option<Term> {
+        self.ancestry.as_ref()?.past.term_at(index)
+    }
+
     /// Is there something new since the last write?
     pub(crate) fn is_stale(&self, committed: Position) -> bool {
         self.is_changed || self.committed != committed
@@ -122,15 +161,16 @@ impl Memories {
     pub(crate) fn take(
         &mut self,
         committed: Position,
+        lineage: Option<(Lineage, PossibleLosses)>,
         is_member: impl Fn(ReplicaNumber) -> bool,
     ) -> Memory {
         self.members.retain(|(number, _)| is_member(*number));
         self.committed = committed;
         self.is_changed = false;
-        self.ticks = 0;
         Memory {
             committed,
             members: self.members.clone(),
+            lineage,
         }
     }
 

@@ -215,7 +215,9 @@ impl Group {
                     node.writes
                         .push_back((write, Operation::HardState(hard_state)));
                 }
-                Effect::SaveMemory { .. } | Effect::StandingChanged { .. } => {
+                Effect::SaveMemory { .. }
+                | Effect::SendLineage { .. }
+                | Effect::StandingChanged { .. } => {
                     unreachable!("nobody is told to remember here")
                 }
                 Effect::Truncate { write, from } => {

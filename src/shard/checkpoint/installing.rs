@@ -42,6 +42,7 @@ impl Group {
             }
         };
 
+        self.note_state_replaced(context);
         self.switch(context, &incoming, &configuration);
         self.replace_host(context, host, configuration);
         self.checkpoints

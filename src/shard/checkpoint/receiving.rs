@@ -45,6 +45,7 @@ impl Group {
         let is_refused = stopped.is_some_and(|stopped| stopped.reason == StopReason::Refused);
         // A new replica may wait for nothing but the state.
         let is_refused = is_refused && !self.awaits_state();
+        let is_refused = is_refused || self.has_mixed_histories();
         match self.replica.refill_at(at) {
             Some(Refill::Replaces) => !is_refused,
             Some(Refill::Keeps) => {
@@ -74,6 +75,9 @@ impl Group {
         }
         let is_time = context.now_ns >= self.checkpoints.refill_after_ns;
         if self.replica.leader() != Some(from) || offer.chunks == 0 || !is_time {
+            return;
+        }
+        if !self.replica.may_take_state() {
             return;
         }
         self.replica.on_state_offered(at);

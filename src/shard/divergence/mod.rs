@@ -15,6 +15,7 @@
 //! when a group becomes idle, and the same from time to time while it is busy.
 
 mod chains;
+mod lineages;
 
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
@@ -44,13 +45,14 @@ pub(crate) struct OwnChain {
 
 /// A follower reports its chain, and a leader decides about the differences that it has heard of.
 impl Task for OwnChain {
-    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
-        group.owes_chain() || group.has_divergence()
+    fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
+        group.owes_chain() || group.has_divergence() || group.must_split(context)
     }
 
     fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
         group.report_chain(context);
         group.settle_divergence(context);
+        group.split_if_mixed(context);
     }
 }
 

@@ -143,6 +143,7 @@ impl Group {
             match effect {
                 Effect::Send { .. }
                 | Effect::SendAppend { .. }
+                | Effect::SendLineage { .. }
                 | Effect::SaveHardState { .. }
                 | Effect::SaveMemory { .. }
                 | Effect::Truncate { .. }

@@ -181,14 +181,16 @@ impl Group {
         context: &mut ShardContext<S>,
         member: ReplicaNumber,
     ) {
-        if !self.replica.has_asked_all() {
+        if !self.replica.has_asked_all() || self.replica.is_leader() {
             self.step(context, |core, effects| core.on_connected(member, effects));
         }
     }
 
     /// All nodes know how to find out who forgot something. They do from now on.
     pub(crate) fn begin_healing<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        if context.versions.rules() >= Rules::HEALING {
+        if context.versions.rules() >= Rules::MEMBERS {
+            self.step(context, Replica::begin_comparing);
+        } else if context.versions.rules() >= Rules::HEALING {
             self.step(context, Replica::begin_healing);
         }
     }
@@ -330,7 +332,9 @@ impl Group {
                 context.note(written);
             }
             Effect::SaveMemory { ref memory } => {
-                if !context.save_recollections(group, memory) {
+                let is_new = self.replica.compares_lineages();
+                let waits = is_new && !context.format.demand(Rules::MEMBERS);
+                if waits || !context.save_recollections(group, memory) {
                     self.replica.on_memory_dropped();
                 }
             }
@@ -359,6 +363,7 @@ impl Group {
                 }
             }
             Effect::SendAppend { to, append } => self.send_append(context, to, append, lent),
+            Effect::SendLineage { to, ref message } => self.send_lineage(context, to, message),
             Effect::ReadReady { read, index } => self.reads.on_ready(read, index),
             Effect::ReadRefused { read, .. } => self.on_read_refused(context, read),
             Effect::StandingChanged { .. } => {

@@ -4,12 +4,14 @@
 //!   over time    hung_disk, space_forecast, laggards, slow_machine     warn before anything stops
 //!   on request   surveys ─> status of each shard ─> one for the node
 //!   as it comes  news                                                  a line in the log, and a reason while it lasts
+//!                losses                                                a reason until an operator acknowledges it
 //! ```
 //!
 //! The texts name the group, the range and the member.
 
 mod hung_disk;
 mod laggards;
+mod losses;
 mod news;
 mod reason;
 mod slow_machine;
@@ -77,6 +79,7 @@ impl<S: Seams> Shard<S> {
         let damaged = damaged.chain(self.history_problems());
         let forgot = self.groups.values();
         let forgot = forgot.filter_map(|group| group.news_of_standing());
+        let forgot = forgot.chain(self.groups.values().flat_map(|it| it.news_of_losses()));
         for news in damaged.chain(stopped).chain(slow).chain(forgot) {
             reasons.push(reason(own, news.code, news.group, news.text));
         }

@@ -122,7 +122,13 @@ impl News {
         let by = by.map_or_else(|| "another node".to_owned(), |node| format!("node {node}"));
         let last = replica.last_index();
         let evidence = replica.evidence();
+        let is_in_doubt = evidence.is_some_and(|it| it.remembered.matched.index > Index::ZERO);
         let text = match evidence.map(|it| it.remembered.committed.index) {
+            Some(_) if code == Code::GroupSplit && is_in_doubt => format!(
+                "{by} forgot what it had acknowledged, and the group went on without entries {} to {last}, which may \
+                 have been answered; this replica keeps them, and takes no part",
+                replica.commit_index().next()
+            ),
             Some(Index::ZERO) if code == Code::GroupSplit => {
                 "an operator lets the group continue without this replica".to_owned()
             }
@@ -146,6 +152,30 @@ impl News {
         };
         let group = Some(group);
         Some(Self { code, group, text })
+    }
+
+    /// A machine that had stopped got the state of the others.
+    pub(super) fn of_replaced_state(group: GroupId, stopped_at: Index) -> Self {
+        Self {
+            code: Code::StateReplaced,
+            group: Some(group),
+            text: format!(
+                "its machine had stopped at entry {stopped_at}, and got the state of the others; find out why, then \
+                 `margay group acknowledge {group}`"
+            ),
+        }
+    }
+
+    /// Entries were deleted that turn out to have been committed, perhaps.
+    pub(crate) fn of_deleted_tail(group: GroupId, from: Index) -> Self {
+        Self {
+            code: Code::CommandsMayBeLost,
+            group: Some(group),
+            text: format!(
+                "its entries from {from} on were deleted before it knew that a member had forgotten what it \
+                 acknowledged; check the last commands, then `margay group acknowledge {group}`"
+            ),
+        }
     }
 
     /// A replica is damaged and takes no part in its group.

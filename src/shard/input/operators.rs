@@ -49,6 +49,9 @@ impl<S: Seams> Shard<S> {
                 })
             }
             OperatorRequest::GroupTransfer(asked) => self.answer_with(to, asked, Self::transfer),
+            OperatorRequest::GroupAcknowledge(asked) => {
+                self.answer_with(to, asked, Self::acknowledge_losses)
+            }
             OperatorRequest::GroupSkip(asked) => self.answer_with(to, asked, |shard, asked| {
                 let (group, context) = shard.enter(asked.group)?;
                 group.leading()?.skip(context, &asked)

@@ -79,6 +79,7 @@ impl<S: Seams> Shard<S> {
             PeerFrame::Places(body) => self.on_places(body),
             PeerFrame::Steps(body) => self.on_peer_step_word(peer.node, body),
             PeerFrame::Removals(body) => self.on_removal_word(peer, body),
+            PeerFrame::Lineage(body) => self.on_lineage(peer, body),
             PeerFrame::Missing(body) => self.on_missing(peer, body),
             // Clippy names a frame that has no arm.
             _ => {}

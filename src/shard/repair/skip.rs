@@ -78,7 +78,7 @@ impl AppendedSkips {
 
 impl Group {
     /// The first callback that this host has carried out, or has failed at, although a committed entry skips it.
-    fn missed_skip(&self) -> Option<Callback> {
+    pub(crate) fn missed_skip(&self) -> Option<Callback> {
         let failed = self
             .machine
             .stopped

@@ -18,6 +18,7 @@ mod cluster_map;
 mod encoding;
 mod kept_nodes;
 mod keyspace;
+mod losses;
 mod map;
 mod members;
 mod node;
@@ -53,6 +54,7 @@ pub use keyspace::{
     Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
     KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
 };
+pub use losses::GroupAcknowledge;
 pub use map::{LeaderHint, Map, MapGroup, MapNode, MapRequest};
 pub use members::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 pub use node::{Bootstrap, BootstrapAnswer, Formation, NodeInfo, NodeInfoRequest};

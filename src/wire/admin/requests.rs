@@ -17,6 +17,7 @@ use super::keyspace::{
     KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
     KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest,
 };
+use super::losses::GroupAcknowledge;
 use super::map::{Map, MapRequest};
 use super::members::{Replacement, ReplicaReplace};
 use super::node::{Bootstrap, BootstrapAnswer, NodeInfo, NodeInfoRequest};
@@ -156,6 +157,7 @@ requests! {
     RecoveryRestart(RecoveryRestart) = RecoveryRestart -> RecoveryAnswer, for Cluster;
     GroupsCountOn(GroupsCountOn) = GroupsCountOn -> (), for Cluster;
     GroupSkip(GroupSkip) = GroupSkip -> SkipState, for Group;
+    GroupAcknowledge(GroupAcknowledge) = GroupAcknowledge -> bool, for Group;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;
 }

@@ -44,6 +44,8 @@ pub enum PeerFrame<'a> {
     Steps(&'a [u8]),
     /// Which replicas were removed from their groups.
     Removals(&'a [u8]),
+    /// The terms of a replica's log.
+    Lineage(&'a [u8]),
     /// Entries that a damaged replica lacks.
     Missing(&'a [u8]),
 }
@@ -78,6 +80,7 @@ impl<'a> PeerFrame<'a> {
             AnyKind::PeerPlaces => Self::Places(body),
             AnyKind::PeerSteps => Self::Steps(body),
             AnyKind::PeerRemovals => Self::Removals(body),
+            AnyKind::PeerLineage => Self::Lineage(body),
             AnyKind::PeerMissing => Self::Missing(body),
             other => return Err(other.unexpected()),
         })
@@ -100,6 +103,7 @@ impl<'a> PeerFrame<'a> {
             | Self::Pleas(_)
             | Self::Places(_)
             | Self::Nodes(_)
+            | Self::Lineage(_)
             | Self::Steps(_)
             | Self::Removals(_)
             | Self::Missing(_) => None,

@@ -19,6 +19,7 @@
 //!   PeerSteps      │ header 24 │ encoded word │
 //!   PeerRemovals   │ header 24 │ encoded word │
 //!   PeerMissing    │ header 24 │ fixed struct │ records as they stand in the log, or nothing
+//!   PeerLineage    │ header 24 │ fixed struct │ terms of a log, or where it ended, or nothing
 //! ```
 //!
 //! The hello of the connection names both nodes, and the [`Envelope`] of each message names the replicas.
@@ -30,6 +31,7 @@ mod decoded;
 mod envelope;
 mod histories;
 mod invitation;
+mod lineage;
 mod messages;
 mod missing;
 mod nodes;
@@ -48,6 +50,7 @@ pub use decoded::PeerFrame;
 pub use envelope::Envelope;
 pub use histories::{HistoryWord, Terms, history, write_history};
 pub use invitation::{Invitation, invitation, write_invitation};
+pub use lineage::{lineage, write_lineage};
 pub use messages::{Messages, MessagesWriter, messages};
 pub use missing::{Missing, missing, write_missing};
 pub use nodes::NodeWord;

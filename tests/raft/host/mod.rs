@@ -352,6 +352,7 @@ impl Cluster {
                 self.save(number, write, hard_state);
             }
             Effect::SaveMemory { memory } => self.member_mut(number).disk.remember(memory),
+            Effect::SendLineage { .. } => unreachable!("nobody is told to compare lineages here"),
             Effect::StandingChanged { standing } => self.change_standing(number, standing),
             Effect::Truncate { write, from } => self.truncate(number, write, from),
             Effect::Store { write, first, last } => {

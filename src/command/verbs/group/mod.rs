@@ -1,5 +1,6 @@
 //! `margay group`: lists the groups of a cluster, or shows one with its members.
 
+mod acknowledge;
 mod effect_chains;
 mod moving;
 mod replace;
@@ -34,6 +35,7 @@ enum Verb {
     Rebalance(moving::Rebalance),
     Replace(Replace),
     Skip(skip::Skip),
+    Acknowledge(acknowledge::Acknowledge),
 }
 
 /// List groups with their state and leader
@@ -72,6 +74,7 @@ impl Group {
             Verb::Transfer(transfer) => transfer.execute(console, globals),
             Verb::Move(verb) => verb.execute(console, globals),
             Verb::Rebalance(verb) => verb.execute(console, globals),
+            Verb::Acknowledge(it) => it.execute(console, globals),
             Verb::Skip(skip) => skip.execute(console, globals),
             Verb::Replace(replace) => replace.execute(console, globals),
         }

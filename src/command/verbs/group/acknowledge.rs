@@ -1,0 +1,71 @@
+//! `margay group acknowledge`: ends the reasons in `health` that say what a replica may have lost.
+
+use crate::codes::{Code, Exit};
+use crate::command::cluster::{Named, Survey, demand_known, node_names, operator_failure};
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::Args;
+use margay_client::operator::{Deadline, ask};
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{GroupAcknowledge, HealthReason};
+use serde::Serialize;
+
+/// The reasons that last until they are acknowledged.
+const LASTING: [Code; 2] = [Code::StateReplaced, Code::CommandsMayBeLost];
+
+/// End the reasons M208 and M209 of a group, once you know their cause
+#[derive(Args, Debug)]
+pub(super) struct Acknowledge {
+    /// Number of the group, from `margay health`
+    #[arg(value_name = "GROUP")]
+    group: u32,
+}
+
+/// The result, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    group: u32,
+    /// The nodes that had such a reason.
+    nodes: Vec<u16>,
+    /// The members that do not answer, and may still have one.
+    unreached: Vec<u16>,
+}
+
+impl Acknowledge {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let (group, deadline) = (GroupId::new(self.group), Deadline::after(globals.timeout()));
+        let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
+        demand_known(group, &survey.map)?;
+        let is_lasting = |reason: &HealthReason| {
+            reason.group == Some(group) && LASTING.map(Code::number).contains(&reason.code)
+        };
+        let mut nodes = Vec::new();
+        for (node, status) in survey.up() {
+            if status.health.iter().any(is_lasting) {
+                ask(survey.reach(node), &GroupAcknowledge::new(group), deadline)
+                    .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+                nodes.push(node.node);
+            }
+        }
+        let meant = survey.map.groups.iter().filter(|it| it.group == group);
+        let members = meant.flat_map(|it| it.members.iter().copied());
+        let unreached: Vec<NodeId> = members.filter(|it| survey.status(*it).is_none()).collect();
+        let names = |nodes: &[NodeId]| node_names(&survey.map, nodes.iter().copied());
+        let mut text = match nodes.is_empty() {
+            true => format!("group {group} has nothing to acknowledge"),
+            false => format!("acknowledged for group {group} on {}", names(&nodes)),
+        };
+        if !unreached.is_empty() {
+            text += &format!("; no answer from {}", names(&unreached));
+        }
+        let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.number()).collect();
+        let report = Report {
+            schema: 1,
+            group: self.group,
+            nodes: numbers(&nodes),
+            unreached: numbers(&unreached),
+        };
+        console.result(&report, |_| text);
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,301 @@
+//! The terms of a log, also of entries that it has released: enough to tell whether two logs have one history.
+//!
+//! ```text
+//!   one log     │ term 1 │ term 2      │      not known      │ term 9    │
+//!   another     │ term 1 │ term 2 │ term 3 │
+//!                                 └─ from here on they differ
+//!
+//!   byte  0     4     8      16     24
+//!         term  mark  first  last          for each term
+//! ```
+//!
+//! Terms alone are enough as long as each has one leader. Members that forgot their votes may elect a second one, whose
+//! entries have the same positions. So each leader draws a *mark* for its term.
+
+use crate::interface::entry::Position;
+use alloc::vec::Vec;
+use margay_types::{Index, Term};
+
+/// The most terms in a lineage that is sent or written down. Each replica repeats it in every segment of its log.
+/// Test: `a_long_lineage_keeps_the_terms_that_an_absent_member_needs`.
+const REIGNS_MAX: usize = 16;
+
+const REIGN_BYTES: usize = 24;
+
+/// What is known of one term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Reign {
+    term: Term,
+    /// Zero if it is not known.
+    mark: u32,
+    /// The entries from the first to the last of these have this term; others may, too.
+    entries: Option<(Index, Index)>,
+}
+
+/// The terms of a log, as far as they are known.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// Sorted by term.
+    reigns: Vec<Reign>,
+}
+
+impl Lineage {
+    /// The term of an entry, if it is known.
+    #[must_use]
+    pub fn term_at(&self, index: Index) -> Option<Term> {
+        let mut spans = self.spans();
+        let found = spans.find(|(_, first, last)| (*first..=*last).contains(&index));
+        found.map(|(term, ..)| term)
+    }
+
+    /// The last entry; `ZERO` if there is none.
+    #[must_use]
+    pub fn last(&self) -> Position {
+        let last = self.spans().last();
+        last.map_or(Position::ZERO, |(term, _, index)| Position { term, index })
+    }
+
+    /// An index at which the two logs are proven to differ, if there is one.
+    #[must_use]
+    pub fn contradiction(&self, other: &Self) -> Option<Index> {
+        let pairs = self.reigns.iter().flat_map(|own| {
+            let others = other.reigns.iter();
+            others.filter_map(move |other| own.contradiction(other))
+        });
+        pairs.min()
+    }
+
+    /// Is it proven that this log lacks an entry of the other one?
+    #[must_use]
+    pub fn lacks(&self, other: &Self) -> bool {
+        self.last().index < other.last().index || self.contradiction(other).is_some()
+    }
+
+    /// The bytes for the disk and for other members.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.reigns.len() * REIGN_BYTES);
+        for reign in &self.reigns {
+            let (first, last) = reign.entries.unwrap_or_default();
+            bytes.extend_from_slice(&reign.term.number().to_le_bytes());
+            bytes.extend_from_slice(&reign.mark.to_le_bytes());
+            bytes.extend_from_slice(&first.number().to_le_bytes());
+            bytes.extend_from_slice(&last.number().to_le_bytes());
+        }
+        bytes
+    }
+
+    /// Reads the bytes of [`Lineage::encode`]; `None` if they are not such bytes.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        if !bytes.len().is_multiple_of(REIGN_BYTES) || bytes.len() > REIGNS_MAX * REIGN_BYTES {
+            return None;
+        }
+        let reigns = bytes.chunks_exact(REIGN_BYTES).map(Reign::decode);
+        let reigns: Vec<Reign> = reigns.collect::<Option<_>>()?;
+        let is_sorted = reigns.is_sorted_by(|a, b| a.term < b.term);
+        is_sorted.then_some(Self { reigns })
+    }
+
+    /// The entries from `first` to `last` have this term.
+    pub(crate) fn add(&mut self, term: Term, first: Index, last: Index) {
+        assert!(first <= last, "term {term} has entries {first} to {last}");
+        let entries = &mut self.reign_mut(term).entries;
+        let (known_first, known_last) = entries.unwrap_or((first, last));
+        *entries = Some((first.min(known_first), last.max(known_last)));
+    }
+
+    /// The leader of this term drew this mark.
+    pub(crate) fn mark(&mut self, term: Term, mark: u32) {
+        if mark != 0 {
+            self.reign_mut(term).mark = mark;
+        }
+    }
+
+    /// Adds what another lineage knows, whose marks count.
+    pub(crate) fn learn(&mut self, other: &Self) {
+        for reign in &other.reigns {
+            self.mark(reign.term, reign.mark);
+        }
+        for (term, first, last) in other.spans() {
+            self.add(term, first, last);
+        }
+    }
+
+    /// The same without the entries behind `index`. The marks of their terms stay.
+    pub(crate) fn up_to(mut self, index: Index) -> Self {
+        for reign in &mut self.reigns {
+            let entries = reign.entries.filter(|(first, _)| *first <= index);
+            reign.entries = entries.map(|(first, last)| (first, last.min(index)));
+        }
+        self.reigns
+            .retain(|it| it.entries.is_some() || it.mark != 0);
+        self
+    }
+
+    /// The same without the marks of terms that have no entries here.
+    pub(crate) fn without_empty_terms(mut self) -> Self {
+        self.reigns.retain(|reign| reign.entries.is_some());
+        self
+    }
+
+    /// The same with at most [`REIGNS_MAX`] terms. A member that is away has everything up to `stable`, so its log can
+    /// only go another way behind that. The terms there are kept, and the newest ones.
+    pub(crate) fn shortened(mut self, stable: Index) -> Self {
+        let newest = self.last().term;
+        self.reigns
+            .retain(|it| it.entries.is_some() || it.term > newest);
+        let surplus = self.reigns.len().saturating_sub(REIGNS_MAX);
+        let old = self.spans().take_while(|(.., last)| *last < stable);
+        let old = old.count().min(surplus);
+        self.reigns.drain(..old);
+        if old < surplus {
+            let middle = REIGNS_MAX / 2;
+            self.reigns.drain(middle..middle + surplus - old);
+        }
+        let count = self.reigns.len();
+        assert!(count <= REIGNS_MAX, "{count} terms are left");
+        self
+    }
+
+    fn spans(&self) -> impl Iterator<Item = (Term, Index, Index)> + '_ {
+        let reigns = self.reigns.iter();
+        reigns.filter_map(|it| it.entries.map(|(first, last)| (it.term, first, last)))
+    }
+
+    fn reign_mut(&mut self, term: Term) -> &mut Reign {
+        let place = self.reigns.binary_search_by_key(&term, |reign| reign.term);
+        let at = place.unwrap_or_else(|at| {
+            let unknown = Reign {
+                term,
+                mark: 0,
+                entries: None,
+            };
+            self.reigns.insert(at, unknown);
+            at
+        });
+        &mut self.reigns[at]
+    }
+}
+
+impl Reign {
+    /// In one log, a term has one leader, and all its entries stand before those of later terms.
+    fn contradiction(&self, other: &Self) -> Option<Index> {
+        if self.term > other.term {
+            return other.contradiction(self);
+        }
+        let firsts = [self, other].map(|it| it.entries.map(|(first, _)| first));
+        let contradicts = match self.term == other.term {
+            true => self.mark != 0 && other.mark != 0 && self.mark != other.mark,
+            false => self.entries?.1 >= other.entries?.0,
+        };
+        firsts[0].max(firsts[1]).filter(|_| contradicts)
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (term, bytes) = bytes.split_first_chunk()?;
+        let (mark, bytes) = bytes.split_first_chunk()?;
+        let (first, last) = bytes.split_first_chunk()?;
+        let first = Index::new(u64::from_le_bytes(*first));
+        let last = Index::new(u64::from_le_bytes(*last.first_chunk()?));
+        let is_possible = first <= last && (first > Index::ZERO || last == Index::ZERO);
+        is_possible.then_some(Self {
+            term: Term::new(u32::from_le_bytes(*term)),
+            mark: u32::from_le_bytes(*mark),
+            entries: (first > Index::ZERO).then_some((first, last)),
+        })
+    }
+}
+
+/// What members tell each other to find out whether they have one history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LineageMessage {
+    /// The sender's term.
+    pub term: Term,
+    /// What it says.
+    pub says: LineageSays,
+}
+
+/// What a [`LineageMessage`] says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LineageSays {
+    /// A follower asks for the lineage of its leader.
+    Ask,
+    /// The lineage of the leader's whole log.
+    Leader(Lineage),
+    /// The lineage of what a follower has committed. It contradicts the leader's.
+    Committed(Lineage),
+    /// At its start, the sender's disk had this term, and entries up to this index. It has promised nothing to the
+    /// receiver since, and there was an election meanwhile.
+    Started(Position),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::stage::{index, position};
+
+    fn lineage(spans: &[(u32, u64, u64)]) -> Lineage {
+        let mut lineage = Lineage::default();
+        for (term, first, last) in spans {
+            lineage.add(Term::new(*term), index(*first), index(*last));
+        }
+        lineage
+    }
+
+    #[test]
+    fn a_log_does_not_contradict_its_beginning() {
+        let long = lineage(&[(1, 1, 4), (2, 5, 9), (5, 10, 12)]);
+        let short = long.clone().up_to(index(6));
+        assert_eq!(short.last(), position(2, 6));
+        assert_eq!(long.contradiction(&short), None);
+        assert!(short.lacks(&long) && !long.lacks(&short));
+    }
+
+    #[test]
+    fn another_term_at_an_index_is_found_also_across_what_is_not_known() {
+        let own = lineage(&[(1, 1, 4), (2, 5, 9)]);
+        let other = lineage(&[(1, 1, 4), (2, 5, 7), (3, 8, 20)]);
+        assert_eq!(own.contradiction(&other), Some(index(8)));
+        assert_eq!(other.contradiction(&own), Some(index(8)));
+        assert!(other.lacks(&own));
+        assert_eq!(own.contradiction(&lineage(&[(3, 20, 20)])), None);
+        assert!(own.contradiction(&lineage(&[(1, 20, 20)])).is_some());
+    }
+
+    #[test]
+    fn two_leaders_of_one_term_are_told_apart_by_their_marks() {
+        let unmarked = lineage(&[(1, 1, 4), (2, 5, 9)]);
+        let [own, other] = [7, 8].map(|mark| {
+            let mut marked = unmarked.clone();
+            marked.mark(Term::new(2), mark);
+            marked
+        });
+        assert_eq!(own.contradiction(&other), Some(index(5)));
+        assert_eq!(own.contradiction(&unmarked), None);
+        assert_eq!(own.up_to(index(4)).contradiction(&other), Some(index(5)));
+    }
+
+    #[test]
+    fn a_long_lineage_keeps_the_terms_that_an_absent_member_needs() {
+        let spans: Vec<_> = (1..=99).map(|it| (it, it.into(), it.into())).collect();
+        for (stable, first, last) in [(0, 1, 8), (30, 30, 37), (99, 84, 91)] {
+            let short = lineage(&spans).shortened(index(stable));
+            let known = (1..=99).filter(|it| short.term_at(index(*it)).is_some());
+            assert!(known.eq((first..=last).chain(92..=99)), "{short:?}");
+        }
+    }
+
+    #[test]
+    fn only_what_was_encoded_is_read() {
+        let mut written = lineage(&[(1, 1, 4), (2, 5, 9)]);
+        written.mark(Term::new(3), 7);
+        let bytes = written.encode();
+        assert_eq!(Lineage::decode(&bytes), Some(written));
+        assert_eq!(Lineage::decode(&bytes[1..]), None);
+        assert_eq!(Lineage::decode(&bytes.repeat(2)), None, "terms fall");
+        let mut backwards = bytes;
+        backwards[8] = 5;
+        assert_eq!(Lineage::decode(&backwards), None);
+    }
+}

@@ -1,0 +1,126 @@
+//! What replicas tell each other to find out whether their logs have one history.
+//!
+//! ```text
+//!   0       4      6    8      12     13     16
+//!   │ group │ from │ to │ term │ says │ zero │ nothing, a lineage, or index u64 and term u32 at the sender's start
+//! ```
+
+use super::envelope::{Envelope, EnvelopeLayout};
+use crate::error::WireError;
+use crate::frame::{AnyKind, FrameWriter};
+use crate::layout;
+use margay_raft::{Lineage, LineageMessage, LineageSays, Position};
+use margay_types::{Index, Term};
+use zerocopy::little_endian::{U32, U64};
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
+
+const WHAT: &str = "a message about a lineage";
+
+/// The bytes, as drawn above.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct Layout {
+    envelope: EnvelopeLayout,
+    term: U32,
+    says: u8,
+    zero: [u8; 3],
+}
+
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct StartLayout {
+    index: U64,
+    term: U32,
+}
+
+const _: () = assert!(size_of::<Layout>() == 16, "as drawn above");
+
+const ASK: u8 = 1;
+const LEADER: u8 = 2;
+const COMMITTED: u8 = 3;
+const STARTED: u8 = 4;
+
+/// Appends a frame with this message.
+pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMessage) {
+    let (says, rest) = match &message.says {
+        LineageSays::Ask => (ASK, Vec::new()),
+        LineageSays::Leader(lineage) => (LEADER, lineage.encode()),
+        LineageSays::Committed(lineage) => (COMMITTED, lineage.encode()),
+        LineageSays::Started(found) => {
+            let start = StartLayout {
+                index: found.index.number().into(),
+                term: found.term.number().into(),
+            };
+            (STARTED, start.as_bytes().to_vec())
+        }
+    };
+    let layout = Layout {
+        envelope: envelope.into(),
+        term: message.term.number().into(),
+        says,
+        zero: [0; 3],
+    };
+    let mut frame = FrameWriter::begin(out, AnyKind::PeerLineage, 0);
+    frame.body().extend_from_slice(layout.as_bytes());
+    frame.body().extend_from_slice(&rest);
+    frame.finish();
+}
+
+/// Reads a frame's body.
+///
+/// # Errors
+/// When it is cut off or damaged, or says what this version does not know.
+pub fn lineage(body: &[u8]) -> Result<(Envelope, LineageMessage), WireError> {
+    let (head, rest) = layout::take::<Layout>(WHAT, body)?;
+    layout::zeros(WHAT, &head.zero)?;
+    let says = match head.says {
+        ASK => rest.is_empty().then_some(LineageSays::Ask),
+        LEADER => Lineage::decode(rest).map(LineageSays::Leader),
+        COMMITTED => Lineage::decode(rest).map(LineageSays::Committed),
+        STARTED => StartLayout::ref_from_bytes(rest).ok().map(|start| {
+            LineageSays::Started(Position {
+                term: Term::new(start.term.get()),
+                index: Index::new(start.index.get()),
+            })
+        }),
+        _ => None,
+    };
+    let message = LineageMessage {
+        term: Term::new(head.term.get()),
+        says: says.ok_or(WireError::BadBody { what: WHAT })?,
+    };
+    Ok((head.envelope.into(), message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::splitter::Splitter;
+    use margay_types::{GroupId, ReplicaNumber};
+
+    #[test]
+    fn messages_are_read_as_they_were_written() {
+        let envelope = Envelope {
+            group: GroupId::new(7),
+            from: ReplicaNumber::new(1),
+            to: ReplicaNumber::new(2),
+        };
+        let (term, index) = (Term::new(3), Index::new(9));
+        let terms = Lineage::decode(&[1; 24]).expect("one term with one entry");
+        for says in [
+            LineageSays::Ask,
+            LineageSays::Leader(terms.clone()),
+            LineageSays::Committed(terms),
+            LineageSays::Started(Position { term, index }),
+        ] {
+            let (mut bytes, message) = (Vec::new(), LineageMessage { term, says });
+            write_lineage(&mut bytes, envelope, &message);
+            let mut splitter = Splitter::default();
+            let frame = splitter.split_any(&bytes).next().expect("a frame");
+            let body = frame.expect("whole").body;
+            assert_eq!(lineage(body), Ok((envelope, message)));
+            assert!(lineage(&body[..body.len() - 1]).is_err(), "cut off");
+            assert!(lineage(&[body, &[0]].concat()).is_err(), "a byte too much");
+        }
+    }
+}

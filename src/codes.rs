@@ -232,6 +232,11 @@ codes! {
     /// Groups go on without their replicas on this node, and these are gone.
     ReplicasLeft = 235, Done, "replicas have left their groups";
 
+    /// The disk of a log has finished no write for seconds.
+    DiskHangs = 240, Done, "the disk does not answer";
+    /// A group has fewer working replicas than it should have, although their nodes are up.
+    TooFewReplicas = 241, Done, "a group lacks a replica";
+
     /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
     /// each other.
     GroupNotLed = 304, Done, "a group has no leader";

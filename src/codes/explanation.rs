@@ -101,6 +101,8 @@ impl Code {
             Self::GroupRecovered => &forgetting::GROUP_RECOVERED,
             Self::StateReplaced => &forgetting::STATE_REPLACED,
             Self::CommandsMayBeLost => &forgetting::COMMANDS_MAY_BE_LOST,
+            Self::DiskHangs => &log::DISK_HANGS,
+            Self::TooFewReplicas => &whole::TOO_FEW_REPLICAS,
             Self::DirectoryGone => &log::DIRECTORY_GONE,
             Self::DamageFound => &log::DAMAGE_FOUND,
             Self::DamagedReplica => &log::DAMAGED_REPLICA,

@@ -2,7 +2,9 @@
 //! although they write nothing.
 
 use crate::client::{Client, formed, leader_of};
+use margay::codes::Code;
 use margay_types::GroupId;
+use margay_wire::admin::StatusRequest;
 
 #[test]
 fn leaders_that_write_nothing_leave_a_node_whose_disk_hangs() {
@@ -24,4 +26,32 @@ fn leaders_that_write_nothing_leave_a_node_whose_disk_hangs() {
             leader_of(world, group).filter(|leader| *leader != place)
         });
     }
+}
+
+#[test]
+fn a_disk_that_hangs_is_a_reason_and_one_line_in_the_log() {
+    let mut world = formed(3, 1);
+    let place = leader_of(&mut world, GroupId::new(1)).unwrap();
+    let mut operator = Client::operate(&mut world, place, 2);
+    let asked = StatusRequest {
+        from_group: GroupId::SYSTEM,
+        groups_max: 1,
+    };
+    world.node(place).holds_writes = true;
+    Client::connect(&mut world, place, 1).send_open(&mut world, 60_000);
+    world.steps(50);
+    assert_eq!(operator.admin(&mut world, &asked).health, []);
+    world.steps(350);
+    let reasons = operator.admin(&mut world, &asked).health;
+    let [reason] = &reasons[..] else {
+        panic!("{reasons:?}")
+    };
+    assert_eq!(reason.code, Code::DiskHangs.number());
+    assert!(reason.since_ms > 3_500, "{reason:?}");
+    let news = world.shard(place).take_news();
+    let lines = news.iter().filter(|it| it.code == Code::DiskHangs);
+    assert_eq!(lines.count(), 1);
+    world.node(place).holds_writes = false;
+    world.steps(5);
+    assert_eq!(operator.admin(&mut world, &asked).health, []);
 }

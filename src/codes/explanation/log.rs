@@ -1,4 +1,4 @@
-//! M200..M219: the log of a running node.
+//! M200..M219 and M240: the log of a running node.
 
 use super::Explanation;
 
@@ -219,4 +219,17 @@ pub(super) const MEMBER_BEHIND: Explanation = Explanation {
              the same version of Margay.",
     avoid: "Do not restart the node to help it: it would first have to read its log.",
     concerns: &["margay health", "margay status", "LAG", "M212"],
+};
+
+pub(super) const DISK_HANGS: Explanation = Explanation {
+    meaning: "A durable write to the log is under way, and the disk has finished no write for seconds. The device or \
+              its network storage hangs or is overloaded, or the file system is frozen, as for a snapshot. The network \
+              between the nodes is not at fault.",
+    danger: "The replicas of this shard acknowledge nothing, so each of their groups has one member less. If the disks \
+             of a majority hang, the group stops until they answer. Nothing that was answered is lost.",
+    done: "Handed the leadership of its groups to other members. The node goes on by itself when the write returns.",
+    remedy: "Look at the kernel's log and at the device on that host, and thaw a frozen file system. If the disk is \
+             lost, stop the node and put another one in its place with `margay node replace`.",
+    avoid: "Do not stop other nodes of its groups meanwhile.",
+    concerns: &["data", "margay check disk", "margay node replace", "M201"],
 };

@@ -1,4 +1,4 @@
-//! M300..M319: the cluster as a whole, put together from what its nodes report.
+//! M241 and M300..M319: the cluster as a whole, put together from what its nodes report.
 
 use super::Explanation;
 
@@ -66,4 +66,15 @@ pub(super) const CHANGE_UNFINISHED: Explanation = Explanation {
     remedy: "Repeat the command to wait again, or watch it with `margay change list`. If a cause is named, see M306.",
     avoid: "Do not take this for a failure of the change. Only `margay change cancel` ends it early.",
     concerns: &["margay change list", "--timeout", "M306"],
+};
+
+pub(super) const TOO_FEW_REPLICAS: Explanation = Explanation {
+    meaning: "A group has a leader, but fewer working replicas than it should have. A node that is up has no replica \
+              of the group although it is one of its voters, and has not answered the leader for seconds.",
+    danger: "The group survives one failure less: a group of three stops if another member is down.",
+    done: "The group goes on with the other members.",
+    remedy: "Look for other reasons of that node in `margay health`, and in its log: it may be unable to create \
+             replicas. Otherwise `margay group replace GROUP --node NODE` gives it a new one.",
+    avoid: "Do not stop another member of the group until this one is back.",
+    concerns: &["margay group show", "margay group replace", "M213", "M222"],
 };

@@ -3,6 +3,7 @@
 //! ```text
 //!   of a node      the problems that it reports, or why it does not answer
 //!   of a group     it has no leader: too few voters answer, or they do not agree on one
+//!                  it has one, but a voter's node is up without its replica
 //!   between nodes  both answer here, but the leader does not hear the other
 //! ```
 
@@ -132,6 +133,8 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
     let (present, voters) = (group.voters_present().count(), group.voters().count());
     let fit = present - unfit(survey, group);
     let is_unseen = group.voters().all(|it| survey.is_out_of_reach(it.node));
+    let hung = group.voters_present().filter(|it| hangs(survey, it.node));
+    let lacking = names(&mut group.voters().filter(|it| lacks_replica(survey, group, it)));
     let (code, text) = match group.state {
         GroupState::NoQuorum if is_unseen => return None,
         GroupState::NoQuorum => {
@@ -152,6 +155,12 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
             );
             (Code::NoQuorum, text)
         }
+        GroupState::NotLed if present - hung.count() < group.quorum() => {
+            let mut hung = group.voters_present().filter(|it| hangs(survey, it.node));
+            let (needed, hung) = (group.quorum(), names(&mut hung));
+            let text = format!("needs {needed} of {voters} voters; the disks of {hung} hang");
+            (Code::NoQuorum, text)
+        }
         GroupState::NotLed => {
             let text = format!(
                 "{present} of {voters} voters answer, but none leads: an election is running, or they cannot reach \
@@ -159,13 +168,37 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
             );
             (Code::GroupNotLed, text)
         }
-        // Nodes report stopped machines themselves, and a missing member is reported with its node.
+        GroupState::Degraded | GroupState::Stopped if !lacking.is_empty() => {
+            let text =
+                format!("has {present} of {voters} voters; up, but without a replica: {lacking}");
+            (Code::TooFewReplicas, text)
+        }
+        // Nodes report stopped machines themselves, and a member that is down is reported with its node.
         GroupState::Ok | GroupState::Degraded | GroupState::Stopped => return None,
     };
     Some(Reason {
         group: Some(group.group.number()),
         ..Reason::new(code, text)
     })
+}
+
+/// Is the node of this member up without the replica, and does no other reason say so? A replica that is about to be
+/// born has as long to answer its leader as any other.
+fn lacks_replica(survey: &Survey, group: &GroupOverview<'_>, member: &MemberOverview<'_>) -> bool {
+    let Some(status) = survey.status(member.node) else {
+        return false;
+    };
+    let codes = [Code::LostReplica, Code::DamagedReplica].map(Code::number);
+    let mut told = status.health.iter();
+    let is_told = told.any(|it| it.group == Some(group.group) && codes.contains(&it.code));
+    let is_overdue = member.silent_ms.unwrap_or_default() >= CUT_OFF_MS;
+    member.told.is_none() && is_overdue && !is_told && group.group != GroupId::SYSTEM
+}
+
+/// Does the node say that its disk hangs? Then it answers no leader, although the network is well.
+fn hangs(survey: &Survey, node: NodeId) -> bool {
+    let mut told = survey.status(node).into_iter().flat_map(|it| &it.health);
+    told.any(|reason| reason.code == Code::DiskHangs.number())
 }
 
 /// The number of voters that answer, but may not vote, because they forgot something or are damaged.
@@ -227,7 +260,7 @@ fn of_links(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
         let present = group.members.iter().filter(|member| member.told.is_some());
         for member in present {
             let silent_ms = member.silent_ms.unwrap_or_default();
-            if silent_ms >= CUT_OFF_MS {
+            if silent_ms >= CUT_OFF_MS && !hangs(survey, member.node) {
                 let (longest_ms, count) = cut.entry((leader, member.node)).or_default();
                 *longest_ms = silent_ms.max(*longest_ms);
                 *count += 1;

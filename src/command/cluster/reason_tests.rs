@@ -114,6 +114,48 @@ fn a_node_that_has_lost_everything_or_has_just_returned_is_not_healthy() {
     assert_eq!(codes_with(Vec::new()), [(213, Some(0))]);
 }
 
+/// Node 1 leads group 1, and has not heard from node 2 for this long.
+fn leader_that_waits(silent_ms: u64) -> Seen {
+    let mut replica = group(1, ReplicaRole::Leader, 5, 5);
+    replica.members[1].silent_ms = Some(silent_ms);
+    up(ONE, vec![replica])
+}
+
+fn reporting(mut node: Seen, code: Code, group: Option<GroupId>) -> Seen {
+    if let Seen::Up(status) = &mut node {
+        status.health.push(HealthReason {
+            code: code.number(),
+            since_ms: 5,
+            shard: None,
+            group,
+            text: String::new(),
+        });
+    }
+    node
+}
+
+fn codes(one: Seen, two: Seen) -> Vec<u16> {
+    let reasons = found(&survey(&[1], one, two));
+    reasons.iter().map(|reason| reason.code).collect()
+}
+
+#[test]
+fn a_voter_whose_node_is_up_without_a_replica_is_named_once_unless_it_is_being_born() {
+    let empty = || up(TWO, Vec::new());
+    assert_eq!(codes(leader_that_waits(300), empty()), [0; 0]);
+    assert_eq!(codes(leader_that_waits(5_000), empty()), [241]);
+    let lost = reporting(empty(), Code::LostReplica, Some(GroupId::new(1)));
+    assert_eq!(codes(leader_that_waits(5_000), lost), [213]);
+}
+
+#[test]
+fn a_disk_that_hangs_is_not_taken_for_a_fault_of_the_network() {
+    let follower = |node| up(node, vec![group(1, ReplicaRole::Follower, 5, 5)]);
+    let hung = || reporting(follower(TWO), Code::DiskHangs, None);
+    assert_eq!(codes(leader_that_waits(5_000), hung()), [240]);
+    assert_eq!(codes(follower(ONE), hung()), [240, 305]);
+}
+
 #[test]
 fn a_member_whose_node_is_down_is_named_by_its_node_alone() {
     let mut replica = group(1, ReplicaRole::Leader, 5, 5);

@@ -1,10 +1,19 @@
 //! Detects a disk that hangs. Only replicas that write would notice it by themselves. Leaders that write nothing are
-//! informed too; otherwise the first command would wait although the problem is already known.
+//! informed too; otherwise the first command would wait although the problem is already known. Operators are told, or
+//! they would only see that the node does not answer its leaders.
 
+use crate::codes::Code;
+use crate::limits::TICK_NS;
+use crate::shard::health::reason::reason;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::storage::Sequence;
 use margay_types::Ticks;
+use margay_wire::admin::HealthReason;
+
+/// A disk that finishes no write for this long is a reason in `health`. That is sooner than a member counts as cut off
+/// from its leader.
+const HUNG_NS: u64 = 1_500_000_000;
 
 /// The last durable batch, and the tick in which the disk was last idle or finished a write.
 #[derive(Debug, Default)]
@@ -24,6 +33,20 @@ impl DiskWatch {
 }
 
 impl<S: Seams> Shard<S> {
+    /// For how long the disk has finished no write, if that is too long.
+    pub(super) fn hung_disk_reason(&self) -> Option<HealthReason> {
+        let (log, watch) = (&self.context.log, &self.health.disk_watch);
+        let silent_ns = (self.context.alarms.tick() - watch.tick) * TICK_NS;
+        let is_hung = log.is_writing() && log.durable() == watch.durable && silent_ns >= HUNG_NS;
+        is_hung.then(|| {
+            let text = "a durable write to the log is under way, and the disk has finished none";
+            HealthReason {
+                since_ms: silent_ns / 1_000_000,
+                ..reason(self.facts.shard, Code::DiskHangs, None, text.to_owned())
+            }
+        })
+    }
+
     /// Checks whether the disk answers. Informs the leaders here when it has been silent for longer than an election
     /// takes.
     pub(super) fn check_disk(&mut self) {

@@ -61,6 +61,7 @@ impl<S: Seams> Shard<S> {
             }
         }
         let mut lasting: Vec<HealthReason> = self.forecast_reason().into_iter().collect();
+        lasting.extend(self.hung_disk_reason());
         if !self.health.laggards.lacking.is_empty() {
             lasting.extend(self.laggard_reasons());
         }

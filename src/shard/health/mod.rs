@@ -86,6 +86,7 @@ impl<S: Seams> Shard<S> {
         if self.is_stopping() {
             reasons.push(reason(own, Code::NodeStopping, None, String::new()));
         }
+        reasons.extend(self.hung_disk_reason());
         reasons.extend(self.little_space().or_else(|| self.forecast_reason()));
         reasons.extend(self.laggard_reasons());
         reasons.extend(self.stuck_changes());

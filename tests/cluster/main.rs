@@ -68,6 +68,7 @@ mod many_groups;
 mod measurements;
 mod moves;
 mod names;
+mod nodes;
 mod older_disks;
 mod open_loop;
 mod operators;

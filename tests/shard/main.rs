@@ -23,6 +23,7 @@ mod flips;
 mod forgetting;
 mod formation;
 mod full_logs;
+mod growing;
 mod histories;
 mod lineages;
 mod machine;

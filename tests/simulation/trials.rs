@@ -21,6 +21,12 @@ fn replicas_are_moved_under_all_faults() {
     demand_kept(&[Trial::Moving], 2_000, 1..=30);
 }
 
+/// Each change of the nodes ends, and no promise is broken meanwhile.
+#[test]
+fn nodes_come_and_go_under_all_faults() {
+    demand_kept(&[Trial::Nodes], 3_000, 1..=20);
+}
+
 /// Damaged replicas are repaired by others, and nothing is lost.
 #[test]
 fn bits_that_flip_are_repaired_under_all_faults() {

@@ -1,5 +1,6 @@
 //! Reads and changes the table of nodes.
 
+use super::changes;
 use super::named_node::node_at;
 use super::operator_failure::{Named, operator_failure};
 use crate::codes::{Code, Failure};
@@ -10,6 +11,10 @@ use margay_wire::admin::{
     CLUSTER_NODES_MAX, KnownNodes, KnownNodesRequest, NodeAddress, NodeChange, NodeChangeAnswer,
     NodeChangeRequest, NodeChanged, NodeRefusal, NodeRow, NodeTable,
 };
+use std::time::Duration;
+
+/// The pause between two looks at the table.
+pub(crate) const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// The copy of one node. It needs no quorum. `None` if its binary is too old to have one.
 ///
@@ -64,7 +69,14 @@ pub(crate) fn change_table(
     request: &NodeChangeRequest,
     deadline: Deadline,
 ) -> Result<NodeChanged, Failure> {
-    ask_for_change(endpoints, request, deadline)?.map_err(|refusal| node_refused(&refusal))
+    loop {
+        let answer = ask_for_change(endpoints, request, deadline)?;
+        // The connections to a machine that has just failed take some seconds to end.
+        let may_pass = answer == Err(NodeRefusal::Connected);
+        if !may_pass || deadline.left() < Some(2 * LOOK_PAUSE) || !deadline.pause(LOOK_PAUSE) {
+            return answer.map_err(|refusal| node_refused(&refusal));
+        }
+    }
 }
 
 fn ask_for_change(
@@ -135,6 +147,7 @@ pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
     const LOOK: &str = "margay node list   shows all nodes";
     let (reason, remedy) = match refusal {
         NodeRefusal::Invalid(text) => return Failure::new(Code::ValueRefused).with("reason", text),
+        NodeRefusal::Groups(refusal) => return changes::refused(refusal, None),
         NodeRefusal::RulesNeeded => (
             format!("this needs the rules of version {}", Rules::MEMBERS),
             "upgrade all nodes, then: margay upgrade finalize",

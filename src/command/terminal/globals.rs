@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Options that every verb takes.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Globals {
     /// Configuration file, for commands that read the settings of a node
@@ -33,6 +33,10 @@ pub(crate) struct Globals {
     /// What the endpoints have said about their cluster.
     #[arg(skip)]
     chosen: Option<ChosenCluster>,
+
+    /// Members that are asked when no endpoint answers.
+    #[arg(skip)]
+    others: Vec<String>,
 
     /// Output format
     #[arg(
@@ -131,9 +135,21 @@ impl Globals {
     /// The addresses of the nodes to ask, beginning with those that have answered. With `--cluster` there are no
     /// others, because they may belong to any cluster.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        match (&self.chosen, &self.cluster) {
+        let mut addresses = match (&self.chosen, &self.cluster) {
             (Some(chosen), Some(_)) => chosen.members.clone(),
             (Some(_), None) | (None, _) => self.addresses_for_client().1,
+        };
+        addresses.extend_from_slice(&self.others);
+        addresses
+    }
+
+    /// The same options with more members to ask, for a verb after which an endpoint may be gone.
+    pub(crate) fn with_endpoints(&self, members: impl Iterator<Item = String>) -> Self {
+        let known = self.addresses();
+        let others = members.filter(|it| !known.contains(it)).collect();
+        Self {
+            others,
+            ..self.clone()
         }
     }
 

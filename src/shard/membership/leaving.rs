@@ -89,7 +89,7 @@ impl<S: Seams> Shard<S> {
         let Some(row) = table.as_ref().and_then(|table| table.node(node)) else {
             return;
         };
-        if row.state == NodeState::Leaving {
+        if row.state == NodeState::Leaving && self.is_vacated(node) {
             // The node repeats its word.
             let _ = self.propose_to_system(None, &NodeChange::Release(row.incarnation));
         }

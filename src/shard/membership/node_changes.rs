@@ -86,11 +86,21 @@ impl<S: Seams> Shard<S> {
             Err(refusal) => return Ok(Err(refusal)),
         };
         let is_in_force = rows == before.rows;
+        let mut moves = Vec::new();
+        if let NodeChange::Leave(node) = change
+            && let Some(row) = before.row_of(node).filter(|_| !is_in_force)
+        {
+            match self.plan_leave(row.node)? {
+                Ok(planned) => moves = planned,
+                Err(refusal) => return Ok(Err(NodeRefusal::Groups(refusal))),
+            }
+        }
         if !is_in_force && !is_plan {
             self.propose_to_system(None, &change)?;
             return Err(NOT_READY);
         }
         let mut changed = NodeChanged::new(NodeTable::new(before.revision, rows));
+        changed.moves = moves;
         if is_in_force && let NodeChange::Join { incarnation, .. } = change {
             changed.welcome = self.welcome(&changed.table, incarnation);
         }
@@ -116,10 +126,7 @@ impl<S: Seams> Shard<S> {
         {
             return Ok(Err(NodeRefusal::Connected));
         }
-        if matches!(
-            change,
-            NodeChange::Activate(_) | NodeChange::Release(_) | NodeChange::Leave(_)
-        ) {
+        if matches!(change, NodeChange::Activate(_) | NodeChange::Release(_)) {
             return Err(Refusal::BadRequest);
         }
         Ok(Ok(()))

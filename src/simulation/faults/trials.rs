@@ -19,6 +19,8 @@ pub enum Trial {
     Moving,
     /// An operator creates keyspaces and deletes them, whatever else goes wrong.
     Deleting,
+    /// Nodes join, drain, get new addresses, leave and are removed.
+    Nodes,
     /// A fault: bits flip on the disk of one node at a time.
     Flips,
     /// A fault: one node gets an older copy of its disk back.
@@ -31,7 +33,7 @@ pub enum Trial {
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -48,6 +50,7 @@ impl Trial {
         Self::Deleting,
         Self::OlderDisk,
         Self::Rest,
+        Self::Nodes,
     ];
 
     /// Its name on the command line.
@@ -66,6 +69,7 @@ impl Trial {
             Self::Replacing => "replacing",
             Self::Moving => "moving",
             Self::Deleting => "deleting",
+            Self::Nodes => "nodes",
             Self::Flips => "flips",
             Self::OlderDisk => "older-disk",
             Self::Rest => "rest",

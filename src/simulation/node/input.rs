@@ -1,6 +1,7 @@
 //! What arrives at a shard: frames, and news of connections.
 
-use margay::shard::{ConnectionId, PeerId};
+use crate::node::seams::VirtualSeams;
+use margay::shard::{ConnectionId, PeerId, Shard};
 use margay_types::ProcessLife;
 use margay_wire::{AnyFrame, AnyKind};
 
@@ -19,6 +20,8 @@ pub enum Input {
     PeerUp(PeerId, ProcessLife),
     /// A frame arrived from a peer.
     PeerFrame(PeerId, WholeFrame),
+    /// A frame arrived from a node of the cluster that is no peer.
+    Introduction(WholeFrame),
     /// The connection to a peer ended.
     PeerDown(PeerId),
 }
@@ -52,5 +55,21 @@ impl WholeFrame {
             request: self.request,
             body: &self.body,
         }
+    }
+}
+
+/// Gives an input to its shard.
+pub(crate) fn tell(shard: &mut Shard<VirtualSeams>, input: Input) {
+    match input {
+        Input::ClientOpen(connection) => shard.on_client_open(connection),
+        Input::OperatorOpen(connection) => shard.on_operator_open(connection),
+        Input::ClientFrame(connection, frame) => {
+            shard.on_client_frame(connection, &frame.lend());
+        }
+        Input::ClientClosed(connection) => shard.on_client_closed(connection),
+        Input::PeerUp(peer, life) => shard.on_peer_up(peer, life),
+        Input::PeerFrame(peer, frame) => shard.on_peer_frame(peer, &frame.lend()),
+        Input::Introduction(frame) => shard.on_introduction(&frame.lend()),
+        Input::PeerDown(peer) => shard.on_peer_down(peer),
     }
 }

@@ -14,11 +14,13 @@ use crate::disk::virtual_disk::VirtualDisk;
 use crate::faults::mistaken;
 use crate::network::{ConnectionNumber, Keep, Network, Place};
 use crate::node::booting::{boot_all, write_blank};
-use crate::node::input::Input;
+use crate::node::input::{Input, tell};
 use crate::node::mailboxes::Mailboxes;
 use crate::node::seams::{Outgoing, VirtualClock, VirtualOutbox, VirtualSeams};
 use crate::node::sockets::Sockets;
-use margay::shard::{BootError, NodeFacts, PeerId, Process, RecoveredShard, ReplicaView, Shard};
+use margay::shard::{
+    BootError, NodeFacts, PeerId, Process, RecoveredShard, ReplicaView, Shard, ShardError,
+};
 use margay::storage::{Disk, LogOptions, Room};
 use margay_machine::Registry;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
@@ -56,6 +58,8 @@ pub struct Ended {
     pub reason: String,
     /// Whether an injected fault of the disk can explain it.
     pub is_excused: bool,
+    /// Whether the node has left its cluster, or has learnt that it is gone.
+    pub is_gone: bool,
 }
 
 /// A simulated node, over all lives of its process.
@@ -386,14 +390,20 @@ impl Node {
             return Err(self.ended("the power went off".to_owned()));
         }
         if let Some(failure) = failed {
-            return Err(self.ended(format!("the shard stops: {failure}")));
+            let is_gone = matches!(failure, ShardError::Left | ShardError::Gone(_));
+            let ended = self.ended(format!("the shard stops: {failure}"));
+            return Err(Ended { is_gone, ..ended });
         }
         Ok(has_more || self.mailboxes.has_due(now_ns))
     }
 
     fn ended(&self, reason: String) -> Ended {
         let is_excused = self.is_disk_faulty || self.is_disk_full || self.disk.is_crashed();
-        Ended { reason, is_excused }
+        Ended {
+            reason,
+            is_excused,
+            is_gone: false,
+        }
     }
 
     fn finish_boot(&mut self, registry: fn() -> Registry) -> Result<(), Ended> {
@@ -471,20 +481,6 @@ impl Node {
         if let Some(outbox) = self.outboxes.get(usize::from(shard.number())) {
             outbox.set_backlog_bytes(peer, bytes);
         }
-    }
-}
-
-fn tell(shard: &mut Shard<VirtualSeams>, input: Input) {
-    match input {
-        Input::ClientOpen(connection) => shard.on_client_open(connection),
-        Input::OperatorOpen(connection) => shard.on_operator_open(connection),
-        Input::ClientFrame(connection, frame) => {
-            shard.on_client_frame(connection, &frame.lend());
-        }
-        Input::ClientClosed(connection) => shard.on_client_closed(connection),
-        Input::PeerUp(peer, life) => shard.on_peer_up(peer, life),
-        Input::PeerFrame(peer, frame) => shard.on_peer_frame(peer, &frame.lend()),
-        Input::PeerDown(peer) => shard.on_peer_down(peer),
     }
 }
 

@@ -53,6 +53,8 @@ enum Other {
     Client,
     /// A peer, after its hello.
     Peer(PeerId),
+    /// A node of the cluster after a refusal. It may still send its table of nodes.
+    Introduced,
 }
 
 /// One end of a connection.
@@ -72,6 +74,8 @@ pub struct Reaction {
     pub inputs: Vec<(ShardId, Input)>,
     /// The hello to answer with, if any.
     pub answer: Vec<u8>,
+    /// The node's table of nodes follows the answer.
+    pub is_introduced: bool,
     /// Connections to close after the answer was sent.
     pub close: Vec<ConnectionNumber>,
 }
@@ -151,7 +155,7 @@ impl Sockets {
         };
         let shard = socket.shard;
         match socket.other {
-            Other::Unknown | Other::Dialed(_) => Vec::new(),
+            Other::Unknown | Other::Dialed(_) | Other::Introduced => Vec::new(),
             Other::Client => vec![(shard, Input::ClientClosed(name_of(shard, connection)))],
             Other::Peer(peer) => {
                 self.peers.remove(&(shard, peer));
@@ -191,6 +195,7 @@ impl Sockets {
             let input = match socket.other {
                 Other::Client => Input::ClientFrame(name_of(shard, connection), whole),
                 Other::Peer(peer) => Input::PeerFrame(peer, whole),
+                Other::Introduced => Input::Introduction(whole),
                 Other::Unknown | Other::Dialed(_) => continue,
             };
             reaction.inputs.push((shard, input));
@@ -223,7 +228,7 @@ impl Sockets {
         let arrived = judged.and_then(|hello| {
             match dialed {
                 Other::Dialed(peer) => judge_answer(&hello, (shard, peer), own),
-                Other::Unknown | Other::Client | Other::Peer(_) => {
+                Other::Unknown | Other::Client | Other::Peer(_) | Other::Introduced => {
                     judge_arrival(&hello, shard, own)
                 }
             }
@@ -240,14 +245,19 @@ impl Sockets {
         }
         let (hello, peer) = match arrived {
             Ok(arrived) => arrived,
-            Err(_) => {
-                self.sockets.remove(&connection);
-                reaction.close.push(connection);
+            Err(code) => {
+                let is_introduced = judged.is_ok_and(|it| it.is_introduced(own.cluster, code));
+                reaction.is_introduced = is_introduced;
+                socket.other = Other::Introduced;
+                // The table of the one that accepts comes with its answer, so the one that dialed may close.
+                if !is_introduced || dialed != Other::Unknown {
+                    reaction.close.push(connection);
+                }
+                if !is_introduced {
+                    self.sockets.remove(&connection);
+                }
                 return;
             }
-        };
-        let Some(socket) = self.sockets.get_mut(&connection) else {
-            return;
         };
         let Some(peer) = peer else {
             socket.other = Other::Client;

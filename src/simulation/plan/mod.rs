@@ -2,6 +2,7 @@
 
 pub(crate) mod keyspaces;
 pub(crate) mod moves;
+pub(crate) mod nodes;
 pub mod options;
 pub(crate) mod passing;
 pub(crate) mod replacements;

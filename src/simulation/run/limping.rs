@@ -52,7 +52,8 @@ impl World {
             .nodes
             .iter()
             .any(|it| (it.is_flipped || it.is_put_back) && !it.is_well());
-        if !has_spare || is_damaged || random.chance(1, 2) {
+        // A node that is gone may have been the one to spare.
+        if !has_spare || is_damaged || !self.dismissed.is_empty() || random.chance(1, 2) {
             return Ok(());
         }
         self.heal();

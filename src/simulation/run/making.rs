@@ -9,6 +9,7 @@ use crate::network::{Network, Order, between};
 use crate::node::node::{Node, small_log_options};
 use crate::plan::keyspaces::{Others, plan_herald, plan_usual};
 use crate::plan::moves::plan_moves;
+use crate::plan::nodes::{plan_nodes, spare_count};
 use crate::plan::options::RunOptions;
 use crate::plan::passing::plan_passing;
 use crate::plan::replacements::plan_replacements;
@@ -21,7 +22,7 @@ use crate::users::workload::WorkloadOptions;
 use crate::world::world::{Repair, World};
 use margay_types::{Random, Rules};
 use margay_wire::genesis::{Genesis, GenesisNode};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const MS: u64 = 1_000_000;
@@ -47,7 +48,8 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
         true => Order::Datagram,
         false => Order::Stream,
     };
-    let mut nodes = make_nodes(&mut random, node_count, options.shard_count);
+    let all_count = node_count + spare_count(options);
+    let mut nodes = make_nodes(&mut random, all_count, options.shard_count);
     if options.seed % 3 == 1 || others.wants_checkpoints() {
         let nodes = nodes.iter_mut();
         nodes.for_each(|node| node.log_options = small_log_options());
@@ -57,13 +59,14 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     }
     let endpoints: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let clients = make_clients(&mut random, workload, &endpoints, &trace);
-    let place = node_count + clients.len();
+    let place = all_count + clients.len();
     let rulebook = Rulebook::draw(options);
-    let genesis = genesis_of(&nodes).with_rules(rulebook.at_first());
+    let genesis = genesis_of(&nodes[..node_count]).with_rules(rulebook.at_first());
     let mut operator = Operator::new(place, node_count, genesis.encode());
     plan_usual(&mut operator, &mut random, (options, node_count));
     others.plan(&mut operator);
     plan_changes(&mut operator, options, rulebook, node_count);
+    plan_nodes(&mut operator, options, &described(&nodes));
     let schedule = draw_schedule(&mut random, options, node_count);
     let (seed, kinds) = (options.seed, schedule.kinds());
     let nodes_and_faults = format!("seed {seed}: {node_count} nodes, {peer_order:?}, {kinds:?}");
@@ -91,6 +94,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
         trials: options.trials,
         rulebook,
         limping: Vec::new(),
+        dismissed: BTreeSet::new(),
         repairs: BTreeMap::new(),
         repair_count: 0,
         dials: BTreeMap::new(),
@@ -136,13 +140,17 @@ fn start_nodes(world: &mut World) {
     }
 }
 
-fn genesis_of(nodes: &[Node]) -> Genesis {
+fn described(nodes: &[Node]) -> Vec<GenesisNode> {
     let members = nodes.iter().map(|node| GenesisNode {
         incarnation: node.incarnation,
         address: node.address.clone(),
         shards: node.shard_count,
     });
-    Genesis::new("simulated".to_owned(), members.collect()).expect("legal names")
+    members.collect()
+}
+
+fn genesis_of(nodes: &[Node]) -> Genesis {
+    Genesis::new("simulated".to_owned(), described(nodes)).expect("legal names")
 }
 
 fn make_nodes(random: &mut Random, count: usize, shard_count: Option<u16>) -> Vec<Node> {

@@ -4,13 +4,10 @@ use crate::network::Place;
 use margay_types::ShardId;
 use margay_wire::hello::{HELLO_BYTES, Hello};
 
-/// The place of the node with this address; `None` if it is not the address of a node.
+/// The place of the node with this address, or with an earlier one; `None` if it is not the address of a node.
 pub(crate) fn node_at(address: &str) -> Option<Place> {
-    address
-        .strip_prefix("node-")?
-        .strip_suffix(":7400")?
-        .parse()
-        .ok()
+    let (place, _) = address.strip_prefix("node-")?.split_once(':')?;
+    place.parse().ok()
 }
 
 /// Changes the hello at the start of a client's bytes so that it names no shard.

@@ -7,6 +7,7 @@
 use crate::faults::mistaken::MISTAKEN;
 use crate::network::Place;
 use crate::users::moving::Moving;
+use crate::users::reshaping::Reshaping;
 use margay_types::{GroupId, Index};
 use margay_wire::WireError;
 use margay_wire::admin::{
@@ -34,6 +35,8 @@ pub enum Errand {
     Replace(ReplicaReplace),
     /// Change the members of groups.
     Moving(Moving),
+    /// Change the nodes of the cluster.
+    Reshaping(Reshaping),
     /// Create this keyspace and delete it again.
     Passing(Passing),
 }
@@ -78,6 +81,7 @@ impl Errand {
     pub(crate) fn place(&self) -> Option<Place> {
         match self {
             Self::Bootstrap(node) => Some(*node),
+            Self::Reshaping(reshaping) => reshaping.place(),
             Self::Keyspace(_)
             | Self::Doubted(_)
             | Self::Raise(_)
@@ -99,6 +103,7 @@ impl Errand {
                 (60 + 11 * u64::from(group) + 3 * u64::from(node)) * 1_000_000
             }
             Self::Moving(moving) => moving.pause_ns(),
+            Self::Reshaping(_) => 13_000_000,
             Self::Passing(passing) => (20 + 70 * u64::from(passing.left)) * 1_000_000,
         }
     }
@@ -110,6 +115,7 @@ impl Errand {
                 let genesis = genesis.to_vec();
                 write_request(out, 1, &Bootstrap { genesis })
             }
+            Self::Reshaping(reshaping) => reshaping.write(out),
             Self::Keyspace(create) => write_request(out, 1, create),
             Self::Doubted(_) => write_request(out, 1, &KeyspaceListRequest),
             Self::Replace(replace) => write_request(out, 1, replace),
@@ -169,6 +175,10 @@ impl Errand {
             },
             Self::Moving(moving) => match moving.after(output) {
                 Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Moving(it))),
+                Err(what) => Verdict::Wrong(what),
+            },
+            Self::Reshaping(reshaping) => match reshaping.after(output) {
+                Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Reshaping(it))),
                 Err(what) => Verdict::Wrong(what),
             },
             Self::Passing(passing) => passing.judge(output),

@@ -14,4 +14,5 @@ pub mod history;
 pub mod moving;
 pub(crate) mod news;
 pub mod operator;
+pub mod reshaping;
 pub mod workload;

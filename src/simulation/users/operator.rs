@@ -66,6 +66,17 @@ impl Operator {
         operator
     }
 
+    /// From now on it asks so many nodes in turn: there are more than the founders.
+    pub fn ask_all_of(&mut self, node_count: usize) {
+        self.node_count = node_count;
+    }
+
+    /// The errand whose answer it waits for.
+    #[must_use]
+    pub fn asked(&self) -> Option<&Errand> {
+        self.call.as_ref().map(|call| &call.errand)
+    }
+
     /// Adds an errand, to be done at this time or later.
     pub fn add(&mut self, at_ns: u64, errand: Errand) {
         self.errand_count += 1;
@@ -76,7 +87,7 @@ impl Operator {
     pub fn give_up_replacing(&mut self, group: GroupId) {
         let is_meant = |errand: &Errand| {
             matches!(errand, Errand::Replace(it) if it.group == group)
-                || matches!(errand, Errand::Moving(_))
+                || matches!(errand, Errand::Moving(_) | Errand::Reshaping(_))
         };
         self.errands.retain(|_, errand| !is_meant(errand));
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   steps ──┬── traffic      what nodes send and receive
-//!           ├── users        the operator and the clients act
+//!           ├── users        the operator and the clients act ──> machines
 //!           ├── injection    faults and repairs ──> adversary, flips
 //!           ├── turns        nodes run, and checkers look
 //!           └── world        the state, below all of them
@@ -11,6 +11,7 @@
 pub(crate) mod adversary;
 pub(crate) mod flips;
 pub(crate) mod injection;
+pub(crate) mod machines;
 pub(crate) mod steps;
 pub(crate) mod traffic;
 pub mod turns;

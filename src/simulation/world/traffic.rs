@@ -11,6 +11,8 @@ use margay_types::{ClusterId, ShardId};
 
 /// How long a shard waits before it dials a peer again.
 const REDIAL_NS: u64 = 100_000_000;
+/// The same for the node with the greater id.
+const SLOW_REDIAL_NS: u64 = 1_030_000_000;
 /// How long a dialed peer may take to answer the hello. Then the attempt is given up.
 const HANDSHAKE_NS: u64 = 2_000_000_000;
 
@@ -75,7 +77,12 @@ impl World {
             match parcel {
                 Parcel::Connected => {}
                 Parcel::Bytes(bytes) => {
-                    let reaction = node.sockets.on_bytes(connection, &bytes, &own);
+                    let mut reaction = node.sockets.on_bytes(connection, &bytes, &own);
+                    if reaction.is_introduced
+                        && let Some(first) = node.shards().next()
+                    {
+                        reaction.answer.extend(first.introduction());
+                    }
                     if self.trials.has(Trial::Heard) {
                         for (_, input) in &reaction.inputs {
                             if let Input::ClientFrame(client, frame) = input {
@@ -149,7 +156,8 @@ impl World {
         }
     }
 
-    /// Makes shards dial the peers that they want. Of two nodes, the one with the smaller id dials.
+    /// Makes shards dial the peers that they want. Of two nodes, the one with the smaller id dials. Where nodes change,
+    /// the other one does, too, but slowly.
     pub(crate) fn dial_peers(&mut self) {
         for place in 0..self.nodes.len() {
             let node = &self.nodes[place];
@@ -160,14 +168,18 @@ impl World {
                 continue;
             }
             for (shard, wanted) in node.shards_by_number().zip(node.wanted()) {
-                for wanted in wanted.iter().filter(|wanted| wanted.peer.node > own) {
-                    self.dial_peer(place, shard, wanted);
+                for wanted in wanted.iter() {
+                    if wanted.peer.node > own {
+                        self.dial_peer(place, shard, wanted, REDIAL_NS);
+                    } else if wanted.peer.shard == ShardId::FIRST && self.trials.has(Trial::Nodes) {
+                        self.dial_peer(place, shard, wanted, SLOW_REDIAL_NS);
+                    }
                 }
             }
         }
     }
 
-    fn dial_peer(&mut self, place: Place, shard: ShardId, wanted: &PeerAddress) {
+    fn dial_peer(&mut self, place: Place, shard: ShardId, wanted: &PeerAddress, pause_ns: u64) {
         // Checked first because this runs at every step, and most peers are up.
         if self.nodes[place].sockets.peer(shard, wanted.peer).is_some() {
             return;
@@ -185,13 +197,13 @@ impl World {
             }
             return;
         }
-        if known.is_some_and(|(since_ns, _)| now_ns < since_ns + REDIAL_NS) {
+        if known.is_some_and(|(since_ns, _)| now_ns < since_ns + pause_ns) {
             return;
         }
         let found = self
             .nodes
             .iter()
-            .position(|node| node.incarnation == wanted.incarnation);
+            .position(|node| node.address == wanted.address);
         let Some(to) = found else { return };
         let own = self.own(place);
         let connection = self.network.open(self.peer_order, place, to);

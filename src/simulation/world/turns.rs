@@ -44,7 +44,11 @@ impl World {
             Err(ended) => {
                 self.trace
                     .note(now_ns, &format!("node {place} ends: {}", ended.reason));
-                if !ended.is_excused {
+                if ended.is_gone && self.dismissed.contains(&self.nodes[place].incarnation) {
+                    self.crash(place, &Loss::All(Fate::Readable));
+                    return Ok(());
+                }
+                if !ended.is_excused || ended.is_gone {
                     return Err(format!("node {place} ends by itself: {}", ended.reason));
                 }
                 for shard in self.nodes[place].shards() {
@@ -65,6 +69,9 @@ impl World {
         }
         for (shard, outgoing) in outgoing {
             self.send(place, shard, outgoing)?;
+        }
+        if !self.dismissed.is_empty() {
+            self.drop_unwanted(place);
         }
         self.set_backlogs(place);
         self.look(place)

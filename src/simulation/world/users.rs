@@ -2,6 +2,7 @@
 
 use crate::faults::mistaken::Chart;
 use crate::plan::keyspaces::IDLE;
+use crate::users::errand::Errand;
 use crate::users::herald::HERALD;
 use crate::users::workload::MachineKind;
 use crate::world::world::World;
@@ -11,6 +12,9 @@ impl World {
     /// Lets the operator act, and offers the keyspaces that it has created to the clients.
     pub(crate) fn drive_operator(&mut self) {
         if let Some((connection, node)) = self.operator.act(self.now_ns, &mut self.network) {
+            if let Some(Errand::Reshaping(reshaping)) = self.operator.asked() {
+                self.prepare_for(&reshaping.step().clone());
+            }
             self.connect(connection, node);
         }
         for made in std::mem::take(&mut self.operator.made) {

@@ -18,8 +18,8 @@ use crate::users::history::History;
 use crate::users::operator::Operator;
 use margay::shard::{PeerId, ReplicaView};
 use margay_raft::Role;
-use margay_types::{GroupId, Index, Random, ShardId, Term};
-use std::collections::BTreeMap;
+use margay_types::{GroupId, Incarnation, Index, Random, ShardId, Term};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The whole state of a run.
 pub struct World {
@@ -65,6 +65,8 @@ pub struct World {
     pub rulebook: Rulebook,
     /// The nodes that the run does not wait for.
     pub limping: Vec<Place>,
+    /// The data directories that the operator has told to leave, or removes.
+    pub dismissed: BTreeSet<Incarnation>,
     /// The repairs to come, by time and number.
     pub repairs: BTreeMap<(u64, u64), Repair>,
     /// The number of the last repair. It orders repairs of the same time.

@@ -6,6 +6,7 @@
 //!   leader of group 0            NodeChangeRequest ──> the table after the change
 //! ```
 
+use super::changes::Move;
 use super::node_table::{NodeAddress, NodeChange, NodeRefusal, NodeRow, NodeTable};
 use super::places::Welcome;
 use super::upgrade::MachineOffer;
@@ -74,6 +75,8 @@ pub struct NodeChanged {
     pub table: NodeTable,
     /// For a join that is in force: what to pass on to the new node.
     pub welcome: Option<Welcome>,
+    /// For a leave that is only planned: how the groups would change.
+    pub moves: Vec<Move>,
 }
 
 impl NodeChanged {
@@ -83,6 +86,7 @@ impl NodeChanged {
         Self {
             table,
             welcome: None,
+            moves: Vec::new(),
         }
     }
 }

@@ -5,6 +5,7 @@
 //!      └──────────┴────────────┴──> Leaving ──> Gone      a dead node goes from any state to Gone
 //! ```
 
+use super::changes::ChangeRefusal;
 use super::map::MapNode;
 use crate::genesis::SHARDS_MAX;
 use margay_types::{Incarnation, Index, NodeId, Revision};
@@ -289,6 +290,8 @@ pub enum NodeRefusal {
     Full,
     /// No other node would remain.
     LastNode,
+    /// The groups of the node cannot do without it.
+    Groups(ChangeRefusal),
     /// An address, a zone or a number of shards is not valid. The text says which.
     Invalid(String),
     /// The node is not dead: the leader of group 0 is connected to it, or is it.

@@ -2,15 +2,20 @@
 
 use crate::codes::{Code, Failure};
 use crate::command::cluster::NamedNode;
-use crate::command::cluster::node_tables::{change_table, leader_table, node_refused, row_name};
-use crate::command::terminal::Globals;
+use crate::command::cluster::changes::ReportMove;
+use crate::command::cluster::node_tables::{
+    LOOK_PAUSE, change_table, fetch_table, leader_table, node_refused, row_name,
+};
+use crate::command::terminal::{Globals, counted};
 use clap::Args;
 use margay_client::operator::{Deadline, node_info};
 use margay_types::Incarnation;
 use margay_wire::admin::{
-    MapNode, NodeChange, NodeChangeRequest, NodeChanged, NodeRefusal, NodeRow, NodeTable,
+    MapNode, Move, NodeChange, NodeChangeRequest, NodeChanged, NodeRefusal, NodeRow, NodeState,
+    NodeTable,
 };
 use serde::Serialize;
+use std::fmt::Display;
 use std::time::Duration;
 
 /// How long a node has to prove that it runs.
@@ -29,7 +34,7 @@ pub(super) struct Target {
 }
 
 /// A node after a change, for programs.
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub(super) struct Report {
     schema: u32,
     dry_run: bool,
@@ -38,6 +43,9 @@ pub(super) struct Report {
     zone: String,
     /// `joining`, `active`, `draining`, `leaving` or `gone`.
     life: String,
+    /// For a leave that is only planned: how the groups would change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    moves: Vec<ReportMove>,
 }
 
 impl Report {
@@ -49,7 +57,13 @@ impl Report {
             address: row.address.clone(),
             zone: row.zone.clone(),
             life: row.state.to_string(),
+            moves: Vec::new(),
         }
+    }
+
+    pub(super) fn with_moves(self, moves: &[Move]) -> Self {
+        let moves = moves.iter().map(ReportMove::from).collect();
+        Self { moves, ..self }
     }
 }
 
@@ -70,10 +84,46 @@ impl Target {
         Ok((row_of(&changed.table, node)?, changed))
     }
 
-    /// `node 2 (10.0.0.2:7400) is draining`, or that it would be.
-    pub(super) fn says(&self, row: &NodeRow, what: impl std::fmt::Display) -> String {
-        let verb = if self.dry_run { "would be" } else { "is" };
-        format!("{} {verb} {what}", row_name(row))
+    /// See [`says`].
+    pub(super) fn says(&self, row: &NodeRow, what: impl Display) -> String {
+        says(row, self.dry_run, what)
+    }
+}
+
+/// `node 2 (10.0.0.2:7400) is draining`, or that it would be.
+pub(super) fn says(row: &NodeRow, dry_run: bool, what: impl Display) -> String {
+    let verb = if dry_run { "would be" } else { "is" };
+    format!("{} {verb} {what}", row_name(row))
+}
+
+/// Waits while a node has a state that ends by itself. Returns its row.
+pub(super) fn wait_for_row(
+    globals: &Globals,
+    row: &NodeRow,
+    passing: NodeState,
+) -> Result<NodeRow, Failure> {
+    let deadline = Deadline::after(globals.timeout());
+    loop {
+        let now = row_of(&table(&globals.addresses(), globals)?, row.incarnation)?;
+        if now.state != passing {
+            return Ok(now);
+        }
+        if deadline.pause(LOOK_PAUSE) {
+            continue;
+        }
+        let reason = match fetch_table(&row.address, Deadline::after(SIGN_OF_LIFE)) {
+            Err(_) => format!("it is still {passing}, and does not answer"),
+            Ok(known) => match known.and_then(|known| known.held_count) {
+                Some(count @ 1..) => {
+                    format!("it still holds {}", counted(count as usize, "replica"))
+                }
+                Some(0) | None => format!("it is still {passing}"),
+            },
+        };
+        return Err(Failure::new(Code::NodeNotDone)
+            .with("node", row_name(row))
+            .with("reason", reason)
+            .remedy("margay health   shows what it waits for"));
     }
 }
 

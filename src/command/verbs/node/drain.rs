@@ -3,7 +3,7 @@
 use super::change::{Report, Target};
 use crate::codes::{Code, Exit, Failure};
 use crate::command::cluster::Survey;
-use crate::command::cluster::node_tables::row_name;
+use crate::command::cluster::node_tables::{LOOK_PAUSE, row_name};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_client::operator::Deadline;
@@ -11,10 +11,6 @@ use margay_types::NodeId;
 use margay_wire::admin::{
     GroupStatus, MemberType, NodeChange, NodeRow, NodeState, NodeTable, ReplicaRole,
 };
-use std::time::Duration;
-
-/// The pause between two looks at the node.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Move all leaders off a node, and give it no new replicas; it keeps its data and its votes
 #[derive(Args, Debug)]

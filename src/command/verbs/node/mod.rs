@@ -3,6 +3,8 @@
 mod addresses;
 mod change;
 mod drain;
+mod join;
+mod leave;
 mod refill;
 mod replace;
 mod set;
@@ -29,11 +31,14 @@ pub(crate) struct Node {
 #[derive(Debug, Subcommand)]
 enum Verb {
     List(List),
+    Join(join::Join),
     Set(set::Set),
     Drain(drain::Drain),
     Undrain(drain::Undrain),
     Move(addresses::Move),
     StopCheck(stop_check::StopCheck),
+    Leave(leave::Leave),
+    Remove(leave::Remove),
     Replace(Replace),
 }
 
@@ -77,6 +82,9 @@ impl Node {
             Verb::Drain(drain) => drain.execute(console, globals),
             Verb::Undrain(undrain) => undrain.execute(console, globals),
             Verb::Move(moved) => moved.execute(console, globals),
+            Verb::Join(join) => join.execute(console, globals),
+            Verb::Leave(leave) => leave.execute(console, globals),
+            Verb::Remove(remove) => remove.execute(console, globals),
             Verb::Replace(replace) => replace.execute(console, globals),
         }
     }
@@ -89,7 +97,7 @@ impl List {
     )]
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
-        let up: Vec<&str> = survey.up().map(|(node, _)| node.address.as_str()).collect();
+        let up: Vec<&str> = survey.up().map(|(node, _)| survey.reach(node)).collect();
         let deadline = Deadline::after(globals.timeout());
         let known = at_once(&up, |address| fetch_table(address, deadline));
         let known: Vec<_> = known.into_iter().flatten().flatten().collect();

@@ -3,14 +3,17 @@
 //! ```text
 //!   look      the lost node does not run, the new one is blank, and group 0 can do without the lost one
 //!   change    group 0: the new data directory is this node ──> the new node: it belongs to the cluster
-//!   fill      each group, beginning with group 0, gets a new replica there: see `refill`
+//!   fill      each group, beginning with group 0, gets a new replica there. The cluster does that by itself;
+//!             before rules 6, `refill` does
 //! ```
 //!
 //! Each step can be repeated, so the command continues where it ended.
 
 use super::change::is_running;
+use super::join::demand_fit_binary;
 use super::refill::Refill;
 use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::changes::{self, Pace};
 use crate::command::cluster::node_tables::{fetch_table, node_refused};
 use crate::command::cluster::{Named, NamedNode, node_at, operator_failure, read_map};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
@@ -19,8 +22,8 @@ use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_types::Index;
 use margay_wire::admin::{
-    Formation, Map, MapNode, NodeInfo, NodeInfoRequest, NodeRefusal, NodeReplace, NodeReplaced,
-    NodeTable,
+    Cause, Formation, Map, MapNode, NodeInfo, NodeInfoRequest, NodeRefusal, NodeReplace,
+    NodeReplaced, NodeTable,
 };
 use serde::Serialize;
 use std::time::Duration;
@@ -39,9 +42,8 @@ pub(super) struct Replace {
     #[arg(value_name = "NEW")]
     new: Endpoint,
 
-    /// Only show what would be done
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    pace: Pace,
 }
 
 /// The replacement, for programs.
@@ -62,19 +64,31 @@ impl Replace {
         let address = self.new.to_string();
         let map = read_map(globals)?;
         let table = any_table(globals, &map);
-        let map = with_given_up(map, table.as_ref());
+        let numbered = with_given_up(map.clone(), table.as_ref());
         let timeout = Deadline::after(globals.timeout());
         let new = ask_cluster(std::slice::from_ref(&address), &NodeInfoRequest, timeout)
             .map_err(|error| operator_failure(error, Named::Plainly))?;
-        let old = self.lost_node(&map, &new)?;
+        let old = self.lost_node(&numbered, &new)?;
         self.demand_fit(&map, old, &new)?;
         self.demand_no_move(table.as_ref(), old, &new)?;
         let mut refill = Refill::plan(globals, &map, (old.node, &address))?;
-        if !self.dry_run {
+        let is_driven = changes::list(globals).is_ok();
+        if is_driven {
+            demand_fit_binary(globals, &map, &address)?;
+        }
+        if !self.pace.dry_run {
             self.change(globals, old, &new)?;
+        }
+        let is_waited_for = !self.pace.dry_run && !(is_driven && self.pace.no_wait);
+        // A change with a group that is lost never ends, so then the groups are watched one by one.
+        if is_waited_for && is_driven && refill.demand_no_trouble(false).is_ok() {
+            changes::wait(console, globals, &[Cause::Replace(old.node), Cause::Refill])?;
+            refill = Refill::plan(globals, &read_map(globals)?, (old.node, &address))?;
+        }
+        if is_waited_for {
             refill.run(console)?;
         }
-        refill.demand_no_trouble(self.dry_run)?;
+        refill.demand_no_trouble(self.pace.dry_run)?;
         let report = Report {
             schema: 1,
             node: old.node.number(),
@@ -83,7 +97,7 @@ impl Replace {
             groups: refill.group_count(),
             left: refill.left_count(),
         };
-        console.result(&report, |report| text(report, self.dry_run));
+        console.result(&report, |report| text(report, self.pace.dry_run));
         Ok(Exit::Done)
     }
 
@@ -236,7 +250,6 @@ fn with_given_up(mut map: Map, table: Option<&NodeTable>) -> Map {
     for row in rows.filter(|row| row.has_number()) {
         if let Err(at) = map.nodes.binary_search_by_key(&row.node, |it| it.node) {
             map.nodes.insert(at, row.into());
-            map.groups[0].members.push(row.node);
         }
     }
     map
@@ -255,6 +268,9 @@ fn text(report: &Report, dry_run: bool) -> String {
     match left {
         0 if !dry_run || old_address == new_address => {
             format!("node {node} is {new_address} now, with replicas of {groups}")
+        }
+        _ if !dry_run => {
+            format!("node {node} is {new_address} now, and gets new replicas of {left} of {groups}")
         }
         _ => format!(
             "node {node} would be {new_address} instead of {old_address}, and get new replicas of {left} of {groups}"

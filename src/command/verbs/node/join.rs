@@ -1,0 +1,190 @@
+//! `margay node join`: adds a blank node to a cluster.
+//!
+//! ```text
+//!   look    it is blank, and its binary can run all groups
+//!   admit   group 0 gives it the next number ──> the node writes down its cluster
+//!   wait    the cluster gives it a replica of group 0
+//! ```
+
+use super::change::{self, Report, wait_for_row};
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::changes::{self, Pace};
+use crate::command::cluster::node_tables::{fetch_table, row_name};
+use crate::command::cluster::{Named, operator_failure, read_map};
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::Args;
+use margay_client::input::Endpoint;
+use margay_client::operator::{Deadline, Question, ask_cluster};
+use margay_types::Index;
+use margay_wire::admin::{
+    Cause, Formation, MachineOffer, Map, NodeChange, NodeInfo, NodeInfoRequest, NodeReplace,
+    NodeReplaced, NodeState, NodeTable, Upgrade, UpgradeRequest,
+};
+
+/// Add a blank node to the cluster
+#[derive(Args, Debug)]
+pub(super) struct Join {
+    /// The blank node: formatted and running; the others will know it by this address
+    #[arg(value_name = "ADDRESS")]
+    address: Endpoint,
+
+    /// Its zone, such as a rack: the replicas of a group go to different zones
+    #[arg(long, value_name = "ZONE")]
+    zone: Option<String>,
+
+    #[command(flatten)]
+    pace: Pace,
+}
+
+impl Join {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let (endpoints, address) = (globals.addresses(), self.address.to_string());
+        let (map, table) = (read_map(globals)?, change::table(&endpoints, globals)?);
+        let new = self.ask(globals, &NodeInfoRequest)?;
+        self.demand_new(&map, &table, &new)?;
+        demand_fit_binary(globals, &map, &address)?;
+        let known_zone = table.row_of(new.incarnation).map(|row| row.zone.clone());
+        let join = NodeChange::Join {
+            incarnation: new.incarnation,
+            address,
+            shards: new.shards,
+            zone: self.zone.clone().or(known_zone).unwrap_or_default(),
+        };
+        let changed = change::ask(&endpoints, globals, join, self.pace.dry_run)?;
+        let mut row = change::row_of(&changed.table, new.incarnation)?;
+        if let Some(welcome) = changed.welcome.filter(|_| !self.pace.dry_run)
+            && self.ask(globals, &NodeReplace::Join(welcome))? != NodeReplaced::Joined
+        {
+            return Err(Failure::new(Code::NodeNotBlank)
+                .with("node", row_name(&row))
+                .with("reason", "another cluster has taken it meanwhile")
+                .remedy(format!("margay node remove {} --yes", row.node)));
+        }
+        if !self.pace.dry_run && !self.pace.no_wait {
+            changes::wait(console, globals, &[Cause::Join(row.node), Cause::Refill])?;
+            row = wait_for_row(globals, &row, NodeState::Joining)?;
+        }
+        console.result(&Report::new(&row, self.pace.dry_run), |_| {
+            let said = change::says(&row, self.pace.dry_run, row.state);
+            match row.state {
+                NodeState::Active => said + "\nTo move replicas to it: margay group rebalance",
+                NodeState::Joining
+                | NodeState::Draining
+                | NodeState::Leaving
+                | NodeState::Gone
+                | _ => said,
+            }
+        });
+        Ok(Exit::Done)
+    }
+
+    fn ask<Q: Question>(&self, globals: &Globals, question: &Q) -> Result<Q::Answer, Failure> {
+        let deadline = Deadline::after(globals.timeout());
+        ask_cluster(&[self.address.to_string()], question, deadline)
+            .map_err(|error| operator_failure(error, Named::Plainly))
+    }
+
+    /// Checks that the node is blank, or that this is a repeat.
+    fn demand_new(&self, map: &Map, table: &NodeTable, new: &NodeInfo) -> Result<(), Failure> {
+        let Formation::Member {
+            cluster,
+            name,
+            node,
+        } = &new.formation
+        else {
+            return Ok(());
+        };
+        let row = table
+            .row_of(new.incarnation)
+            .filter(|_| *cluster == map.cluster);
+        let reason = match row {
+            Some(row) if row.state == NodeState::Joining => return Ok(()),
+            Some(row) if row.since > Index::ZERO && row.address == self.address.to_string() => {
+                return Ok(());
+            }
+            Some(row) => format!("it is {} of this cluster already", row_name(row)),
+            None => format!("it is node {node} of cluster {name} {cluster}"),
+        };
+        Err(Failure::new(Code::NodeNotBlank)
+            .with("node", &self.address)
+            .with("reason", reason)
+            .remedy("leave it as it is, and name a node that belongs to no cluster"))
+    }
+}
+
+/// Checks that the binary of a new node knows the rules in force, and has the machine of every keyspace.
+pub(super) fn demand_fit_binary(
+    globals: &Globals,
+    map: &Map,
+    address: &str,
+) -> Result<(), Failure> {
+    let deadline = Deadline::after(globals.timeout());
+    let cluster = ask_cluster(
+        &globals.addresses(),
+        &UpgradeRequest { raise: None },
+        deadline,
+    )
+    .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+    let new = fetch_table(address, deadline)?;
+    let lack = match new.filter(|new| new.rules_newest >= cluster.rules_in_force) {
+        Some(new) => lacking_machine(map, &cluster, &new.machines),
+        None => Some(format!("the rules of version {}", cluster.rules_in_force)),
+    };
+    let Some(lack) = lack else { return Ok(()) };
+    Err(Failure::new(Code::Refused)
+        .with("node", address)
+        .with("reason", format!("its binary lacks {lack}"))
+        .remedy("start it with the binary of the other nodes, and repeat this command"))
+}
+
+fn lacking_machine(map: &Map, cluster: &Upgrade, offers: &[MachineOffer]) -> Option<String> {
+    map.keyspaces.iter().find_map(|keyspace| {
+        let is_it = |offer: &&MachineOffer| offer.name == keyspace.machine;
+        let in_force = cluster
+            .machines
+            .iter()
+            .find(is_it)
+            .and_then(|it| it.in_force);
+        let version = keyspace.machine_version.max(in_force.unwrap_or_default());
+        let offer = offers.iter().find(is_it);
+        let lacks = offer.is_none_or(|offer| !(offer.oldest..=offer.newest).contains(&version));
+        let (machine, name) = (&keyspace.machine, &keyspace.name);
+        lacks.then(|| format!("version {version} of machine {machine}, which keyspace {name} uses"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::cluster::samples::{ONE, keyspace, map};
+    use margay_types::Rules;
+
+    #[test]
+    fn a_binary_needs_the_version_in_force_of_each_machine_in_use() {
+        let mut map = map(&[0, 1]);
+        map.keyspaces = vec![keyspace("users", &[1])];
+        let offer = |newest| MachineOffer {
+            name: map.keyspaces[0].machine.clone(),
+            oldest: 1,
+            newest,
+            in_force: Some(3),
+        };
+        let cluster = Upgrade {
+            node: ONE,
+            binary: String::new(),
+            rules_newest: Rules::NEWEST,
+            rules_in_force: Rules::NEWEST,
+            machines: vec![offer(3)],
+            groups_behind: 0,
+            lacking: Vec::new(),
+        };
+        assert_eq!(lacking_machine(&map, &cluster, &[offer(4)]), None);
+        for offers in [vec![offer(2)], Vec::new()] {
+            let lack = lacking_machine(&map, &cluster, &offers).expect("it lacks one");
+            assert!(
+                lack.contains("version 3") && lack.contains("users"),
+                "{lack}"
+            );
+        }
+    }
+}

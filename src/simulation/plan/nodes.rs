@@ -1,0 +1,82 @@
+//! Draws which nodes join, drain, get new addresses, leave and are removed. The random source is separate.
+
+use crate::faults::trials::Trial;
+use crate::network::Place;
+use crate::plan::options::RunOptions;
+use crate::plan::rulebook::Rulebook;
+use crate::users::errand::Errand;
+use crate::users::operator::Operator;
+use crate::users::reshaping::{Reshaping, Step};
+use margay_types::{NodeId, Random, Rules};
+use margay_wire::admin::{AddressesSet, MapNode, NodeAddress, NodeChange, NodeRow, NodeState};
+use margay_wire::genesis::GenesisNode;
+
+/// How many blank nodes stand beside the founders.
+pub(crate) fn spare_count(options: &RunOptions) -> usize {
+    let has_table = Rulebook::draw(options).at_last() >= Rules::MEMBERS;
+    2 * usize::from(has_table && options.trials.has(Trial::Nodes))
+}
+
+/// `nodes` are by place, and those behind the founders join. Then each other change happens in some of the runs.
+pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &[GenesisNode]) {
+    let founder_count = nodes.len() - spare_count(options);
+    if founder_count == nodes.len() {
+        return;
+    }
+    operator.ask_all_of(nodes.len());
+    let mut random = Random::new(options.seed ^ 0x6E6F_6465);
+    let mut steps = Vec::new();
+    for (place, node) in nodes.iter().enumerate().skip(founder_count) {
+        let join = NodeChange::Join {
+            incarnation: node.incarnation,
+            address: node.address.clone(),
+            shards: node.shards,
+            zone: (*random.pick(&["", "a", "b"])).to_owned(),
+        };
+        steps.push(Step::Join(place, join));
+    }
+    let spares = nodes[founder_count..].iter();
+    steps.extend(spares.map(|node| Step::Await(node.incarnation, NodeState::Joining)));
+    let drained = random.pick(nodes).incarnation;
+    steps.push(Step::Change(NodeChange::Drain(drained)));
+    steps.extend(new_addresses(&mut random, nodes));
+    steps.push(Step::Change(NodeChange::Undrain(drained)));
+    let leaving = random.pick(nodes);
+    steps.push(Step::Change(NodeChange::Leave(leaving.incarnation)));
+    steps.push(Step::Await(leaving.incarnation, NodeState::Leaving));
+    // A group of one replica would be lost with its node.
+    let (place, removed) = draw(&mut random, nodes);
+    if founder_count >= 3 && removed.incarnation != leaving.incarnation {
+        steps.push(Step::Remove(place, removed.incarnation));
+    }
+    let at_ns = random.below(options.faulty_ns / 2 + 1);
+    let reshaping = Reshaping::new(steps).expect("nodes join");
+    operator.add(at_ns, Errand::Reshaping(reshaping));
+}
+
+/// One node gets a new address, or all do.
+fn new_addresses(random: &mut Random, nodes: &[GenesisNode]) -> Vec<Step> {
+    let next = |(place, node): (Place, &GenesisNode)| {
+        let row = NodeRow::from(&MapNode {
+            node: NodeId::new(0),
+            incarnation: node.incarnation,
+            address: node.address.clone(),
+            shards: node.shards,
+            shard_ports: Vec::new(),
+        });
+        NodeAddress::next(&row, format!("node-{place}:7500"))
+    };
+    if random.chance(1, 2) {
+        let one = vec![next(draw(random, nodes))];
+        return vec![Step::Change(NodeChange::Move(one))];
+    }
+    let all: Vec<NodeAddress> = nodes.iter().enumerate().map(next).collect();
+    let tell = |place: Place| Step::Addresses(place, AddressesSet(all.clone()));
+    let commit = Step::Change(NodeChange::Move(all.clone()));
+    (0..nodes.len()).map(tell).chain([commit]).collect()
+}
+
+fn draw<'a>(random: &mut Random, nodes: &'a [GenesisNode]) -> (Place, &'a GenesisNode) {
+    let place = usize::try_from(random.below(nodes.len() as u64)).expect("few nodes");
+    (place, &nodes[place])
+}

@@ -1,0 +1,52 @@
+//! What happens to the machines of nodes while an operator changes the nodes of the cluster.
+
+use crate::disk::fault::{Fate, Loss};
+use crate::network::{Keep, Place};
+use crate::users::reshaping::Step;
+use crate::world::world::World;
+use margay_wire::admin::{AddressesSet, NodeChange};
+
+/// How long a machine is off that gets another address.
+const MOVING_NS: u64 = 50_000_000;
+/// How long a machine stays off that is being removed. It comes back, and must find that it is gone.
+const DEAD_NS: u64 = 1_500_000_000;
+
+impl World {
+    /// Prepares the machines for a step of the operator. It is called again for each repeat of the step.
+    pub(crate) fn prepare_for(&mut self, step: &Step) {
+        match step {
+            Step::Addresses(_, AddressesSet(moved)) | Step::Change(NodeChange::Move(moved)) => {
+                for place in 0..self.nodes.len() {
+                    let node = &mut self.nodes[place];
+                    let new = moved.iter().find(|it| it.incarnation == node.incarnation);
+                    if let Some(new) = new.filter(|new| new.address != node.address) {
+                        node.address.clone_from(&new.address);
+                        self.lose(place, &Loss::All(Fate::Readable), MOVING_NS);
+                    }
+                }
+            }
+            Step::Remove(place, incarnation) => {
+                self.dismissed.insert(*incarnation);
+                self.lose(*place, &Loss::All(Fate::Kept), DEAD_NS);
+            }
+            Step::Change(NodeChange::Leave(incarnation)) => {
+                self.dismissed.insert(*incarnation);
+            }
+            Step::Join(..) | Step::Welcome(..) | Step::Await(..) | Step::Change(_) => {}
+        }
+    }
+
+    /// Ends the connections of a node to peers that it does not want any more.
+    pub(crate) fn drop_unwanted(&mut self, place: Place) {
+        let wanted = self.nodes[place].wanted();
+        for ((shard, peer), connection) in self.nodes[place].sockets.peers() {
+            let wanted = &wanted[usize::from(shard.number())];
+            if wanted.iter().all(|it| it.peer != peer) {
+                let inputs = self.nodes[place].sockets.on_end(connection);
+                self.nodes[place].inputs.extend(inputs);
+                self.network
+                    .close(self.now_ns, connection, place, Keep::AllBytes);
+            }
+        }
+    }
+}

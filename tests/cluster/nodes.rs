@@ -1,0 +1,181 @@
+//! Nodes join, drain, move, leave and are removed, by the commands of the manual as they are written.
+
+use crate::harness::{Cluster, Load, Shape, eventually, margay};
+
+const CHAPTER: &str = include_str!("../../src/manual/servers.md");
+
+/// The commands below a heading of the chapter. `n2` and `m2` stand for the present address of the second node.
+fn commands(cluster: &Cluster, heading: &str) -> Vec<Vec<String>> {
+    let (_, section) = CHAPTER
+        .split_once(&format!("## {heading}\n"))
+        .expect("it is there");
+    let lines = section.lines().take_while(|line| !line.starts_with("## "));
+    let address = |name: &str| {
+        let number = name
+            .strip_prefix(['n', 'm'])
+            .and_then(|it| it.parse::<usize>().ok());
+        number.map_or(name.to_owned(), |number| {
+            cluster.nodes[number - 1].address()
+        })
+    };
+    let word = |word: &str| word.split(',').map(address).collect::<Vec<_>>().join(",");
+    let lines = lines.filter_map(|line| line.strip_prefix("margay "));
+    lines
+        .map(|line| line.split(' ').map(word).collect())
+        .collect()
+}
+
+fn run(cluster: &Cluster, command: &[String]) -> String {
+    cluster.succeeds(&command.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+fn refuses(cluster: &Cluster, command: &[&str], (exit, cause): (i32, &str)) {
+    let output = cluster.operator(command);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.code() == Some(exit) && said.contains(cause),
+        "{command:?}: {output:?}"
+    );
+}
+
+/// Starts a blank node behind the others, and returns its address.
+fn add(cluster: &mut Cluster) -> String {
+    let mut new = cluster.stranger(&format!("new{}", cluster.nodes.len()));
+    new.start();
+    cluster.nodes.push(new);
+    cluster.endpoints().pop().expect("it was added")
+}
+
+#[test]
+fn three_nodes_become_five_and_three_others_under_load() {
+    let mut cluster = Cluster::with_groups(2);
+    let mut load = Load::start(&cluster, Shape::default());
+    let founder = cluster.nodes[0].address();
+    refuses(
+        &cluster,
+        &["node", "leave", "1"],
+        (5, "would lack a replica"),
+    );
+    refuses(
+        &cluster,
+        &["node", "join", &founder],
+        (5, "of this cluster already"),
+    );
+    refuses(&cluster, &["node", "remove", "1", "--yes"], (5, "it runs"));
+    add(&mut cluster);
+    for command in commands(&cluster, "A fourth node") {
+        run(&cluster, &command);
+    }
+    let fifth = add(&mut cluster);
+    for _ in 0..2 {
+        let joined = cluster.succeeds(&["node", "join", &fifth]);
+        assert!(
+            joined.starts_with(&format!("node 5 ({fifth}) is active")),
+            "{joined}"
+        );
+    }
+    cluster.succeeds(&["node", "leave", "1", "--no-wait"]);
+    cluster.nodes[3].kill();
+    load.advance(50);
+    cluster.nodes[3].start();
+    for command in commands(&cluster, "A node leaves") {
+        run(&cluster, &command);
+    }
+    assert_eq!(cluster.nodes[0].wait().code(), Some(0));
+    let sixth = add(&mut cluster);
+    cluster.succeeds(&["node", "join", &sixth]);
+    cluster.nodes[1].kill();
+    refuses(&cluster, &["node", "remove", "2"], (2, "--yes"));
+    for command in commands(&cluster, "A dead node") {
+        run(&cluster, &command);
+    }
+    // Through the node that leaves.
+    let third = cluster.nodes[2].address();
+    let left = margay(&["node", "leave", "3", "-e", &third, "--timeout", "60s"]).output();
+    assert!(
+        left.as_ref().is_ok_and(|it| it.status.success()),
+        "{left:?}"
+    );
+    assert_eq!(cluster.nodes[2].wait().code(), Some(0));
+    for mut gone in cluster.nodes.drain(..3) {
+        gone.spawn();
+        assert_eq!(gone.wait().code(), Some(20), "{}", gone.log());
+        assert!(gone.log().contains("M130"), "{}", gone.log());
+    }
+    load.advance(50);
+    load.finish();
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.finish();
+}
+
+#[test]
+fn a_node_is_rebooted_and_all_get_new_addresses() {
+    let mut cluster = Cluster::with_groups(2);
+    let mut load = Load::start(&cluster, Shape::default());
+    let reboot = commands(&cluster, "A reboot");
+    let (undrain, before) = reboot.split_last().expect("it has commands");
+    let drained = run(&cluster, &before[0]);
+    assert!(
+        drained.contains("is draining, and leads no group"),
+        "{drained}"
+    );
+    for command in &before[1..] {
+        run(&cluster, command);
+    }
+    cluster.nodes[1].kill();
+    cluster.nodes[1].start();
+    assert!(cluster.succeeds(&["node", "list"]).contains("draining"));
+    run(&cluster, undrain);
+    cluster.nodes[2].kill();
+    cluster.nodes[2].change_port();
+    cluster.nodes[2].start();
+    let third = cluster.nodes[2].address();
+    refuses(&cluster, &["node", "move", "2", &third], (5, "runs node 3"));
+    refuses(
+        &cluster,
+        &["node", "replace", "3", &third, "--dry-run"],
+        (5, "node move 3"),
+    );
+    run(&cluster, &commands(&cluster, "A new network")[0]);
+    load.advance(50);
+    load.finish();
+    for node in &mut cluster.nodes {
+        node.kill();
+        node.change_port();
+        node.start();
+    }
+    let twice = [cluster.nodes[0].address(), cluster.nodes[0].address()].join(",");
+    refuses(
+        &cluster,
+        &["node", "move", "--all", &twice],
+        (5, "and so is"),
+    );
+    for _ in 0..2 {
+        run(&cluster, &commands(&cluster, "A new network")[1]);
+    }
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.finish();
+}
+
+#[test]
+fn a_node_of_another_cluster_does_not_join() {
+    let [one, other] = [(); 2].map(|()| Cluster::with_groups_on(1, &[1]));
+    let stranger = other.nodes[0].address();
+    refuses(
+        &one,
+        &["node", "join", &stranger],
+        (5, "node 1 of cluster prod"),
+    );
+    refuses(
+        &one,
+        &["node", "leave", "1"],
+        (5, "no other node would remain"),
+    );
+    refuses(&one, &["node", "set", "1", "--zone", "a b"], (3, "zone"));
+    one.succeeds(&["node", "set", "1", "--zone", "rack1"]);
+    eventually("the zone", || {
+        let listed = one.succeeds(&["node", "list"]);
+        let is_it = listed.contains("rack1") && listed.lines().count() == 2;
+        is_it.then_some(()).ok_or(listed)
+    });
+}

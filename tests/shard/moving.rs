@@ -1,14 +1,19 @@
 //! A group changes its members step by step, whatever happens in between. The tests play the part of group 0, with
 //! wishes that are newer than all of its own.
 
-use crate::client::{Client, GROUP, Told, formed, keyspace, leader_of};
+use crate::client::{Client, GROUP, Told, formed_by, keyspace, leader_of};
 use crate::deletions::delete;
+use crate::recovering::look;
 use crate::replacing::{begin, finish};
 use crate::world::World;
 use margay::shard::ReplicaView;
+use margay::storage::node_manifest::format_of;
 use margay_raft::Configuration;
-use margay_types::{GroupId, History, Index, NodeId, ReplicaNumber, Revision, Stamp};
-use margay_wire::admin::{GroupTransfer, Intent, KeyspaceCreate, Transferred, read_answer};
+use margay_types::{GroupId, History, Index, NodeId, ReplicaNumber, Revision, Rules, Stamp};
+use margay_wire::admin::{
+    GroupTransfer, Intent, KeyspaceCreate, RecoverStep, ReplicaRecover, ReplicaRecovered,
+    Transferred, read_answer,
+};
 use margay_wire::client::QueryLevel;
 use margay_wire::frame::header;
 use margay_wire::peer::{Hold, Report, Step, StepWord, Wishes, stamps, step_word, write_step_word};
@@ -63,7 +68,11 @@ struct Scene {
 
 impl Scene {
     fn new() -> Self {
-        let mut world = formed(NODES_COUNT, 1);
+        Self::by(Rules::NEWEST)
+    }
+
+    fn by(rules: Rules) -> Self {
+        let mut world = formed_by(rules, NODES_COUNT, 1);
         let first = leader(&world).unwrap();
         let mut places: [usize; NODES_COUNT] = std::array::from_fn(|it| it);
         places.sort_by_key(|it| (*it != first, view(&world, *it).is_none()));
@@ -100,7 +109,8 @@ impl Scene {
         };
         let mut wishes = wishes.clone();
         let replica = view(&self.world, leader).unwrap().replica;
-        wishes.expected.index = replica.committed_configuration_index();
+        let history = replica.committed_configuration().history.clone();
+        wishes.expected = Revision::new(history, replica.committed_configuration_index());
         self.send_as_it_is(leader, wishes);
     }
 
@@ -529,4 +539,55 @@ fn a_leader_that_an_operator_has_chosen_stays() {
     world.crash(c);
     world.steps(40);
     assert_eq!(ask(world, c), Some(Transferred::Silent));
+}
+
+/// The recovery leaves one voter, and a learner on each other node. Two of those are dead.
+#[test]
+fn a_recovered_group_keeps_its_passive_members_and_can_drop_dead_learners() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, e] = scene.places;
+    scene.change(&[a, b, c], &[d]);
+    scene.write(3, 10);
+    scene.world.crash(b);
+    scene.world.crash(c);
+    scene.world.steps(100);
+    let remains = look(&mut scene.world, a, GROUP);
+    let (group, last, greatest) = (GROUP, remains.last, remains.greatest);
+    let step = RecoverStep::TakeOver { last, greatest };
+    let mut operator = Client::operate(&mut scene.world, a, 900);
+    let told = operator.insist(&mut scene.world, &ReplicaRecover { group, step });
+    assert_eq!(told, ReplicaRecovered::Done);
+    let members = scene.configuration();
+    let passive = members.members().filter(|it| members.is_passive(it.number));
+    assert_eq!(passive.map(|it| it.node).collect::<Vec<_>>(), [node(d)]);
+    scene.change(&[a, d, e], &[]);
+    scene.write(3, 10);
+    scene.demand_equal();
+    // They lack nothing that the new history has not, so they may end.
+    scene.world.start(b);
+    scene.world.start(c);
+    scene.demand_members(&[a, d, e], &[]);
+}
+
+/// These nodes have not learned yet that the rules were raised. The binary before could not read such members.
+#[test]
+fn no_node_stores_newer_members_before_its_manifest_says_so() {
+    let mut scene = Scene::by(Rules::EVENTS);
+    let [a, b, c, d, _] = scene.places;
+    let wishes = scene.wishes(&[a, b, c], &[d]);
+    scene.send(&wishes);
+    scene.world.until("all members have the change", |world| {
+        let has_it = |place: &usize| {
+            view(world, *place).is_some_and(|it| !it.replica.configuration().is_plain())
+        };
+        let changed: Vec<usize> = (0..NODES_COUNT).filter(has_it).collect();
+        for place in &changed {
+            let manifest = world.nodes[*place]
+                .disk
+                .bytes("data/manifest.a".as_ref())
+                .unwrap();
+            assert_eq!(manifest[12..14], format_of(Rules::MEMBERS).to_le_bytes());
+        }
+        (changed.len() == 4).then_some(())
+    });
 }

@@ -563,3 +563,31 @@ fn a_new_replica_that_is_damaged_before_it_votes_is_replaced_too() {
     world.node(place).is_mended();
     demand_whole(&mut world, GROUP);
 }
+
+/// The third voter answers heartbeats, and its disk takes a while for an entry.
+#[test]
+fn a_slow_write_delays_a_replacement_and_does_not_refuse_it() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let (place, slow) = ((leader + 1) % 3, (leader + 2) % 3);
+    world.steps(20);
+    world.node(slow).holds_writes = true;
+    count(&mut world, 1);
+    world.steps(15);
+    let asked = ReplicaReplace {
+        group: GROUP,
+        node: node(place),
+        replica: None,
+        intent: Intent::Begin,
+    };
+    let mut operator = Client::operate(&mut world, leader, 3_001);
+    let request = operator.send_admin(&mut world, &asked);
+    let told = operator.wait(&mut world, request);
+    assert!(
+        matches!(told, Told::Refused(margay_wire::Refusal::NotReady { .. })),
+        "{told:?}"
+    );
+    world.node(slow).holds_writes = false;
+    let old = begin(&mut world, GROUP, place);
+    assert_eq!(finish(&mut world, GROUP, place, old), NEW);
+}

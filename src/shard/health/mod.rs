@@ -126,11 +126,15 @@ impl<S: Seams> Shard<S> {
         Some(reason(self.facts.shard, Code::LittleSpace, None, text))
     }
 
-    /// Every group that has a replica on this shard: intact, damaged or being created.
+    /// Every group that has a replica on this shard: intact, damaged or being created. Or one that it has removed:
+    /// group 0 learns of that a little later.
     fn known_groups(&self) -> Vec<GroupId> {
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let intact = self.groups.keys();
-        intact.chain(damaged).collect()
+        intact
+            .chain(damaged)
+            .chain(self.membership.left_groups())
+            .collect()
     }
 }
 

@@ -72,6 +72,11 @@ impl Tombstones {
 }
 
 impl<D: Disk> Membership<D> {
+    /// The groups that have removed their replicas here.
+    pub(crate) fn left_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.tombstones.records.keys().copied()
+    }
+
     /// The answer to a client without a session, instead of `refusal`. After `UnknownGroup`, released clients get a new
     /// map but ask the same node again. After `NotLeader` it is the other way round. So they get both in turns.
     pub(crate) fn send_on(&mut self, group: GroupId, refusal: Refusal) -> Refusal {

@@ -3,7 +3,7 @@
 use super::client_failure::client_failure;
 use super::operator_failure::{Named, operator_failure};
 use crate::codes::{Code, Failure};
-use crate::command::terminal::Globals;
+use crate::command::terminal::{Console, Globals};
 use margay_client::blocking::Client;
 use margay_client::operator::{Deadline, PAUSE, keyspace_list, slot_map};
 use margay_client::{ClientError, Options};
@@ -32,6 +32,7 @@ pub(crate) fn named<'a>(keyspaces: &'a [Keyspace], name: &str) -> Result<&'a Key
 /// # Errors
 /// When no node answers, the keyspace does not exist, or it has another machine.
 pub(crate) fn connect(
+    console: &Console,
     globals: &Globals,
     (name, machine): (&str, &str),
     options: Options,
@@ -52,6 +53,12 @@ pub(crate) fn connect(
     }
     let keyspace = named(&known.map.keyspaces, name)?;
     if let Some(slots) = known.slots_of(name).filter(|_| keyspace.machine == machine) {
+        if client.contact().is_ok_and(|it| it.is_map_unconfirmed) {
+            console.note(&format!(
+                "group 0 has no quorum that can be reached from here: if keyspace {name} was deleted meanwhile, \
+                 this uses what is left of it"
+            ));
+        }
         return Ok((client.within(globals.timeout()), slots));
     }
     Err(Failure::new(Code::Refused)

@@ -39,7 +39,7 @@ struct Report {
 impl Delete {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let key = self.key.bytes()?;
-        let store = Store::open(globals, &self.key.keyspace)?;
+        let store = Store::open(console, globals, &self.key.keyspace)?;
         let (deleted, version) = self.delete(store, &key)?;
         let told = self.key.writing.told(&key);
         let report = Report {

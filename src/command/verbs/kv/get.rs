@@ -30,7 +30,7 @@ struct Report {
 impl Get {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let key = self.key.bytes()?;
-        let mut store = Store::open(globals, &self.key.keyspace)?;
+        let mut store = Store::open(console, globals, &self.key.keyspace)?;
         let found = store.ask_key(&key, &map::Get { key: &key }, |found| {
             found.map(|found| (found.version, found.value.to_vec()))
         })?;

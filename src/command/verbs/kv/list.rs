@@ -95,7 +95,7 @@ struct Wanted {
 impl List {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let wanted = self.wanted(console.output())?;
-        let mut store = Store::open(globals, &self.keyspace)?;
+        let mut store = Store::open(console, globals, &self.keyspace)?;
         let (known, has_more) = wanted.all(&mut store)?;
         let last = known.last().map(|known| self.writing.line(&known.key));
         let report = Report {

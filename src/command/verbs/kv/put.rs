@@ -70,7 +70,7 @@ impl Put {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let key = self.writing.read("key", &self.key)?;
         let value = self.value()?;
-        let store = Store::open(globals, &self.keyspace)?;
+        let store = Store::open(console, globals, &self.keyspace)?;
         let effect = self.set(store, &key, &value)?;
         let (written, version, replaced) = match &effect {
             Effect::Written(written) => (true, Some(written.version), written.replaced),

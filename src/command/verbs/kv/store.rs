@@ -2,7 +2,7 @@
 
 use crate::codes::{Code, Failure};
 use crate::command::cluster::{call_failure, keyspaces};
-use crate::command::terminal::Globals;
+use crate::command::terminal::{Console, Globals};
 use margay_client::blocking::Client;
 use margay_client::operator::Deadline;
 use margay_client::typed::Session;
@@ -35,10 +35,15 @@ impl Store {
     ///
     /// # Errors
     /// When no node answers, the keyspace does not exist, or it has another machine.
-    pub(super) fn open(globals: &Globals, keyspace: &str) -> Result<Self, Failure> {
+    pub(super) fn open(
+        console: &Console,
+        globals: &Globals,
+        keyspace: &str,
+    ) -> Result<Self, Failure> {
         let deadline = Deadline::after(globals.timeout());
         let options = Options::default();
-        let (client, slots) = keyspaces::connect(globals, (keyspace, MACHINE), options, deadline)?;
+        let (client, slots) =
+            keyspaces::connect(console, globals, (keyspace, MACHINE), options, deadline)?;
         Ok(Self {
             client,
             endpoints: globals.addresses(),

@@ -58,7 +58,7 @@ struct Line {
 impl Watch {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let key = self.key.bytes()?;
-        let mut store = Store::open(globals, &self.key.keyspace)?;
+        let mut store = Store::open(console, globals, &self.key.keyspace)?;
         let (reach, groups) = match self.prefix {
             true => (Reach::Prefix, store.groups()),
             false => (Reach::Key, vec![store.group_of(&key)]),

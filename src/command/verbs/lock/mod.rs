@@ -113,7 +113,13 @@ impl Lock {
             ..Options::default()
         };
         let deadline = Deadline::after(globals.timeout());
-        let found = keyspaces::connect(globals, (&self.keyspace, "lock"), options, deadline);
+        let found = keyspaces::connect(
+            console,
+            globals,
+            (&self.keyspace, "lock"),
+            options,
+            deadline,
+        );
         let (mut client, slots) =
             found.map_err(|failure| match failure.exit() == Exit::Refused {
                 true => {

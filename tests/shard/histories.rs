@@ -15,15 +15,15 @@ const DONE: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::Done);
 const SET_ASIDE: u16 = 224;
 const FORKED: u16 = 225;
 
-fn ask<R: Request>(world: &mut World, place: usize, asked: &R) -> R::Answer {
+pub(crate) fn ask<R: Request>(world: &mut World, place: usize, asked: &R) -> R::Answer {
     Client::operate(world, place, 8_000 + world.now_ns).insist(world, asked)
 }
 
-fn run(world: &World, ballot: u64) -> Run {
+pub(crate) fn run(world: &World, ballot: u64) -> Run {
     Run::new(world.genesis().cluster_id(), Ballot::new(ballot))
 }
 
-fn survivor(world: &mut World, place: usize, group: GroupId, ballot: u64) -> Survivor {
+pub(crate) fn survivor(world: &mut World, place: usize, group: GroupId, ballot: u64) -> Survivor {
     let look = RecoveryAction::Step(RecoverStep::Look);
     let asked = RecoveryStep::new(run(world, ballot), (group, Default::default()), look);
     match ask(world, place, &asked) {
@@ -77,13 +77,13 @@ pub(crate) fn await_aside(world: &mut World, place: usize) {
     });
 }
 
-fn write(world: &mut World, place: usize, commands: u64) {
+pub(crate) fn write(world: &mut World, place: usize, commands: u64) {
     let mut client = Client::connect(world, place, world.now_ns);
     let session = client.open(world);
     count(world, &mut client, session, 1..=commands);
 }
 
-fn await_same(world: &mut World, places: &[usize]) {
+pub(crate) fn await_same(world: &mut World, places: &[usize]) {
     world.until("they have the same", |world| {
         let first = applied(world, places[0])?;
         let mut others = places.iter();

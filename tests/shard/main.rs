@@ -40,6 +40,7 @@ mod recovering;
 mod replacing;
 mod restarts;
 mod resting;
+mod rival_recoveries;
 mod room;
 mod sessions;
 mod silent_disk;

@@ -22,8 +22,8 @@ use crate::shard::shard::Shard;
 use crate::storage::record;
 use margay_raft::Standing;
 use margay_types::{Ballot, GroupId, History, Index, NodeId, Recovery, ReplicaNumber};
-use margay_wire::admin::LogEnd;
-use margay_wire::peer::{HistoryWord, Terms};
+use margay_wire::admin::{LogEnd, Terms};
+use margay_wire::peer::HistoryWord;
 use std::collections::BTreeMap;
 
 /// What the replicas of a shard have learned about other histories of their groups.

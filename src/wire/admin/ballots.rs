@@ -6,8 +6,7 @@
 
 use super::recovery::{LogEnd, RecoverStep, Remains, ReplicaRecovered};
 use super::system::SystemCommand;
-use crate::peer::Terms;
-use margay_types::{Ballot, ClusterId, GroupId, History, OperationId, Stamp};
+use margay_types::{Ballot, ClusterId, GroupId, History, Index, OperationId, Stamp};
 use serde::{Deserialize, Serialize};
 
 /// One run of a recovery.
@@ -144,4 +143,53 @@ impl SystemCommand for GroupsCountOn {
     const OPERATION: OperationId = OperationId::new(30);
     const IS_UPKEEP: bool = true;
     type Output = ();
+}
+
+/// The first known entry of each term of a log, oldest first. The oldest terms may be missing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms(Vec<LogEnd>);
+
+impl FromIterator<LogEnd> for Terms {
+    fn from_iter<T: IntoIterator<Item = LogEnd>>(firsts: T) -> Self {
+        Self(firsts.into_iter().collect())
+    }
+}
+
+impl Terms {
+    /// Does a log with these terms, which ends at `last`, lack this entry, as far as can be known?
+    #[must_use]
+    pub fn lack(&self, last: LogEnd, entry: LogEnd) -> bool {
+        let run = self.0.iter().rfind(|first| first.index <= entry.index);
+        entry.index > Index::ZERO
+            && (entry.index > last.index
+                || entry.term > last.term
+                || run.is_some_and(|run| run.term != entry.term))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::Term;
+
+    #[test]
+    fn a_log_lacks_what_is_behind_its_end_or_has_another_term() {
+        let at = |term, index| LogEnd {
+            term: Term::new(term),
+            index: Index::new(index),
+        };
+        let terms: Terms = [at(2, 5), at(4, 8)].into_iter().collect();
+        for (entry, lacks) in [
+            (at(0, 0), false),
+            (at(1, 3), false),
+            (at(5, 3), true),
+            (at(2, 7), false),
+            (at(3, 7), true),
+            (at(2, 8), true),
+            (at(4, 9), false),
+            (at(4, 10), true),
+        ] {
+            assert_eq!(terms.lack(at(4, 9), entry), lacks, "{entry:?}");
+        }
+    }
 }

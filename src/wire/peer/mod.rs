@@ -48,7 +48,7 @@ pub use append::{APPEND_HEAD_BYTES, AppendHead, append};
 pub use chains::{ChainSays, ChainWord, chains, write_chains};
 pub use decoded::PeerFrame;
 pub use envelope::Envelope;
-pub use histories::{HistoryWord, Terms, history, write_history};
+pub use histories::{HistoryWord, history, write_history};
 pub use invitation::{Invitation, invitation, write_invitation};
 pub use lineage::{lineage, write_lineage};
 pub use messages::{Messages, MessagesWriter, messages};

@@ -1,12 +1,13 @@
 //! The nodes of the cluster that answer, and the groups that they have no leader for.
 
 use crate::codes::{Code, Failure};
+use crate::command::cluster::node_tables::{fetch_table, newest_table};
 use crate::command::cluster::{Named, NamedNode, at_once, node_at, operator_failure};
 use crate::command::terminal::Globals;
 use margay_client::operator::{Deadline, ask, ask_cluster};
-use margay_types::{ClusterId, GroupId, NodeId};
+use margay_types::{ClusterId, GroupId, Incarnation, NodeId};
 use margay_wire::admin::{
-    Formation, Map, MapRequest, NodeInfo, NodeInfoRequest, ReplicaRole, StatusRequest,
+    Formation, KnownNodes, Map, MapRequest, NodeInfo, NodeInfoRequest, ReplicaRole, StatusRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,9 @@ pub(super) struct Nodes {
     pub(super) map: Option<Map>,
     /// The last address of each node that any of them knows.
     pub(super) addresses: BTreeMap<NodeId, String>,
-    /// Nodes that the cluster has given up already.
+    /// The table of each node that answers.
+    pub(super) tables: Vec<KnownNodes>,
+    /// Nodes that have left, or that the cluster has given up already.
     pub(super) gone: BTreeSet<NodeId>,
 }
 
@@ -52,11 +55,14 @@ impl Nodes {
             let reach = deadline.share(3);
             let found = at_once(&new, |address| {
                 let info = ask(address, &NodeInfoRequest, reach).ok()?;
-                Some((address.clone(), info, ask(address, &MapRequest, reach).ok()))
+                let table = fetch_table(address, reach).ok().flatten();
+                let map = ask(address, &MapRequest, reach).ok();
+                Some((address.clone(), info, map, table))
             });
-            for (address, info, map) in found.into_iter().flatten() {
+            for (address, info, map, table) in found.into_iter().flatten() {
                 if nodes.admit(&info) {
                     map.into_iter().for_each(|map| nodes.learn(map));
+                    table.into_iter().for_each(|table| nodes.learn_table(table));
                     answers.push((address, info));
                 }
             }
@@ -82,15 +88,41 @@ impl Nodes {
     }
 
     fn learn(&mut self, map: Map) {
-        let is_newest = self.map.as_ref().is_none_or(|it| it.version < map.version);
-        for node in &map.nodes {
-            if is_newest || !self.addresses.contains_key(&node.node) {
-                self.addresses.insert(node.node, node.address.clone());
-            }
+        if self
+            .map
+            .as_ref()
+            .is_some_and(|it| it.version >= map.version)
+        {
+            return;
         }
-        if is_newest {
-            self.map = Some(map);
+        if !self.has_table() {
+            let addresses = map.nodes.iter().map(|it| (it.node, it.address.clone()));
+            self.addresses.extend(addresses);
         }
+        self.map = Some(map);
+    }
+
+    /// Before rules 6, there are only maps.
+    fn has_table(&self) -> bool {
+        self.tables.iter().any(|it| !it.table.rows.is_empty())
+    }
+
+    fn learn_table(&mut self, known: KnownNodes) {
+        self.tables.push(known);
+        let newest = newest_table(&self.tables);
+        self.gone.clear();
+        for row in newest.rows.iter().filter_map(|row| newest.node(row.node)) {
+            self.addresses.insert(row.node, row.address.clone());
+            self.gone.extend(row.is_gone().then_some(row.node));
+        }
+    }
+
+    /// The data directories that these nodes have, according to any survivor.
+    pub(super) fn incarnations_of(&self, nodes: &[NodeId]) -> Vec<Incarnation> {
+        let rows = self.tables.iter().flat_map(|it| it.table.members());
+        let rows = rows.filter(|row| nodes.contains(&row.node));
+        let incarnations: BTreeSet<Incarnation> = rows.map(|row| row.incarnation).collect();
+        incarnations.into_iter().collect()
     }
 
     /// A data directory that was replaced may run beside the one that has its place.
@@ -98,8 +130,14 @@ impl Nodes {
         let Formation::Member { node, .. } = info.formation else {
             return;
         };
-        let known = self.map.as_ref().and_then(|map| map.node(node));
-        if known.is_none_or(|known| known.incarnation == info.incarnation) {
+        let is_member = match newest_table(&self.tables).node(node) {
+            Some(row) => row.incarnation == info.incarnation && !row.is_gone(),
+            None => {
+                let known = self.map.as_ref().and_then(|map| map.node(node));
+                known.is_none_or(|known| known.incarnation == info.incarnation)
+            }
+        };
+        if is_member {
             self.addresses.entry(node).or_insert(address.clone());
             self.up.entry(node).or_insert(address);
         }

@@ -3,6 +3,7 @@
 use super::scene::Scene;
 use super::steps::{Runner, unknown};
 use crate::codes::Failure;
+use crate::command::cluster::node_tables::merge_tables;
 use crate::command::terminal::Console;
 use margay_client::operator::ask_cluster;
 use margay_types::{GroupId, NodeId};
@@ -35,7 +36,10 @@ pub(super) fn conclude(
     let last = nodes.groups(runner.deadline())?.into_keys().next_back();
     let asked = GroupsCountOn(nodes.cluster, last.unwrap_or_default());
     match ask_cluster(&addresses, &asked, runner.deadline()) {
-        Ok(()) => Ok(()),
+        Ok(()) => {
+            let lost = nodes.incarnations_of(lost);
+            merge_tables(&addresses, &nodes.tables, &lost, runner.deadline()).map(drop)
+        }
         Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
             unrecorded("the rules in force are older than version 6");
             Ok(())

@@ -8,7 +8,7 @@ use margay_machine::{Answer, Apply, Commit, Context, View, shared};
 use margay_types::{GroupId, Index, LogTime, Stamp};
 use margay_wire::admin::{
     Census, CensusRequest, GroupsCountOn, Keyspace, KeyspaceCreated, KeyspaceDelete,
-    KeyspaceDeleted, Origin,
+    KeyspaceDeleted, LastGroup, Origin,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -127,6 +127,14 @@ impl Apply<GroupsCountOn> for System {
         // Whatever is asked, there must be numbers left.
         let last = commit.command.1.number().min(u32::MAX / 2);
         self.deletions.last_group = self.deletions.last_group.max(last);
+    }
+}
+
+impl Answer<LastGroup> for System {
+    type Output<'a> = GroupId;
+
+    fn answer(&self, _: LastGroup, _: &View) -> GroupId {
+        GroupId::new(self.next_group() - 1)
     }
 }
 

@@ -34,7 +34,7 @@ use margay_wire::admin::system::{
 };
 use margay_wire::admin::{
     CensusRequest, Keyspace, KeyspaceCreate, KeyspaceDelete, KeyspaceList, KeyspaceListRequest,
-    KeyspaceSlots, MapNode, NodeChange, Slots,
+    KeyspaceSlots, LastGroup, MapNode, NodeChange, Slots,
 };
 
 pub use super::founding::Founding;
@@ -87,6 +87,7 @@ operations! { System {
     query 8 Places;
     query 9 NodeRows;
     query 10 NodeChangeCheck;
+    query 30 LastGroup;
     query 16 PlacementsRead;
     query 17 GroupsOn;
     residual

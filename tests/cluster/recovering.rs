@@ -153,16 +153,14 @@ fn one_command_through_one_endpoint_recovers_five_nodes_and_the_lost_ones_end() 
         let done = through_one(&[&apply[..], &["--yes"]].concat());
         assert!(done.status.success(), "{done:?}");
     }
-    let read = keys
-        .iter()
-        .map(|key| through_one(&["kv", "get", "kv", key]));
-    let codes: Vec<_> = read.map(|read| read.status.code()).collect();
+    let read = |key: &String| {
+        let read = through_one(&["kv", "get", "kv", key]);
+        assert!(matches!(read.status.code(), Some(0 | 10)), "{read:?}");
+        read.status.code()
+    };
+    let codes: Vec<_> = keys.iter().map(read).collect();
     assert!(
         codes.contains(&Some(0)) && codes.contains(&Some(10)),
-        "{codes:?}"
-    );
-    assert!(
-        codes.iter().all(|code| matches!(code, Some(0 | 10))),
         "{codes:?}"
     );
     for place in lost {

@@ -24,11 +24,20 @@ pub(crate) fn run(world: &World, ballot: u64) -> Run {
 }
 
 pub(crate) fn survivor(world: &mut World, place: usize, group: GroupId, ballot: u64) -> Survivor {
+    try_survivor(world, place, group, ballot).expect("it has a replica")
+}
+
+pub(crate) fn try_survivor(
+    world: &mut World,
+    place: usize,
+    group: GroupId,
+    ballot: u64,
+) -> Option<Survivor> {
     let look = RecoveryAction::Step(RecoverStep::Look);
     let asked = RecoveryStep::new(run(world, ballot), (group, Default::default()), look);
     match ask(world, place, &asked) {
-        RecoveryAnswer::Found(survivor) => *survivor,
-        other => panic!("nothing was found: {other:?}"),
+        RecoveryAnswer::Found(survivor) => Some(*survivor),
+        _ => None,
     }
 }
 
@@ -244,6 +253,7 @@ fn two_runs_of_an_older_command_line_erase_nothing() {
         world.steps(300);
         for (place, (replica, last)) in ends.into_iter().enumerate() {
             let now = look(&mut world, place, GROUP);
+            assert!(reasons(&mut world, place).contains(&FORKED), "{rules}");
             assert!(
                 now.replica == replica && now.last > last,
                 "{rules}: {now:?}"

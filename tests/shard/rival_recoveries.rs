@@ -6,7 +6,7 @@
 //! * When all nodes are back and the losers are dropped, the group has one history and takes commands.
 
 use crate::client::{Client, GROUP, Told, formed, keyspace, leader_of};
-use crate::histories::{ask, await_same, drop_replica, run, survivor, write};
+use crate::histories::{ask, await_same, drop_replica, run, survivor, try_survivor, write};
 use crate::world::World;
 use margay_types::{GroupId, History, Index, Random, ReplicaNumber, Term};
 use margay_wire::admin::{
@@ -209,7 +209,11 @@ fn play(seed: u64) {
 
 /// Chooses the history with the greatest ballot, and drops what is set aside.
 fn settle(world: &mut World) {
-    let all = |world: &mut World| [0, 1, 2, 3, 4].map(|place| survivor(world, place, GROUP, 0));
+    let all = |world: &mut World| -> Vec<Survivor> {
+        (0..NODES)
+            .filter_map(|place| try_survivor(world, place, GROUP, 0))
+            .collect()
+    };
     let chosen = all(world)
         .iter()
         .map(|it| it.history.number())
@@ -221,7 +225,8 @@ fn settle(world: &mut World) {
         return write(world, leader, 1);
     }
     for _ in 0..30 {
-        for (place, it) in all(world).iter().enumerate() {
+        for it in all(world) {
+            let place = usize::from(it.remains.node.number()) - 1;
             if it.is_aside && it.history.number() != chosen {
                 drop_replica(world, place, GROUP);
             }
@@ -230,7 +235,7 @@ fn settle(world: &mut World) {
         let is_well = |it: &Survivor| {
             it.history.number() == chosen && it.remains.state == RemainsState::Whole
         };
-        if all(world).iter().all(is_well) {
+        if all(world).iter().filter(|it| is_well(it)).count() == NODES {
             await_same(world, &[0, 1, 2, 3, 4]);
             world.steps(100);
             let leader = world.until("it is led", |world| leader_of(world, GROUP));

@@ -10,7 +10,7 @@ pub(super) const OTHER_GROUP: Explanation = Explanation {
     done: "Passes nothing of this group between the two nodes, so neither is filled with the data of the other.",
     remedy: "Find out which node had its disk replaced, and whether the newer copy still exists: if so, stop the node \
              and put that copy back. Otherwise choose the history to keep. Stop the nodes that have the other one, \
-             give them up with `margay recover apply --all --keep N --lost M`, and put blank nodes in their places. \
+             give them up with `margay recover apply --all --lost NODES`, and put blank nodes in their places. \
              `margay inspect log --group` still reads their data.",
     avoid: "Do not format the node that has the other group: it may hold the only copy.",
     concerns: &[
@@ -74,7 +74,10 @@ pub(super) const GROUP_FORKED: Explanation = Explanation {
              one are lost.",
     done: "Passes nothing of this group between the two histories. Neither is deleted, and no node ends.",
     remedy: "`margay recover plan GROUP` shows both. Choose one, and delete each replica of the other with \
-             `margay recover drop GROUP --node NODE`. Those nodes then get new replicas.",
+             `margay recover drop GROUP --node NODE`. Those nodes then get new replicas. If group 0 was recovered \
+             twice, each side has given the other up, and is a cluster of its own: stop the nodes of one side, keep \
+             their directories, and put blank nodes in their places with `margay node replace`. The reason stays \
+             until the node that names it is restarted.",
     avoid: "Do not drop replicas on both sides.",
     concerns: &["margay recover plan", "margay recover drop", "M224"],
 };

@@ -21,7 +21,7 @@ use margay_types::{History, ReplicaNumber};
 
 impl Replica {
     /// Leads alone from now on, whatever others have, and continues the group in `history`. `learners` are new replicas
-    /// in the places of the others. If the process ends before that is durable, nothing has changed.
+    /// in the places of the others. If the process ends before that is durable, the old members are in force again.
     ///
     /// # Panics
     /// If no configuration names this replica.

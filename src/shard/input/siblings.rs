@@ -92,7 +92,7 @@ impl<S: Seams> Shard<S> {
             Word::FormatRaised(written) => {
                 self.context.format.on_written(written);
             }
-            Word::Census(census) => self.follow_census(census),
+            Word::Census(census, last_group) => self.follow_census(census, last_group),
             Word::Create(births) => self.on_create(births),
             Word::CreateEmpty(new_replica) => self.create_empty(*new_replica),
             Word::Logged(groups) => self.on_logged(&groups),

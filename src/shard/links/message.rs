@@ -60,8 +60,8 @@ pub(crate) enum Word {
     RaiseFormat(u16),
     /// From shard 0: the manifest is in this format.
     FormatRaised(u16),
-    /// From shard 0: the groups that exist, and those that were deleted.
-    Census(Arc<Census>),
+    /// From shard 0: the groups that exist, and those that were deleted, and the last group that the census knows.
+    Census(Arc<Census>, GroupId),
     /// From shard 0: replicas that the receiver must create.
     Create(Vec<NewReplica>),
     /// From shard 0: the replica with which a lost group starts again.

@@ -16,7 +16,7 @@ use crate::storage::{Sequence, record};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Rules, Stamp};
-use margay_wire::admin::{Census, CensusRequest, Standing};
+use margay_wire::admin::{Census, CensusRequest, LastGroup, Standing};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +26,9 @@ use std::sync::Arc;
 pub(super) struct Inventory {
     /// `None` until group 0 has applied what it had applied in earlier lives, and under rules without stamps.
     pub(super) census: Option<Arc<Census>>,
+    /// After a recovery of group 0: the census knows all groups up to this one. The index at which a forgotten group
+    /// was created may lie ahead for ever.
+    last_group: GroupId,
     /// Replicas that were created or found on the disk, and that no peer was told about.
     pub(super) started: Vec<GroupId>,
     /// Deleted replicas whose removal is not durable yet.
@@ -46,7 +49,7 @@ impl Inventory {
         (created, stamp): (Index, Stamp),
     ) -> Option<Standing> {
         let census = self.census.as_ref()?;
-        (group != GroupId::SYSTEM && created <= census.taken)
+        (group != GroupId::SYSTEM && (created <= census.taken || group <= self.last_group))
             .then(|| census.standing_of(group, stamp))
     }
 
@@ -96,15 +99,20 @@ impl<S: Seams> Shard<S> {
         if is_early || system.machine.host.rules() < Rules::HEALING {
             return;
         }
+        let last_group = match self.membership.manifest.created_history {
+            0 => GroupId::SYSTEM,
+            _ => self.ask_system(&LastGroup).unwrap_or_default(),
+        };
         let known = self.membership.inventory.census.as_ref();
+        let known = known.filter(|_| last_group == self.membership.inventory.last_group);
         let known = known.map(|census| census.changed);
         let Ok(Some(census)) = self.ask_system(&CensusRequest { known }) else {
             return;
         };
         self.compare_history(&census);
         let census = Arc::new(census);
-        self.tell_siblings(|| Word::Census(Arc::clone(&census)));
-        self.follow_census(census);
+        self.tell_siblings(|| Word::Census(Arc::clone(&census), last_group));
+        self.follow_census(census, last_group);
     }
 
     /// Checks that group 0, up to the manifest's `created_up_to`, still has the groups that this node created.
@@ -125,7 +133,8 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Compares all replicas of this shard with a newer census.
-    pub(crate) fn follow_census(&mut self, census: Arc<Census>) {
+    pub(crate) fn follow_census(&mut self, census: Arc<Census>, last_group: GroupId) {
+        self.membership.inventory.last_group = last_group;
         self.membership.inventory.census = Some(census);
         self.compare_all();
     }

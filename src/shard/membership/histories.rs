@@ -20,15 +20,24 @@ use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::NewReplica;
 use crate::shard::shard::Shard;
 use crate::storage::record;
-use margay_raft::Standing;
+use margay_raft::{Lineage, Standing};
 use margay_types::{Ballot, GroupId, History, Index, NodeId, Recovery, ReplicaNumber};
-use margay_wire::admin::{LogEnd, Terms};
+use margay_wire::admin::LogEnd;
 use margay_wire::peer::HistoryWord;
 use std::collections::BTreeMap;
 
 /// What the replicas of a shard have learned about other histories of their groups.
 #[derive(Debug, Default)]
-pub(super) struct OtherHistories(BTreeMap<GroupId, Meeting>);
+pub(super) struct OtherHistories {
+    meetings: BTreeMap<GroupId, Meeting>,
+    /// Under older rules: the node that was recovered beside the replica here, and until when that is believed.
+    rivals: BTreeMap<GroupId, (NodeId, u64)>,
+    /// That a fork of group 0 has been heard of since the process started.
+    table: Option<News>,
+}
+
+/// How long after its last invitation a rival is named. It repeats them several times a second.
+const RIVAL_NS: u64 = 5_000_000_000;
 
 /// A replica has met a history that is no prefix of its own.
 #[derive(Debug)]
@@ -53,7 +62,8 @@ enum Outcome {
 impl OtherHistories {
     /// The replica has ended.
     pub(super) fn forget(&mut self, group: GroupId) {
-        self.0.remove(&group);
+        self.meetings.remove(&group);
+        self.rivals.remove(&group);
     }
 }
 
@@ -61,7 +71,7 @@ impl OtherHistories {
 struct Own {
     number: u32,
     history: History,
-    committed: LogEnd,
+    lineage: Lineage,
     last: LogEnd,
 }
 
@@ -79,8 +89,11 @@ impl Own {
             index: it.kept,
         };
         let kept = since.iter().map(end_of).min_by_key(|it| it.index)?;
-        // What is behind the kept log may have been committed with the nodes that are lost, and answered.
-        let is_lacking = told.terms.lack(kept, self.committed) || self.last > kept;
+        // An entry that is not known to be committed may have been, with the nodes that are lost.
+        let winner = Lineage::decode(&told.lineage).unwrap_or_default();
+        let is_lacking = self.last.index > kept.index
+            || self.last.term > kept.term
+            || winner.contradiction(&self.lineage).is_some();
         Some(match is_lacking {
             true => Outcome::Aside(kept.index),
             false => Outcome::Replaceable,
@@ -97,7 +110,7 @@ impl<S: Seams> Shard<S> {
         };
         if own.number == told.number {
             // An operator has dropped the fork there.
-            let meetings = &mut self.membership.other_histories.0;
+            let meetings = &mut self.membership.other_histories.meetings;
             meetings.retain(|group, it| (*group, it.node, it.outcome) != (id, node, Outcome::Fork));
             return;
         }
@@ -121,7 +134,7 @@ impl<S: Seams> Shard<S> {
         if let Some(news) = meeting.news(id, &own) {
             self.context.news.tell(news);
         }
-        self.membership.other_histories.0.insert(id, meeting);
+        self.membership.other_histories.meetings.insert(id, meeting);
     }
 
     fn own_of(&self, id: GroupId) -> Option<Own> {
@@ -129,7 +142,7 @@ impl<S: Seams> Shard<S> {
             return Some(Own {
                 number: group.history_number(),
                 history: group.history().clone(),
-                committed: group.entry_at(group.replica.commit_index()),
+                lineage: group.replica.lineage(),
                 last: group.entry_at(group.replica.last_index()),
             });
         }
@@ -138,13 +151,13 @@ impl<S: Seams> Shard<S> {
         Some(Own {
             number: damaged.history.number(),
             history: damaged.history,
-            committed: damaged.committed,
+            lineage: Lineage::default(),
             last: damaged.committed,
         })
     }
 
     fn meeting_of(&self, id: GroupId) -> Option<&Meeting> {
-        let meeting = self.membership.other_histories.0.get(&id)?;
+        let meeting = self.membership.other_histories.meetings.get(&id)?;
         let own = self.groups.get(&id).map(|group| group.history_number());
         own.is_none_or(|own| own == meeting.own).then_some(meeting)
     }
@@ -152,7 +165,12 @@ impl<S: Seams> Shard<S> {
     /// Does the replica here only keep entries that another history lacks?
     pub(crate) fn is_kept_for_its_entries(&self, id: GroupId) -> bool {
         let meeting = self.meeting_of(id);
-        meeting.is_some_and(|it| it.outcome != Outcome::Replaceable)
+        meeting.is_some_and(|it| it.outcome != Outcome::Replaceable) || self.rival_of(id).is_some()
+    }
+
+    fn rival_of(&self, id: GroupId) -> Option<NodeId> {
+        let (node, until_ns) = self.membership.other_histories.rivals.get(&id)?;
+        (self.context.now_ns < *until_ns).then_some(*node)
     }
 
     /// Is this history a descendant that has all that matters of the replica here?
@@ -165,16 +183,7 @@ impl<S: Seams> Shard<S> {
     /// asked, and invites again.
     pub(super) fn succession_of(&mut self, peer: PeerId, invited: &NewReplica) -> Succession {
         let (id, number) = (invited.group, invited.created.recovery_number);
-        // Under older rules there are only counts. Of two replicas that took over at once, neither may end the other.
-        if let Some(group) = self.groups.get(&id)
-            && History::number_of(number) == History::FIRST.number()
-            && group.replica.standing() == Standing::Whole
-            && group.recovery_number() >= number.max(1)
-            && group
-                .replica
-                .configuration()
-                .is_only_voter(group.replica.number())
-        {
+        if History::number_of(number) == 0 && self.is_rival(peer.node, id, number) {
             return Succession::Barred;
         }
         let own = self.own_of(id).map(|own| own.number);
@@ -192,10 +201,59 @@ impl<S: Seams> Shard<S> {
         }
     }
 
+    /// Under older rules there are only counts. Has a node been recovered beside the replica here, with this count?
+    /// Then neither may end the other.
+    fn is_rival(&mut self, node: NodeId, id: GroupId, count: u32) -> bool {
+        let Some(group) = self.groups.get(&id).filter(|it| it.history_number() == 0) else {
+            return false;
+        };
+        let (replica, own) = (&group.replica, group.recovery_number());
+        if own < count.max(1) || replica.standing() == Standing::Split {
+            return false;
+        }
+        let is_member = replica
+            .configuration()
+            .voters
+            .iter()
+            .any(|it| it.node == node);
+        let is_stranger = !is_member && group.routing().leader_node() != Some(node);
+        if is_stranger && replica.configuration().is_voter(replica.number()) {
+            let rival = (node, self.context.now_ns + RIVAL_NS);
+            if self
+                .membership
+                .other_histories
+                .rivals
+                .insert(id, rival)
+                .is_none()
+            {
+                self.context.news.tell(news_of_rival(id, node));
+            }
+            return true;
+        }
+        own > count
+    }
+
+    /// A node has a table of nodes from a fork of group 0. Each side has given the other up, so no link carries more.
+    pub(super) fn on_forked_table(&mut self, own: &History, other: &History) {
+        let text = format!(
+            "group 0 was recovered twice: nodes of this cluster have the history [{other}], and this one has [{own}]"
+        );
+        let (code, group) = (Code::GroupForked, Some(GroupId::SYSTEM));
+        let news = News { code, group, text };
+        let known = self.membership.other_histories.table.replace(news.clone());
+        if known.as_ref() != Some(&news) {
+            self.context.news.tell(news);
+        }
+    }
+
     /// The replicas that are kept beside another history, for `health`.
     pub(super) fn other_histories(&self) -> impl Iterator<Item = News> {
-        let groups = self.membership.other_histories.0.keys();
-        groups.filter_map(|id| self.meeting_of(*id)?.news(*id, &self.own_of(*id)?))
+        let groups = self.membership.other_histories.meetings.keys();
+        let met = groups.filter_map(|id| self.meeting_of(*id)?.news(*id, &self.own_of(*id)?));
+        let rivals = self.membership.other_histories.rivals.keys();
+        let rivals = rivals.filter_map(|id| Some(news_of_rival(*id, self.rival_of(*id)?)));
+        met.chain(rivals)
+            .chain(self.membership.other_histories.table.clone())
     }
 }
 
@@ -207,6 +265,14 @@ pub(super) enum Succession {
     /// It may. The numbers of two histories say nothing.
     Descendant,
     Barred,
+}
+
+fn news_of_rival(group: GroupId, node: NodeId) -> News {
+    News {
+        code: Code::GroupForked,
+        group: Some(group),
+        text: format!("the group was recovered twice: node {node} leads another history of it"),
+    }
 }
 
 impl Meeting {
@@ -284,29 +350,5 @@ impl Group {
     pub(crate) fn entry_at(&self, index: Index) -> LogEnd {
         let term = self.replica.term_at(index).unwrap_or_default();
         LogEnd { term, index }
-    }
-
-    /// The terms of the log up to an entry.
-    pub(crate) fn terms_up_to(&self, last: Index) -> Terms {
-        let mut firsts = Vec::new();
-        let mut index = last.number();
-        while let Some(term) = self
-            .replica
-            .term_at(Index::new(index))
-            .filter(|_| index > 0)
-            && firsts.len() < 64
-        {
-            let (mut low, mut high) = (1, index);
-            while low < high {
-                let middle = (low + high) / 2;
-                match self.replica.term_at(Index::new(middle)) == Some(term) {
-                    true => high = middle,
-                    false => low = middle + 1,
-                }
-            }
-            firsts.push(self.entry_at(Index::new(low)));
-            index = low - 1;
-        }
-        firsts.into_iter().rev().collect()
     }
 }

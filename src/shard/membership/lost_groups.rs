@@ -8,6 +8,7 @@ use crate::shard::membership::identity::NewReplica;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use margay_types::{GroupId, History, Index, Rules};
+use margay_wire::admin::placement::PlacementsRead;
 use margay_wire::admin::system::{BirthSettings, Creations};
 use margay_wire::admin::{GroupsCountOn, RecoveryAnswer, RecoveryRestart, ReplicaRecovered};
 use margay_wire::refusal::Refusal;
@@ -54,8 +55,10 @@ impl<S: Seams> Shard<S> {
     }
 
     /// The last history of a group that group 0 knows.
-    fn reported_history(&mut self, _id: GroupId) -> Result<History, Refusal> {
-        Ok(History::FIRST)
+    fn reported_history(&mut self, id: GroupId) -> Result<History, Refusal> {
+        let mut placements = self.ask_system(&PlacementsRead::of(vec![id]))?.placements;
+        let placement = placements.pop().ok_or(Refusal::UnknownGroup)?;
+        Ok(placement.actual.revision.history)
     }
 
     /// Creates the first replica of a new history, unless this node has one of the group.

@@ -147,12 +147,17 @@ impl<S: Seams> Shard<S> {
     }
 
     fn on_table(&mut self, table: NodeTable) {
-        if self.facts.shard == ShardId::FIRST
-            && self.membership().is_some()
-            && table.is_well_formed()
-            && table.revision > self.membership.nodes.kept.table.revision
+        if self.facts.shard != ShardId::FIRST
+            || self.membership().is_none()
+            || !table.is_well_formed()
         {
-            self.adopt_table(table);
+            return;
+        }
+        let own = self.membership.nodes.kept.table.revision.clone();
+        match table.revision.partial_cmp(&own) {
+            Some(order) if order.is_gt() => self.adopt_table(table),
+            Some(_) => {}
+            None => self.on_forked_table(&own.history, &table.revision.history),
         }
     }
 

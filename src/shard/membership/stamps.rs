@@ -271,8 +271,7 @@ fn history_word(group: &Group, asks: bool) -> HistoryWord {
     word.asks = asks;
     word.number = group.stamps.history;
     word.history = group.history().clone();
-    let kept = word.history.recoveries().last().map(|last| last.kept);
-    word.terms = group.terms_up_to(kept.unwrap_or_default());
+    word.lineage = group.replica.lineage().encode();
     word
 }
 

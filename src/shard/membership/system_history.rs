@@ -23,9 +23,14 @@ impl<S: Seams> Shard<S> {
         let Some(files) = self.membership.manifest_files.take() else {
             return false;
         };
-        // An operator may have dropped a fork.
-        let since = history.recoveries_since(recorded);
-        let kept = since.unwrap_or(history.recoveries()).iter();
+        // After a fork was dropped, it is not known where the two parted. A replica that is not created is reported and
+        // made anew, but one that is created twice could vote twice.
+        let last = history.recoveries().last().map(std::slice::from_ref);
+        let kept = history
+            .recoveries_since(recorded)
+            .or(last)
+            .unwrap_or_default()
+            .iter();
         let kept = kept.map(|recovery| recovery.kept).min().unwrap_or_default();
         let mut manifest = self.membership.manifest.clone();
         manifest.created_history = history.number();

@@ -48,7 +48,7 @@ impl<S: Seams> Shard<S> {
             return Err(NOT_READY);
         }
         // A new replica may be here already.
-        if asked.action == RecoveryAction::Drop && self.repairs.pending.dropped.remove(&id) {
+        if self.repairs.pending.dropped.remove(&id) && asked.action == RecoveryAction::Drop {
             return Ok(DONE);
         }
         let Some(survivor) = self.survivor_of(id) else {

@@ -81,11 +81,14 @@ impl Group {
         survivor.stamp = Some(self.stamps.stamp());
         survivor.history = self.whole_history();
         survivor.committed = self.entry_at(replica.commit_index());
-        survivor.terms = self.terms_up_to(last.index);
+        survivor.lineage = replica.lineage().encode();
+        survivor.committed_lineage = replica.committed_lineage().encode();
         survivor.is_filled = configuration.is_member(replica.number());
         survivor.is_taking_over = replica.is_taking_over();
         survivor.is_unknown = self.is_set_aside();
-        survivor.is_aside = self.is_set_aside();
+        // Its recovery was lost before it was filled, so it keeps an earlier history from going on here.
+        let is_orphan = !self.belongs_to(self.history()) && replica.leader().is_none();
+        survivor.is_aside = self.is_set_aside() || is_orphan;
         survivor
     }
 }

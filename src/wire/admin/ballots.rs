@@ -5,8 +5,9 @@
 //! ```
 
 use super::recovery::{LogEnd, RecoverStep, Remains, ReplicaRecovered};
-use super::system::SystemCommand;
-use margay_types::{Ballot, ClusterId, GroupId, History, Index, OperationId, Stamp};
+use super::system::{SystemCommand, SystemQuery};
+use margay_raft::Lineage;
+use margay_types::{Ballot, ClusterId, GroupId, History, OperationId, Stamp};
 use serde::{Deserialize, Serialize};
 
 /// One run of a recovery.
@@ -99,8 +100,10 @@ pub struct Survivor {
     pub history: History,
     /// The last entry that is known to be committed.
     pub committed: LogEnd,
-    /// The terms of its log.
-    pub terms: Terms,
+    /// The encoded [`Lineage`] of its log.
+    pub lineage: Vec<u8>,
+    /// The same up to the last committed entry.
+    pub committed_lineage: Vec<u8>,
     /// It has the entry that made it a member, and so all that was committed before.
     pub is_filled: bool,
     /// It has accepted to continue the group alone, and that is not committed yet.
@@ -109,6 +112,20 @@ pub struct Survivor {
     pub is_unknown: bool,
     /// It only keeps its data, and may be dropped.
     pub is_aside: bool,
+}
+
+impl Survivor {
+    /// Has the other replica committed an entry that this one lacks?
+    #[must_use]
+    pub fn lacks_committed_of(&self, other: &Self) -> bool {
+        let lineage = |bytes: &[u8]| Lineage::decode(bytes).unwrap_or_default();
+        let contradiction =
+            lineage(&self.lineage).contradiction(&lineage(&other.committed_lineage));
+        let last = self.remains.last;
+        other.committed.index > last.index
+            || other.committed.term > last.term
+            || contradiction.is_some()
+    }
 }
 
 impl From<Remains> for Survivor {
@@ -121,7 +138,8 @@ impl From<Remains> for Survivor {
                 index: remains.committed,
                 ..LogEnd::default()
             },
-            terms: Terms::default(),
+            lineage: Vec::new(),
+            committed_lineage: Vec::new(),
             is_filled: false,
             is_taking_over: false,
             is_unknown: false,
@@ -145,51 +163,11 @@ impl SystemCommand for GroupsCountOn {
     type Output = ();
 }
 
-/// The first known entry of each term of a log, oldest first. The oldest terms may be missing.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Terms(Vec<LogEnd>);
+/// Asks for the greatest number that group 0 has given to a group, or must not give again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastGroup;
 
-impl FromIterator<LogEnd> for Terms {
-    fn from_iter<T: IntoIterator<Item = LogEnd>>(firsts: T) -> Self {
-        Self(firsts.into_iter().collect())
-    }
-}
-
-impl Terms {
-    /// Does a log with these terms, which ends at `last`, lack this entry, as far as can be known?
-    #[must_use]
-    pub fn lack(&self, last: LogEnd, entry: LogEnd) -> bool {
-        let run = self.0.iter().rfind(|first| first.index <= entry.index);
-        entry.index > Index::ZERO
-            && (entry.index > last.index
-                || entry.term > last.term
-                || run.is_some_and(|run| run.term != entry.term))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use margay_types::Term;
-
-    #[test]
-    fn a_log_lacks_what_is_behind_its_end_or_has_another_term() {
-        let at = |term, index| LogEnd {
-            term: Term::new(term),
-            index: Index::new(index),
-        };
-        let terms: Terms = [at(2, 5), at(4, 8)].into_iter().collect();
-        for (entry, lacks) in [
-            (at(0, 0), false),
-            (at(1, 3), false),
-            (at(5, 3), true),
-            (at(2, 7), false),
-            (at(3, 7), true),
-            (at(2, 8), true),
-            (at(4, 9), false),
-            (at(4, 10), true),
-        ] {
-            assert_eq!(terms.lack(at(4, 9), entry), lacks, "{entry:?}");
-        }
-    }
+impl SystemQuery for LastGroup {
+    const OPERATION: OperationId = OperationId::new(30);
+    type Output = GroupId;
 }

@@ -37,8 +37,8 @@ mod upgrade;
 
 pub use address::is_elsewhere;
 pub use ballots::{
-    GroupsCountOn, RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
-    Run, Survivor, Terms,
+    GroupsCountOn, LastGroup, RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryRestart,
+    RecoveryStep, Run, Survivor,
 };
 pub use census::{Census, CensusRequest, Origin, Standing};
 pub use chain::{CHAIN_SAMPLE_STEP, CHAIN_SAMPLES_MAX, Chain, ChainLink, ChainRequest};

@@ -1,6 +1,6 @@
 //! Says to which history a replica belongs, if its group was recovered. It takes the place of the word about the stamp.
 
-use crate::admin::{Terms, decode, encode};
+use crate::admin::{decode, encode};
 use crate::error::WireError;
 use crate::frame::{AnyKind, FrameWriter};
 use margay_types::{GroupId, History, Stamp};
@@ -20,8 +20,8 @@ pub struct HistoryWord {
     pub number: u32,
     /// That history. A new replica knows only a prefix of it until it has the log.
     pub history: History,
-    /// The terms of its log up to the last recovery.
-    pub terms: Terms,
+    /// The encoded `Lineage` of its log.
+    pub lineage: Vec<u8>,
 }
 
 /// Appends a frame with one word.

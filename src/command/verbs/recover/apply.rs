@@ -133,14 +133,14 @@ impl Apply {
         let mut lost = wishes.lost.clone();
         lost.retain(|node| !nodes.up.contains_key(node));
         // An earlier run may have ended before it had given up the nodes.
-        let is_repeated = self.yes && !lost.is_empty() && nodes.has_recovered();
+        let is_repeated = lost.iter().any(|it| !nodes.gone.contains(it)) && nodes.has_recovered();
         if kept.is_empty() && !is_repeated {
             console.result(&Summary::new(&[], &nodes), Summary::text);
             return Ok(Exit::Done);
         }
         if !self.yes {
             console.result(&Summary::new(&scenes, &nodes), Summary::text);
-            return Err(unconfirmed(&kept, &lost, &nodes));
+            return Err(unconfirmed(&kept, &lost, &runner));
         }
         let runner = runner.with_promises()?;
         // No other run changes a replica after this look.
@@ -199,7 +199,8 @@ impl Apply {
     }
 }
 
-fn unconfirmed(kept: &[Kept], lost: &[NodeId], nodes: &Nodes) -> Failure {
+fn unconfirmed(kept: &[Kept], lost: &[NodeId], runner: &Runner<'_>) -> Failure {
+    let nodes = runner.nodes;
     let mut failure = Failure::new(Code::Unconfirmed);
     for node in nodes.up.keys() {
         let here = || kept.iter().filter(|it| it.node == node.number());
@@ -216,6 +217,11 @@ fn unconfirmed(kept: &[Kept], lost: &[NodeId], nodes: &Nodes) -> Failure {
     }
     if !lost.is_empty() {
         failure = failure.with("would give up", nodes.names(lost));
+    }
+    if nodes.has_old_rules(runner.deadline()) {
+        let rules =
+            "the rules in force set nothing aside: copy the directories of the survivors first";
+        failure = failure.with("beware", rules);
     }
     failure
         .with("then", "what only the other nodes have is lost for good")

@@ -72,6 +72,7 @@ fn assert_refused(wishes: &Wishes, replicas: &[Survivor], reason: &str) {
 }
 
 fn recovered(mut replica: Survivor, ballot: u64) -> Survivor {
+    replica.is_filled = true;
     replica.history = History::FIRST
         .and(Ballot::new(ballot), Index::new(5))
         .unwrap();
@@ -198,4 +199,15 @@ fn a_run_stops_when_another_one_has_chosen() {
     let mut replicas = [replica(1, Whole, 9), replica(2, Forgot, 9)];
     replicas[0].is_taking_over = true;
     assert_refused(&wishes(Some(2), &[3]), &replicas, "another run");
+}
+
+/// The node that was kept is lost, too, before it has filled the new replica of node 2.
+#[test]
+fn a_new_replica_of_a_later_history_does_not_hide_a_whole_log() {
+    let mut unfilled = recovered(replica(2, Whole, 0), 1);
+    (unfilled.is_filled, unfilled.remains.replica) = (false, Some(ReplicaNumber::new(4)));
+    assert_eq!(
+        kept(&wishes(None, &[3]), &[replica(1, Whole, 9), unfilled]),
+        Ok(1)
+    );
 }

@@ -5,9 +5,10 @@ use crate::command::cluster::node_tables::{fetch_table, newest_table};
 use crate::command::cluster::{Named, NamedNode, at_once, node_at, operator_failure};
 use crate::command::terminal::Globals;
 use margay_client::operator::{Deadline, ask, ask_cluster};
-use margay_types::{ClusterId, GroupId, Incarnation, NodeId};
+use margay_types::{ClusterId, GroupId, Incarnation, NodeId, Revision, Rules};
 use margay_wire::admin::{
     Formation, KnownNodes, Map, MapRequest, NodeInfo, NodeInfoRequest, ReplicaRole, StatusRequest,
+    UpgradeRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,13 +103,27 @@ impl Nodes {
         self.map = Some(map);
     }
 
-    /// Before rules 6, there are only maps.
+    /// Does a table say more than the maps? Under older rules, nothing says which of two tables is newer.
     fn has_table(&self) -> bool {
-        self.tables.iter().any(|it| !it.table.rows.is_empty())
+        let mut revisions = self.tables.iter().map(|it| &it.table.revision);
+        revisions.any(|it| *it != Revision::default())
+    }
+
+    /// Are rules in force by which a replica is erased, and not set aside?
+    pub(super) fn has_old_rules(&self, deadline: Deadline) -> bool {
+        let asked = UpgradeRequest { raise: None };
+        let mut answers = self
+            .up
+            .values()
+            .filter_map(|at| ask(at, &asked, deadline).ok());
+        !answers.any(|it| it.rules_in_force >= Rules::MEMBERS)
     }
 
     fn learn_table(&mut self, known: KnownNodes) {
         self.tables.push(known);
+        if !self.has_table() {
+            return;
+        }
         let newest = newest_table(&self.tables);
         self.gone.clear();
         for row in newest.rows.iter().filter_map(|row| newest.node(row.node)) {
@@ -130,7 +145,10 @@ impl Nodes {
         let Formation::Member { node, .. } = info.formation else {
             return;
         };
-        let is_member = match newest_table(&self.tables).node(node) {
+        let is_member = match newest_table(&self.tables)
+            .node(node)
+            .filter(|_| self.has_table())
+        {
             Some(row) => row.incarnation == info.incarnation && !row.is_gone(),
             None => {
                 let known = self.map.as_ref().and_then(|map| map.node(node));

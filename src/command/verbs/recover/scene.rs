@@ -52,7 +52,7 @@ impl Scene {
         let unled: Vec<GroupId> = groups.filter(|(_, led)| !led).map(|(id, _)| id).collect();
         let mut scenes = Self::all_of(&unled, runner)?;
         // Replicas that group 0 does not know are no group.
-        scenes.retain(|it| it.is_stuck() && (it.replicas.is_empty() || it.newest().is_some()));
+        scenes.retain(|it| it.is_stuck() && !it.is_unknown());
         Ok(scenes)
     }
 
@@ -121,9 +121,17 @@ impl Scene {
         self.replicas.iter().find(|it| it.remains.node == node)
     }
 
-    /// The replicas that count: group 0 knows their group, and no other one has a later history.
+    /// The replicas that count: group 0 knows their group, and none that could be kept has a later history.
     pub(super) fn current(&self) -> impl Iterator<Item = &Survivor> {
-        let known = || self.replicas.iter().filter(|it| !it.is_unknown);
+        let is_usable = |it: &&Survivor| {
+            it.is_filled || it.history.is_first() || is_among(&it.remains, &it.remains.voters)
+        };
+        let known = move || {
+            self.replicas
+                .iter()
+                .filter(|it| !it.is_unknown)
+                .filter(is_usable)
+        };
         // A new replica knows the number of its history before it knows the list.
         let is_before = |it: &Survivor, other: &Survivor| {
             let since = other.history.recoveries_since(it.history.number());
@@ -136,6 +144,10 @@ impl Scene {
     fn newest(&self) -> Option<&Remains> {
         let remains = self.current().map(|it| &it.remains);
         remains.max_by_key(|it| (!it.voters.is_empty(), it.last))
+    }
+
+    fn is_unknown(&self) -> bool {
+        !self.replicas.is_empty() && self.replicas.iter().all(|it| it.is_unknown)
     }
 
     /// Does any node know which replicas vote?
@@ -225,7 +237,7 @@ impl Scene {
         let others = self
             .current()
             .filter(|it| it.stamp == kept.stamp || it.stamp.is_none());
-        let ahead = others.filter(|it| kept.terms.lack(kept.remains.last, it.committed));
+        let ahead = others.filter(|it| kept.lacks_committed_of(it));
         ahead.map(|it| it.remains.node).collect()
     }
 }

@@ -14,7 +14,7 @@ fn commands(heading: &str) -> Vec<Vec<&'static str>> {
 
 #[test]
 fn replicas_move_as_the_manual_says() {
-    let cluster = Cluster::blank_with_shards(&[1, 1, 1, 2]);
+    let mut cluster = Cluster::blank_with_shards(&[1, 1, 1, 2]);
     let nodes = cluster.endpoints().join(",");
     cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &nodes]);
     cluster.succeeds(&[
@@ -51,5 +51,7 @@ fn replicas_move_as_the_manual_says() {
     let read = cluster.succeeds(&["kv", "get", "orders", "key"]);
     assert_eq!(read.trim(), "kept");
     cluster.succeeds(&["health", "--wait"]);
-    cluster.finish();
+    for node in &mut cluster.nodes {
+        assert!(node.stop().success());
+    }
 }

@@ -19,8 +19,9 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The time between two looks at a change.
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+/// The time between two looks at a change. It grows with a long one, because each costs a pass over all groups.
+const LOOK_PAUSE_MIN: Duration = Duration::from_millis(100);
+const LOOK_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Without `--timeout`, a verb waits this long for a change that cannot go on, or for a cluster that does not answer.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Most moves in a table for people. The others are only counted.
@@ -197,7 +198,8 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
             Err(silence) => failure = failure.with("reason", silence.summary()),
         }
         let is_hopeless = globals.timeout.is_none() && whole.elapsed() > moved + PATIENCE;
-        if is_hopeless || !whole.pause(LOOK_PAUSE) {
+        let pause = (whole.elapsed() / 5).clamp(LOOK_PAUSE_MIN, LOOK_PAUSE_MAX);
+        if is_hopeless || !whole.pause(pause) {
             return Err(failure
                 .remedy("the cluster goes on with it; margay change list   shows how far it is"));
         }

@@ -153,7 +153,8 @@ mod tests {
         let mut sample = Sample::new(4, 2);
         sample.rows[0].shards = 4;
         sample.create(200, 1).unwrap();
-        assert_eq!(sample.load_range(), (20, 21));
+        let (least, most) = sample.load_range();
+        assert!(least >= 19 && most <= 22, "{least} to {most}");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! they are skipped. `events` has what the first release cannot do.
 
 mod events;
+mod growth;
 
 use crate::directories::{COMMANDS, ONE, THREE};
 use crate::harness::{Cluster, Load, Shape, Version};

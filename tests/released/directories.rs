@@ -295,7 +295,7 @@ fn a_command_that_came_later_waits_until_the_cluster_is_raised() {
 }
 
 /// The formats in all manifests of a cluster. A server refuses a directory by them.
-fn manifest_formats(cluster: &Cluster) -> Vec<u16> {
+pub(crate) fn manifest_formats(cluster: &Cluster) -> Vec<u16> {
     let folders = cluster.nodes.iter().map(|node| node.data());
     let folders = folders.flat_map(|data| [data.to_owned(), data.join("log-0")]);
     let copies = folders.flat_map(|folder| FILE_NAMES.map(|name| folder.join(name)));

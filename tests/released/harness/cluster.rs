@@ -7,7 +7,7 @@ use super::version::{Version, demand_done};
 use super::waiting::eventually;
 use margay_client::operator;
 use margay_types::{GroupId, Index};
-use margay_wire::admin::{Chain, ReplicaRole};
+use margay_wire::admin::{Chain, MapNode, ReplicaRole};
 use std::fs;
 use std::path::Path;
 use std::process::Output;
@@ -82,6 +82,17 @@ impl Cluster {
             self.succeeds(version, &words);
         }
         self.demand_health(version);
+    }
+
+    /// Starts one more node, which is blank, and gives its address.
+    pub(crate) fn add_node(&mut self, version: Version) -> String {
+        let data = self.directory().join(format!("n{}", self.nodes.len() + 1));
+        let mut node = Node::new(&data, None, 1);
+        node.format(version);
+        node.start(version);
+        let address = node.address();
+        self.nodes.push(node);
+        address
     }
 
     /// A directory for whatever else a test needs.
@@ -165,8 +176,12 @@ impl Cluster {
 
     /// What all replicas of a group computed, if they are at one index.
     fn chains(&self, group: GroupId) -> Result<Vec<Chain>, String> {
-        let ask = |node: &Node| operator::chain(&node.address(), group, ANSWER_TIMEOUT);
-        let chains: Result<Vec<Chain>, _> = self.nodes.iter().map(ask).collect();
+        let map = operator::map(&self.endpoints(), ANSWER_TIMEOUT);
+        let map = map.map_err(|error| error.to_string())?;
+        let members = map.group(group).ok_or("no such group")?.members.iter();
+        let members = members.filter_map(|node| map.node(*node));
+        let ask = |node: &MapNode| operator::chain(&node.address, group, ANSWER_TIMEOUT);
+        let chains: Result<Vec<Chain>, _> = members.map(ask).collect();
         let chains = chains.map_err(|error| error.to_string())?;
         let indexes: Vec<Index> = chains.iter().map(|chain| chain.applied.index).collect();
         let is_one = indexes.windows(2).all(|pair| pair[0] == pair[1]);

@@ -6,7 +6,7 @@
 use super::named_node::node_names;
 use super::survey::at_once;
 use crate::codes::program;
-use margay_client::operator::{Deadline, ask};
+use margay_client::operator::{Deadline, ask, locate};
 use margay_types::{NodeId, Rules};
 use margay_wire::admin::{MachineOffer, Map, MapNode, Upgrade, UpgradeRequest};
 use std::collections::BTreeSet;
@@ -26,10 +26,11 @@ pub(crate) struct MachineOffers<'a> {
 
 impl<'a> MachineOffers<'a> {
     /// Asks all nodes in parallel.
-    pub(crate) fn ask(map: &'a Map, timeout: Duration) -> Self {
+    pub(crate) fn ask(map: &'a Map, endpoints: &[String], timeout: Duration) -> Self {
+        let addresses = locate(endpoints, &map.nodes, Deadline::after(timeout));
         let deadline = Deadline::after(timeout.min(PATIENCE_MIN).max(timeout / 4));
         let told = at_once(&map.nodes, |node: &MapNode| {
-            let told = ask(&node.address, &UpgradeRequest::default(), deadline).ok();
+            let told = ask(&addresses[&node.node], &UpgradeRequest::default(), deadline).ok();
             told.filter(|told| told.node == node.node)
         });
         let told = told.into_iter().flatten().collect();

@@ -66,7 +66,7 @@ impl Create {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let options = options::bytes(&self.machine, &self.options)?;
         let map = read_map(globals)?;
-        let offers = MachineOffers::ask(&map, globals.timeout());
+        let offers = MachineOffers::ask(&map, &globals.addresses(), globals.timeout());
         let request = KeyspaceCreate {
             name: self.name.clone(),
             machine: self.machine.clone(),

@@ -68,7 +68,7 @@ impl System {
     }
 
     /// The additional checks of version 2, which keep the map from growing too large.
-    fn check_bounds(
+    pub(super) fn check_bounds(
         &self,
         wanted: &KeyspaceCreate,
         settings: &[u8],
@@ -233,7 +233,7 @@ impl System {
 
     /// The answer when a keyspace with this name exists: whether the same request created it. `None` when the name is
     /// free.
-    fn existing(
+    pub(super) fn existing(
         &self,
         wanted: &KeyspaceCreate,
         options: Options<'_>,
@@ -267,7 +267,7 @@ impl System {
 
 /// The options that a repeated request must have.
 #[derive(Clone, Copy)]
-enum Options<'a> {
+pub(super) enum Options<'a> {
     /// Any options, as in version 1.
     Ignored,
     /// The same as before, either as typed or with the defaults filled in.
@@ -276,7 +276,7 @@ enum Options<'a> {
 
 /// Where the keys of a keyspace are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Keys {
+pub(super) enum Keys {
     InFirstGroup,
     Spread,
 }

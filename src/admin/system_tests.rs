@@ -1,5 +1,5 @@
 use super::*;
-use crate::admin::creation::GROUPS_PER_CLUSTER_MAX;
+use crate::admin::creation::{GROUPS_PER_CLUSTER_MAX, Keys, Options};
 use crate::admin::deletions::DELETIONS_MAX;
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, GROUPS_PER_NODE_MAX};
 use margay_machine::{

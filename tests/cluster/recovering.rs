@@ -94,17 +94,8 @@ fn one_command_through_one_endpoint_recovers_five_nodes_and_the_lost_ones_end() 
     let mut cluster = Cluster::blank(5);
     let all = cluster.endpoints();
     cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &all.join(",")]);
-    let create = [
-        "keyspace",
-        "create",
-        "kv",
-        "--machine",
-        "map",
-        "--groups",
-        "5",
-        "--spread",
-    ];
-    cluster.succeeds(&create);
+    let create = "keyspace create kv --machine map --groups 5 --spread";
+    cluster.succeeds(&create.split(' ').collect::<Vec<_>>());
     cluster.succeeds(&["health", "--wait"]);
     let keys: Vec<String> = (0..20).map(|key| format!("key-{key}")).collect();
     for key in &keys {

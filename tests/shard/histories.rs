@@ -35,10 +35,10 @@ pub(crate) fn try_survivor(
 ) -> Option<Survivor> {
     let look = RecoveryAction::Step(RecoverStep::Look);
     let asked = RecoveryStep::new(run(world, ballot), (group, Default::default()), look);
-    match ask(world, place, &asked) {
-        RecoveryAnswer::Found(survivor) => Some(*survivor),
-        _ => None,
-    }
+    let RecoveryAnswer::Found(survivor) = ask(world, place, &asked) else {
+        return None;
+    };
+    Some(*survivor)
 }
 
 fn step(
@@ -293,18 +293,13 @@ fn what_lost_nodes_wrote_meanwhile_is_set_aside_and_they_stop() {
 }
 
 fn create(world: &mut World, place: usize, name: &str) -> GroupId {
-    let name = name.to_owned();
-    match ask(
-        world,
-        place,
-        &KeyspaceCreate {
-            name,
-            ..keyspace(1)
-        },
-    ) {
-        KeyspaceCreated::Created(keyspace) => keyspace.groups[0],
-        other => panic!("{other:?}"),
-    }
+    let mut asked = keyspace(1);
+    asked.name = name.to_owned();
+    let answer = ask(world, place, &asked);
+    let KeyspaceCreated::Created(keyspace) = answer else {
+        panic!("{answer:?}")
+    };
+    keyspace.groups[0]
 }
 
 /// The kept log lacks keyspaces that the other survivor has created replicas for, at indexes that are now used again.

@@ -112,7 +112,6 @@ pub(super) fn with_addresses(map: &Map, text: &str) -> String {
 }
 
 #[cfg(test)]
-
 mod tests {
     use super::*;
     use crate::command::cluster::samples::{TWO, map};

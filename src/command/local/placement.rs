@@ -95,7 +95,7 @@ fn demand_count(count: usize, made_for: Option<usize>) -> Result<(), Misplaced> 
             let reason = format!("{count} {verb} requested, but the directory has {made_for}");
             let remedy = format!(
                 "name {}, or anywhere:{made_for}: a directory keeps its number of shards",
-                counted(made_for.into(), "core")
+                counted(made_for, "core")
             );
             Err(Misplaced::new(Code::OtherShardCount, reason, remedy))
         }

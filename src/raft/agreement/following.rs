@@ -237,6 +237,18 @@ impl Replica {
         }
         self.commit_up_to(append.commit_index, effects);
         self.note_stable(append.stable_index);
+        self.accept_append(from, append, (last, intake), effects);
+    }
+
+    /// Acknowledges the entries up to `last`, as soon as they are durable.
+    #[inline]
+    fn accept_append(
+        &mut self,
+        from: ReplicaNumber,
+        append: &AppendEntries,
+        (last, intake): (Index, Intake),
+        effects: &mut Vec<Effect>,
+    ) {
         #[cfg(feature = "mutants")]
         let last = if mutant::is(Mutant::MatchFromLastIndex) {
             self.log.last_index()

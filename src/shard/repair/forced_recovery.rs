@@ -98,10 +98,12 @@ impl<S: Seams> Shard<S> {
             return Ok(ReplicaRecovered::NoReplica);
         };
         let again = self.answer_again(id, None, RecoveryAction::Step(step));
-        match again.unwrap_or_else(|| self.take_recover_step(id, &survivor, step, None))? {
-            RecoveryAnswer::Step(answer) => Ok(answer),
-            _ => Ok(ReplicaRecovered::TooDamaged),
-        }
+        let answer = again.unwrap_or_else(|| self.take_recover_step(id, &survivor, step, None))?;
+        let RecoveryAnswer::Step(answer) = answer else {
+            // Its history is full. No older answer comes nearer.
+            return Ok(ReplicaRecovered::TooDamaged);
+        };
+        Ok(answer)
     }
 
     /// The answer to a take-over that was accepted already. It is done when the new configuration is committed.

@@ -79,7 +79,7 @@ impl Replace {
         if !self.pace.dry_run {
             self.change(globals, old, &new)?;
         }
-        let is_waited_for = !self.pace.dry_run && !(is_driven && self.pace.no_wait);
+        let is_waited_for = !(self.pace.dry_run || is_driven && self.pace.no_wait);
         // A change with a group that is lost never ends, so then the groups are watched one by one.
         if is_waited_for && is_driven && refill.demand_no_trouble(false).is_ok() {
             changes::wait(console, globals, &[Cause::Replace(old.node), Cause::Refill])?;

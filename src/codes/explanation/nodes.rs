@@ -24,7 +24,7 @@ pub(super) const NODE_GONE: Explanation = Explanation {
 pub(super) const NODE_LEFT: Explanation = Explanation {
     meaning: "The node has handed over all its replicas after `margay node leave`, and the cluster has let it go.",
     danger: "None. A service manager that starts the node again gets M130 each time.",
-    done: "Wrote down that the node has left, and ended the process with exit code 0.",
+    done: "Wrote down that the node has left, and ended the process in good order.",
     remedy: "Take the node out of the service manager, and out of the endpoints of your clients. The cluster needs \
              nothing in its data directory.",
     avoid: "Do not try to bring this directory back. A machine returns with a new one, by `margay node join`.",

@@ -56,7 +56,11 @@ fn a_member_that_does_not_answer_is_told_from_one_that_is_missing() {
     let gone = report(down());
     assert_eq!(gone.members[1].role, "down");
     assert_eq!(gone.summary.state, "degraded");
-    assert!(text(&gone).contains("M141  the node cannot be reached  n2:7400"));
+    let said = text(&gone);
+    assert!(
+        said.contains("M141  the node cannot be reached  node 2 (n2:7400)"),
+        "{said}"
+    );
 }
 
 #[test]

@@ -42,6 +42,10 @@ pub(super) struct Replace {
     #[arg(value_name = "NEW")]
     new: Endpoint,
 
+    /// Do it even if groups have no quorum without the old node, whose data is then shut out for good
+    #[arg(short, long)]
+    yes: bool,
+
     #[command(flatten)]
     pace: Pace,
 }
@@ -75,6 +79,13 @@ impl Replace {
         let is_driven = changes::list(globals).is_ok();
         if is_driven {
             demand_fit_binary(globals, &map, &address)?;
+        }
+        // The old node may only be away, and have what these groups need.
+        let is_member = map.node(old.node).is_some() && old.incarnation != new.incarnation;
+        if is_member && !self.yes {
+            refill.demand_no_trouble(true).map_err(|failure| {
+                failure.remedy("if the data of this node is lost for good, add --yes")
+            })?;
         }
         if !self.pace.dry_run {
             self.change(globals, old, &new)?;

@@ -292,6 +292,33 @@ fn what_lost_nodes_wrote_meanwhile_is_set_aside_and_they_stop() {
     await_same(&mut world, &[0, 1, 2]);
 }
 
+/// It knows of no commit behind its gap, but the entries there can be read, and were answered.
+#[test]
+fn a_damaged_replica_with_a_longer_log_is_set_aside() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let [kept, damaged] = [1, 2].map(|more| (leader + more) % 3);
+    write(&mut world, leader, 2);
+    world.steps(150);
+    world.isolate(kept);
+    write(&mut world, leader, 3);
+    world.steps(20);
+    world.crash(leader);
+    world.crash(damaged);
+    world.node(damaged).damage_before(GROUP, 2);
+    world.cuts.clear();
+    assert_eq!(take_over(&mut world, kept, GROUP, 5), DONE);
+    world.start(damaged);
+    await_aside(&mut world, damaged);
+    world.steps(200);
+    assert_eq!(
+        look(&mut world, damaged, GROUP).state,
+        RemainsState::Damaged
+    );
+    assert_eq!(drop_replica(&mut world, damaged, GROUP), DONE);
+    await_same(&mut world, &[kept, damaged]);
+}
+
 fn create(world: &mut World, place: usize, name: &str) -> GroupId {
     let mut asked = keyspace(1);
     asked.name = name.to_owned();

@@ -3,6 +3,7 @@
 
 use crate::client::{Client, GROUP, Told, formed_by, keyspace, leader_of};
 use crate::deletions::delete;
+use crate::histories::{ask, await_aside, drop_replica};
 use crate::recovering::look;
 use crate::replacing::{begin, finish};
 use crate::world::World;
@@ -407,6 +408,32 @@ fn a_damaged_replica_that_was_removed_ends_too() {
         let is_damaged = world.shard(c).damaged_groups().count() > 0;
         (!is_damaged && view(world, c).is_none()).then_some(())
     });
+}
+
+/// It may have the only copy of what was answered.
+#[test]
+fn a_split_replica_outlives_its_removal_and_the_next_invitation_until_it_is_dropped() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, _] = scene.places;
+    scene.write(3, 10);
+    scene.world.isolate(c);
+    scene.world.steps(100);
+    let kept = look(&mut scene.world, c, GROUP).replica.unwrap();
+    let step = RecoverStep::StandAside { kept };
+    ask(&mut scene.world, c, &ReplicaRecover { group: GROUP, step });
+    scene.world.cuts.clear();
+    let wishes = scene.wishes(&[a, b, d], &[]);
+    scene.drive(&wishes);
+    await_aside(&mut scene.world, c);
+    scene.restart(c);
+    let wishes = scene.wishes(&[a, b, c], &[]);
+    for _ in 0..40 {
+        scene.send(&wishes);
+        scene.world.steps(10);
+    }
+    assert_eq!(look(&mut scene.world, c, GROUP).replica, Some(kept));
+    drop_replica(&mut scene.world, c, GROUP);
+    scene.drive(&wishes);
 }
 
 /// The tombstone outlives its process and its segment, and holds no space. It goes with its keyspace.

@@ -57,7 +57,8 @@ pub(super) const GROUPS_DELETED: Explanation = Explanation {
 
 pub(super) const ENTRIES_SET_ASIDE: Explanation = Explanation {
     meaning: "An operator let this group continue with the log of another replica. The one here has entries that were \
-              not in that log, and that are committed or may be.",
+              not in that log, and that are committed or may be. Or it contradicts its group (M205), which has \
+              since moved to other nodes.",
     danger: "Commands that were answered may exist only here. The group has no replica on this node while this one \
              stays, and the log frees no room that it occupies.",
     done: "Set the replica aside: it takes part in nothing, and no new replica takes its place.",

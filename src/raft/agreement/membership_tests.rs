@@ -156,7 +156,8 @@ fn a_removal_that_is_not_committed_does_not_silence_its_replica() {
     change(&mut stage, target(&[2], &[])).unwrap();
     stage.write_all();
     stage.prove(2, 3);
-    assert_eq!(stage.replica.configuration(), &voters(&[2]));
+    let in_force = stage.replica.configuration();
+    assert!(in_force.is_only_voter(number(2)) && in_force.members().count() == 1);
     stage
         .replica
         .become_follower(stage.replica.term(), &mut stage.effects);

@@ -6,6 +6,7 @@ use crate::shard::membership::Description;
 use crate::storage::payload::Created;
 use crate::storage::recovery::{FoundCheckpoint, GroupStatus, Peers, RecoveredGroup, Wound};
 use crate::storage::{Disk, Log, StorageError, record};
+use margay_raft::Standing;
 use margay_raft::{Configuration, Position, TermRun};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Stamp};
 use std::collections::VecDeque;
@@ -96,8 +97,18 @@ pub struct DamagedGroup {
     pub origin: Option<(Index, Stamp)>,
     /// Its group's members as it knew them last.
     pub(crate) members: Option<Configuration>,
+    /// What its log says of it, whatever can be read of its state.
+    pub(crate) logged: LoggedReplica,
     /// What a repair needs.
     pub(crate) wound: Option<Box<Wound>>,
+}
+
+/// What decides whether a damaged replica may be erased.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LoggedReplica {
+    pub(crate) last: Position,
+    pub(crate) recovery_number: u32,
+    pub(crate) standing: Standing,
 }
 
 /// All replicas of a log, sorted by whether they can start.
@@ -160,6 +171,11 @@ impl RecoveredReplicas {
                     .filter(|_| group.group == GroupId::SYSTEM)
                     .map(|description| description.options().to_vec()),
                 members,
+                logged: LoggedReplica {
+                    last: group.last,
+                    recovery_number: group.identity.map_or(0, |it| it.recovery_number),
+                    standing: group.hard_state.standing,
+                },
                 wound: group.wound.take(),
             });
         }

@@ -20,11 +20,11 @@ use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::NewReplica;
 use crate::shard::shard::Shard;
 use crate::storage::record;
-use margay_raft::{Lineage, Standing};
-use margay_types::{Ballot, GroupId, History, Index, NodeId, Recovery, ReplicaNumber};
+use margay_raft::{Lineage, Position, Standing};
+use margay_types::{Ballot, GroupId, History, Index, NodeId, Recovery, ReplicaNumber, Rules};
 use margay_wire::admin::LogEnd;
 use margay_wire::peer::HistoryWord;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What the replicas of a shard have learned about other histories of their groups.
 #[derive(Debug, Default)]
@@ -32,6 +32,8 @@ pub(super) struct OtherHistories {
     meetings: BTreeMap<GroupId, Meeting>,
     /// Under older rules: the node that was recovered beside the replica here, and until when that is believed.
     rivals: BTreeMap<GroupId, (NodeId, u64)>,
+    /// Groups that have removed a replica here which contradicts them.
+    pub(super) removed: BTreeSet<GroupId>,
     /// That a fork of group 0 has been heard of since the process started.
     table: Option<News>,
 }
@@ -64,6 +66,7 @@ impl OtherHistories {
     pub(super) fn forget(&mut self, group: GroupId) {
         self.meetings.remove(&group);
         self.rivals.remove(&group);
+        self.removed.remove(&group);
     }
 }
 
@@ -147,12 +150,13 @@ impl<S: Seams> Shard<S> {
             });
         }
         let damaged = self.survivor_of_damaged(id)?;
-        // Where its log has a gap, it does not end. Only what it knows to be committed counts.
+        // Entries behind a gap can still be read, and so can those of a replica that lacks its state.
+        let Position { term, index } = self.repairs.find(id)?.logged.last;
         Some(Own {
             number: damaged.history.number(),
             history: damaged.history,
             lineage: Lineage::default(),
-            last: damaged.committed,
+            last: LogEnd { term, index }.max(damaged.committed),
         })
     }
 
@@ -165,7 +169,9 @@ impl<S: Seams> Shard<S> {
     /// Does the replica here only keep entries that another history lacks?
     pub(crate) fn is_kept_for_its_entries(&self, id: GroupId) -> bool {
         let meeting = self.meeting_of(id);
-        meeting.is_some_and(|it| it.outcome != Outcome::Replaceable) || self.rival_of(id).is_some()
+        meeting.is_some_and(|it| it.outcome != Outcome::Replaceable)
+            || self.rival_of(id).is_some()
+            || self.membership.other_histories.removed.contains(&id)
     }
 
     fn rival_of(&self, id: GroupId) -> Option<NodeId> {
@@ -183,16 +189,28 @@ impl<S: Seams> Shard<S> {
     /// asked, and invites again.
     pub(super) fn succession_of(&mut self, peer: PeerId, invited: &NewReplica) -> Succession {
         let (id, number) = (invited.group, invited.created.recovery_number);
-        if History::number_of(number) == 0 && self.is_rival(peer.node, id, number) {
+        if History::number_of(number) == 0 && self.note_rival(peer.node, id, number) {
             return Succession::Barred;
         }
         let own = self.own_of(id).map(|own| own.number);
         if own.is_none_or(|own| own == History::number_of(number)) {
-            return Succession::Same;
+            if !self.is_split_and_left(id, number) {
+                return Succession::Same;
+            }
+            self.membership.other_histories.removed.insert(id);
+            return Succession::Barred;
         }
         let meeting = self.meeting_of(id);
         match meeting.filter(|it| it.history.number() == number) {
-            Some(meeting) if meeting.outcome == Outcome::Replaceable => Succession::Descendant,
+            Some(meeting) if meeting.outcome == Outcome::Replaceable => {
+                // Results of cold work find their replica by its number, so one with the same number ends first.
+                let here = self.groups.get(&id).map(|it| it.replica.number());
+                if here == Some(invited.created.replica) {
+                    self.discard_replica(id);
+                    return Succession::Barred;
+                }
+                Succession::Descendant
+            }
             Some(_) => Succession::Barred,
             None => {
                 self.ask_for_stamp(peer, id);
@@ -201,9 +219,20 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    /// Under older rules there are only counts. Has a node been recovered beside the replica here, with this count?
-    /// Then neither may end the other.
-    fn is_rival(&mut self, node: NodeId, id: GroupId, count: u32) -> bool {
+    /// Does the replica here contradict its group, which goes on without it? Nobody has asked to give up its entries
+    /// then. One that an operator has replaced still hears its leader.
+    fn is_split_and_left(&self, id: GroupId, recovery_number: u32) -> bool {
+        let is_left = self.groups.get(&id).is_some_and(|group| {
+            group.replica.standing() == Standing::Split
+                && group.replica.leader().is_none()
+                && group.recovery_number() == recovery_number
+        });
+        is_left && self.context.format.knows(Rules::MEMBERS)
+    }
+
+    /// Under older rules there are only counts. Returns whether a node with this count was recovered beside the replica
+    /// here. Then neither may end the other.
+    fn note_rival(&mut self, node: NodeId, id: GroupId, count: u32) -> bool {
         let Some(group) = self.groups.get(&id).filter(|it| it.history_number() == 0) else {
             return false;
         };
@@ -252,7 +281,19 @@ impl<S: Seams> Shard<S> {
         let met = groups.filter_map(|id| self.meeting_of(*id)?.news(*id, &self.own_of(*id)?));
         let rivals = self.membership.other_histories.rivals.keys();
         let rivals = rivals.filter_map(|id| Some(news_of_rival(*id, self.rival_of(*id)?)));
+        let removed = self
+            .membership
+            .other_histories
+            .removed
+            .iter()
+            .map(|id| News {
+                code: Code::EntriesSetAside,
+                group: Some(*id),
+                text: "the group has removed this replica, which has entries that it may lack"
+                    .to_owned(),
+            });
         met.chain(rivals)
+            .chain(removed)
             .chain(self.membership.other_histories.table.clone())
     }
 }

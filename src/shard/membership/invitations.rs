@@ -74,8 +74,7 @@ impl<S: Seams> Shard<S> {
             return false;
         }
         if succession == Succession::Descendant {
-            // Results of cold work find their replica by its number.
-            return intact.is_none_or(|group| group.replica.number() != number);
+            return true;
         }
         // A late invitation must not end a voter that the replacement of another one counts on.
         if let Some(group) = intact

@@ -25,7 +25,7 @@ use crate::storage::{Disk, Sequence, StorageError, record};
 use margay_raft::Standing;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, NodeId, ReplicaNumber, Rules, Term};
+use margay_types::{GroupId, History, NodeId, ReplicaNumber, Rules, Term};
 use margay_wire::admin::Standing as GroupStanding;
 use margay_wire::peer::{Proof, RemovalWord, removal_word, write_removal_word};
 use margay_wire::refusal::Refusal;
@@ -56,7 +56,7 @@ impl Tombstones {
         self.records.contains_key(&group)
     }
 
-    /// Has this replica ended here, or a later one?
+    /// Has this replica ended here, or a later one, or one of a later history?
     pub(super) fn bars(&self, new_replica: &NewReplica) -> bool {
         #[cfg(feature = "mutants")]
         if mutant::is(Mutant::RemovedReturns) {
@@ -64,9 +64,13 @@ impl Tombstones {
         }
         let new = &new_replica.created;
         self.records.get(&new_replica.group).is_some_and(|it| {
+            let history = it.description.configuration().unwrap_or_default().history;
+            let since = history.recoveries_since(History::number_of(new.recovery_number));
+            let is_of_prefix = since.is_some_and(|since| !since.is_empty());
+            let has_ended = it.created.recovery_number == new.recovery_number
+                && it.created.replica >= new.replica;
             it.description.origin() == new_replica.description.origin()
-                && it.created.recovery_number == new.recovery_number
-                && it.created.replica >= new.replica
+                && (has_ended || is_of_prefix)
         })
     }
 }
@@ -200,6 +204,13 @@ impl<S: Seams> Shard<S> {
         if !is_proven || !is_possible || !self.context.format.demand(Rules::MEMBERS) {
             return;
         }
+        let standing = self.groups.get(&id).map(|it| it.replica.standing());
+        let standing = standing.or(self.repairs.find(id).map(|it| it.logged.standing));
+        // It may have the only copy of committed entries.
+        if standing == Some(Standing::Split) && !self.is_covered_by(id, &proof.history) {
+            self.membership.other_histories.removed.insert(id);
+            return;
+        }
         let place = (self.context.node, self.facts.incarnation);
         if NewReplica::tombstone(proof, place).is_some_and(|it| self.try_write_tombstone(it)) {
             self.repairs.on_replaced(id);
@@ -223,14 +234,12 @@ impl<S: Seams> Shard<S> {
             let is_same = group.identity.description.origin() == proof.origin
                 && group.recovery_number() == proof.recovery_number
                 && *group.history() <= proof.history;
-            // These may have the only copy of committed entries.
-            let is_kept = group.is_set_aside() || group.replica.standing() == Standing::Split;
-            return (is_same && !is_kept).then(|| group.replica.number());
+            return (is_same && !group.is_set_aside()).then(|| group.replica.number());
         }
         let damaged = self.repairs.find(proof.group)?;
-        let history = damaged.members.as_ref().map(|it| it.history.clone());
+        let history = self.survivor_of_damaged(proof.group)?.history;
         let is_same = damaged.origin.is_none_or(|origin| origin == proof.origin)
-            && (history.unwrap_or_default() == proof.history
+            && (history.number() == proof.history.number()
                 || self.is_covered_by(proof.group, &proof.history));
         is_same.then(|| damaged.replica.unwrap_or_default())
     }

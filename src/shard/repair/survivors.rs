@@ -48,8 +48,7 @@ impl<S: Seams> Shard<S> {
             reason: Some(damaged.reason.clone()),
         });
         survivor.stamp = damaged.origin.map(|(_, stamp)| stamp);
-        let number = wound.and_then(|wound| wound.recovery_number());
-        let number = History::number_of(number.unwrap_or_default());
+        let number = History::number_of(damaged.logged.recovery_number);
         survivor.history = whole_history(&members.history, number, survivor.remains.last);
         // It could not be kept, and nobody can repair it.
         survivor.is_aside =

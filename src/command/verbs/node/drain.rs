@@ -12,7 +12,7 @@ use margay_wire::admin::{
     GroupStatus, MemberType, NodeChange, NodeRow, NodeState, NodeTable, ReplicaRole,
 };
 
-/// Move all leaders off a node, and give it no new replicas; it keeps its data and its votes
+/// Move all leaders off a node and give it no new replicas; it keeps its data and votes
 #[derive(Args, Debug)]
 pub(super) struct Drain {
     #[command(flatten)]

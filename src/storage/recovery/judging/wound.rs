@@ -118,12 +118,6 @@ impl Wound {
             .min(self.end().index)
     }
 
-    /// The recovery number of the replica, if it is known.
-    #[must_use]
-    pub fn recovery_number(&self) -> Option<u32> {
-        self.merged.identity.map(|it| it.recovery_number)
-    }
-
     /// Forgets everything that is uncertain, and what is behind the first missing entry.
     pub(crate) fn forget_losses(&mut self) {
         if let Some(hole) = self.hole() {

@@ -100,7 +100,9 @@ impl System {
         self.placements.replaced = index;
         for group in self.all_groups().collect::<Vec<_>>() {
             if let Some((mut wanted, actual)) = self.record_of(group)
-                && (wanted.members.has(node) || group == GroupId::SYSTEM)
+                && (wanted.members.has(node)
+                    || actual.nodes().any(|it| it == node)
+                    || group == GroupId::SYSTEM)
             {
                 wanted.renew.retain(|other| *other != node);
                 wanted.renew.push(node);

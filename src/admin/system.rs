@@ -174,6 +174,16 @@ impl Answer<Creations> for System {
     type Output<'a> = CreationList;
 
     fn answer(&self, query: Creations, _: &View) -> CreationList {
+        // This is asked after each entry, and hardly any creates a group.
+        if self
+            .groups
+            .last()
+            .is_none_or(|(_, last)| last.created <= query.above)
+        {
+            return CreationList {
+                creations: Vec::new(),
+            };
+        }
         let creations = self.groups.iter().map(|(_, creation)| creation);
         let above = creations.filter(|creation| creation.created > query.above);
         CreationList {

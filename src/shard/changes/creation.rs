@@ -10,7 +10,7 @@ use margay_raft::configuration::VOTERS_MAX;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::KeyspacePlace;
 use margay_wire::admin::system::{Directory, KeyspaceFound};
-use margay_wire::admin::{CensusRequest, KeyspaceCreate, KeyspaceRefusal};
+use margay_wire::admin::{CensusRequest, KeyspaceCreate, KeyspaceRefusal, NodeState};
 use margay_wire::refusal::Refusal;
 
 /// The number of voters that the groups should have, and the first members of each.
@@ -30,7 +30,13 @@ pub(super) fn first_members(
         // A cluster that has lost nodes is not a smaller one. Its new groups are filled up like the others.
         0 => {
             let lacking = mirror.ordinary().map(|it| usize::from(it.wanted.counts.0));
-            let size = lacking.max().unwrap_or(0).max(node_count);
+            let stays = |state| !matches!(state, NodeState::Gone | NodeState::Leaving);
+            let staying_count = layout.nodes().filter(|(_, state)| stays(*state)).count();
+            let size = lacking
+                .max()
+                .unwrap_or(0)
+                .max(node_count)
+                .max(staying_count);
             let wanted = size.min(usize::from(REPLICAS_DEFAULT));
             (wanted, wanted.min(node_count))
         }
@@ -136,7 +142,6 @@ mod tests {
     use super::super::layout::Liveness;
     use super::super::samples::{Sample, members};
     use super::*;
-    use margay_wire::admin::NodeState;
 
     /// Consecutive nodes by the group's id used 6 of the 14 shards of each.
     #[test]
@@ -190,6 +195,15 @@ mod tests {
         assert_eq!(sample.placements[2].wanted.counts, (3, 0));
         let refused = KeyspaceRefusal::BadReplicaCount { max: 1 };
         assert_eq!(sample.create(1, 3), Err(refused));
+    }
+
+    #[test]
+    fn nodes_that_are_joining_count_for_the_default_number_of_replicas() {
+        let mut sample = Sample::new(3, 1);
+        sample.put(2, NodeState::Joining);
+        sample.put(3, NodeState::Joining);
+        sample.create(1, 0).unwrap();
+        assert_eq!(sample.placements[1].wanted.counts, (3, 0));
     }
 
     #[test]

@@ -109,11 +109,8 @@ pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Ob
         return Some(Obstacle::NoQuorum);
     }
     let new = wanted.members.voters.iter().filter(|it| !actual.has(**it));
-    let mut needed = new.chain(&wanted.renew);
-    needed
-        .find(|it| !layout.answers(**it))
-        .copied()
-        .map(Obstacle::Down)
+    let mut needed = new.copied().chain(wanted.renewed());
+    needed.find(|it| !layout.answers(*it)).map(Obstacle::Down)
 }
 
 /// Why a group cannot finish a change, as far as that can be seen without asking it.

@@ -26,7 +26,7 @@ use crate::limits::{NOT_READY_RETRY_MS, TICK_NS};
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use layout::{Layout, Liveness};
-use margay_types::{GroupId, Index, NodeId, Rules, Term};
+use margay_types::{GroupId, Incarnation, Index, NodeId, Rules, Term};
 use margay_wire::admin::placement::{Edit, PlacementsEdit};
 use margay_wire::admin::{Change, ClusterSetting, NodeChange, NodeRow, NodeState};
 use margay_wire::refusal::Refusal;
@@ -59,8 +59,8 @@ struct Driver {
     term: Term,
     since_tick: u64,
     mirror: Mirror,
-    /// For each node, when it was last heard, and what follows from that. The time begins anew with each leader.
-    heard: BTreeMap<NodeId, (u64, Liveness)>,
+    /// For each data directory, when it was last heard, and what follows from that. The time begins anew with each leader.
+    heard: BTreeMap<Incarnation, (u64, Liveness)>,
     steps: Steps,
     /// What the next entry says about the reports.
     noted: BTreeMap<GroupId, Vec<Edit>>,
@@ -76,7 +76,12 @@ struct Driver {
 
 impl Driver {
     fn layout(&self, shard_groups_max: usize) -> Layout {
-        let liveness = |node| self.heard.get(&node).map_or(Liveness::Down, |it| it.1);
+        let liveness = |node| {
+            let mut rows = self.mirror.rows().iter();
+            let row = rows.find(|row| row.node == node && !row.is_gone());
+            let heard = row.and_then(|row| self.heard.get(&row.incarnation));
+            heard.map_or(Liveness::Down, |it| it.1)
+        };
         Layout::new(&self.mirror, liveness, shard_groups_max)
     }
 }
@@ -137,7 +142,6 @@ impl<S: Seams> Shard<S> {
             edits = self.plan_changes(driver);
             self.hand_out_steps(driver);
         }
-        // Reports come first, so that a plan that they outdate finds another `at` and is ignored.
         let noted = std::mem::take(&mut driver.noted).into_iter();
         let noted = noted.flat_map(|(group, edits)| edits.into_iter().map(move |it| (group, it)));
         let has_plan = !edits.is_empty();
@@ -157,7 +161,10 @@ impl<S: Seams> Shard<S> {
         driver.stuck = listing::changes(&driver.mirror, &layout, &driver.steps);
         driver.stuck.retain(|change| change.stuck.is_some());
         let needs = needs::of_all(&driver.mirror, &mut layout, &driver.steps);
-        let edits = needs.into_iter();
+        // A report that is not written yet outdates the plan for its group. Writing it causes the next plan.
+        let edits = needs
+            .into_iter()
+            .filter(|(id, _)| !driver.noted.contains_key(id));
         edits.map(|(id, it)| (id, Edit::Want(it))).collect()
     }
 
@@ -205,7 +212,7 @@ impl<S: Seams> Shard<S> {
         let tick = self.context.alarms.tick();
         let dead_ticks = driver.mirror.setting(ClusterSetting::DEAD_AFTER) / (TICK_NS / 1_000_000);
         for row in driver.mirror.rows().iter().filter(|row| !row.is_gone()) {
-            let known = driver.heard.entry(row.node);
+            let known = driver.heard.entry(row.incarnation);
             let (heard_tick, liveness) = known.or_insert((tick, Liveness::Down));
             let has_room = if row.node == self.context.node {
                 self.little_space().is_none()

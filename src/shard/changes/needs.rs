@@ -51,7 +51,11 @@ pub(super) fn wanting(placement: &Placement, members: Members, cause: Option<Cau
         let before = (cause, wanted.members.clone(), wanted.counts);
         wanted.undo.get_or_insert(before);
     }
-    wanted.renew.retain(|node| members.has(*node));
+    // A lost replica that the group still counts may be wanted again.
+    let is_counted = |node: NodeId| placement.actual.nodes().any(|it| it == node);
+    wanted
+        .renew
+        .retain(|node| members.has(*node) || is_counted(*node));
     (wanted.members, wanted.is_open) = (members, true);
     wanted
 }

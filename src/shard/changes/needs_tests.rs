@@ -78,6 +78,18 @@ fn a_target_that_stays_away_is_given_up() {
 }
 
 #[test]
+fn a_lost_replica_that_is_wanted_again_is_renewed() {
+    let mut sample = Sample::new(4, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    let placement = &mut sample.placements[1];
+    placement.wanted.renew = nodes(&[3]);
+    for (third, renewed) in [(4, nodes(&[])), (3, nodes(&[3]))] {
+        placement.wanted = wanting(placement, members(&[1, 2, third], &[]), None);
+        assert_eq!(placement.wanted.renewed().collect::<Vec<_>>(), renewed);
+    }
+}
+
+#[test]
 fn a_new_node_is_passive_in_group_0_before_it_votes() {
     let mut sample = Sample::new(4, 1);
     sample.placements[0].wanted.members = members(&[1, 2, 3], &[]);

@@ -43,7 +43,14 @@ fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Me
         }
         let rows = mirror.rows();
         let is_member = |node| rows.iter().any(|row| row.node == node && !row.is_gone());
-        let adopted = adopted(wanted, &actual, mirror.ballot(), is_member);
+        let mut adopted = adopted(wanted, &actual, mirror.ballot(), is_member);
+        // A recovery may bring back a member whose node has been replaced. One that answers is not renewed.
+        for node in rows.iter().filter(|row| row.is_gone()).map(|row| row.node) {
+            let is_doubted = adopted.is_open && is_member(node) && adopted.members.has(node);
+            if is_doubted && !adopted.renew.contains(&node) {
+                adopted.renew.push(node);
+            }
+        }
         meaning.edits.push(Edit::Want(adopted));
         meaning.is_done = true;
     } else if wanted.is_open
@@ -160,6 +167,19 @@ mod tests {
         }
         report.is_joint = true;
         assert_eq!(edits(&sample, &report), []);
+    }
+
+    #[test]
+    fn a_member_on_a_replaced_node_is_renewed_after_a_recovery() {
+        let mut sample = Sample::new(3, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        sample.rows.push(sample.rows[2].clone());
+        sample.put(3, margay_wire::admin::NodeState::Gone);
+        sample.history = History::FIRST.and(Ballot::new(7), Index::new(5)).unwrap();
+        let [Edit::Note(_), Edit::Want(wanted)] = &edits(&sample, &report(&[1, 2, 3]))[..] else {
+            panic!("it is adopted");
+        };
+        assert_eq!(wanted.renew, nodes(&[3]));
     }
 
     #[test]

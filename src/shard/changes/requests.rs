@@ -55,6 +55,14 @@ impl<S: Seams> Shard<S> {
         Err(NOT_READY)
     }
 
+    /// The last entry changes the table of nodes. No other change is checked before it is applied.
+    pub(crate) fn on_node_change_proposed(&mut self) {
+        let index = self.last_of_system();
+        if let Some(driver) = &mut self.changes.driver {
+            driver.ordered = index;
+        }
+    }
+
     /// An operator plans or begins a change.
     pub(crate) fn order_change(&mut self, asked: ChangeRequest) -> Answer<Vec<Move>> {
         self.ask_driver(|shard, driver| {

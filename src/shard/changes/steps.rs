@@ -26,6 +26,9 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) const STEPS_PER_NODE_MAX: usize = 64;
 /// Most of those that begin in one visit. The next visit knows their sizes.
 const STARTS_PER_NODE_MAX: usize = 16;
+/// Most groups at once that are only asked, in the whole cluster: a repeat of such a step goes to all nodes.
+/// Test: `a_bounded_number_of_groups_is_asked_at_once`.
+const SURVEYS_MAX: usize = 256;
 /// While the replicas that a node gains or loses lack this many bytes, no other begins.
 const LEFT_BYTES_MAX: u64 = 256 << 20;
 /// The time after which a step is repeated.
@@ -44,7 +47,10 @@ struct Flight {
     /// The newest configuration that is known. Group 0 may not have noted it yet.
     expected: Revision,
     sent_tick: Option<u64>,
+    /// When its configuration or a learner last advanced.
     progress_tick: u64,
+    /// When its leader last reported.
+    answered_tick: Option<u64>,
     hold: Option<Hold>,
     /// The bytes that its learners have and lack.
     filling: Option<(u64, u64)>,
@@ -73,7 +79,7 @@ fn need_of(mirror: &Mirror, placement: &Placement) -> Option<Option<Index>> {
 /// The nodes that gain a replica, and then those that lose one. If there are none, a voter.
 fn nodes_of(placement: &Placement) -> Vec<NodeId> {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
-    let mut nodes = wanted.renew.clone();
+    let mut nodes: Vec<NodeId> = wanted.renewed().collect();
     nodes.extend(wanted.members.nodes().filter(|it| !actual.has(*it)));
     nodes.extend(actual.nodes().filter(|it| !wanted.members.has(*it)));
     if nodes.is_empty() {
@@ -106,8 +112,8 @@ impl Steps {
         let is_due = |it: &Placement| match need_of(mirror, it) {
             Some(Some(_)) if it.group != GroupId::SYSTEM => {
                 // A node creates other replicas only once it has group 0.
-                let is_joining = |node: &NodeId| layout.state(*node) == Some(NodeState::Joining);
-                step_obstacle(layout, it).is_none() && !it.wanted.renew.iter().any(is_joining)
+                let is_joining = |node| layout.state(node) == Some(NodeState::Joining);
+                step_obstacle(layout, it).is_none() && !it.wanted.renewed().any(is_joining)
             }
             need => need.is_some(),
         };
@@ -138,9 +144,7 @@ impl Steps {
             };
             let is_stuck = tick >= flight.progress_tick + STUCK_TICKS;
             if is_stuck {
-                let held = flight.hold.map(|hold| Obstacle::Held(hold.to_string()));
-                let obstacle = held.unwrap_or(Obstacle::NoLeader);
-                self.stuck.insert(*group, (tick, obstacle));
+                self.stuck.insert(*group, (tick, flight.obstacle(tick)));
                 self.has_news = true;
                 again.push(placement);
             }
@@ -160,6 +164,7 @@ impl Steps {
                 *left_bytes += flight.filling.map_or(0, |(_, left)| left);
             }
         }
+        let mut survey_count = self.flights.values().filter(|it| it.at.is_none()).count();
         let mut lines: VecDeque<_> = self.waiting.values_mut().collect();
         while let Some(line) = lines.pop_front() {
             let Some(group) = line.front().copied() else {
@@ -177,9 +182,12 @@ impl Steps {
                         || *started >= STARTS_PER_NODE_MAX
                         || *left_bytes >= LEFT_BYTES_MAX
                 };
-                if nodes.iter().filter_map(|it| loads.get(it)).any(is_full) {
+                if nodes.iter().filter_map(|it| loads.get(it)).any(is_full)
+                    || (at.is_none() && survey_count >= SURVEYS_MAX)
+                {
                     continue;
                 }
+                survey_count += usize::from(at.is_none());
                 for node in &nodes {
                     let (count, started, _) = loads.entry(*node).or_default();
                     (*count, *started) = (*count + 1, *started + 1);
@@ -251,9 +259,13 @@ impl Steps {
             .learners
             .iter()
             .map(|it| (it.done_bytes, it.left_bytes));
-        flight.filling = bytes.reduce(|sum, it| (sum.0 + it.0, sum.1 + it.1));
-        flight.hold = report.hold;
-        if is_further || report.hold.is_none() {
+        let filling = bytes.reduce(|sum, it| (sum.0 + it.0, sum.1 + it.1));
+        let is_fuller = filling
+            .zip(flight.filling)
+            .is_some_and(|(now, before)| now.0 > before.0);
+        (flight.filling, flight.hold) = (filling, report.hold);
+        flight.answered_tick = Some(tick);
+        if is_further || (is_fuller && report.hold.is_none()) {
             flight.progress_tick = tick;
             self.has_news |= self.stuck.remove(&report.group).is_some();
         }
@@ -269,9 +281,24 @@ impl Flight {
             expected: placement.actual.revision.clone(),
             sent_tick: None,
             progress_tick: tick,
+            answered_tick: None,
             hold: None,
             filling: None,
         }
+    }
+
+    /// Why it makes no progress.
+    fn obstacle(&self, tick: u64) -> Obstacle {
+        let answers = self
+            .answered_tick
+            .is_some_and(|it| tick < it + STUCK_TICKS / 2);
+        let reason = match (self.hold, self.filling) {
+            (Some(hold), _) => hold.to_string(),
+            (None, _) if !answers => return Obstacle::NoLeader,
+            (None, Some(_)) => "its new replica does not get ready".to_owned(),
+            (None, None) => "its leader answers, but cannot take the next step".to_owned(),
+        };
+        Obstacle::Held(reason)
     }
 
     fn step(&self, mirror: &Mirror, placement: &Placement) -> Step {
@@ -280,7 +307,7 @@ impl Flight {
             let voters = wanted.members.voters.clone();
             let mut wishes = Wishes::new(wanted_at, self.expected.clone(), voters);
             wishes.passive.clone_from(&wanted.members.passive);
-            wishes.renew.clone_from(&wanted.renew);
+            wishes.renew = wanted.renewed().collect();
             wishes
         });
         Step::new(placement.group, placement.stamp, wishes)
@@ -290,7 +317,8 @@ impl Flight {
     /// back can be on any node.
     fn take_receivers(&mut self, mirror: &Mirror, placement: &Placement, tick: u64) -> Vec<NodeId> {
         let is_repeat = self.sent_tick.replace(tick).is_some();
-        let has_answered = tick < self.progress_tick + 2 * REPEAT_TICKS;
+        let has_answered =
+            tick < self.answered_tick.unwrap_or(self.progress_tick) + 2 * REPEAT_TICKS;
         if let Some(leader) = self.leader.filter(|_| has_answered) {
             return vec![leader];
         }
@@ -318,5 +346,47 @@ impl<S: Seams> Shard<S> {
         for (node, step) in steps.take_due(&driver.mirror, tick) {
             self.send_step(node, step);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{Sample, nodes};
+    use super::*;
+    use margay_wire::peer::Filling;
+
+    #[test]
+    fn a_learner_that_answers_is_stuck_until_it_fills() {
+        let mut sample = Sample::new(4, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        sample.put(3, NodeState::Leaving);
+        sample.plan();
+        let ((mirror, layout), mut steps) = (sample.seen(), Steps::default());
+        steps.line_up(&mirror, &layout);
+        let mut report = Report::default();
+        (report.group, report.learners) = (GroupId::new(1), vec![Filling::default()]);
+        for tick in 0..2 * STUCK_TICKS {
+            steps.land(&mirror, tick);
+            steps.start(&mirror, tick);
+            steps.on_report(&report, tick);
+            let is_held = matches!(steps.obstacle(report.group), Some(Obstacle::Held(_)));
+            assert_eq!(is_held, tick >= STUCK_TICKS);
+        }
+        report.learners[0].done_bytes = 1;
+        steps.on_report(&report, 2 * STUCK_TICKS);
+        assert_eq!(steps.obstacle(report.group), None);
+    }
+
+    #[test]
+    fn a_bounded_number_of_groups_is_asked_at_once() {
+        let mut sample = Sample::new(9, 1);
+        sample.create(900, 1).unwrap();
+        for placement in &mut sample.placements[1..] {
+            placement.wanted.made_for = None;
+        }
+        let ((mirror, layout), mut steps) = (sample.seen(), Steps::default());
+        steps.line_up(&mirror, &layout);
+        (0..10).for_each(|tick| steps.start(&mirror, tick));
+        assert_eq!(steps.flights.len(), SURVEYS_MAX);
     }
 }

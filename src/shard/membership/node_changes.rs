@@ -97,6 +97,7 @@ impl<S: Seams> Shard<S> {
         }
         if !is_in_force && !is_plan {
             self.propose_to_system(None, &change)?;
+            self.on_node_change_proposed();
             return Err(NOT_READY);
         }
         let mut changed = NodeChanged::new(NodeTable::new(before.revision, rows));

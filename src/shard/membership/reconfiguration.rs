@@ -262,7 +262,11 @@ impl Leader<'_> {
         let is_current = match self.id() {
             // Whoever else believes that it leads group 0 is wrong.
             GroupId::SYSTEM => from == context.node,
-            _ => wishes.wanted_at >= *taken,
+            _ => match wishes.wanted_at.partial_cmp(taken) {
+                Some(order) => order.is_ge(),
+                // Forks of group 0 have no order, and the one that wished before may be gone for good.
+                None => wishes.expected == self.actual(),
+            },
         };
         #[cfg(feature = "mutants")]
         let is_current = is_current || mutant::is(Mutant::OlderStepTaken);

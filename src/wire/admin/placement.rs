@@ -41,6 +41,16 @@ pub struct Wanted {
     pub undo: Option<(Cause, Members, (u16, u16))>,
 }
 
+impl Wanted {
+    /// The members that need a new replica. The rest of [`Self::renew`] matters only if it is wanted again.
+    pub fn renewed(&self) -> impl Iterator<Item = NodeId> {
+        self.renew
+            .iter()
+            .copied()
+            .filter(|it| self.members.has(*it))
+    }
+}
+
 /// The committed configuration that the leader of a group reported last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -386,10 +386,9 @@ impl Replica {
         let write = self.durability.issue();
         self.saved = self.hard_state;
         self.saved_by = write;
-        effects.push(Effect::SaveHardState {
-            write,
-            hard_state: self.hard_state,
-        });
+        let standing = self.memory.stored_standing.unwrap_or(now.standing);
+        let hard_state = HardState { standing, ..now };
+        effects.push(Effect::SaveHardState { write, hard_state });
     }
 
     /// Are term and vote, as they are now, on disk?

@@ -104,6 +104,7 @@ impl Replica {
             "a replica that promises again lost nothing"
         );
         self.hard_state.standing = standing;
+        self.memory.stored_standing = None;
         self.held.clear();
         if self.memory.asked.is_none() {
             self.begin_asking();

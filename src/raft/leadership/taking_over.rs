@@ -57,6 +57,7 @@ impl Replica {
         }
         self.note_who_votes();
         if !self.hard_state.standing.is_whole() {
+            self.memory.stored_standing = Some(self.hard_state.standing);
             self.hard_state.standing = Standing::Whole;
             let standing = Standing::Whole;
             effects.push(Effect::StandingChanged { standing });
@@ -145,6 +146,28 @@ mod tests {
         stage.tick(1);
         stage.write_all();
         assert_eq!(stage.replica.role(), Role::Leader);
+    }
+
+    #[test]
+    fn a_replica_is_whole_on_its_disk_only_behind_the_members_of_its_take_over() {
+        let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1]);
+        stage.replica.stand_aside(number(3), &mut stage.effects);
+        stage.write_all();
+        stage
+            .replica
+            .take_over(vec![], History::FIRST, &mut stage.effects);
+        stage.tick(1);
+        stage.write_all();
+        assert_eq!(stage.replica.role(), Role::Leader);
+        let is_whole = |it: &Effect| match it {
+            Effect::SaveHardState { hard_state, .. } => {
+                hard_state.standing.is_whole() && hard_state.term.number() > 1
+            }
+            _ => false,
+        };
+        let is_members = |it: &Effect| matches!(it, Effect::ConfigurationChanged { .. });
+        let members = stage.effects.iter().rposition(is_members).unwrap();
+        assert!(stage.effects.iter().position(is_whole).unwrap() > members);
     }
 
     /// Their leader is heard before this one leads, and changes the members. Much later, this one is elected.

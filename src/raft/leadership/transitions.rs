@@ -143,6 +143,11 @@ impl Replica {
         if let Some(members) = taken_over.filter(|_| self.alone) {
             self.append_configuration(*members, effects);
         }
+        if self.memory.stored_standing.take().is_some() {
+            // Nothing waits for this write: term and vote are the same.
+            let (write, hard_state) = (self.durability.issue(), self.hard_state);
+            effects.push(Effect::SaveHardState { write, hard_state });
+        }
     }
 
     /// The term moves on: promises of earlier terms that did not leave yet will not.

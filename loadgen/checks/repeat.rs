@@ -12,7 +12,8 @@
 use crate::checks::check::Place;
 use crate::checks::repeat_link::{RepeatLink, Repeated, Standing};
 use margay_client::clock::now_ns;
-use margay_types::{GroupId, NodeId};
+use margay_types::{GroupId, Index, NodeId};
+use margay_wire::admin::Map;
 use margay_wire::client::Attach;
 use std::collections::BTreeMap;
 use std::io;
@@ -39,6 +40,8 @@ enum Job {
     Session(Attach),
     /// A command to repeat, with its payload as in the log.
     Command(Place, Vec<u8>),
+    /// The groups may have other members.
+    Map(Box<Map>),
 }
 
 /// The nodes of a group, and its leader at the start.
@@ -48,6 +51,19 @@ pub(crate) struct Members {
     pub(crate) addresses: Vec<(NodeId, String)>,
 }
 
+impl Members {
+    /// A known node keeps its address, which may be a forwarded port.
+    fn follow(&mut self, map: &Map, group: GroupId) {
+        let members = map.group(group).into_iter().flat_map(|it| &it.members);
+        let place = |node: &NodeId| {
+            let known = self.addresses.iter().find(|(known, _)| known == node);
+            let listed = || Some((*node, map.node(*node)?.address.clone()));
+            known.cloned().or_else(listed)
+        };
+        self.addresses = members.filter_map(place).collect();
+    }
+}
+
 /// The worker's handle of the repeating thread.
 #[derive(Debug)]
 pub(crate) struct Repeater {
@@ -55,6 +71,7 @@ pub(crate) struct Repeater {
     repeated: Receiver<Repeated>,
     thread: Option<JoinHandle<()>>,
     pending: usize,
+    map_version: Option<Index>,
 }
 
 impl Repeater {
@@ -78,12 +95,20 @@ impl Repeater {
             repeated,
             thread: Some(thread),
             pending: 0,
+            map_version: None,
         })
     }
 
     /// Attaches a new session, so that its commands can be repeated.
     pub(crate) fn on_session(&self, attach: Attach) {
         self.send(Job::Session(attach));
+    }
+
+    /// Follows the groups to the members of this map, if it is another one.
+    pub(crate) fn on_map(&mut self, map: &Map) {
+        if self.map_version.replace(map.version) != Some(map.version) {
+            self.send(Job::Map(Box::new(map.clone())));
+        }
     }
 
     /// Sends a command a second time.
@@ -185,6 +210,11 @@ impl RepeaterThread {
                 Some(lane) => lane.on_command(place, &payload, repeated),
                 None => repeated.push(Repeated::GivenUp(place)),
             },
+            Job::Map(map) => {
+                for (group, lane) in &mut self.lanes {
+                    lane.members.follow(&map, *group);
+                }
+            }
         }
     }
 }

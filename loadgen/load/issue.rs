@@ -181,6 +181,9 @@ impl Worker<'_> {
         workload.write_payload(client, sequence.number(), &mut payload);
         let place = account.place(sequence, Index::ZERO);
         self.accounts.check.expect_repeat(place);
+        if let Some(map) = self.driver.protocol.map() {
+            repeater.on_map(map);
+        }
         repeater.repeat(place, payload);
     }
 

@@ -1,6 +1,7 @@
 //! Nodes join, drain, move, leave and are removed, by the commands of the manual as they are written.
 
 use crate::harness::{Cluster, Load, Shape, eventually, margay};
+use margay_types::GroupId;
 
 const CHAPTER: &str = include_str!("../../src/manual/servers.md");
 
@@ -47,7 +48,7 @@ fn add(cluster: &mut Cluster) -> String {
 }
 
 #[test]
-fn three_nodes_become_five_and_three_others_under_load() {
+fn three_nodes_become_seven_and_three_others_under_load() {
     let mut cluster = Cluster::with_groups(2);
     let mut load = Load::start(&cluster, Shape::default());
     let founder = cluster.nodes[0].address();
@@ -74,6 +75,11 @@ fn three_nodes_become_five_and_three_others_under_load() {
             "{joined}"
         );
     }
+    for _ in 0..2 {
+        let more = add(&mut cluster);
+        cluster.succeeds(&["node", "join", &more]);
+    }
+    cluster.succeeds(&["group", "rebalance", "--apply"]);
     cluster.succeeds(&["node", "leave", "1", "--no-wait"]);
     cluster.nodes[3].kill();
     load.advance(50);
@@ -82,8 +88,6 @@ fn three_nodes_become_five_and_three_others_under_load() {
         run(&cluster, &command);
     }
     assert_eq!(cluster.nodes[0].wait().code(), Some(0));
-    let sixth = add(&mut cluster);
-    cluster.succeeds(&["node", "join", &sixth]);
     cluster.nodes[1].kill();
     refuses(&cluster, &["node", "remove", "2"], (2, "--yes"));
     for command in commands(&cluster, "A dead node") {
@@ -97,7 +101,9 @@ fn three_nodes_become_five_and_three_others_under_load() {
         "{left:?}"
     );
     assert_eq!(cluster.nodes[2].wait().code(), Some(0));
-    for mut gone in cluster.nodes.drain(..3) {
+    cluster.succeeds(&["node", "leave", "4"]);
+    assert_eq!(cluster.nodes[3].wait().code(), Some(0));
+    for mut gone in cluster.nodes.drain(..4) {
         gone.spawn();
         assert_eq!(gone.wait().code(), Some(20), "{}", gone.log());
         assert!(gone.log().contains("M130"), "{}", gone.log());
@@ -153,6 +159,28 @@ fn a_node_is_rebooted_and_all_get_new_addresses() {
     for _ in 0..2 {
         run(&cluster, &commands(&cluster, "A new network")[1]);
     }
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.finish();
+}
+
+#[test]
+fn a_lost_majority_is_given_up_and_replaced() {
+    let mut cluster = Cluster::with_ready_machines();
+    cluster.succeeds(&["kv", "put", "kv", "key", "kept"]);
+    cluster.demand_agreement(GroupId::new(2));
+    cluster.nodes[1].kill();
+    cluster.nodes[2].kill();
+    add(&mut cluster);
+    add(&mut cluster);
+    for command in commands(&cluster, "A lost majority") {
+        run(&cluster, &command);
+    }
+    cluster.nodes.drain(1..3);
+    assert!(
+        cluster
+            .succeeds(&["kv", "get", "kv", "key"])
+            .contains("kept")
+    );
     cluster.succeeds(&["health", "--wait"]);
     cluster.finish();
 }

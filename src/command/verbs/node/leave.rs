@@ -22,7 +22,7 @@ pub(super) struct Leave {
     no_wait: bool,
 }
 
-/// Take a dead node out of the cluster for good; its replicas are made anew on other nodes
+/// Take a dead node out of the cluster for good; other nodes get new replicas
 #[derive(Args, Debug)]
 pub(super) struct Remove {
     #[command(flatten)]

@@ -42,7 +42,7 @@ pub(super) struct Replace {
     #[arg(value_name = "NEW")]
     new: Endpoint,
 
-    /// Do it even if groups have no quorum without the old node, whose data is then shut out for good
+    /// Do it even if groups have no quorum without the old node, which is shut out for good
     #[arg(short, long)]
     yes: bool,
 

@@ -25,7 +25,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(500);
 /// A voter that its leader has not heard for this long does not count, even if its node answers here.
 const SILENT_MS: u64 = 1_000;
 
-/// Say whether nodes can be stopped now (exit 0), or which groups would stop with them (exit 10)
+/// Say whether nodes can be stopped now (exit 0), or which groups would stop (exit 10)
 #[derive(Args, Debug)]
 pub(super) struct StopCheck {
     /// The nodes that would be down together: numbers or addresses, from `margay node list`

@@ -150,7 +150,7 @@ mutants! {
     ReleasedUncovered = "released-uncovered",
     // Recovery.
     /// Recovery keeps a batch that was torn at the end of the log.
-    /// Noticed by its seed.
+    /// Test: `power_cuts_at_drawn_operations_of_many_workloads_lose_nothing`.
     TornTailKept = "torn-tail-kept",
     /// Recovery forgets the floor that the checkpoint's pointer tells.
     /// Test: `the_term_at_the_floor_is_known_after_every_restart`.
@@ -244,7 +244,7 @@ mutants! {
     /// Test: `older_wishes_and_wishes_for_other_members_are_refused`.
     OlderStepTaken = "older-step-taken",
     /// A replica acts before the manifest knows of it.
-    /// Noticed by its seed.
+    /// Test: `a_replica_acts_when_the_manifest_knows_of_it_wherever_the_power_went_off`.
     ActsBeforeManifest = "acts-before-manifest",
     /// Replicas of two groups with the same number hear each other.
     /// Test: `no_group_is_filled_by_another_one_of_its_number`.

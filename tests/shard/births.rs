@@ -37,9 +37,13 @@ fn a_replica_acts_when_the_manifest_knows_of_it_wherever_the_power_went_off() {
         let disk = world.nodes[0].disk.clone();
         disk.set_plan(FaultPlan::crash_at(disk.operation_count() + crash_after));
         let mut operator = Client::operate(&mut world, 0, 1);
+        world.node(0).watched = Some(Vec::new());
         operator.send_create(&mut world, 3);
         world.steps(100);
+        let turns = world.node(0).watched.take().unwrap();
         world.crash(0);
+        let has_acted = turns.iter().any(|turn| turn.groups.contains_key(&ids[0]));
+        assert!(!has_acted || created_up_to(&world, 0) > Index::ZERO);
         world.start(0);
         world.until("the restarted node leads", |world| {
             leader_of(world, GroupId::SYSTEM)

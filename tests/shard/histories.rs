@@ -301,7 +301,12 @@ fn a_damaged_replica_with_a_longer_log_is_set_aside() {
     write(&mut world, leader, 2);
     world.steps(150);
     world.isolate(kept);
-    write(&mut world, leader, 3);
+    let mut client = Client::connect(&mut world, leader, 7);
+    let session = client.open(&mut world);
+    for sequence in 3..=5 {
+        let request = client.count_large(&mut world, session, sequence, 1_000);
+        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    }
     world.steps(20);
     world.crash(leader);
     world.crash(damaged);

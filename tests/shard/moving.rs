@@ -417,10 +417,13 @@ fn a_split_replica_outlives_its_removal_and_the_next_invitation_until_it_is_drop
     let [a, b, c, d, _] = scene.places;
     scene.write(3, 10);
     scene.world.isolate(c);
-    scene.world.steps(100);
-    let kept = look(&mut scene.world, c, GROUP).replica.unwrap();
+    let kept = scene.world.until("it gives up its leader", |world| {
+        let remains = look(world, c, GROUP);
+        remains.replica.filter(|_| remains.leader.is_none())
+    });
     let step = RecoverStep::StandAside { kept };
-    ask(&mut scene.world, c, &ReplicaRecover { group: GROUP, step });
+    let answer = ask(&mut scene.world, c, &ReplicaRecover { group: GROUP, step });
+    assert_eq!(answer, ReplicaRecovered::Done);
     scene.world.cuts.clear();
     let wishes = scene.wishes(&[a, b, d], &[]);
     scene.drive(&wishes);

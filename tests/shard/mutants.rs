@@ -24,6 +24,10 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         "sessions::a_session_that_is_heard_from_outlives_its_leaders",
     ),
     (
+        Mutant::ActsBeforeManifest,
+        "births::a_replica_acts_when_the_manifest_knows_of_it_wherever_the_power_went_off",
+    ),
+    (
         Mutant::BornTwice,
         "replacing::an_invitation_is_carried_out_once",
     ),

@@ -4,13 +4,11 @@
 
 use margay_types::mutant::{self, Guard, Mutant};
 
-/// The rule that is broken, and the test that must fail.
-const BY_CUT: [(Mutant, &str); 1] = [(
-    Mutant::RestartUnsynced,
-    "crash_points::power_cuts_at_drawn_operations_of_many_workloads_lose_nothing",
-)];
+/// The test that must fail.
+const CUTS: &str = "crash_points::power_cuts_at_drawn_operations_of_many_workloads_lose_nothing";
 
 #[test]
 fn a_broken_rule_of_recovery_loses_what_was_acknowledged() {
-    mutant::demand_noticed(BY_CUT.map(|(mutant, test)| Guard::of(mutant, test)));
+    let mutants = [Mutant::RestartUnsynced, Mutant::TornTailKept];
+    mutant::demand_noticed(mutants.map(|mutant| Guard::of(mutant, CUTS)));
 }

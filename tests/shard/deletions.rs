@@ -188,6 +188,10 @@ fn no_group_is_filled_by_another_one_of_its_number() {
     assert!(filled.last < Index::new(10), "{filled:?}");
     let kept = group(&mut world, 1, GROUP).unwrap();
     assert!(kept.last > Index::new(20), "{kept:?}");
+    // Lineages would keep the logs apart, too, but only by stopping a replica.
+    for replica in [filled, kept] {
+        assert_ne!(replica.role, margay_wire::admin::ReplicaRole::Inactive);
+    }
 }
 
 fn leader_among(world: &mut World, places: [usize; 2]) -> Option<usize> {

@@ -157,6 +157,7 @@ impl Apply<PlacementsEdit> for System {
                     wanted.at = commit.index;
                 }
                 Edit::Note(new) if new.rank() > actual.rank() => actual = new,
+                Edit::Reset(new) => actual = new,
                 Edit::Close(at) if at == wanted.at => {
                     (wanted.is_open, wanted.undo) = (false, None);
                     wanted.renew.clear();

@@ -1,7 +1,7 @@
 //! The leader of group 0 places replicas, and moves them: when an operator says so, and when a node is lost.
 
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, leader_of};
-use crate::histories::{await_aside, drop_replica};
+use crate::histories::{await_aside, drop_replica, take_over};
 use crate::recovering::recover;
 use crate::replacing::replace_node;
 use crate::upgrades::finalize;
@@ -84,6 +84,12 @@ fn mapped(world: &mut World, id: GroupId) -> Vec<usize> {
     let map = ask(world, &MapRequest);
     let members = map.group(id).unwrap().members.iter();
     members.map(|it| usize::from(it.number()) - 1).collect()
+}
+
+fn until_mapped(world: &mut World, is_meant: impl Fn(&[usize]) -> bool) {
+    world.until("the map has the members", |world| {
+        is_meant(&mapped(world, GROUP)).then_some(())
+    });
 }
 
 /// Waits until exactly these running nodes have a replica, all with the same state.
@@ -342,5 +348,35 @@ fn a_group_0_that_went_back_adopts_the_members_of_its_groups() {
     finish(&mut world);
     world.steps(300);
     demand_on(&mut world, GROUP, &[2]);
+    assert_eq!(count(&mut world, 2), 2);
+}
+
+/// Each survivor is recovered while the other is cut off, and group 0 hears both.
+#[test]
+fn group_0_follows_the_lesser_fork_only_once_the_greater_is_dropped() {
+    let mut world = formed(5, 1);
+    let (lesser, greater) = (1, 2);
+    count(&mut world, 1);
+    world.steps(150);
+    world.crash(3);
+    world.crash(greater);
+    take_over(&mut world, lesser, GROUP, 5);
+    until_mapped(&mut world, |places| places == [lesser]);
+    world.crash(lesser);
+    world.start(greater);
+    take_over(&mut world, greater, GROUP, 6);
+    until_mapped(&mut world, |places| places == [greater]);
+    world.start(lesser);
+    for _ in 0..8 {
+        world.steps(100);
+        assert_eq!(mapped(&mut world, GROUP), [greater]);
+    }
+    drop_replica(&mut world, greater, GROUP);
+    world.start(3);
+    until_mapped(&mut world, |places| places == [1, 2, 3]);
+    finish(&mut world);
+    begin_move(&mut world, GROUP, lesser, 0);
+    finish(&mut world);
+    demand_on(&mut world, GROUP, &[0, 2, 3]);
     assert_eq!(count(&mut world, 2), 2);
 }

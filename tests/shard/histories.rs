@@ -61,7 +61,12 @@ fn take_over_step(world: &mut World, place: usize, group: GroupId, ballot: u64) 
     step(world, place, group, ballot, action)
 }
 
-fn take_over(world: &mut World, place: usize, group: GroupId, ballot: u64) -> RecoveryAnswer {
+pub(crate) fn take_over(
+    world: &mut World,
+    place: usize,
+    group: GroupId,
+    ballot: u64,
+) -> RecoveryAnswer {
     let asked = take_over_step(world, place, group, ballot);
     ask(world, place, &asked)
 }

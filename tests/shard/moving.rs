@@ -4,20 +4,25 @@
 use crate::client::{Client, GROUP, Told, formed_by, keyspace, leader_of};
 use crate::deletions::delete;
 use crate::histories::{ask, await_aside, drop_replica};
+use crate::nodes::known;
 use crate::recovering::look;
 use crate::replacing::{begin, finish};
 use crate::world::World;
 use margay::shard::ReplicaView;
 use margay::storage::node_manifest::format_of;
 use margay_raft::Configuration;
-use margay_types::{GroupId, History, Index, NodeId, ReplicaNumber, Revision, Rules, Stamp};
+use margay_types::{
+    Ballot, GroupId, History, Index, NodeId, ReplicaNumber, Revision, Rules, Stamp,
+};
 use margay_wire::admin::{
     GroupTransfer, Intent, KeyspaceCreate, RecoverStep, ReplicaRecover, ReplicaRecovered,
     Transferred, read_answer,
 };
 use margay_wire::client::QueryLevel;
 use margay_wire::frame::header;
-use margay_wire::peer::{Hold, Report, Step, StepWord, Wishes, stamps, step_word, write_step_word};
+use margay_wire::peer::{
+    Hold, NodeWord, Report, Step, StepWord, Wishes, stamps, step_word, write_step_word,
+};
 use margay_wire::{AnyKind, Refusal, Splitter};
 
 const NODES_COUNT: usize = 5;
@@ -365,6 +370,32 @@ fn older_wishes_and_wishes_for_other_members_are_refused() {
     let twice = scene.wishes(&[a, b, c], &[c]);
     scene.drive_until(&twice, |it| it.hold == Some(Hold::Invalid));
     assert_eq!(scene.configuration(), before);
+}
+
+/// The nodes have the table of a recovered group 0. Leaders of a fork and of a prefix still reach them.
+#[test]
+fn wishes_are_obeyed_only_from_the_own_history_of_group_0_or_a_descendant() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, _] = scene.places;
+    let history = |ballots: &[u64]| {
+        let and = |history: History, it: &u64| history.and(Ballot::new(*it), Index::ZERO).unwrap();
+        ballots.iter().fold(History::FIRST, and)
+    };
+    let mut table = known(&mut scene.world, a).table;
+    table.revision.history = history(&[7]);
+    let frame = NodeWord::Table(table).frame();
+    scene.world.tell_as_peer(a, b, frame);
+    scene.world.steps(5);
+    let before = scene.configuration();
+    let mut wishes = scene.wishes(&[a, b, d], &[]);
+    for other in [history(&[]), history(&[8])] {
+        wishes.wanted_at.history = other;
+        scene.drive_until(&wishes, |it| it.hold == Some(Hold::Outdated));
+        assert_eq!(scene.configuration(), before);
+    }
+    wishes.wanted_at.history = history(&[7, 9]);
+    scene.drive(&wishes);
+    assert!(!scene.configuration().members().any(|it| it.node == node(c)));
 }
 
 /// None of the members that it knows is left.

@@ -64,6 +64,8 @@ struct Driver {
     steps: Steps,
     /// What the next entry says about the reports.
     noted: BTreeMap<GroupId, Vec<Edit>>,
+    /// The groups of which a lesser fork reports.
+    doubts: BTreeMap<GroupId, reports::Doubt>,
     /// The last entry that an operator caused.
     ordered: Index,
     /// The first members of groups whose creation is not applied yet, with its entry.

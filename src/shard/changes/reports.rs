@@ -1,12 +1,29 @@
 //! Takes the reports of the groups' leaders into group 0.
+//!
+//! Of two forks of a group, group 0 follows the one with the greater ballot. An operator may keep the other one, so a
+//! leader that knows of a fork repeats its report. It is taken when the nodes of the known fork answer, but no leader
+//! of it does.
 
+use super::Driver;
 use super::mirror::Mirror;
 use super::needs::adopted;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use margay_types::{GroupId, NodeId, Revision, Rules};
-use margay_wire::admin::placement::{Actual, Edit, Placement};
-use margay_wire::peer::{Hint, Report};
+use margay_wire::admin::placement::{Actual, Edit, Placement, last_ballot};
+use margay_wire::peer::{Hint, Report, Step};
+
+/// A fork has ended when this many questions for its leader got no answer.
+const QUESTIONS_MAX: u32 = 4;
+/// The least time between two of them.
+const QUESTION_PAUSE_TICKS: u64 = 90;
+
+/// Another fork of a group reports, so the known one is asked whether it still has a leader.
+#[derive(Debug, Default)]
+pub(super) struct Doubt {
+    question_count: u32,
+    next_tick: u64,
+}
 
 /// What a report means for group 0.
 #[derive(Debug, Default)]
@@ -18,7 +35,15 @@ struct Meaning {
     is_early: bool,
 }
 
-/// `None` if the report is outdated, or of another group with this number.
+/// Is the report of a fork with a lower ballot than the known one?
+fn is_of_lesser_fork(placement: &Placement, report: &Report) -> bool {
+    let (known, told) = (&placement.actual.revision.history, &report.actual.history);
+    report.stamp == placement.stamp
+        && last_ballot(told) < last_ballot(known)
+        && known.recoveries_since(told.number()).is_none()
+}
+
+/// `None` if the report is outdated, or of another group with this number. One of a lesser fork is taken.
 fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Meaning> {
     let (wanted, known) = (&placement.wanted, &placement.actual);
     let mut actual = Actual::default();
@@ -26,7 +51,9 @@ fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Me
     (actual.voters, actual.passive) = (report.voters.clone(), report.passive.clone());
     actual.voters.sort_unstable();
     actual.learners = report.learners.iter().map(|it| it.node).collect();
-    if report.stamp != placement.stamp || actual.rank() < known.rank() || actual.voters.is_empty() {
+    let is_reset = is_of_lesser_fork(placement, report);
+    let is_outdated = actual.rank() < known.rank() && !is_reset;
+    if report.stamp != placement.stamp || is_outdated || actual.voters.is_empty() {
         return None;
     }
     let mut meaning = Meaning::default();
@@ -60,7 +87,9 @@ fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Me
         meaning.edits.push(Edit::Close(wanted.at));
         meaning.is_done = true;
     }
-    if is_ordinary && actual.rank() > known.rank() {
+    if is_ordinary && is_reset {
+        meaning.edits.insert(0, Edit::Reset(actual));
+    } else if is_ordinary && actual.rank() > known.rank() {
         meaning.edits.insert(0, Edit::Note(actual));
     }
     Some(meaning)
@@ -74,6 +103,11 @@ impl<S: Seams> Shard<S> {
         }
         let (group, tick) = (report.group, self.context.alarms.tick());
         let is_known = self.with_driver(|shard, driver| {
+            let placement = driver.mirror.get(group);
+            let is_lesser = placement.is_some_and(|it| is_of_lesser_fork(it, report));
+            if is_lesser && !shard.doubt_known_fork(driver, group) {
+                return Ok(false);
+            }
             let (mirror, steps) = (&driver.mirror, &mut driver.steps);
             let Some(Meaning {
                 edits,
@@ -83,6 +117,7 @@ impl<S: Seams> Shard<S> {
             else {
                 return Ok(true);
             };
+            driver.doubts.remove(&group);
             if is_done {
                 steps.on_done(group);
             }
@@ -97,6 +132,34 @@ impl<S: Seams> Shard<S> {
             Ok(false)
         });
         is_known.unwrap_or(false)
+    }
+
+    /// Asks the voters of the known fork for a report. Returns whether it has ended. While most of their nodes are
+    /// down, silence says nothing.
+    fn doubt_known_fork(&mut self, driver: &mut Driver, group: GroupId) -> bool {
+        let (mirror, tick) = (&driver.mirror, self.context.alarms.tick());
+        let Some(placement) = mirror.get(group) else {
+            return false;
+        };
+        let voters = placement.actual.members().voters;
+        let is_down = |node: &&NodeId| {
+            let mut rows = mirror.rows().iter();
+            rows.any(|row| row.node == **node && !row.is_gone()) && !self.is_live(**node)
+        };
+        if 2 * voters.iter().filter(is_down).count() >= voters.len() {
+            driver.doubts.remove(&group);
+            return false;
+        }
+        let doubt = driver.doubts.entry(group).or_default();
+        if tick < doubt.next_tick {
+            return false;
+        }
+        doubt.question_count += 1;
+        doubt.next_tick = tick + QUESTION_PAUSE_TICKS;
+        for node in voters {
+            self.send_step(node, Step::new(group, placement.stamp, None));
+        }
+        doubt.question_count > QUESTIONS_MAX
     }
 
     /// A node that got a step does not lead the group.
@@ -115,7 +178,7 @@ impl<S: Seams> Shard<S> {
     }
 }
 
-impl super::Driver {
+impl Driver {
     /// Keeps the edits for the next entry. Those of a later configuration take the place of earlier ones.
     fn note(&mut self, group: GroupId, edits: Vec<Edit>) {
         let worth = |edits: &[Edit]| {

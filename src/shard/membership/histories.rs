@@ -122,6 +122,9 @@ impl<S: Seams> Shard<S> {
         };
         if outcome != Outcome::Fork {
             self.stand_aside(id, ReplicaNumber::default());
+        } else if let Some(group) = self.groups.get_mut(&id) {
+            // Its leader reports from now on, in case that an operator keeps this fork.
+            group.on_members_changed(&mut self.context);
         }
         let known = self.meeting_of(id);
         // A descendant may replace the replica, whatever forks there are.

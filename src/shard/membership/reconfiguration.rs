@@ -259,9 +259,12 @@ impl Leader<'_> {
     ) -> Result<(), Hold> {
         let written = &self.replica.configuration().plan().wanted_at;
         let taken = self.wishes().map_or(written, |it| &it.wanted_at);
+        let own = context.nodes.revision.history.number();
         let is_current = match self.id() {
             // Whoever else believes that it leads group 0 is wrong.
             GroupId::SYSTEM => from == context.node,
+            // A node obeys only its own history of group 0, or a descendant.
+            _ if wishes.wanted_at.history.recoveries_since(own).is_none() => false,
             _ => match wishes.wanted_at.partial_cmp(taken) {
                 Some(order) => order.is_ge(),
                 // Forks of group 0 have no order, and the one that wished before may be gone for good.

@@ -107,7 +107,10 @@ impl<S: Seams> Shard<S> {
             }
             StepWord::Step(step) => self.on_step(from, step),
             StepWord::Noted(id, actual) => {
-                if let Some(group) = self.groups.get_mut(&id) {
+                // Group 0 may turn to a fork later, and an operator may then drop that one.
+                if !self.is_kept_for_its_entries(id)
+                    && let Some(group) = self.groups.get_mut(&id)
+                {
                     group.on_noted(&actual);
                 }
             }

@@ -152,6 +152,8 @@ pub enum Edit {
     Note(Actual),
     /// The group has the members that were wanted by this entry.
     Close(Index),
+    /// The group has reported this from a fork of lower rank, and the known one has ended.
+    Reset(Actual),
 }
 
 /// Changes placements, in this order. Edits of groups that do not exist are ignored.

@@ -138,6 +138,7 @@ impl System {
         let creation = self.groups.get(&group.number());
         let stamp = creation.and_then(|creation| self.stamps.get(&creation.keyspace));
         placement.stamp = stamp.copied().unwrap_or_default();
+        placement.machine = creation.map(|it| (it.machine.clone(), it.machine_version));
         Some(placement)
     }
 }

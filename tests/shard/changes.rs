@@ -2,6 +2,7 @@
 
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, leader_of};
 use crate::histories::{await_aside, drop_replica, take_over};
+use crate::nodes::change;
 use crate::recovering::recover;
 use crate::replacing::replace_node;
 use crate::upgrades::finalize;
@@ -10,8 +11,8 @@ use margay::codes::Code;
 use margay_types::{GroupId, Index, NodeId, Rules};
 use margay_wire::admin::{
     Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, ClusterSetting, Intent,
-    KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, MapRequest, MemberType, Move, Obstacle,
-    Order, Request, SettingsRequest, StatusRequest, read_answer,
+    KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, MapRequest, MemberType, Move, NodeChange,
+    NodeRefusal, Obstacle, Order, Request, SettingsRequest, StatusRequest, read_answer,
 };
 
 fn node(place: usize) -> NodeId {
@@ -379,4 +380,64 @@ fn group_0_follows_the_lesser_fork_only_once_the_greater_is_dropped() {
     finish(&mut world);
     demand_on(&mut world, GROUP, &[0, 2, 3]);
     assert_eq!(count(&mut world, 2), 2);
+}
+
+#[test]
+fn a_node_without_the_machine_gets_no_replica() {
+    let mut world = formed(4, 0);
+    let restart = |world: &mut World, has_counter| {
+        world.crash(2);
+        world.node(2).has_counter = has_counter;
+        world.start(2);
+        world.steps(200);
+    };
+    restart(&mut world, false);
+    ask(&mut world, &keyspace(1));
+    demand_on(&mut world, GROUP, &[0, 1, 3]);
+    let (group, from, to) = (GROUP, node(1), node(2));
+    let lacks = ChangeRefusal::LacksMachine(to, "counter".to_owned(), 1);
+    assert_eq!(
+        order(&mut world, Order::Move { group, from, to }),
+        Err(lacks)
+    );
+    let no_node = ChangeRefusal::NoNode(GROUP);
+    assert_eq!(order(&mut world, alter(3, 1)), Err(no_node.clone()));
+    let leave = NodeChange::Leave(world.nodes[1].incarnation);
+    assert_eq!(change(&mut world, leave), Err(NodeRefusal::Groups(no_node)));
+    assert_eq!(listed(&mut world), []);
+    restart(&mut world, true);
+    begin_move(&mut world, GROUP, 1, 2);
+    finish(&mut world);
+    demand_on(&mut world, GROUP, &[0, 2, 3]);
+}
+
+#[test]
+fn a_shard_that_is_full_of_tombstones_is_named_and_passed_over() {
+    let mut world = formed(5, 1);
+    let more = KeyspaceCreate {
+        name: "more".to_owned(),
+        ..keyspace(1)
+    };
+    ask(&mut world, &more);
+    let other = GroupId::new(2);
+    begin_move(&mut world, other, 4, 3);
+    finish(&mut world);
+    demand_on(&mut world, other, &[0, 2, 3]);
+    world.steps(20);
+    world.crash(4);
+    world.node(4).fill_slots(other);
+    world.start(4);
+    world.steps(200);
+    begin_move(&mut world, GROUP, 1, 4);
+    until_listed(&mut world, |all| {
+        let mut texts = all.iter().filter_map(Change::stuck_text);
+        texts.any(|it| it.contains("node 5 can hold no more groups"))
+    });
+    order(&mut world, Order::Cancel(Cause::Move(GROUP))).unwrap();
+    finish(&mut world);
+    // The driver forgets that, and first takes the node with the fewest replicas.
+    world.steps(1_100);
+    assert_eq!(order(&mut world, alter(4, 0)), Ok(Vec::new()));
+    finish(&mut world);
+    demand_on(&mut world, GROUP, &[0, 1, 2, 3]);
 }

@@ -211,7 +211,8 @@ impl Residual for Counter {
     }
 }
 
-pub(crate) fn registry() -> Registry {
+/// The machines of a binary, with or without the counter.
+pub(crate) fn registry(has_counter: bool) -> Registry {
     let mut limits = Limits {
         sessions_max: SESSIONS_MAX,
         ..Limits::default()
@@ -220,10 +221,13 @@ pub(crate) fn registry() -> Registry {
         limits.session_cache_bytes_max = bytes / 2;
         limits.group_cache_bytes_max = bytes;
     }
-    Registry::new()
+    let others = Registry::new()
         .with_limits(limits)
         .machine::<System>(system::MACHINE)
-        .machine::<Counter>("counter")
         .machine::<margay_resources::map::Map>("map")
-        .machine::<Stranger>("stranger")
+        .machine::<Stranger>("stranger");
+    match has_counter {
+        true => others.machine::<Counter>("counter"),
+        false => others,
+    }
 }

@@ -135,7 +135,9 @@ impl Scene {
         self.world.overheard = Some(Vec::new());
         let reports = words.filter_map(|(.., body)| match step_word(&body).unwrap() {
             StepWord::Report(report) => Some(report),
-            StepWord::Step(_) | StepWord::Hint(_) | StepWord::Noted(..) => None,
+            StepWord::Step(_) | StepWord::Hint(_) | StepWord::Noted(..) | StepWord::NoSlot(_) => {
+                None
+            }
             _ => unreachable!(),
         });
         reports.filter(|it| it.group == GROUP).collect()
@@ -320,6 +322,27 @@ fn a_new_replica_votes_only_when_it_is_filled() {
     scene.drive(&wishes);
     scene.demand_members(&[a, d, e], &[]);
     scene.demand_equal();
+}
+
+#[test]
+fn a_new_replica_without_its_machine_makes_no_progress_and_never_votes() {
+    let mut scene = Scene::new();
+    let [a, b, _, d, _] = scene.places;
+    scene.world.node(d).has_counter = false;
+    scene.restart(d);
+    scene.world.steps(100);
+    let wishes = scene.wishes(&[a, b, d], &[]);
+    let mut done_bytes = Vec::new();
+    for _ in 0..3 {
+        scene.send(&wishes);
+        scene.write(5, 10);
+        scene.world.steps(150);
+        scene.take_reports();
+        let report = scene.drive_until(&wishes, |it| it.hold != Some(Hold::Outdated));
+        assert!(report.voters.iter().all(|it| it.1 != node(d)), "{report:?}");
+        done_bytes.push(report.learners[0].done_bytes);
+    }
+    assert!(done_bytes[2] <= done_bytes[1], "{done_bytes:?}");
 }
 
 #[test]

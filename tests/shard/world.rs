@@ -134,6 +134,8 @@ pub(crate) struct Node {
     pub(crate) holds_writes: bool,
     /// Whether it is paused, and has no turns.
     pub(crate) is_paused: bool,
+    /// Whether the binary of its next start has the machine `counter`.
+    pub(crate) has_counter: bool,
     /// How far its clock is ahead of the world's, in nanoseconds.
     pub(crate) ahead_ns: u64,
     /// The state after each of its turns, while a test records them.
@@ -427,6 +429,7 @@ impl Node {
             shard: None,
             holds_writes: false,
             is_paused: false,
+            has_counter: true,
             ahead_ns: 0,
             watched: None,
             incarnation,
@@ -546,6 +549,23 @@ impl Node {
         });
     }
 
+    /// Takes all free slots of the log with copies of a group's tombstone, while the node is down.
+    pub(crate) fn fill_slots(&mut self, group: GroupId) {
+        let disk = self.disk.clone();
+        let (mut number, mut is_full) = (100_000, false);
+        while !is_full {
+            self.write_to_log(|log| {
+                let (created, mut last) = (disk.run(log.load_created(group)).unwrap(), Sequence(0));
+                for _ in 0..(log.groups_max() - log.group_count()).min(400) {
+                    number += 1;
+                    last = log.create_group(GroupId::new(number), &created)?;
+                }
+                is_full = log.group_count() == log.groups_max();
+                Ok(last)
+            });
+        }
+    }
+
     fn write_to_log(
         &self,
         write: impl FnOnce(&mut Log<VirtualDisk>) -> Result<Sequence, StorageError>,
@@ -641,7 +661,8 @@ impl Node {
         };
         let (outbox, clock) = (self.outbox.clone(), self.clock.clone());
         let pool = restored.log.pool().clone();
-        let shard = Shard::new(facts, machine::registry(), restored, outbox, clock);
+        let registry = machine::registry(self.has_counter);
+        let shard = Shard::new(facts, registry, restored, outbox, clock);
         // The runtime does the same: `service.rs` names the pool, and the loop registers it after the future that made
         // the shard has ended (`core_loop.rs`, `start_cold`).
         pool.register(margay::limits::REGISTERED_BLOCKS);

@@ -98,6 +98,13 @@ pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
         ),
         Why::NotActive(node) => (format!("{} is draining or leaving", name(node)), nodes()),
         Why::Full(node) => (format!("{} has no room for a replica", name(node)), nodes()),
+        Why::LacksMachine(node, machine, version) => (
+            format!(
+                "the binary of {} lacks version {version} of machine {machine}",
+                name(node)
+            ),
+            "start it with the binary of the other nodes, and repeat this command".to_owned(),
+        ),
         Why::Down(node) => (format!("{} does not answer", name(node)), nodes()),
         Why::NoQuorum(group) => (
             format!("too few voters of group {group} answer, now or after the change"),
@@ -105,7 +112,7 @@ pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
         ),
         Why::NoNode(group) => (
             format!(
-                "group {group} would lack a replica: no other node is active, answers and has room"
+                "group {group} would lack a replica: no other node is active, answers, and has room and its machine"
             ),
             "add a node, or ask for fewer replicas: margay keyspace alter NAME --replicas N"
                 .to_owned(),

@@ -69,14 +69,20 @@ impl<S: Seams> Shard<S> {
         self.with_driver(|shard, driver| {
             shard.demand_live_quorum()?;
             shard.watch_nodes(driver);
-            let mut layout = driver.layout(shard.context.log.groups_max());
+            let mut layout = shard.layout_of(driver);
             let (mut first, applied) = (driver.mirror.next_group(), driver.mirror.applied());
             driver.placed.retain(|(index, _)| *index > applied);
             for nodes in driver.placed.iter().flat_map(|(_, members)| members) {
                 layout.count_first(GroupId::new(first), nodes);
                 first += 1;
             }
-            let placed = first_members((&driver.mirror, &mut layout), first, (groups, replicas));
+            let mut fit = layout.clone();
+            let ids: Vec<GroupId> = (first..first + groups).map(GroupId::new).collect();
+            let machine = (found.asked.machine.as_str(), found.asked.machine_version);
+            shard.bar_without(&mut fit, machine, &ids);
+            // If too few nodes have the machine, others get stopped replicas, which wait for another binary.
+            let place = |it| first_members((&driver.mirror, it), first, (groups, replicas));
+            let placed = place(&mut fit).or_else(|_| place(&mut layout));
             // In a cluster that has just begun, some nodes are about to connect.
             let is_new = shard.context.alarms.tick() < driver.since_tick + DOWN_TICKS;
             let has_all =

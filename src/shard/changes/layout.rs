@@ -8,6 +8,7 @@ use crate::limits::GROUPS_PER_NODE_MAX;
 use crate::shard::leader_balance::preferred_position;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{Members, NodeRow, NodeState};
+use std::collections::BTreeMap;
 
 /// What the leader of group 0 hears of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +27,15 @@ impl Liveness {
     pub(super) fn answers(self) -> bool {
         self <= Self::Full
     }
+}
+
+/// Why a node cannot get a replica of one group.
+#[derive(Clone, Debug)]
+pub(super) enum Lack {
+    /// Its binary lacks this machine, in this version.
+    Machine(String, u32),
+    /// The log of its shard can hold no more groups.
+    Slot,
 }
 
 /// One node.
@@ -64,6 +74,7 @@ type Burden = (usize, usize, usize);
 pub(super) struct Layout {
     hosts: Vec<Host>,
     shard_groups_max: usize,
+    lacks: BTreeMap<(GroupId, NodeId), Lack>,
 }
 
 impl Layout {
@@ -94,6 +105,7 @@ impl Layout {
         let mut layout = Self {
             hosts: rows.iter().enumerate().map(host).collect(),
             shard_groups_max,
+            lacks: BTreeMap::new(),
         };
         for placement in mirror.all() {
             let (group, voters) = (placement.group, &placement.actual.voters);
@@ -147,8 +159,19 @@ impl Layout {
         voters.iter().filter(|node| self.answers(**node)).count() > voters.len() / 2
     }
 
+    /// Keeps a group from a node.
+    pub(super) fn bar(&mut self, group: GroupId, node: NodeId, lack: Lack) {
+        self.lacks.insert((group, node), lack);
+    }
+
+    pub(super) fn lack(&self, group: GroupId, node: NodeId) -> Option<&Lack> {
+        self.lacks.get(&(group, node))
+    }
+
     fn has_place(&self, host: &Host, group: GroupId) -> bool {
-        host.load(group) < self.shard_groups_max && host.replica_count < GROUPS_PER_NODE_MAX
+        host.load(group) < self.shard_groups_max
+            && host.replica_count < GROUPS_PER_NODE_MAX
+            && self.lack(group, host.node).is_none()
     }
 
     /// Can this node get a replica of the group now?

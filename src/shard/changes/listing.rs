@@ -1,6 +1,6 @@
 //! The changes that are under way. They follow from the rows and the placements, so none needs a record of its own.
 
-use super::layout::{Layout, Liveness};
+use super::layout::{Lack, Layout, Liveness};
 use super::mirror::Mirror;
 use super::needs::{busy_nodes, differs, of_group, of_system};
 use super::steps::Steps;
@@ -110,7 +110,20 @@ pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Ob
     }
     let new = wanted.members.voters.iter().filter(|it| !actual.has(**it));
     let mut needed = new.copied().chain(wanted.renewed());
-    needed.find(|it| !layout.answers(*it)).map(Obstacle::Down)
+    if let Some(node) = needed.find(|it| !layout.answers(*it)) {
+        return Some(Obstacle::Down(node));
+    }
+    let voters = wanted.members.voters.iter();
+    let mut joining = voters.filter(|it| !actual.voters.contains(it));
+    let (node, lack) = joining.find_map(|it| Some((it, layout.lack(placement.group, *it)?)))?;
+    Some(Obstacle::Held(match lack {
+        Lack::Machine(name, version) => {
+            format!("the binary of node {node} lacks version {version} of machine {name}")
+        }
+        Lack::Slot => format!(
+            "a shard of node {node} can hold no more groups; those that have moved away from it still count"
+        ),
+    }))
 }
 
 /// Why a group cannot finish a change, as far as that can be seen without asking it.

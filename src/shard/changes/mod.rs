@@ -11,6 +11,7 @@
 //! there. While wanted equals actual, the driver only watches which nodes answer.
 
 mod creation;
+mod lacks;
 mod layout;
 mod listing;
 mod mirror;
@@ -28,7 +29,7 @@ use crate::shard::shard::Shard;
 use layout::{Layout, Liveness};
 use margay_types::{GroupId, Incarnation, Index, NodeId, Rules, Term};
 use margay_wire::admin::placement::{Edit, PlacementsEdit};
-use margay_wire::admin::{Change, ClusterSetting, NodeChange, NodeRow, NodeState};
+use margay_wire::admin::{Change, ClusterSetting, MachineOffer, NodeChange, NodeRow, NodeState};
 use margay_wire::refusal::Refusal;
 use mirror::Mirror;
 use std::collections::BTreeMap;
@@ -51,6 +52,8 @@ const EDITS_PER_ENTRY: usize = 256;
 #[derive(Default)]
 pub(crate) struct Changes {
     driver: Option<Box<Driver>>,
+    /// The machines that each peer has named last.
+    offers: BTreeMap<NodeId, Vec<MachineOffer>>,
 }
 
 /// What the leader of group 0 knows in one term.
@@ -59,13 +62,15 @@ struct Driver {
     term: Term,
     since_tick: u64,
     mirror: Mirror,
-    /// For each data directory, when it was last heard, and what follows from that. The time begins anew with each leader.
+    /// For each data directory, when it was last heard, and what follows from that. Each leader counts anew.
     heard: BTreeMap<Incarnation, (u64, Liveness)>,
     steps: Steps,
     /// What the next entry says about the reports.
     noted: BTreeMap<GroupId, Vec<Edit>>,
     /// The groups of which a lesser fork reports.
     doubts: BTreeMap<GroupId, reports::Doubt>,
+    /// The nodes that have no slot for a group, and until when that is believed.
+    slotless: BTreeMap<(GroupId, NodeId), u64>,
     /// The last entry that an operator caused.
     ordered: Index,
     /// The first members of groups whose creation is not applied yet, with its entry.
@@ -130,6 +135,7 @@ impl<S: Seams> Shard<S> {
     fn drive(&mut self, driver: &mut Driver) -> Result<(), Refusal> {
         let tick = self.context.alarms.tick();
         self.watch_nodes(driver);
+        driver.forget_slotless(tick);
         self.hand_out_steps(driver);
         // One entry at a time: what comes meanwhile shares the next one.
         if driver.mirror.is_behind() {
@@ -158,7 +164,7 @@ impl<S: Seams> Shard<S> {
     fn plan_changes(&mut self, driver: &mut Driver) -> Vec<(GroupId, Edit)> {
         driver.planned_tick = Some(self.context.alarms.tick());
         driver.mirror.on_planned();
-        let mut layout = driver.layout(self.context.log.groups_max());
+        let mut layout = self.layout_of(driver);
         driver.steps.line_up(&driver.mirror, &layout);
         driver.stuck = listing::changes(&driver.mirror, &layout, &driver.steps);
         driver.stuck.retain(|change| change.stuck.is_some());

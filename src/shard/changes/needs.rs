@@ -110,10 +110,12 @@ pub(super) fn busy_nodes(mirror: &Mirror, steps: &Steps) -> BTreeSet<NodeId> {
 pub(super) fn must_go(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
     let undo = placement.wanted.undo.as_ref();
     let is_named = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));
+    let is_only_chosen = || !is_named && !placement.actual.members().has(node);
     layout.state(node) == Some(NodeState::Leaving)
+        || (layout.lack(placement.group, node).is_some() && is_only_chosen())
         || match layout.liveness(node) {
             Liveness::Dead => true,
-            Liveness::Away => !is_named && !placement.actual.members().has(node),
+            Liveness::Away => is_only_chosen(),
             Liveness::Live | Liveness::Full | Liveness::Down => false,
         }
 }

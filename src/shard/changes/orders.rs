@@ -1,6 +1,6 @@
 //! The changes that operators order: what each would do, or why it is refused.
 
-use super::layout::{Layout, Liveness};
+use super::layout::{Lack, Layout, Liveness};
 use super::mirror::Mirror;
 use super::needs::{exchanged, filled, must_go, of_group, of_system, wanting};
 use margay_raft::configuration::VOTERS_MAX;
@@ -69,8 +69,13 @@ pub(super) fn move_replica(
         Some(_) if !layout.answers(to) => return Err(ChangeRefusal::Down(to)),
         Some(NodeState::Joining) => return Err(ChangeRefusal::Busy(Cause::Join(to))),
         Some(state) if state != NodeState::Active => return Err(ChangeRefusal::NotActive(to)),
-        Some(_) if !layout.can_take(to, group) => return Err(ChangeRefusal::Full(to)),
         Some(_) => {}
+    }
+    if let Some(Lack::Machine(name, version)) = layout.lack(group, to) {
+        return Err(ChangeRefusal::LacksMachine(to, name.clone(), *version));
+    }
+    if !layout.can_take(to, group) {
+        return Err(ChangeRefusal::Full(to));
     }
     let after = exchanged(members, from, Some(to));
     demand_quorum(placement, layout, &after)?;
@@ -115,17 +120,19 @@ pub(super) fn alter(
 /// The members for other counts. A replica that one role does not need any more takes the other, which saves a copy.
 fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Members {
     let actual = placement.actual.members();
+    let lacks = |node| layout.lack(placement.group, node).is_some();
     let shrink = |nodes: &mut Vec<NodeId>, count: u16| {
         let mut spare = Vec::new();
         while nodes.len() > usize::from(count) {
             let worst = nodes.iter().copied().max_by_key(|node| {
-                let is_bad = (must_go(placement, layout, *node), !layout.answers(*node));
+                let is_unfit = !layout.answers(*node) || lacks(*node);
+                let is_bad = (must_go(placement, layout, *node), is_unfit);
                 let burden = layout.burden(*node, placement.group, nodes);
                 (is_bad, !actual.has(*node), burden)
             });
             nodes.retain(|node| Some(*node) != worst);
-            spare
-                .extend(worst.filter(|it| layout.answers(*it) && !must_go(placement, layout, *it)));
+            let is_fit = |it: &NodeId| layout.answers(*it) && !lacks(*it);
+            spare.extend(worst.filter(|it| is_fit(it) && !must_go(placement, layout, *it)));
         }
         spare
     };

@@ -86,7 +86,7 @@ impl<S: Seams> Shard<S> {
     }
 
     fn plan_order(&mut self, driver: &Driver, order: &Order) -> Result<Plan, Refusal> {
-        let (mirror, mut layout) = (&driver.mirror, driver.layout(self.context.log.groups_max()));
+        let (mirror, mut layout) = (&driver.mirror, self.layout_of(driver));
         Ok(match order {
             Order::Move { group, from, to } => {
                 orders::move_replica((mirror, &layout), *group, (*from, *to))
@@ -112,7 +112,7 @@ impl<S: Seams> Shard<S> {
     /// The moves that it takes for a node to leave, or why it cannot. Nothing is changed.
     pub(crate) fn plan_leave(&mut self, node: NodeId) -> Answer<Vec<Move>> {
         self.ask_driver(|shard, driver| {
-            let mut layout = driver.layout(shard.context.log.groups_max());
+            let mut layout = shard.layout_of(driver);
             let plan = orders::leave(&driver.mirror, &mut layout, node);
             Ok(plan.map(|plan| moves(&driver.mirror, plan)))
         })
@@ -139,7 +139,7 @@ impl<S: Seams> Shard<S> {
     /// The changes that are under way.
     pub(crate) fn list_changes(&mut self, _: ChangeListRequest) -> Answer<Vec<Change>> {
         self.ask_driver(|shard, driver| {
-            let layout = driver.layout(shard.context.log.groups_max());
+            let layout = shard.layout_of(driver);
             Ok(Ok(listing::changes(&driver.mirror, &layout, &driver.steps)))
         })
     }

@@ -44,13 +44,19 @@ impl<S: Seams> Shard<S> {
     /// created, too, as a stopped one that the status names: other groups must not wait for it.
     pub(super) fn make_space_for(&mut self, new_replica: &NewReplica) -> bool {
         let bytes = record::record_bytes(new_replica.created.encode().len());
-        let is_replaced =
-            self.groups.contains_key(&new_replica.group) || self.has_tombstone(new_replica.group);
+        let has_slot = self.has_slot_for(new_replica.group);
         // The end of a damaged replica frees segments, so it may use the reserve.
         let frees_room = self.is_damaged(new_replica.group);
         let log = &mut self.context.log;
-        (is_replaced || log.group_count() < log.groups_max())
-            && (log.make_room(bytes) || (frees_room && log.make_room_for_upkeep(bytes)))
+        has_slot && (log.make_room(bytes) || (frees_room && log.make_room_for_upkeep(bytes)))
+    }
+
+    /// Can the log hold this group? A tombstone takes a slot, too.
+    pub(super) fn has_slot_for(&self, group: GroupId) -> bool {
+        let log = &self.context.log;
+        self.groups.contains_key(&group)
+            || self.has_tombstone(group)
+            || log.group_count() < log.groups_max()
     }
 
     /// Creates this node's replicas of the groups that group 0 has added. If there is no space for one, it and

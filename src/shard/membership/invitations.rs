@@ -18,7 +18,7 @@ use crate::shard::shard::Shard;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, History, Index, ReplicaNumber, Rules, Stamp};
 use margay_wire::admin::Standing;
-use margay_wire::peer::invitation;
+use margay_wire::peer::{StepWord, invitation};
 
 impl<S: Seams> Shard<S> {
     /// A leader asks for a replica on this node. If that is not possible now, it asks again.
@@ -44,6 +44,9 @@ impl<S: Seams> Shard<S> {
             let succession = self.succession_of(peer, new_replica);
             succession != Succession::Barred && self.is_replaced_by(new_replica, succession)
         });
+        if new_replica.is_some() && !self.has_slot_for(group) && self.rules() >= Rules::MEMBERS {
+            self.context.steps.send(None, StepWord::NoSlot(group));
+        }
         let Some(new_replica) = new_replica.filter(|new_replica| self.make_space_for(new_replica))
         else {
             return;

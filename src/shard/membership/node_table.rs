@@ -124,6 +124,7 @@ impl<S: Seams> Shard<S> {
         match NodeWord::decode(body) {
             Ok(NodeWord::Table(table)) => self.on_table(table),
             Ok(NodeWord::Empty(revision)) => self.on_node_empty(from.node, &revision),
+            Ok(NodeWord::Machines(offers)) => self.on_machine_offers(from.node, offers),
             Ok(_) | Err(_) => {}
         }
     }
@@ -178,9 +179,12 @@ impl<S: Seams> Shard<S> {
         self.persist_nodes();
     }
 
-    /// Tells a peer that has just connected.
+    /// Tells a peer that has just connected, and names the machines here: it may come to lead group 0.
     pub(crate) fn send_table(&mut self, to: PeerId) {
         self.tell_first_shard(to, &self.introduction());
+        if self.facts.shard == ShardId::FIRST {
+            self.tell_first_shard(to, &NodeWord::Machines(self.machine_offers()).frame());
+        }
     }
 
     pub(super) fn tell_first_shards(&mut self, frame: &[u8]) {

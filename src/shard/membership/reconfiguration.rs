@@ -446,7 +446,9 @@ impl Leader<'_> {
         };
         let mut filling = Filling::default();
         (filling.replica, filling.node) = (member.number, member.node);
-        filling.done_bytes = match has >= floor {
+        // Entries bring a replica no nearer while it cannot apply them.
+        let runs = known.is_some_and(|it| it.applies) || self.machine.stopped.is_some();
+        filling.done_bytes = match has >= floor && runs {
             true => bytes_up_to(has),
             false => self.streamed_bytes(member.number),
         };

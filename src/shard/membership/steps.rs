@@ -119,6 +119,7 @@ impl<S: Seams> Shard<S> {
                 self.context.steps.send(Some(from), noted);
             }
             StepWord::Hint(hint) => self.on_group_hint(from, hint),
+            StepWord::NoSlot(group) => self.on_no_slot(from, group),
             StepWord::Report(_) => {}
             // Clippy names a word that has no arm.
             _ => {}

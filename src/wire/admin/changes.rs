@@ -214,6 +214,8 @@ pub enum ChangeRefusal {
     NotCancellable(Cause),
     /// A name or a number is not valid. The text says which.
     Invalid(String),
+    /// The binary of this node lacks this machine, in this version.
+    LacksMachine(NodeId, String, u32),
 }
 
 /// Asks for the changes that are under way.

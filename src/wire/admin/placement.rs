@@ -95,6 +95,8 @@ pub struct Placement {
     pub group: GroupId,
     /// Its stamp.
     pub stamp: Stamp,
+    /// Its machine, with the version that it was created with. Group 0 has none.
+    pub machine: Option<(String, u32)>,
     /// What group 0 wants.
     pub wanted: Wanted,
     /// What the group has.

@@ -3,7 +3,7 @@
 //! Two nodes of one cluster that refuse each other's hello still exchange their tables, in one frame each way behind
 //! the hellos. So a node that was away learns who has joined, and one that is gone learns that.
 
-use crate::admin::{NodeTable, decode, encode};
+use crate::admin::{MachineOffer, NodeTable, decode, encode};
 use crate::error::WireError;
 use crate::frame::{AnyKind, FrameWriter};
 use margay_types::Revision;
@@ -17,6 +17,8 @@ pub enum NodeWord {
     Table(NodeTable),
     /// The sender is leaving by the table of this revision, and holds no replica but that of group 0.
     Empty(Revision),
+    /// The machines of the sender's binary.
+    Machines(Vec<MachineOffer>),
 }
 
 impl NodeWord {

@@ -180,6 +180,8 @@ pub enum StepWord {
     Hint(Hint),
     /// To the leader of this group: group 0 has this configuration, and needs no further report of it.
     Noted(GroupId, Revision),
+    /// To the leader of group 0: this group has invited the sender, whose log can hold no more groups.
+    NoSlot(GroupId),
 }
 
 /// Appends a frame with this word.

@@ -27,6 +27,14 @@ fn replicas_move_as_the_manual_says() {
         "4",
     ]);
     cluster.succeeds(&["kv", "put", "orders", "key", "kept"]);
+    let swapped = cluster.succeeds(&["group", "move", "1", "--from", "1", "--to", "2"]);
+    for part in [
+        "nothing to move: group 1 has a replica on node 2 (",
+        "and none on node 1 (",
+        "margay group move 1 --from 2 --to 1",
+    ] {
+        assert!(swapped.contains(part), "{swapped}");
+    }
     let run = |heading| -> Vec<String> {
         let commands = commands(heading).into_iter();
         commands.map(|words| cluster.succeeds(&words)).collect()

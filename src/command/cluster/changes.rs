@@ -272,6 +272,8 @@ pub(crate) struct Errand {
     pub(crate) cause: Cause,
     /// What is true once it is done.
     pub(crate) done: String,
+    /// What to add if there was nothing to do.
+    pub(crate) advice: Option<String>,
 }
 
 impl Errand {
@@ -350,7 +352,14 @@ impl Errand {
                 counted(moves.len(), "group")
             ),
             "begun" => format!("{} is under way: margay change list", self.cause),
-            _ if moves.is_empty() => format!("nothing to move: {}", self.done),
+            _ if moves.is_empty() => {
+                let advice = self.advice.iter().map(|it| format!("\n{it}"));
+                format!(
+                    "nothing to move: {}{}",
+                    self.done,
+                    advice.collect::<String>()
+                )
+            }
             _ => self.done.clone(),
         };
         if moves.is_empty() {

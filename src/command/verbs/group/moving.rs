@@ -38,6 +38,10 @@ impl Move {
                 node_name(&map, to),
                 node_name(&map, from)
             ),
+            // A finished move that is repeated looks the same as one with swapped nodes.
+            advice: Some(format!(
+                "If you meant the other way: margay group move {group} --from {to} --to {from}"
+            )),
         };
         errand.carry_out(console, globals, self.pace)
     }
@@ -60,6 +64,7 @@ impl Rebalance {
             order: Order::Rebalance,
             cause: Cause::Rebalance,
             done: "the groups whose nodes all answer are spread evenly".to_owned(),
+            advice: None,
         };
         let pace = Pace {
             dry_run: !self.apply,

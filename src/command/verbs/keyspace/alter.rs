@@ -39,6 +39,7 @@ impl Alter {
             },
             cause: Cause::Alter(self.name.clone()),
             done: format!("each group of {} has {}", self.name, counts.join(" and ")),
+            advice: None,
         };
         errand.carry_out(console, globals, self.pace)
     }

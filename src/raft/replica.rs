@@ -116,6 +116,8 @@ pub struct Replica {
     /// Is there only one configuration, with this replica and all others as voters? Stored because a leader needs it
     /// for every answer.
     pub(crate) all_vote: bool,
+    /// The host would rather have another voter lead.
+    pub(crate) is_reluctant: bool,
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
     /// Ticks since a leader was last heard, or since the start. Votes are refused until the shortest election timeout
@@ -215,6 +217,7 @@ impl Replica {
             preferred: None,
             applies: Applies::Yes,
             wants_checkpoint: false,
+            is_reluctant: false,
             last_request: 0,
             memory,
             reported: (Role::Follower, hard_state.term, None),

@@ -210,6 +210,31 @@ fn a_draining_node_hands_over_and_gets_nothing_back_until_it_is_undrained() {
 }
 
 #[test]
+fn a_draining_node_wins_only_an_election_that_no_other_can() {
+    let mut world = formed(3, 12);
+    let node = world.nodes[0].incarnation;
+    change(&mut world, NodeChange::Drain(node)).unwrap();
+    world.steps(100);
+    let leads = |world: &mut World| world.shard(0).replicas().any(|it| it.replica.is_leader());
+    for place in [1, 2] {
+        world.crash(place);
+        for _ in 0..250 {
+            world.step();
+            assert!(!leads(&mut world));
+        }
+        world.start(place);
+        world.steps(200);
+    }
+    // Only the draining node has the last entry of the leader that fails.
+    world.crash(2);
+    demand_served(&mut world);
+    world.crash(1);
+    world.start(2);
+    world.until("it leads", |world| leads(world).then_some(()));
+    demand_served(&mut world);
+}
+
+#[test]
 fn older_rules_have_no_table() {
     let mut world = formed_by(Rules::EVENTS, 1, 0);
     let node = world.nodes[0].incarnation;

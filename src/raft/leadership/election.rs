@@ -343,6 +343,18 @@ impl Replica {
         }
     }
 
+    /// A reluctant replica campaigns only after the other voters have had their chance, or when its leader asks it to.
+    pub fn set_reluctant(&mut self, is_reluctant: bool) {
+        self.is_reluctant = is_reluctant;
+    }
+
+    /// Does it let the timeout that has just ended pass? It waits until those of all others have ended, but no longer:
+    /// it may have the only log that can win.
+    pub(crate) fn is_giving_way(&self) -> bool {
+        let earlier_ticks = self.heard_ticks.saturating_sub(self.election_timeout_ticks);
+        self.is_reluctant && earlier_ticks < self.options.election_ticks_max.number()
+    }
+
     /// Timeouts are drawn from here. In a group that has had no term yet, the preferred member asks again and again,
     /// until the others are past their silent start, and the others leave it the time for that.
     fn timeout_ticks(&self) -> (u32, u32) {

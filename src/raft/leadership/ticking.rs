@@ -155,7 +155,7 @@ impl Replica {
         if self.election_ticks < self.election_timeout_ticks || self.waits_for_disk() {
             return;
         }
-        if self.can_campaign() && self.is_hard_state_durable() {
+        if self.can_campaign() && self.is_hard_state_durable() && !self.is_giving_way() {
             self.become_pre_candidate(effects);
         } else if self.leader().is_some() {
             self.become_follower(self.hard_state.term, effects);

@@ -1,7 +1,7 @@
 //! A node that is draining or leaving.
 //!
 //! ```text
-//!   draining, leaving   each shard hands over what it leads, also what it wins later
+//!   draining, leaving   each shard hands over what it leads, and campaigns only after the others
 //!   leaving             each shard refuses invitations ── how many it holds ──> shard 0 ── none ──> leader of group 0
 //! ```
 //!
@@ -20,7 +20,13 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn follow_own_row(&mut self) {
         self.persist_nodes();
         self.commit_addresses();
-        if self.context.nodes.is_shedding(self.context.node) {
+        let is_shedding = self.context.nodes.is_shedding(self.context.node);
+        if std::mem::replace(&mut self.membership.nodes.was_shedding, is_shedding) || is_shedding {
+            for group in self.groups.values_mut() {
+                group.replica.set_reluctant(is_shedding);
+            }
+        }
+        if is_shedding {
             self.shed_leaderships();
         }
         if self.is_leaving() {

@@ -38,6 +38,8 @@ pub struct NodeCopy<D: Disk> {
     is_unwritten: bool,
     /// What each shard has said last while the node leaves: by which table, and how many replicas it holds.
     pub(super) held: BTreeMap<ShardId, (Revision, u32)>,
+    /// The replicas of this shard were last told to leave elections to others.
+    pub(super) was_shedding: bool,
 }
 
 impl<D: Disk> NodeCopy<D> {
@@ -52,6 +54,7 @@ impl<D: Disk> NodeCopy<D> {
             files: Some(files),
             is_unwritten: chosen.is_some_and(|chosen| !chosen.agree),
             held: BTreeMap::new(),
+            was_shedding: false,
         })
     }
 

@@ -199,6 +199,13 @@ fn a_node_of_another_cluster_does_not_join() {
         &["node", "leave", "1"],
         (5, "no other node would remain"),
     );
+    for verb in ["move", "replace"] {
+        refuses(
+            &one,
+            &["node", verb, &stranger, "1"],
+            (2, "a number is no address"),
+        );
+    }
     refuses(&one, &["node", "set", "1", "--zone", "a b"], (3, "zone"));
     one.succeeds(&["node", "set", "1", "--zone", "rack1"]);
     eventually("the zone", || {

@@ -114,6 +114,20 @@ fn a_leave_costs_no_replica_and_no_quorum() {
 }
 
 #[test]
+fn a_leave_needs_room_elsewhere() {
+    let mut sample = Sample::new(4, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.hear(4, Liveness::Full);
+    assert_eq!(left(&sample, 1), Err(ChangeRefusal::NoNode(GROUP)));
+    sample.hear(4, Liveness::Live);
+    sample.add(&nodes(&[4]));
+    sample.shard_groups_max = 2;
+    assert_eq!(left(&sample, 1), Err(ChangeRefusal::NoNode(GROUP)));
+    sample.shard_groups_max = 3;
+    assert!(left(&sample, 1).is_ok());
+}
+
+#[test]
 fn a_rebalancing_fills_new_nodes_with_few_moves_and_mends_zones() {
     let mut sample = Sample::new(6, 4);
     (4..=6).for_each(|number| sample.put(number, NodeState::Joining));

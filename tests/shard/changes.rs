@@ -441,3 +441,26 @@ fn a_shard_that_is_full_of_tombstones_is_named_and_passed_over() {
     finish(&mut world);
     demand_on(&mut world, GROUP, &[0, 1, 2, 3]);
 }
+
+fn remove(world: &mut World, place: usize) {
+    world.crash(place);
+    let removal = NodeChange::Remove(world.nodes[place].incarnation);
+    change(world, removal).unwrap();
+}
+
+#[test]
+fn a_passive_replica_gets_the_vote_that_no_other_node_can_take() {
+    let mut world = formed(4, 1);
+    order(&mut world, alter(3, 1)).unwrap();
+    finish(&mut world);
+    count(&mut world, 1);
+    remove(&mut world, 3);
+    // Only the passive replica is missing now.
+    until_listed(&mut world, |all| {
+        all.iter().all(|it| it.cause == Cause::Refill)
+    });
+    let planned = ask(&mut world, &ChangeRequest::new(alter(3, 0), Intent::Plan));
+    assert_eq!(planned.unwrap()[0].after.voters, [0, 1, 2].map(node));
+    world.crash(2);
+    assert_eq!(count(&mut world, 2), 2);
+}

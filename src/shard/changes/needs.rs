@@ -132,26 +132,59 @@ pub(super) fn target(
     known.or_else(|| layout.choose(placement.group, taken, others))
 }
 
-/// The members that a group should have. A replica stays wanted where it is until another node can take it.
+/// The members that a group should have. A replica stays wanted where it is until another node can take it. Voters that
+/// are lost or missing get a node first, so one that leaves stays until the group is whole without it.
 pub(super) fn of_group(placement: &Placement, layout: &Layout) -> Members {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
     let mut members = wanted.members.clone();
     if !layout.has_quorum(&actual.voters) {
         return members;
     }
-    for node in wanted.members.nodes() {
-        if !must_go(placement, layout, node) {
-            continue;
-        }
-        let mut others = members.voters.clone();
-        others.retain(|other| *other != node);
-        let new = target(placement, layout, &members, &others);
-        let is_void = layout.is_gone(node) && !actual.has(node) && !others.is_empty();
-        if new.is_some() || is_void {
-            members = exchanged(&members, node, new);
-        }
+    let going = wanted.members.nodes();
+    let going = going.filter(|node| must_go(placement, layout, *node));
+    let (lost, working): (Vec<_>, Vec<_>) = going.partition(|node| {
+        let works = actual.has(*node) && layout.liveness(*node) != Liveness::Dead;
+        wanted.members.voters.contains(node) && !works
+    });
+    for node in lost {
+        members = without(placement, layout, members, node);
+    }
+    while members.voters.len() < usize::from(wanted.counts.0)
+        && let new = target(placement, layout, &members, &members.voters)
+        && let Some(node) = new.or_else(|| stand_in(placement, layout, &members))
+    {
+        members.voters.push(node);
+        members.passive.retain(|it| *it != node);
+    }
+    for node in working {
+        members = without(placement, layout, members, node);
     }
     filled(placement, layout, members, wanted.counts)
+}
+
+/// These members with another node in the place of this one, if there is any.
+fn without(placement: &Placement, layout: &Layout, members: Members, node: NodeId) -> Members {
+    let mut others = members.voters.clone();
+    others.retain(|other| *other != node);
+    let is_dead_voter = members.voters.contains(&node) && layout.liveness(node) == Liveness::Dead;
+    let new = target(placement, layout, &members, &others)
+        .or_else(|| stand_in(placement, layout, &members).filter(|_| is_dead_voter));
+    let is_void = layout.is_gone(node) && !placement.actual.members().has(node);
+    match new.is_some() || (is_void && !others.is_empty()) {
+        true => exchanged(&members, node, new),
+        false => members,
+    }
+}
+
+/// A replica that can vote while no node can take a new one: a voter that was about to go, or else a passive member.
+fn stand_in(placement: &Placement, layout: &Layout, members: &Members) -> Option<NodeId> {
+    let actual = placement.actual.members();
+    actual.nodes().find(|node| {
+        !members.voters.contains(node)
+            && !placement.wanted.renew.contains(node)
+            && layout.answers(*node)
+            && layout.lack(placement.group, *node).is_none()
+    })
 }
 
 /// These members, with `new` in the role of `old`.

@@ -49,6 +49,36 @@ fn the_replica_of_a_gone_node_stays_wanted_until_a_node_can_take_it() {
 }
 
 #[test]
+fn a_leaving_node_stays_until_its_group_is_whole_without_it() {
+    let mut sample = Sample::new(4, 1);
+    sample.add(&nodes(&[1]));
+    sample.placements[1].wanted.counts = (3, 0);
+    sample.put(1, NodeState::Leaving);
+    (2..=4).for_each(|node| sample.put(node, NodeState::Joining));
+    for (node, voters) in [(2, &[1, 2][..]), (3, &[1, 2, 3]), (4, &[2, 3, 4])] {
+        sample.put(node, NodeState::Active);
+        sample.plan();
+        assert_eq!(*sample.wanted(1), members(voters, &[]));
+        sample.settle();
+    }
+}
+
+#[test]
+fn a_leaving_node_is_wanted_again_if_another_voter_or_its_heir_is_removed() {
+    for (gone, voters) in [(2, [1, 3, 4]), (4, [1, 2, 3])] {
+        let mut sample = Sample::new(4, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        sample.put(1, NodeState::Leaving);
+        sample.plan();
+        sample.put(gone, NodeState::Gone);
+        sample.plan();
+        sample.settle();
+        assert_eq!(*sample.wanted(1), members(&voters, &[]));
+        assert!(listed(&sample).contains(&("leave-1".to_owned(), Some(Obstacle::NoNode))));
+    }
+}
+
+#[test]
 fn a_dead_node_loses_only_the_replicas_of_groups_with_a_quorum() {
     let mut sample = Sample::new(6, 1);
     sample.add(&nodes(&[1, 2, 3]));

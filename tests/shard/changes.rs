@@ -464,3 +464,20 @@ fn a_passive_replica_gets_the_vote_that_no_other_node_can_take() {
     world.crash(2);
     assert_eq!(count(&mut world, 2), 2);
 }
+
+#[test]
+fn health_names_a_group_until_it_has_its_voters_again() {
+    let mut world = formed(4, 1);
+    remove(&mut world, 3);
+    let reasons = |world: &mut World| {
+        let leader = leader_of(world, GroupId::SYSTEM).unwrap();
+        health(world, leader)
+    };
+    let text = "group 1 waits for a new voter".to_owned();
+    let short = (Code::TooFewReplicas.number(), text);
+    world.until("it is named", |world| {
+        reasons(world).contains(&short).then_some(())
+    });
+    finish(&mut world);
+    assert_eq!(reasons(&mut world), []);
+}

@@ -70,11 +70,13 @@ pub(super) const CHANGE_UNFINISHED: Explanation = Explanation {
 
 pub(super) const TOO_FEW_REPLICAS: Explanation = Explanation {
     meaning: "A group has a leader, but fewer working replicas than it should have. A node that is up has no replica \
-              of the group although it is one of its voters, and has not answered the leader for seconds.",
+              of the group although it is one of its voters, and has not answered the leader for seconds. Or a voter \
+              was lost with its node, and the new one is not filled yet.",
     danger: "The group survives one failure less: a group of three stops if another member is down.",
     done: "The group goes on with the other members.",
-    remedy: "Look for other reasons of that node in `margay health`, and in its log: it may be unable to create \
-             replicas. Otherwise `margay group replace GROUP --node NODE` gives it a new one.",
+    remedy: "If the group waits for a new voter, `margay change list` shows how far that is. If a node is named, look \
+             for its other reasons in `margay health`, and in its log: it may be unable to create replicas. \
+             Otherwise `margay group replace GROUP --node NODE` gives it a new one.",
     avoid: "Do not stop another member of the group until this one is back.",
     concerns: &["margay group show", "margay group replace", "M213", "M222"],
 };

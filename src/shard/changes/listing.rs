@@ -77,6 +77,21 @@ fn is_short(members: &Members, counts: (u16, u16)) -> bool {
     members.voters.len() < counts.0.into() || members.passive.len() < counts.1.into()
 }
 
+/// Has a group fewer voters on nodes that are not gone than it should have? More that an operator has only just asked
+/// for do not count.
+pub(super) fn lacks_voter(mirror: &Mirror, placement: &Placement) -> bool {
+    let wanted = &placement.wanted;
+    let before = wanted.undo.as_ref().map_or(u16::MAX, |(.., it)| it.0);
+    let is_there = |node: NodeId| {
+        mirror
+            .rows()
+            .iter()
+            .any(|it| it.node == node && !it.is_gone())
+    };
+    let voters = placement.actual.voters.iter().filter(|it| is_there(it.1));
+    mirror.is_confirmed(placement) && voters.count() < wanted.counts.0.min(before).into()
+}
+
 /// The changes that a group has not finished.
 fn causes(mirror: &Mirror, layout: &Layout, placement: &Placement) -> Vec<Cause> {
     let wanted = &placement.wanted;

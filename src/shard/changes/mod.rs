@@ -79,6 +79,8 @@ struct Driver {
     planned_tick: Option<u64>,
     /// The changes that could not go on at the last plan.
     stuck: Vec<Change>,
+    /// The groups that lacked a voter then.
+    short: Vec<GroupId>,
 }
 
 impl Driver {
@@ -168,6 +170,9 @@ impl<S: Seams> Shard<S> {
         driver.steps.line_up(&driver.mirror, &layout);
         driver.stuck = listing::changes(&driver.mirror, &layout, &driver.steps);
         driver.stuck.retain(|change| change.stuck.is_some());
+        let short = driver.mirror.ordinary();
+        let short = short.filter(|it| listing::lacks_voter(&driver.mirror, it));
+        driver.short = short.map(|it| it.group).collect();
         let needs = needs::of_all(&driver.mirror, &mut layout, &driver.steps);
         // A report that is not written yet outdates the plan for its group. Writing it causes the next plan.
         let edits = needs

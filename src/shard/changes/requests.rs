@@ -166,6 +166,22 @@ impl<S: Seams> Shard<S> {
         })
     }
 
+    /// That groups lack voters while the cluster makes them, for `health`. A change that cannot go on says more.
+    pub(crate) fn short_groups(&self) -> Option<HealthReason> {
+        let driver = self.changes.driver.as_ref();
+        let Driver { mirror, short, .. } = &**driver.filter(|it| it.stuck.is_empty())?;
+        let short = short.iter().filter_map(|group| mirror.get(*group));
+        let mut short = short.filter(|it| listing::lacks_voter(mirror, it));
+        let text = match (short.next()?.group, short.count()) {
+            (group, 0) => format!("group {group} waits for a new voter"),
+            (group, more) => format!(
+                "{} groups wait for new voters, such as group {group}",
+                more + 1
+            ),
+        };
+        Some(reason(ShardId::FIRST, Code::TooFewReplicas, None, text))
+    }
+
     /// The changes that cannot go on, for `health`.
     pub(crate) fn stuck_changes(&self) -> impl Iterator<Item = HealthReason> {
         let stuck = self.changes.driver.iter().flat_map(|driver| &driver.stuck);

@@ -90,6 +90,7 @@ impl<S: Seams> Shard<S> {
         reasons.extend(self.little_space().or_else(|| self.forecast_reason()));
         reasons.extend(self.laggard_reasons());
         reasons.extend(self.stuck_changes());
+        reasons.extend(self.short_groups());
         for (id, group) in self.groups.iter_mut() {
             let text = group.as_leader().and_then(|it| it.replacement_in_words());
             reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));

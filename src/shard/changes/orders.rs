@@ -125,13 +125,13 @@ fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Member
         let mut spare = Vec::new();
         while nodes.len() > usize::from(count) {
             let worst = nodes.iter().copied().max_by_key(|node| {
-                let is_unfit = !layout.answers(*node) || lacks(*node);
-                let is_bad = (must_go(placement, layout, *node), is_unfit);
+                let unfitness = (lacks(*node), layout.liveness(*node));
+                let is_bad = (must_go(placement, layout, *node), unfitness);
                 let burden = layout.burden(*node, placement.group, nodes);
                 (is_bad, !actual.has(*node), burden)
             });
             nodes.retain(|node| Some(*node) != worst);
-            let is_fit = |it: &NodeId| layout.answers(*it) && !lacks(*it);
+            let is_fit = |it: &NodeId| layout.liveness(*it) == Liveness::Live && !lacks(*it);
             spare.extend(worst.filter(|it| is_fit(it) && !must_go(placement, layout, *it)));
         }
         spare

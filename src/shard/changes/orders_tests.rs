@@ -86,6 +86,17 @@ fn an_alteration_changes_roles_before_it_copies_and_drops_the_worst_first() {
 }
 
 #[test]
+fn an_alteration_keeps_no_replica_on_a_full_disk_in_the_place_of_a_well_one() {
+    for full in 1..=3 {
+        let mut sample = Sample::new(3, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        sample.hear(full, Liveness::Full);
+        sample.want(altered(&sample, 2, 0).unwrap());
+        assert!(!sample.wanted(1).has(node(full)));
+    }
+}
+
+#[test]
 fn an_alteration_that_cannot_be_is_refused() {
     let mut sample = Sample::new(4, 1);
     sample.add(&nodes(&[1, 2, 3]));

@@ -130,6 +130,10 @@ pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Ob
     }
     let voters = wanted.members.voters.iter();
     let mut joining = voters.filter(|it| !actual.voters.contains(it));
+    let is_full = |node: &&NodeId| layout.liveness(**node) == Liveness::Full;
+    if let Some(node) = joining.clone().find(is_full) {
+        return Some(Obstacle::Held(format!("node {node} has no room")));
+    }
     let (node, lack) = joining.find_map(|it| Some((it, layout.lack(placement.group, *it)?)))?;
     Some(Obstacle::Held(match lack {
         Lack::Machine(name, version) => {

@@ -60,6 +60,14 @@ pub(super) fn wanting(placement: &Placement, members: Members, cause: Option<Cau
     wanted
 }
 
+/// Wants what was wanted before the change that an operator can cancel, if there is one.
+pub(super) fn undone(placement: &Placement) -> Option<Wanted> {
+    let (_, members, counts) = placement.wanted.undo.as_ref()?;
+    let mut wanted = wanting(placement, members.clone(), None);
+    (wanted.counts, wanted.undo) = (*counts, None);
+    Some(wanted)
+}
+
 /// Has the group other members than the wanted ones, as far as it has reported?
 pub(super) fn differs(placement: &Placement) -> bool {
     let (wanted, actual) = (&placement.wanted.members, &placement.actual);
@@ -75,6 +83,18 @@ pub(super) fn of_all(
     let mut needs = Vec::new();
     for placement in mirror.all().filter(|it| mirror.is_confirmed(it)) {
         let (group, before) = (placement.group, &placement.wanted.members);
+        // The node has been undrained.
+        if let Some((Cause::Leave(node), ..)) = placement.wanted.undo
+            && matches!(
+                layout.state(node),
+                Some(NodeState::Active | NodeState::Draining)
+            )
+            && let Some(wanted) = undone(placement)
+        {
+            layout.shift(group, before, &wanted.members);
+            needs.push((group, wanted));
+            continue;
+        }
         let (after, leaving) = if group == GroupId::SYSTEM {
             let busy = busy_nodes(mirror, steps);
             (of_system(placement, layout, &busy), None)

@@ -108,6 +108,21 @@ fn a_target_that_stays_away_is_given_up() {
 }
 
 #[test]
+fn a_leave_names_a_target_without_room_and_is_undone_with_an_undrain() {
+    let mut sample = Sample::new(4, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.put(3, NodeState::Leaving);
+    sample.plan();
+    sample.hear(4, Liveness::Full);
+    let full = Obstacle::Held("node 4 has no room".to_owned());
+    assert_eq!(listed(&sample), [("leave-3".to_owned(), Some(full))]);
+    sample.put(3, NodeState::Active);
+    assert_eq!((sample.plan(), sample.plan()), (1, 0));
+    assert_eq!(*sample.wanted(1), members(&[1, 2, 3], &[]));
+    assert_eq!(listed(&sample), [("refill".to_owned(), None)]);
+}
+
+#[test]
 fn a_lost_replica_that_is_wanted_again_is_renewed() {
     let mut sample = Sample::new(4, 1);
     sample.add(&nodes(&[1, 2, 3]));

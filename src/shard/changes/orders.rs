@@ -2,7 +2,7 @@
 
 use super::layout::{Lack, Layout, Liveness};
 use super::mirror::Mirror;
-use super::needs::{exchanged, filled, must_go, of_group, of_system, wanting};
+use super::needs::{exchanged, filled, must_go, of_group, of_system, undone, wanting};
 use margay_raft::configuration::VOTERS_MAX;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::{Placement, Wanted};
@@ -198,12 +198,9 @@ pub(super) fn cancel(mirror: &Mirror, cause: &Cause) -> Plan {
         return Err(ChangeRefusal::NotCancellable(cause.clone()));
     }
     let plan = mirror.ordinary().filter_map(|placement| {
-        let (known, members, counts) = placement.wanted.undo.as_ref()?;
-        (known == cause && mirror.is_confirmed(placement)).then(|| {
-            let mut wanted = wanting(placement, members.clone(), None);
-            (wanted.counts, wanted.undo) = (*counts, None);
-            (placement.group, wanted)
-        })
+        let (known, ..) = placement.wanted.undo.as_ref()?;
+        let wanted = undone(placement).filter(|_| known == cause && mirror.is_confirmed(placement));
+        Some((placement.group, wanted?))
     });
     Ok(plan.collect())
 }

@@ -36,6 +36,31 @@ const REPEAT_TICKS: u64 = 50;
 /// The time without progress after which a group counts as stuck.
 const STUCK_TICKS: u64 = 500;
 
+/// How often the filling of a replica may begin anew and still count as progress, short of where it was before.
+/// Test: `a_filling_that_begins_again_and_again_is_stuck`.
+const SETBACKS_MAX: u32 = 2;
+
+/// How far the new replicas of one configuration have come, over all flights.
+#[derive(Debug, Default)]
+struct Fill {
+    done_bytes: u64,
+    done_bytes_max: u64,
+    setback_count: u32,
+}
+
+impl Fill {
+    /// They have this much now. Returns whether that is progress.
+    fn advance(&mut self, done_bytes: u64) -> bool {
+        self.setback_count += u32::from(done_bytes < self.done_bytes);
+        let bar_bytes = match self.setback_count > SETBACKS_MAX {
+            true => self.done_bytes_max,
+            false => self.done_bytes,
+        };
+        (self.done_bytes, self.done_bytes_max) = (done_bytes, done_bytes.max(self.done_bytes_max));
+        done_bytes > bar_bytes
+    }
+}
+
 /// A group that has a step.
 #[derive(Debug)]
 struct Flight {
@@ -62,6 +87,7 @@ pub(super) struct Steps {
     /// By the first node that each counts for, so that a visit does not look at all of them.
     waiting: BTreeMap<NodeId, VecDeque<GroupId>>,
     flights: BTreeMap<GroupId, Flight>,
+    fills: BTreeMap<GroupId, Fill>,
     /// Why a group did not go on, and when that was last seen.
     stuck: BTreeMap<GroupId, (u64, Obstacle)>,
     /// `stuck` has changed since the last plan.
@@ -120,6 +146,7 @@ impl Steps {
         let is_still_due = |group: &GroupId| mirror.get(*group).is_some_and(is_due);
         self.flights.retain(|group, _| is_still_due(group));
         self.stuck.retain(|group, _| is_still_due(group));
+        self.fills.retain(|group, _| is_still_due(group));
         let mut due: Vec<&Placement> = mirror.all().filter(|it| is_due(it)).collect();
         due.sort_by_key(|it| self.stuck.get(&it.group).map(|(tick, _)| *tick));
         self.waiting.clear();
@@ -240,6 +267,7 @@ impl Steps {
     /// The group needs no further step.
     pub(super) fn on_done(&mut self, group: GroupId) {
         self.flights.remove(&group);
+        self.fills.remove(&group);
         self.has_news |= self.stuck.remove(&group).is_some();
     }
 
@@ -251,6 +279,7 @@ impl Steps {
         let is_further = report.actual > flight.expected;
         if is_further {
             flight.expected = report.actual.clone();
+            self.fills.remove(&report.group);
             if report.hold == Some(Hold::Unexpected) {
                 flight.sent_tick = None;
             }
@@ -260,9 +289,8 @@ impl Steps {
             .iter()
             .map(|it| (it.done_bytes, it.left_bytes));
         let filling = bytes.reduce(|sum, it| (sum.0 + it.0, sum.1 + it.1));
-        let is_fuller = filling
-            .zip(flight.filling)
-            .is_some_and(|(now, before)| now.0 > before.0);
+        let fill = self.fills.entry(report.group).or_default();
+        let is_fuller = filling.is_some_and(|(done_bytes, _)| fill.advance(done_bytes));
         (flight.filling, flight.hold) = (filling, report.hold);
         flight.answered_tick = Some(tick);
         if is_further || (is_fuller && report.hold.is_none()) {
@@ -375,6 +403,14 @@ mod tests {
         report.learners[0].done_bytes = 1;
         steps.on_report(&report, 2 * STUCK_TICKS);
         assert_eq!(steps.obstacle(report.group), None);
+    }
+
+    #[test]
+    fn a_filling_that_begins_again_and_again_is_stuck() {
+        let mut fill = Fill::default();
+        let rounds = [(); 5].map(|()| [0, 5, 9].map(|bytes| fill.advance(bytes)).contains(&true));
+        assert_eq!(rounds, [true, true, true, false, false]);
+        assert!(fill.advance(10));
     }
 
     #[test]

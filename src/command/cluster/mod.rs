@@ -18,6 +18,7 @@ mod operator_failure;
 mod overview;
 mod reason;
 mod replacing;
+mod rivals;
 #[cfg(test)]
 pub(crate) mod samples;
 mod survey;

@@ -120,5 +120,6 @@ pub(crate) fn survey(groups: &[u32], one: Seen, two: Seen) -> Survey {
         map: map(groups),
         seen: BTreeMap::from([(ONE, one), (TWO, two)]),
         detours: BTreeMap::new(),
+        rivals: Vec::new(),
     }
 }

@@ -13,6 +13,7 @@
 //! A silent node uses up at most half of the remaining time, and does not delay the other nodes.
 
 use super::operator_failure::{Named, operator_failure};
+use super::rivals::{self, Rival};
 use crate::codes::{Code, Failure};
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster, locate};
 use margay_types::{GroupId, NodeId};
@@ -35,6 +36,8 @@ pub(crate) struct Survey {
     pub(crate) seen: BTreeMap<NodeId, Seen>,
     /// The endpoints of the nodes that do not answer at their own addresses.
     pub(super) detours: BTreeMap<NodeId, String>,
+    /// Endpoints of this cluster that have another history.
+    pub(super) rivals: Vec<Rival>,
 }
 
 /// The state of a node.
@@ -52,7 +55,9 @@ impl Survey {
     /// # Errors
     /// Why no endpoint knows the cluster. A node that cannot be reached is not an error, but counts as down.
     pub(crate) fn of(endpoints: &[String], deadline: Deadline) -> Result<Self, Failure> {
-        Self::with(endpoints, deadline, all_pages)
+        let mut survey = Self::with(endpoints, deadline, all_pages)?;
+        survey.rivals = rivals::find(&survey, endpoints, deadline);
+        Ok(survey)
     }
 
     /// The same, but asks only for the replicas of one group.
@@ -110,7 +115,12 @@ impl Survey {
             let address = |map: &Map, node| map.node(node).map(|node| node.address.clone());
             seen.retain(|node, _| address(&asked, *node) == address(&map, *node));
         }
-        let mut survey = Self { map, seen, detours };
+        let mut survey = Self {
+            map,
+            seen,
+            detours,
+            rivals: Vec::new(),
+        };
         survey.judge_detours(deadline);
         Ok(survey)
     }

@@ -76,6 +76,42 @@ fn one_of_three_nodes_carries_on_alone_and_the_others_come_back_blank() {
     cluster.finish();
 }
 
+/// The survivor has the entry that creates the group, but has not written down that it is committed.
+#[test]
+fn a_group_that_only_the_recovered_group_0_knows_is_recovered_in_the_same_run() {
+    let mut cluster = Cluster::with_ready_machines();
+    cluster.succeeds(&["keyspace", "create", "late", "--machine", "map"]);
+    cluster.demand_agreement(GroupId::new(4));
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.nodes[2].start();
+    cluster.succeeds(&["recover", "apply", "--all", "--lost", "1,2", "--yes"]);
+    cluster.succeeds(&["kv", "put", "late", "key", "value"]);
+}
+
+#[test]
+fn health_names_endpoints_that_were_recovered_apart_or_have_missed_a_recovery() {
+    let mut cluster = Cluster::with_groups(1);
+    cluster.demand_agreement(GroupId::SYSTEM);
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    for (place, lost) in [(0, "2,3"), (1, "1,3")] {
+        cluster.nodes[place].start();
+        cluster.succeeds(&["recover", "apply", "--all", "--lost", lost, "--yes"]);
+        cluster.nodes[place].kill();
+        cluster.nodes[place].change_port();
+    }
+    let demand = |cluster: &Cluster, words: &str| {
+        let health = cluster.operator(&["health"]);
+        let said = String::from_utf8_lossy(&health.stdout);
+        assert!(said.contains(words), "{health:?}");
+    };
+    cluster.nodes[0].start();
+    cluster.nodes[1].start();
+    demand(&cluster, "recovered twice");
+    cluster.nodes[1].kill();
+    cluster.nodes[2].start();
+    demand(&cluster, "has missed a recovery");
+}
+
 #[test]
 fn a_group_that_does_not_exist_is_named_as_the_cause() {
     let cluster = Cluster::with_groups(1);
@@ -139,6 +175,12 @@ fn one_command_through_one_endpoint_recovers_five_nodes_and_the_lost_ones_end() 
     assert!(
         String::from_utf8_lossy(&unknown.stderr).contains("no such node"),
         "{unknown:?}"
+    );
+    let partly = through_one(&["recover", "apply", "--all", "--lost", &named, "--yes"]);
+    let said = String::from_utf8_lossy(&partly.stderr);
+    assert!(
+        partly.status.code() == Some(5) && said.contains("--empty"),
+        "{partly:?}"
     );
     for _ in 0..2 {
         let done = through_one(&[&apply[..], &["--yes"]].concat());

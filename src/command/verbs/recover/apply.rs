@@ -121,10 +121,42 @@ impl Recovered {
 impl Apply {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let nodes = Nodes::of(globals)?;
-        let wishes = self.wishes(&nodes)?;
         let runner = Runner::looking(&nodes, globals.timeout());
-        let scenes = self.scenes(console, &runner)?;
-        let choices = scenes.iter().map(|scene| wishes.choose(scene, &nodes));
+        let (scenes, mut left_out) = self.scenes(&runner)?;
+        let Some(mut recovered) = self.recover(console, runner, &scenes)? else {
+            if left_out.is_empty() {
+                console.result(&Summary::new(&[], &nodes), Summary::text);
+            }
+            return demand_none(&left_out);
+        };
+        if self.all && recovered.groups.first().is_some_and(|it| it.group == 0) {
+            // Group 0 has applied the rest of its log only now, and may have created groups.
+            let nodes = Nodes::with_births(globals)?;
+            let runner = Runner::looking(&nodes, globals.timeout());
+            let (mut late, lacking) = self.scenes(&runner)?;
+            late.retain(|it| scenes.iter().all(|known| known.group != it.group));
+            left_out = lacking;
+            if !late.is_empty() {
+                let more = self.recover(console, runner, &late)?;
+                recovered
+                    .groups
+                    .extend(more.into_iter().flat_map(|it| it.groups));
+            }
+        }
+        console.result(&recovered, |it| it.text(&nodes));
+        demand_none(&left_out)
+    }
+
+    /// `None` if there is nothing to do.
+    fn recover(
+        &self,
+        console: &Console,
+        runner: Runner<'_>,
+        scenes: &[Scene],
+    ) -> Result<Option<Recovered>, Failure> {
+        let nodes = runner.nodes;
+        let wishes = self.wishes(nodes)?;
+        let choices = scenes.iter().map(|scene| wishes.choose(scene, nodes));
         let choices = choices.collect::<Result<Vec<_>, _>>()?;
         let kept = scenes.iter().zip(&choices);
         let kept: Vec<Kept> = kept
@@ -135,19 +167,18 @@ impl Apply {
         // An earlier run may have ended before it had given up the nodes.
         let is_repeated = lost.iter().any(|it| !nodes.gone.contains(it)) && nodes.has_recovered();
         if kept.is_empty() && !is_repeated {
-            console.result(&Summary::new(&[], &nodes), Summary::text);
-            return Ok(Exit::Done);
+            return Ok(None);
         }
         if !self.yes {
-            console.result(&Summary::new(&scenes, &nodes), Summary::text);
-            return Err(unconfirmed(&kept, &lost, &runner));
+            console.result(&Summary::new(scenes, nodes), Summary::text);
+            return Err(unconfirmed(scenes, &kept, &lost, &runner));
         }
         let runner = runner.with_promises()?;
         // No other run changes a replica after this look.
         let groups: Vec<GroupId> = scenes.iter().map(|scene| scene.group).collect();
         let scenes = Scene::all_of(&groups, &runner)?;
         for (scene, choice) in scenes.iter().zip(&choices) {
-            if wishes.choose(scene, &nodes)? != *choice {
+            if wishes.choose(scene, nodes)? != *choice {
                 return Err(refused(scene.group, "its replicas have changed meanwhile"));
             }
         }
@@ -160,14 +191,12 @@ impl Apply {
             let done = at_once(some, |(scene, choice)| carry_out(&runner, scene, *choice));
             done.into_iter().collect::<Result<(), _>>()?;
         }
-        let recovered = Recovered {
+        Ok(Some(Recovered {
             schema: 1,
             kept: kept.first().map_or(0, |first| first.node),
             groups: kept,
             lost: lost.iter().map(|node| node.number()).collect(),
-        };
-        console.result(&recovered, |it| it.text(&nodes));
-        Ok(Exit::Done)
+        }))
     }
 
     fn wishes(&self, nodes: &Nodes) -> Result<Wishes, Failure> {
@@ -181,25 +210,31 @@ impl Apply {
         })
     }
 
-    fn scenes(&self, console: &Console, runner: &Runner<'_>) -> Result<Vec<Scene>, Failure> {
+    /// The groups to recover, and those that are left out.
+    fn scenes(&self, runner: &Runner<'_>) -> Result<(Vec<Scene>, Vec<Scene>), Failure> {
         if !self.all {
             let mut groups: Vec<GroupId> = self.groups.iter().copied().map(GroupId::new).collect();
             groups.sort_unstable();
             groups.dedup();
-            return Scene::all_of(&groups, runner);
+            return Ok((Scene::all_of(&groups, runner)?, Vec::new()));
         }
-        let mut stuck = Scene::all_stuck(runner)?;
-        for scene in stuck.extract_if(.., |scene| scene.replicas.is_empty() && !self.empty) {
-            console.note(&format!(
-                "group {} is left out: no node that answers has a replica of it; --empty starts it again",
-                scene.group
-            ));
-        }
-        Ok(stuck)
+        let stuck = Scene::all_stuck(runner)?.into_iter();
+        Ok(stuck.partition(|scene| !scene.replicas.is_empty() || self.empty))
     }
 }
 
-fn unconfirmed(kept: &[Kept], lost: &[NodeId], runner: &Runner<'_>) -> Failure {
+fn demand_none(left_out: &[Scene]) -> Outcome {
+    let Some(first) = left_out.first() else {
+        return Ok(Exit::Done);
+    };
+    let count = counted(left_out.len(), "group");
+    let reason = format!("no node that answers has a replica of it; left out like this: {count}");
+    Err(refused(first.group, &reason)
+        .remedy("start the other nodes, with their data")
+        .remedy("if that is lost for good, add --empty"))
+}
+
+fn unconfirmed(scenes: &[Scene], kept: &[Kept], lost: &[NodeId], runner: &Runner<'_>) -> Failure {
     let nodes = runner.nodes;
     let mut failure = Failure::new(Code::Unconfirmed);
     for node in nodes.up.keys() {
@@ -213,6 +248,12 @@ fn unconfirmed(kept: &[Kept], lost: &[NodeId], runner: &Runner<'_>) -> Failure {
         if empty > 0 {
             let groups = counted(empty, "group");
             failure = failure.with("would start", format!("{groups} again on {name}, empty"));
+        }
+    }
+    for kept in kept.iter().filter(|it| it.last > 0) {
+        let mut scenes = scenes.iter().filter(|it| it.group.number() == kept.group);
+        if let Some(warning) = scenes.find_map(|it| it.warning(NodeId::new(kept.node), nodes)) {
+            failure = failure.with("beware", warning);
         }
     }
     if !lost.is_empty() {

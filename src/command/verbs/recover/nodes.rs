@@ -11,9 +11,12 @@ use margay_wire::admin::{
     UpgradeRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Groups of one page of a status.
 const GROUPS_PER_PAGE: u32 = 1_024;
+/// How long a run waits for replicas that are about to be created.
+const BIRTHS_TIME: Duration = Duration::from_secs(2);
 
 /// The nodes of one cluster.
 #[derive(Debug, Default)]
@@ -75,6 +78,29 @@ impl Nodes {
             Err(error) if nodes.up.is_empty() => Err(operator_failure(error, Named::WithEndpoints)),
             Ok(_) | Err(_) => Ok(nodes),
         }
+    }
+
+    /// The same, once the nodes have had a moment to create the replicas that the map gives them.
+    ///
+    /// # Errors
+    /// As for [`Self::of`].
+    pub(super) fn with_births(globals: &Globals) -> Result<Self, Failure> {
+        let (nodes, patience) = (Self::of(globals)?, Deadline::after(BIRTHS_TIME));
+        let deadline = Deadline::after(globals.timeout());
+        for (node, address) in &nodes.up {
+            let groups = nodes.map.iter().flat_map(|map| &map.groups);
+            // Groups are created in the order of their numbers.
+            let Some(last) = groups.filter(|it| it.members.contains(node)).last() else {
+                continue;
+            };
+            let asked = StatusRequest {
+                from_group: last.group,
+                groups_max: 1,
+            };
+            let lacks_it = || ask(address, &asked, deadline).is_ok_and(|it| it.groups.is_empty());
+            while lacks_it() && patience.pause(BIRTHS_TIME / 40) {}
+        }
+        Ok(nodes)
     }
 
     /// Is this a node of the cluster? Without a map, the first member says which cluster is meant.

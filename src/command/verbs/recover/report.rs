@@ -115,10 +115,16 @@ impl<'a> Summary<'a> {
             .collect::<BTreeSet<_>>()
             .into_iter()
             .collect();
+        let empty = match self.groups.iter().any(|it| it.replicas.is_empty()) {
+            true => {
+                "\nThat leaves out groups without any log. With --empty, they start again empty."
+            }
+            false => "",
+        };
         format!(
             "{}\n\n`margay recover plan GROUP` shows what each node has. Bring silent nodes back with their data if \
              you can: then nothing is lost.\nOtherwise each group can continue with its newest log:\n  \
-             margay recover apply --all{}",
+             margay recover apply --all{}{empty}",
             table(&header, rows),
             lost_option(&silent)
         )
@@ -247,6 +253,9 @@ fn advice_when_stuck(scene: &Scene, nodes: &Nodes) -> String {
     if group == GroupId::SYSTEM {
         first +=
             "The cluster then forgets what was created or deleted after the end of that log.\n";
+    }
+    if let Some(warning) = scene.warning(best.remains.node, nodes) {
+        first += &format!("Beware: {warning}.\n");
     }
     let (ahead, mut option) = (scene.ahead_of(best), "");
     if !ahead.is_empty() {

@@ -117,6 +117,15 @@ impl Scene {
         suspects.into_iter().collect()
     }
 
+    /// What speaks against the replica of this node, though it may look well.
+    pub(super) fn warning(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
+        let mapped = nodes.map.as_ref()?.group(self.group)?;
+        let (group, name) = (self.group, nodes.name(node));
+        (!mapped.members.contains(&node)).then(|| {
+            format!("group 0 does not list {name} for group {group}: its log may be much older")
+        })
+    }
+
     pub(super) fn at(&self, node: NodeId) -> Option<&Survivor> {
         self.replicas.iter().find(|it| it.remains.node == node)
     }

@@ -76,7 +76,7 @@ pub(crate) fn drop_replica(world: &mut World, place: usize, group: GroupId) -> R
     ask(world, place, &asked)
 }
 
-fn reasons(world: &mut World, place: usize) -> Vec<u16> {
+pub(crate) fn reasons(world: &mut World, place: usize) -> Vec<u16> {
     let asked = StatusRequest {
         from_group: GroupId::SYSTEM,
         groups_max: 100,

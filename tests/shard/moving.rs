@@ -3,7 +3,7 @@
 
 use crate::client::{Client, GROUP, Told, formed_by, keyspace, leader_of};
 use crate::deletions::delete;
-use crate::histories::{ask, await_aside, drop_replica};
+use crate::histories::{ask, await_aside, drop_replica, reasons};
 use crate::nodes::known;
 use crate::recovering::look;
 use crate::replacing::{begin, finish};
@@ -14,6 +14,8 @@ use margay_raft::Configuration;
 use margay_types::{
     Ballot, GroupId, History, Index, NodeId, ReplicaNumber, Revision, Rules, Stamp,
 };
+use margay_simulation::disk_fault::{Fate, Loss};
+use margay_types::{GroupId, History, Index, NodeId, ReplicaNumber, Revision, Rules, Stamp};
 use margay_wire::admin::{
     GroupTransfer, Intent, KeyspaceCreate, RecoverStep, ReplicaRecover, ReplicaRecovered,
     Transferred, read_answer,
@@ -491,6 +493,56 @@ fn a_split_replica_outlives_its_removal_and_the_next_invitation_until_it_is_drop
     assert_eq!(look(&mut scene.world, c, GROUP).replica, Some(kept));
     drop_replica(&mut scene.world, c, GROUP);
     scene.drive(&wishes);
+}
+
+/// The former members are a quorum of their own, and commit.
+#[test]
+fn older_copies_of_former_members_are_set_aside_although_they_lead() {
+    for count in [1, 2] {
+        let mut scene = Scene::new();
+        let [a, b, c, d, e] = scene.places;
+        let (former, present) = (&[a, b][..count], &[c, d, e][..count]);
+        scene.change(former, &[]);
+        scene.write(3, 10);
+        scene.world.steps(20);
+        let copies: Vec<_> = former
+            .iter()
+            .map(|it| scene.world.nodes[*it].disk.fork())
+            .collect();
+        scene.change(present, &[]);
+        scene.write(3, 10);
+        for (place, copy) in former.iter().zip(copies) {
+            scene.world.crash(*place);
+            scene.world.node(*place).disk = copy.crash(&Loss::All(Fate::Lost));
+        }
+        present.iter().for_each(|it| scene.world.isolate(*it));
+        former.iter().for_each(|it| scene.world.start(*it));
+        let old = scene.world.until("the copies lead", |world| {
+            let leads =
+                |it: &usize| view(world, *it).is_some_and(|it| it.replica.has_committed_in_term());
+            former.iter().copied().find(leads)
+        });
+        scene.world.cuts.clear();
+        await_aside(&mut scene.world, old);
+        assert!(!view(&scene.world, old).unwrap().replica.is_leader());
+        scene.write(3, 10);
+        assert!(present.contains(&leader(&scene.world).unwrap()));
+    }
+}
+
+#[test]
+fn a_replica_that_was_removed_while_its_node_was_down_is_not_said_to_have_forgotten() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, _] = scene.places;
+    scene.world.crash(c);
+    scene.change(&[a, b, d], &[]);
+    scene.world.start(c);
+    let mut told = Vec::new();
+    scene.world.until("it is gone", |world| {
+        told.extend(reasons(world, c));
+        view(world, c).is_none().then_some(())
+    });
+    assert!(told.contains(&235) && !told.contains(&204), "{told:?}");
 }
 
 /// The tombstone outlives its process and its segment, and holds no space. It goes with its keyspace.

@@ -22,8 +22,9 @@ pub(super) const REPLICA_FORGOT: Explanation = Explanation {
 pub(super) const GROUP_SPLIT: Explanation = Explanation {
     meaning: "Two members of a group have different entries at the same index, and both were committed. That happens \
               when more than half of the members forget what they had acknowledged before anybody notices: older \
-              copies of their data directories were put back while the member that remembers was down. If that \
-              member did not know yet that its last entries were committed, the text says that they may have been \
+              copies of their data directories were put back while the member that remembers was down. One \
+              copy is enough if it is from a time when its node was the only voter. If the member that \
+              remembers did not know yet that its last entries were committed, the text says that they may have been \
               answered.",
     danger: "Commands were answered on both sides. Whichever history goes on, commands of the other one are lost.",
     done: "Stopped the group on both members; or only this replica, if its entries are not known to be committed. \

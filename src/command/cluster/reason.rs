@@ -207,7 +207,13 @@ fn hangs(survey: &Survey, node: NodeId) -> bool {
 
 /// The number of voters that answer, but may not vote, because they forgot something or are damaged.
 fn unfit(survey: &Survey, group: &GroupOverview<'_>) -> usize {
-    let codes = [Code::ReplicaForgot, Code::GroupSplit, Code::DamagedReplica].map(Code::number);
+    let codes = [
+        Code::ReplicaForgot,
+        Code::GroupSplit,
+        Code::DamagedReplica,
+        Code::ReplicasLeft,
+    ]
+    .map(Code::number);
     let is_unfit = |member: &&MemberOverview<'_>| {
         let health = survey.status(member.node).map(|status| &status.health);
         let mut reasons = health.into_iter().flatten();

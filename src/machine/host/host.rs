@@ -89,6 +89,17 @@ pub struct Stopped {
     pub message: String,
 }
 
+/// The message of a host that was made [`Host::without_state`].
+const AWAITS_STATE: &str = "its state has not arrived yet";
+
+impl Stopped {
+    /// Is this a new replica that only waits for the state of the others?
+    #[must_use]
+    pub fn awaits_state(&self) -> bool {
+        self.reason == StopReason::Refused && self.message == AWAITS_STATE
+    }
+}
+
 /// The kinds of failures that stop a host.
 ///
 /// Programs match it without a `_` arm, so it gets neither a new variant nor `non_exhaustive`. A new cause takes the
@@ -257,7 +268,7 @@ impl Host {
     pub fn without_state(machine: &str) -> Self {
         let mut host = Self::refused(machine, Index::ZERO, &HostError::Checkpoint);
         if let Some(stopped) = &mut host.stopped {
-            stopped.message = "its state has not arrived yet".to_string();
+            stopped.message = AWAITS_STATE.to_string();
         }
         host
     }

@@ -109,7 +109,9 @@ impl Group {
     /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
     /// on other replicas; the next leader of the group knows the outcome.
     pub(crate) fn on_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>, stopped: Stopped) {
-        context.news.tell(News::of_stopped(self.id(), &stopped));
+        if !stopped.awaits_state() {
+            context.news.tell(News::of_stopped(self.id(), &stopped));
+        }
         if stopped.reason == StopReason::SkipCameLate {
             self.give_up_checkpoint(context);
         }

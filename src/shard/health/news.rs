@@ -27,6 +27,11 @@ pub struct News {
 impl News {
     /// The machine of a group stopped applying.
     pub(crate) fn of_stopped(group: GroupId, stopped: &Stopped) -> Self {
+        if stopped.awaits_state() {
+            let (code, group) = (Code::MemberBehind, Some(group));
+            let text = stopped.message.clone();
+            return Self { code, group, text };
+        }
         let code = match stopped.reason {
             StopReason::Panicked
             | StopReason::Unfit
@@ -122,6 +127,13 @@ impl News {
         let by = by.map_or_else(|| "another node".to_owned(), |node| format!("node {node}"));
         let last = replica.last_index();
         let evidence = replica.evidence();
+        // Members remember no term of one that has left, only how far they have come without it.
+        let has_left = evidence.is_some_and(|it| it.remembered.answered.number() == 0);
+        if code == Code::ReplicaForgot && has_left {
+            let (code, group) = (Code::ReplicasLeft, Some(group));
+            let text = format!("{by} says that the group goes on without this replica");
+            return Some(Self { code, group, text });
+        }
         let is_in_doubt = evidence.is_some_and(|it| it.remembered.matched.index > Index::ZERO);
         let text = match evidence.map(|it| it.remembered.committed.index) {
             Some(_) if code == Code::GroupSplit && is_in_doubt => format!(

@@ -20,6 +20,7 @@ impl<S: Seams> Shard<S> {
         self.send_space(Some(peer));
         self.send_places(peer);
         self.send_table(peer);
+        self.membership.doubt_leaders();
         for (id, group) in self.groups.iter_mut() {
             if self.context.peers.peer_of(peer.node, id) == peer {
                 group.on_peer_up(&mut self.context, peer.node, life);

@@ -10,10 +10,14 @@
 //! member. The tombstone is a `created` record without a machine. It has the greatest number that the group had given,
 //! and no replica up to that number is created here again: it would not know what its namesake has promised.
 //!
+//! Older copies of disks can form a quorum of former members, who miss no leader. So leaders ask, too, after each new
+//! connection. A replica that has committed what its group lacks is set aside, and does not end.
+//!
 //! The replica of group 0 does not end in this way. The node needs it until it has left.
 
 use crate::codes::Code;
 use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::health::News;
 use crate::shard::links::address::PeerId;
@@ -22,7 +26,7 @@ use crate::shard::membership::Membership;
 use crate::shard::membership::identity::NewReplica;
 use crate::shard::shard::Shard;
 use crate::storage::{Disk, Sequence, StorageError, record};
-use margay_raft::Standing;
+use margay_raft::{Lineage, Replica, Standing};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, History, NodeId, ReplicaNumber, Rules, Term};
@@ -35,7 +39,9 @@ use std::collections::BTreeMap;
 const DOUBT_PAUSE_TICKS: u64 = 100;
 /// Most replicas of a shard in one such question. The others have their turn after these. Their
 /// proofs fit in a frame, however long their histories are.
-const DOUBTS_MAX: usize = 200;
+const DOUBTS_MAX: usize = 128;
+/// How often leaders ask about each group after a peer has connected. The true leader may be elected only then.
+const LEADER_DOUBT_ROUNDS: usize = 5;
 
 /// The groups whose replicas have left this shard.
 #[derive(Debug, Default)]
@@ -45,6 +51,8 @@ pub(super) struct Tombstones {
     untold_count: usize,
     /// Did the last client that knows no session get a hint?
     has_hinted: bool,
+    /// Questions that groups with a leader have been part of since a peer last connected.
+    leader_doubts_count: usize,
 }
 
 impl Tombstones {
@@ -81,6 +89,11 @@ impl<D: Disk> Membership<D> {
         self.tombstones.records.keys().copied()
     }
 
+    /// A peer has connected, which may know that groups have left this node.
+    pub(crate) fn doubt_leaders(&mut self) {
+        self.tombstones.leader_doubts_count = 0;
+    }
+
     /// The answer to a client without a session, instead of `refusal`. After `UnknownGroup`, released clients get a new
     /// map but ask the same node again. After `NotLeader` it is the other way round. So they get both in turns.
     pub(crate) fn send_on(&mut self, group: GroupId, refusal: Refusal) -> Refusal {
@@ -112,6 +125,7 @@ impl Leader<'_> {
             proof.history = committed.history.clone();
             proof.recovery_number = self.identity.created.recovery_number;
             proof.greatest = committed.greatest();
+            proof.lineage = self.replica.committed_lineage().encode();
             proof
         })
     }
@@ -122,6 +136,18 @@ impl Leader<'_> {
             let peer = context.peers.peer_of(node, self.id());
             send(context, peer, &RemovalWord::Proofs(vec![proof]));
         }
+    }
+}
+
+impl Group {
+    /// Has this replica, which is no member any more, committed entries of its own? An only voter cannot have missed
+    /// its removal, so its disk went back, whatever the lineages still show.
+    fn went_on_beside(&self, proof: &Proof) -> bool {
+        let lineage = Lineage::decode(&proof.lineage).unwrap_or_default();
+        let own = self.replica.committed_lineage();
+        let configuration = self.replica.configuration();
+        lineage.contradiction(&own).is_some()
+            || self.replica.is_leader() && configuration.is_only_voter(self.replica.number())
     }
 }
 
@@ -141,12 +167,15 @@ impl<S: Seams> Shard<S> {
             return;
         }
         self.report_removed();
-        let unled = self
-            .groups
-            .iter()
-            .filter(|(_, it)| it.replica.leader().is_none());
+        let asked_count = &mut self.membership.tombstones.leader_doubts_count;
+        let do_leaders_ask =
+            *asked_count < LEADER_DOUBT_ROUNDS * self.groups.keys().count().div_ceil(DOUBTS_MAX);
+        *asked_count += usize::from(do_leaders_ask);
+        let doubted = self.groups.iter().filter(|(_, it)| {
+            it.replica.leader().is_none() || do_leaders_ask && it.replica.is_leader()
+        });
         let damaged = self.repairs.damaged().iter().map(|it| it.group);
-        let mut doubts: Vec<GroupId> = unled.map(|(id, _)| id).chain(damaged).collect();
+        let mut doubts: Vec<GroupId> = doubted.map(|(id, _)| id).chain(damaged).collect();
         doubts.retain(|id| *id != GroupId::SYSTEM);
         if doubts.is_empty() {
             return;
@@ -157,7 +186,13 @@ impl<S: Seams> Shard<S> {
         doubts.rotate_left(first);
         doubts.truncate(DOUBTS_MAX);
         for peer in self.context.peers.connected() {
-            let is_there = |id: &GroupId| self.context.peers.peer_of(peer.node, *id) == peer;
+            let is_there = |id: &GroupId| {
+                let follows = self.groups.get(id).is_some_and(|it| {
+                    let mut members = it.replica.configuration().members();
+                    it.replica.is_leader() && members.any(|it| it.node == peer.node)
+                });
+                !follows && self.context.peers.peer_of(peer.node, *id) == peer
+            };
             let there: Vec<GroupId> = doubts.iter().copied().filter(is_there).collect();
             if !there.is_empty() {
                 send(&mut self.context, peer, &RemovalWord::Doubts(there));
@@ -204,10 +239,17 @@ impl<S: Seams> Shard<S> {
         if !is_proven || !is_possible || !self.context.format.demand(Rules::MEMBERS) {
             return;
         }
+        let is_covered = self.is_covered_by(id, &proof.history);
+        if let Some(group) = self.groups.get_mut(&id)
+            && !is_covered
+            && group.went_on_beside(proof)
+        {
+            group.step(&mut self.context, Replica::on_mixed_histories);
+        }
         let standing = self.groups.get(&id).map(|it| it.replica.standing());
         let standing = standing.or(self.repairs.find(id).map(|it| it.logged.standing));
         // It may have the only copy of committed entries.
-        if standing == Some(Standing::Split) && !self.is_covered_by(id, &proof.history) {
+        if standing == Some(Standing::Split) && !is_covered {
             self.membership.other_histories.removed.insert(id);
             return;
         }

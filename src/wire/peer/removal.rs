@@ -20,13 +20,15 @@ pub struct Proof {
     pub recovery_number: u32,
     /// The greatest number that it had given to a replica. The proof says nothing about later ones.
     pub greatest: ReplicaNumber,
+    /// The terms of its committed entries, as the core encodes them.
+    pub lineage: Vec<u8>,
 }
 
 /// The body of a frame `PeerRemovals`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RemovalWord {
-    /// The sender's replicas of these groups hear no leader.
+    /// The sender asks whether it is still a member of these groups.
     Doubts(Vec<GroupId>),
     /// These groups go on without the receiver.
     Proofs(Vec<Proof>),

@@ -11,11 +11,10 @@ use crate::world::World;
 use margay::shard::ReplicaView;
 use margay::storage::node_manifest::format_of;
 use margay_raft::Configuration;
+use margay_simulation::disk_fault::{Fate, Loss};
 use margay_types::{
     Ballot, GroupId, History, Index, NodeId, ReplicaNumber, Revision, Rules, Stamp,
 };
-use margay_simulation::disk_fault::{Fate, Loss};
-use margay_types::{GroupId, History, Index, NodeId, ReplicaNumber, Revision, Rules, Stamp};
 use margay_wire::admin::{
     GroupTransfer, Intent, KeyspaceCreate, RecoverStep, ReplicaRecover, ReplicaRecovered,
     Transferred, read_answer,

@@ -73,10 +73,8 @@ impl Reason {
 
 /// All problems: first those of nodes, then those of groups.
 pub(crate) fn reasons(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
-    let rivals = survey.rivals.iter().map(|rival| Reason {
-        node: Some(rival.endpoint.clone()),
-        ..Reason::new(rival.code, rival.text.clone())
-    });
+    let rivals = survey.rivals.iter();
+    let rivals = rivals.map(|(code, text)| Reason::new(*code, text.clone()));
     let mut reasons: Vec<Reason> = rivals.collect();
     for node in &survey.map.nodes {
         reasons.extend(of_node(survey, node.node));

@@ -13,7 +13,7 @@
 //! A silent node uses up at most half of the remaining time, and does not delay the other nodes.
 
 use super::operator_failure::{Named, operator_failure};
-use super::rivals::{self, Rival};
+use super::rivals::{Rival, history_at, judge};
 use crate::codes::{Code, Failure};
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster, locate};
 use margay_types::{GroupId, NodeId};
@@ -56,7 +56,7 @@ impl Survey {
     /// Why no endpoint knows the cluster. A node that cannot be reached is not an error, but counts as down.
     pub(crate) fn of(endpoints: &[String], deadline: Deadline) -> Result<Self, Failure> {
         let mut survey = Self::with(endpoints, deadline, all_pages)?;
-        survey.rivals = rivals::find(&survey, endpoints, deadline);
+        survey.rivals = survey.find_rivals(endpoints, deadline.share(4));
         Ok(survey)
     }
 
@@ -149,6 +149,27 @@ impl Survey {
                 self.seen.insert(node.node, Seen::Down(out_of_reach(node)));
             }
         }
+    }
+
+    /// Asks the endpoints that are not in the map.
+    fn find_rivals(&self, endpoints: &[String], deadline: Deadline) -> Vec<Rival> {
+        let (nodes, cluster) = (&self.map.nodes, self.map.cluster);
+        let answers =
+            |it: &&MapNode| self.status(it.node).is_some() || self.detours.contains_key(&it.node);
+        let is_other = |at: &&str| nodes.iter().all(|it| self.reach(it) != *at);
+        let others: Vec<&str> = endpoints
+            .iter()
+            .map(String::as_str)
+            .filter(is_other)
+            .collect();
+        let mut members = nodes.iter().filter(|it| !others.is_empty() && answers(it));
+        let Some(own) = members.find_map(|it| history_at(self.reach(it), cluster, deadline)) else {
+            return Vec::new();
+        };
+        let rivals = at_once(&others, |at| {
+            judge(&own, at, &history_at(at, cluster, deadline)?)
+        });
+        rivals.into_iter().flatten().collect()
     }
 
     /// Where a node is asked: at its own address, or at the endpoint that leads to it.

@@ -30,8 +30,8 @@ pub(crate) struct Memories {
     pub(crate) evidence: Option<Box<Evidence>>,
     /// The members to write down when this replica leads, because an operator lets it take over.
     pub(crate) taken_over: Option<Box<Configuration>>,
-    /// The standing from before a take-over. The disk keeps it until it has those members: a crash brings the old voters
-    /// back, who must not count on this replica.
+    /// The standing from before a take-over. The disk keeps it until it has those members: a crash brings the old
+    /// voters back, who must not count on this replica.
     pub(crate) stored_standing: Option<Standing>,
     /// Present since the members compare their lineages.
     pub(crate) ancestry: Option<Box<Ancestry>>,

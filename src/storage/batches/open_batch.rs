@@ -217,6 +217,12 @@ impl OpenBatch {
             && self.bytes_with(record_bytes + kept_bytes, runs) <= self.bytes_max
     }
 
+    /// The same for a head record. What is kept may be two records, so the directory keeps a run for each.
+    pub(crate) fn has_room_for_head(&self, record_bytes: usize, kept_bytes: usize) -> bool {
+        self.has_room_beside(record_bytes, kept_bytes)
+            && (kept_bytes == 0 || self.runs.len() + 3 <= self.runs_max)
+    }
+
     /// Size of the batch if it is sealed now with the largest witness.
     #[must_use]
     pub fn closed_bytes(&self) -> usize {

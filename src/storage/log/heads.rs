@@ -37,14 +37,14 @@ impl<D: Disk> Log<D> {
             let recollections = &group.recollections;
             if !recollections.is_empty() {
                 let bytes = record::record_bytes(recollections.len());
-                if !open.batch.has_room_beside(bytes, kept_bytes) {
+                if !open.batch.has_room_for_head(bytes, kept_bytes) {
                     return;
                 }
                 let own = OwnRecord::new(RecordKind::Recollections, id);
                 let fields = own.fields(open.batch.sequence());
                 open.batch.append(&fields, &[recollections]);
             }
-            if !open.batch.has_room_beside(head_bytes, kept_bytes) {
+            if !open.batch.has_room_for_head(head_bytes, kept_bytes) {
                 return;
             }
             let head = group.head();

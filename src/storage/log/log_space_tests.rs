@@ -398,3 +398,24 @@ fn a_replica_takes_the_place_of_another_in_one_batch() {
         assert_eq!(born(&disk), (4, Index::ZERO));
     }
 }
+
+/// The first batches of a segment begin with head records, as many as their directories take.
+#[test]
+fn head_records_leave_room_for_both_records_of_a_replacement() {
+    let disk = TestDisk::new();
+    let mut log = fresh(&disk, options());
+    for group in 1..=2 * options().runs_max() {
+        let group = GroupId::new(group.try_into().unwrap());
+        log.create_group(group, &created()).unwrap();
+        settle(&mut log, &disk);
+        disk.run_tasks();
+    }
+    let segments = log.segments.len();
+    while log.segments.len() < segments + 2 {
+        // It panics unless one batch has both.
+        log.replace_group(GroupId::new(1), &created()).unwrap();
+        settle(&mut log, &disk);
+        disk.run_tasks();
+    }
+    assert_eq!(log.group_count(), 2 * options().runs_max());
+}

@@ -31,6 +31,8 @@ pub mod shard;
 pub mod storage;
 pub mod testing;
 
+#[doc(hidden)]
+pub use command::decisions as recovery;
 pub use server::Server;
 
 /// The examples of the README compile.

@@ -22,6 +22,7 @@ use local::parent;
 use std::ffi::OsString;
 use terminal::{Console, Outcome};
 
+pub use verbs::decisions;
 pub(crate) use verbs::{Program, Start};
 
 /// Runs the command line. The first argument is the name of the program.

@@ -114,7 +114,7 @@ pub(crate) fn merge_tables(
 }
 
 /// The rows of earlier histories that say more than `table`, each in its latest form. Forks have no say.
-fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow> {
+pub(crate) fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow> {
     let history = &table.revision.history;
     let has_survived = |row: &NodeRow| survivors.iter().any(|it| it.incarnation == row.incarnation);
     let mut rows: Vec<&NodeRow> = Vec::new();

@@ -30,6 +30,7 @@ use crate::command::terminal::{Console, Globals, Outcome};
 use clap::Subcommand;
 
 pub(crate) use inspect::Judge;
+pub use recover::decisions;
 pub(crate) use run::{Serve, Start};
 
 /// The functions that need the machines of this binary.

@@ -11,7 +11,7 @@ use crate::command::cluster::{NamedNode, at_once};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_types::{GroupId, NodeId};
-use margay_wire::admin::{LogEnd, RecoverStep, RecoveryAction, RecoveryRestart};
+use margay_wire::admin::{LogEnd, RecoveryAction, RecoveryRestart};
 use serde::Serialize;
 use std::str::FromStr;
 
@@ -155,7 +155,7 @@ impl Apply {
         scenes: &[Scene],
     ) -> Result<Option<Recovered>, Failure> {
         let nodes = runner.nodes;
-        let wishes = self.wishes(nodes)?;
+        let wishes = self.wishes(&runner)?;
         let choices = scenes.iter().map(|scene| wishes.choose(scene, nodes));
         let choices = choices.collect::<Result<Vec<_>, _>>()?;
         let kept = scenes.iter().zip(&choices);
@@ -199,7 +199,8 @@ impl Apply {
         }))
     }
 
-    fn wishes(&self, nodes: &Nodes) -> Result<Wishes, Failure> {
+    fn wishes(&self, runner: &Runner<'_>) -> Result<Wishes, Failure> {
+        let nodes = runner.nodes;
         let lost = self.lost.iter().map(|named| nodes.resolve(named));
         let keep = self.keep.0.as_ref().map(|named| nodes.resolve(named));
         Ok(Wishes {
@@ -207,6 +208,10 @@ impl Apply {
             lost: lost.collect::<Result<_, _>>()?,
             may_lose_committed: self.lose_committed,
             may_start_empty: self.empty,
+            homes: match self.empty {
+                true => Scene::named(GroupId::SYSTEM, runner)?.homes(),
+                false => Vec::new(),
+            },
         })
     }
 
@@ -284,28 +289,13 @@ fn take_over(
     node: NodeId,
     last: LogEnd,
 ) -> Result<(), Failure> {
-    let (stamp, kept) = scene
-        .at(node)
-        .map_or((None, None), |it| (it.stamp, it.remains.replica));
-    let group = (scene.group, stamp.unwrap_or_default());
-    let is_same_group = |other: Option<_>| other.is_none() || stamp.is_none() || other == stamp;
-    for other in scene.current() {
-        if other.remains.node != node && is_same_group(other.stamp) {
-            let kept = kept.unwrap_or_default();
-            let group = (scene.group, other.stamp.unwrap_or_default());
-            let step = RecoverStep::StandAside { kept };
-            runner.tell(other.remains.node, group, RecoveryAction::Step(step))?;
+    for (told, stamp, step) in scene.steps_to_keep(node, last) {
+        if !runner.tell(told, (scene.group, stamp), RecoveryAction::Step(step))? && told == node {
+            let reason = "the replica to keep has ended meanwhile";
+            return Err(refused(scene.group, reason));
         }
     }
-    let greatest = scene.greatest();
-    let step = RecoverStep::TakeOver { last, greatest };
-    match runner.tell(node, group, RecoveryAction::Step(step))? {
-        true => Ok(()),
-        false => Err(refused(
-            scene.group,
-            "the replica to keep has ended meanwhile",
-        )),
-    }
+    Ok(())
 }
 
 fn start_empty(runner: &Runner<'_>, group: GroupId, node: NodeId) -> Result<(), Failure> {

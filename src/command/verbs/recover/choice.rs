@@ -16,6 +16,8 @@ pub(super) struct Wishes {
     pub(super) lost: Vec<NodeId>,
     pub(super) may_lose_committed: bool,
     pub(super) may_start_empty: bool,
+    /// The nodes on which groups can start again. If none is known, all that answer are taken.
+    pub(super) homes: Vec<NodeId>,
 }
 
 /// What is done with a group.
@@ -115,7 +117,9 @@ impl Wishes {
                 false => failure.remedy("if that is lost for good, add --empty"),
             });
         }
-        let spread = || nodes.up.keys().cycle().nth(group.number() as usize % 64);
+        let is_home = |node: &&NodeId| self.homes.is_empty() || self.homes.contains(node);
+        let homes = nodes.up.keys().filter(is_home);
+        let spread = || homes.cycle().nth(group.number() as usize % 64);
         let named = self.keep.filter(|node| nodes.up.contains_key(node));
         named.or_else(|| spread().copied()).ok_or(failure)
     }

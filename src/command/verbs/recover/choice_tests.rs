@@ -160,9 +160,13 @@ fn a_group_is_stuck_if_its_outgoing_voters_have_no_majority() {
 fn a_group_without_any_replica_starts_again_only_if_that_is_asked_for() {
     let nodes = nodes(&[4]);
     let scene = Scene::new(GroupId::new(7), Vec::new(), &nodes);
-    let mut wishes = wishes(None, &[]);
+    let mut wishes = wishes(None, &[1, 2, 3]);
     assert!(wishes.choose(&scene, &nodes).is_err());
     wishes.may_start_empty = true;
+    // An earlier run may have started it on any silent node.
+    let said = wishes.choose(&scene, &nodes).unwrap_err().to_string();
+    assert!(said.contains("node 5 (n5:7400) may come back"), "{said}");
+    wishes.lost.push(NodeId::new(5));
     assert_eq!(
         wishes.choose(&scene, &nodes),
         Ok(Choice::Empty(NodeId::new(4)))
@@ -210,4 +214,24 @@ fn a_new_replica_of_a_later_history_does_not_hide_a_whole_log() {
         kept(&wishes(None, &[3]), &[replica(1, Whole, 9), unfilled]),
         Ok(1)
     );
+}
+
+/// A node whose replica of group 0 is set aside would never be ready for it.
+#[test]
+fn a_group_starts_again_only_where_group_0_will_work() {
+    let homes = |replicas: &[Survivor]| scene(replicas).0.homes();
+    let mut system = [replica(1, Forgot, 9), replica(2, Forgot, 8)];
+    assert_eq!(homes(&system), [NodeId::new(1)]);
+    system[1] = recovered(replica(2, Whole, 10), 1);
+    system[1].remains.leader = system[1].remains.replica;
+    let wishes = Wishes {
+        may_start_empty: true,
+        homes: homes(&system),
+        ..wishes(None, &[3, 4, 5])
+    };
+    let nodes = nodes(&[1, 2]);
+    for group in [7, 8].map(GroupId::new) {
+        let choice = wishes.choose(&Scene::new(group, Vec::new(), &nodes), &nodes);
+        assert_eq!(choice.unwrap(), Choice::Empty(NodeId::new(2)));
+    }
 }

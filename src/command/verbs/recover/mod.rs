@@ -11,6 +11,7 @@ mod apply;
 mod choice;
 #[cfg(test)]
 mod choice_tests;
+pub mod decisions;
 mod drop;
 mod nodes;
 mod report;

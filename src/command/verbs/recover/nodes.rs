@@ -103,6 +103,22 @@ impl Nodes {
         Ok(nodes)
     }
 
+    /// The nodes that have given these answers.
+    pub(super) fn of_answers(answers: Vec<(NodeInfo, Option<Map>, KnownNodes)>) -> Self {
+        let (mut nodes, mut admitted) = (Self::default(), Vec::new());
+        for (info, map, table) in answers {
+            if nodes.admit(&info) {
+                map.into_iter().for_each(|map| nodes.learn(map));
+                nodes.learn_table(table);
+                admitted.push(info);
+            }
+        }
+        for info in admitted {
+            nodes.add(info.address.clone(), &info);
+        }
+        nodes
+    }
+
     /// Is this a node of the cluster? Without a map, the first member says which cluster is meant.
     fn admit(&mut self, info: &NodeInfo) -> bool {
         let Formation::Member { cluster, .. } = info.formation else {

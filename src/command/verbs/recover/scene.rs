@@ -6,7 +6,8 @@ use crate::codes::Failure;
 use crate::command::cluster::{Named, at_once, demand_known, operator_failure};
 use margay_types::{GroupId, NodeId, ReplicaNumber, Stamp};
 use margay_wire::admin::{
-    RecoverStep, RecoveryAction, RecoveryAnswer, Remains, RemainsState, ReplicaRecovered, Survivor,
+    LogEnd, RecoverStep, RecoveryAction, RecoveryAnswer, Remains, RemainsState, ReplicaRecovered,
+    Survivor,
 };
 use std::collections::BTreeSet;
 
@@ -104,9 +105,9 @@ impl Scene {
         let voters = self.newest().into_iter();
         let voters = voters.flat_map(|it| it.voters.iter().chain(&it.outgoing));
         let mut suspects: BTreeSet<NodeId> = voters.map(|(_, node)| *node).collect();
-        // The group may have moved while the survivors were away.
+        // The group may have moved while the survivors were away, or an earlier run may have started it again.
         let has_ended = |node: &NodeId| self.answered.contains(node) && self.at(*node).is_none();
-        if suspects.iter().any(has_ended) {
+        if self.replicas.is_empty() || suspects.iter().any(has_ended) {
             suspects.extend(nodes.addresses.keys());
         }
         let mapped = nodes.map.as_ref().and_then(|map| map.group(self.group));
@@ -155,7 +156,7 @@ impl Scene {
         remains.max_by_key(|it| (!it.voters.is_empty(), it.last))
     }
 
-    fn is_unknown(&self) -> bool {
+    pub(super) fn is_unknown(&self) -> bool {
         !self.replicas.is_empty() && self.replicas.iter().all(|it| it.is_unknown)
     }
 
@@ -239,6 +240,38 @@ impl Scene {
             let is_whole = it.remains.state == RemainsState::Whole;
             (it.remains.last, is_whole, self.has_vote(it))
         })
+    }
+
+    /// Of group 0: the nodes that have a working replica once it has a leader. Only they can start a group again, and
+    /// one that is set aside stays so until an operator drops it.
+    pub(super) fn homes(&self) -> Vec<NodeId> {
+        let kept = self.best().map(|it| it.remains.last);
+        let will_work = |it: &&Survivor| match self.is_stuck() {
+            true => Some(it.remains.last) == kept,
+            false => it.remains.state == RemainsState::Whole && !it.is_aside,
+        };
+        let working = self.current().filter(will_work);
+        working.map(|it| it.remains.node).collect()
+    }
+
+    /// The steps by which the group continues with the log of this node: all others stand aside, then it takes over.
+    pub(super) fn steps_to_keep(
+        &self,
+        node: NodeId,
+        last: LogEnd,
+    ) -> Vec<(NodeId, Stamp, RecoverStep)> {
+        let (stamp, kept) = self
+            .at(node)
+            .map_or((None, None), |it| (it.stamp, it.remains.replica));
+        let is_same_group = |other: Option<_>| other.is_none() || stamp.is_none() || other == stamp;
+        let others = self
+            .current()
+            .filter(|it| it.remains.node != node && is_same_group(it.stamp));
+        let (kept, greatest) = (kept.unwrap_or_default(), self.greatest());
+        let steps = others.map(|it| (it.remains.node, it.stamp, RecoverStep::StandAside { kept }));
+        let steps = steps.chain([(node, stamp, RecoverStep::TakeOver { last, greatest })]);
+        let steps = steps.map(|(node, stamp, step)| (node, stamp.unwrap_or_default(), step));
+        steps.collect()
     }
 
     /// The nodes that have committed entries which this replica lacks.

@@ -1,0 +1,96 @@
+//! What `recover apply` decides, without its connections, so that the operators of the simulator decide the same.
+
+use super::choice::{Choice, Wishes};
+use super::nodes::Nodes;
+use super::scene::Scene;
+use crate::command::cluster::node_tables::dropped_rows;
+use margay_types::{ClusterId, GroupId, NodeId, Stamp};
+use margay_wire::admin::{KnownNodes, Map, NodeChange, NodeInfo, NodeTable, RecoverStep, Survivor};
+
+/// The nodes that answer, and what the operator has said.
+#[derive(Debug)]
+pub struct Decisions {
+    nodes: Nodes,
+    wishes: Wishes,
+}
+
+/// What is done with one group.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Decision {
+    /// These nodes are told these steps, one after the other. There are none if an earlier run has recovered it.
+    Steps(Vec<(NodeId, Stamp, RecoverStep)>),
+    /// It starts again on this node, empty.
+    Empty(NodeId),
+}
+
+impl Decisions {
+    /// For `--empty --lost ..`, and with `keep` for `--keep NODE --lose-committed`.
+    #[must_use]
+    pub fn new(
+        answers: Vec<(NodeInfo, Option<Map>, KnownNodes)>,
+        lost: Vec<NodeId>,
+        keep: Option<NodeId>,
+    ) -> Self {
+        let wishes = Wishes {
+            keep,
+            lost,
+            may_lose_committed: keep.is_some(),
+            may_start_empty: true,
+            homes: Vec::new(),
+        };
+        let nodes = Nodes::of_answers(answers);
+        Self { nodes, wishes }
+    }
+
+    /// Takes note of the replicas of group 0, before anything is decided.
+    pub fn learn_system(&mut self, replicas: Vec<Survivor>) {
+        self.wishes.homes = Scene::new(GroupId::SYSTEM, replicas, &self.nodes).homes();
+    }
+
+    /// The cluster of the nodes.
+    #[must_use]
+    pub const fn cluster(&self) -> ClusterId {
+        self.nodes.cluster
+    }
+
+    /// The members that answer.
+    pub fn up(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.up.keys().copied()
+    }
+
+    /// The groups in the newest map.
+    pub fn mapped(&self) -> impl Iterator<Item = GroupId> {
+        let groups = self.nodes.map.iter().flat_map(|map| &map.groups);
+        groups.map(|it| it.group)
+    }
+
+    /// Would `--all` include the group that has these replicas?
+    #[must_use]
+    pub fn is_stuck(&self, group: GroupId, replicas: &[Survivor]) -> bool {
+        let scene = Scene::new(group, replicas.to_vec(), &self.nodes);
+        scene.is_stuck() && !scene.is_unknown()
+    }
+
+    /// What is done with the group that has these replicas.
+    ///
+    /// # Errors
+    /// Why the command refuses.
+    pub fn decide(&self, group: GroupId, replicas: Vec<Survivor>) -> Result<Decision, String> {
+        let scene = Scene::new(group, replicas, &self.nodes);
+        match self.wishes.choose(&scene, &self.nodes) {
+            Ok(Choice::Keep(node, last)) => Ok(Decision::Steps(scene.steps_to_keep(node, last))),
+            Ok(Choice::Empty(node)) => Ok(Decision::Empty(node)),
+            Ok(Choice::Done) => Ok(Decision::Steps(Vec::new())),
+            Err(failure) => Err(format!("{failure:?}")),
+        }
+    }
+
+    /// What the leader of a recovered group 0 is told, if it has this table.
+    #[must_use]
+    pub fn merge(&self, table: &NodeTable) -> NodeChange {
+        NodeChange::Merge {
+            rows: dropped_rows(table, &self.nodes.tables),
+            lost: self.nodes.incarnations_of(&self.wishes.lost),
+        }
+    }
+}

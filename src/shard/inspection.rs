@@ -6,13 +6,17 @@ use crate::shard::shard::Shard;
 use crate::storage::{Lent, Room, Slice};
 use margay_machine::{Host, Stopped};
 use margay_raft::Replica;
-use margay_types::{GroupId, Index, Rules};
+use margay_types::{GroupId, Index, Rules, Stamp};
 
 /// A replica with its machine.
 #[derive(Clone, Copy)]
 pub struct ReplicaView<'a> {
     /// The group of the replica.
     pub group: GroupId,
+    /// Tells the group from others that have had its number.
+    pub stamp: Stamp,
+    /// The number of the history that it belongs to.
+    pub history: u32,
     /// Its terms, indexes and role.
     pub replica: &'a Replica,
     /// Its state, sessions and effect chain.
@@ -35,6 +39,8 @@ impl<S: Seams> Shard<S> {
     pub fn replicas(&self) -> impl Iterator<Item = ReplicaView<'_>> {
         self.groups.values().map(|group| ReplicaView {
             group: group.id(),
+            stamp: group.stamps.stamp(),
+            history: group.history_number(),
             replica: &group.replica,
             host: &group.machine.host,
             stopped: group.machine.stopped.as_deref(),

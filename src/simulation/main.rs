@@ -4,7 +4,7 @@ use clap::Parser;
 use margay_simulation::faults::trials::{Trial, Trials};
 #[cfg(feature = "mutants")]
 use margay_simulation::finder;
-use margay_simulation::run::{RunOptions, run_caught};
+use margay_simulation::run::{RunOptions, run_caught, scale};
 use margay_simulation::trace::{Echo, Trace};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
@@ -25,13 +25,16 @@ struct Arguments {
     /// Nodes of each cluster; drawn from the seed when not given.
     #[arg(long)]
     nodes: Option<usize>,
+    /// Grows one cluster of `--nodes` with so many groups, without faults, and counts what that takes.
+    #[arg(long, requires = "nodes")]
+    groups: Option<u32>,
     /// Virtual milliseconds in which anything may fail.
     #[arg(long, default_value_t = 20_000)]
     faulty_ms: u64,
     /// Nothing fails.
     #[arg(long)]
     calm: bool,
-    /// Adds a fault or a checker that not every run has; `all` for each of them. May be repeated.
+    /// Adds a fault or a checker that not every run has; `all` for each but `recovery`. May be repeated.
     #[arg(long = "try", value_name = "NAME")]
     tried: Vec<String>,
     /// Breaks this rule on purpose.
@@ -65,7 +68,10 @@ fn trials_of(names: &[String]) -> Option<Trials> {
     let mut trials = Trials::standing();
     for name in names {
         trials = match name.as_str() {
-            "all" => Trial::ALL.into_iter().fold(trials, Trials::with),
+            "all" => Trial::ALL
+                .into_iter()
+                .filter(|it| *it != Trial::Recovery)
+                .fold(trials, Trials::with),
             name => trials.with(Trial::named(name)?),
         };
     }
@@ -94,6 +100,16 @@ fn main() -> ExitCode {
     if arguments.find {
         return find(&arguments, &seeds);
     }
+    let echo = match arguments.trace {
+        true => Echo::Loud,
+        false => Echo::Quiet,
+    };
+    if let Some(size) = arguments.nodes.zip(arguments.groups) {
+        let counted = scale::measure(seeds.start, size, &Trace::new(echo));
+        let (Ok(text) | Err(text)) = &counted;
+        eprintln!("{text}");
+        return ExitCode::from(u8::from(counted.is_err()));
+    }
     let mut failed = Vec::new();
     for seed in seeds {
         let options = RunOptions {
@@ -103,11 +119,7 @@ fn main() -> ExitCode {
             faulty_ns: arguments.faulty_ms * 1_000_000,
             has_faults: !arguments.calm,
             trials,
-            echo: if arguments.trace {
-                Echo::Loud
-            } else {
-                Echo::Quiet
-            },
+            echo,
         };
         let trace = Trace::new(options.echo);
         match run_caught(&options, &trace) {

@@ -2,6 +2,8 @@
 
 use crate::seeds::demand_kept;
 use margay_simulation::faults::trials::Trial;
+use margay_simulation::run::scale;
+use margay_simulation::trace::{Echo, Trace};
 
 /// Each deletion of a keyspace reaches every node, and no promise is broken meanwhile.
 #[test]
@@ -46,4 +48,25 @@ fn older_disks_are_put_back_under_all_faults() {
     demand_kept(&[Trial::OlderDisk], 2_000, 1..=12);
     // A mistake of a machine keeps a third replica behind.
     demand_kept(&[Trial::OlderDisk], 2_000, [1_489, 1_584]);
+}
+
+/// Two operators recover what is left of a cluster. No survivor loses committed entries, and all groups serve.
+#[test]
+fn clusters_are_recovered_under_all_faults() {
+    // In 4, 13 and 21, the survivors cannot see each other.
+    let mut reports = demand_kept(&[Trial::Recovery], 1_500, [2, 3, 4, 5, 13]);
+    reports.extend(demand_kept(
+        &[Trial::Recovery, Trial::Moving],
+        1_500,
+        [8, 21],
+    ));
+    assert!(reports.iter().all(|it| it.recoveries > 0));
+    assert!(reports.iter().any(|it| it.forks > 0 && it.drops > 0));
+}
+
+/// The run that counts what grows with a cluster, in a small size.
+#[test]
+fn a_cluster_grows_and_is_counted() {
+    let counted = scale::measure(1, (8, 100), &Trace::new(Echo::Quiet)).unwrap();
+    assert!(counted.contains("28 connections"), "{counted}");
 }

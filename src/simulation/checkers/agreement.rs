@@ -151,37 +151,45 @@ impl Agreement {
     /// # Errors
     /// A promise that is broken, in words.
     pub fn look(&mut self, place: Place, shard: &Shard<VirtualSeams>) -> Result<(), String> {
-        for view in shard.replicas() {
-            let group = view.group;
-            let chart = self.charts.get(&group);
-            let may_stop = chart.is_some_and(|chart| chart.may_stop(place));
-            // If one machine differs and too few others are heard, nobody can tell which is right, and all of them
-            // stop.
-            let differs = chart.is_some_and(|chart| chart.mistake == Some(Mistake::Differs));
-            let may_stop_with = |it: &&Stopped| differs && it.reason == StopReason::Diverged;
-            // The client that created the keyspace may not have heard of it yet.
-            let is_unheard = |it: &&Stopped| chart.is_none() && it.message.contains(AS_CHARTED);
-            // A new replica may wait for the state of the others.
-            let is_unborn = |it: &&Stopped| {
-                it.reason == StopReason::Refused && view.host.applied_index() == Index::ZERO
-            };
-            let is_excused = |it: &&Stopped| may_stop || is_unheard(it) || is_unborn(it);
-            let stopped = view.stopped.filter(|it| !is_excused(it));
-            if let Some(stopped) = stopped.filter(|it| !may_stop_with(it)) {
-                return Err(format!(
-                    "the machine of group {group} on node {place} has stopped: {stopped:?}"
-                ));
-            }
-            if view.waiters_count > WAITERS_MAX {
-                return Err(format!(
-                    "{} requests wait for group {group}",
-                    view.waiters_count
-                ));
-            }
-            self.look_at(place, shard, &view)
-                .map_err(|what| format!("group {group} on node {place}: {what}"))?;
+        let mut views = shard.replicas();
+        views.try_for_each(|view| self.look_at_replica(place, shard, &view))
+    }
+
+    /// Checks one replica.
+    pub(crate) fn look_at_replica(
+        &mut self,
+        place: Place,
+        shard: &Shard<VirtualSeams>,
+        view: &ReplicaView<'_>,
+    ) -> Result<(), String> {
+        let group = view.group;
+        let chart = self.charts.get(&group);
+        let may_stop = chart.is_some_and(|chart| chart.may_stop(place));
+        // If one machine differs and too few others are heard, nobody can tell which is right, and all of them
+        // stop.
+        let differs = chart.is_some_and(|chart| chart.mistake == Some(Mistake::Differs));
+        let may_stop_with = |it: &&Stopped| differs && it.reason == StopReason::Diverged;
+        // The client that created the keyspace may not have heard of it yet.
+        let is_unheard = |it: &&Stopped| chart.is_none() && it.message.contains(AS_CHARTED);
+        // A new replica may wait for the state of the others.
+        let is_unborn = |it: &&Stopped| {
+            it.reason == StopReason::Refused && view.host.applied_index() == Index::ZERO
+        };
+        let is_excused = |it: &&Stopped| may_stop || is_unheard(it) || is_unborn(it);
+        let stopped = view.stopped.filter(|it| !is_excused(it));
+        if let Some(stopped) = stopped.filter(|it| !may_stop_with(it)) {
+            return Err(format!(
+                "the machine of group {group} on node {place} has stopped: {stopped:?}"
+            ));
         }
-        Ok(())
+        if view.waiters_count > WAITERS_MAX {
+            return Err(format!(
+                "{} requests wait for group {group}",
+                view.waiters_count
+            ));
+        }
+        self.look_at(place, shard, view)
+            .map_err(|what| format!("group {group} on node {place}: {what}"))
     }
 
     /// Notes how long no leader had heard the session when this end was proposed.

@@ -4,5 +4,6 @@ pub mod agreement;
 pub mod durability;
 pub(crate) mod events;
 pub mod hearing;
+pub mod histories;
 pub mod replay;
 pub mod votes;

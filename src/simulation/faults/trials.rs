@@ -21,6 +21,8 @@ pub enum Trial {
     Deleting,
     /// Nodes join, drain, get new addresses, leave and are removed.
     Nodes,
+    /// The majority of the nodes is lost, and operators recover the rest. Such a run has an end of its own.
+    Recovery,
     /// A fault: bits flip on the disk of one node at a time.
     Flips,
     /// A fault: one node gets an older copy of its disk back.
@@ -33,7 +35,7 @@ pub enum Trial {
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -51,6 +53,7 @@ impl Trial {
         Self::OlderDisk,
         Self::Rest,
         Self::Nodes,
+        Self::Recovery,
     ];
 
     /// Its name on the command line.
@@ -70,6 +73,7 @@ impl Trial {
             Self::Moving => "moving",
             Self::Deleting => "deleting",
             Self::Nodes => "nodes",
+            Self::Recovery => "recovery",
             Self::Flips => "flips",
             Self::OlderDisk => "older-disk",
             Self::Rest => "rest",

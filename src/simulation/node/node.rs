@@ -98,6 +98,8 @@ pub struct Node {
     pub is_put_back: bool,
     /// Whether its disk is full now.
     pub is_disk_full: bool,
+    /// Whether all its replicas are checked after each turn.
+    pub is_checked: bool,
     /// Whether its process has not had its first turn yet.
     is_fresh: bool,
     outboxes: Vec<VirtualOutbox>,
@@ -174,6 +176,7 @@ impl Node {
             is_flipped: false,
             is_put_back: false,
             is_disk_full: false,
+            is_checked: true,
             is_fresh: false,
             outboxes: Vec::new(),
             clock: VirtualClock::default(),
@@ -376,7 +379,9 @@ impl Node {
             }
             core.inputs.drain(..).for_each(|input| tell(shard, input));
             shard.end_turn();
-            shard.check();
+            if self.is_checked {
+                shard.check();
+            }
             has_more |= shard.has_more();
             failed = failed.or_else(|| shard.take_failure());
             let mut put = self.outboxes[usize::from(number.number())].take();

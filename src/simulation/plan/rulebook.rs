@@ -8,6 +8,7 @@
 //! ```
 
 use crate::faults::mistaken::MISTAKEN;
+use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
 use crate::users::errand::Errand;
 use crate::users::operator::Operator;
@@ -30,6 +31,7 @@ impl Rulebook {
     pub(crate) fn draw(options: &RunOptions) -> Self {
         let mut random = Random::new(options.seed ^ 0x7275_6C65_7300);
         match random.below(4) {
+            _ if options.trials.has(Trial::Recovery) => Self::Fixed(Rules::NEWEST),
             0 => Self::Fixed(Rules::FIRST),
             1 => Self::Raised(random.below(options.faulty_ns.max(1))),
             _ => Self::Fixed(Rules::NEWEST),

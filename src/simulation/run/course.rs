@@ -1,10 +1,13 @@
 //! One run: a world from a seed, a phase with faults, and a phase in which all work must end correctly.
 
+use crate::checkers::histories::Histories;
 use crate::faults::trials::Trial;
 use crate::node::node::Node;
 use crate::plan::options::RunOptions;
+use crate::run::disaster;
 use crate::run::making::make_world;
 use crate::trace::Trace;
+use crate::world::world::World;
 use margay_raft::EntryKind;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -32,6 +35,12 @@ pub struct Report {
     pub fences: u64,
     /// How often the term at an index fell.
     pub falls: u64,
+    /// How often a group was recovered by force.
+    pub recoveries: u64,
+    /// How many pairs of histories are forks.
+    pub forks: u64,
+    /// How many replicas an operator has dropped.
+    pub drops: u64,
     /// The hash of the trace. Equal runs have equal fingerprints.
     pub fingerprint: u64,
     /// Virtual time that the run took, in milliseconds.
@@ -43,6 +52,12 @@ pub struct Report {
 /// # Errors
 /// The first promise that is broken, in words.
 pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
+    if options.trials.has(Trial::Recovery) {
+        let options = disaster::fit(options);
+        let mut world = make_world(&options, trace.clone());
+        world.run_for(options.faulty_ns)?;
+        return Ok(report_of(&disaster::recover(world, &options)?, 0));
+    }
     let mut world = make_world(options, trace.clone());
     world.run_for(options.faulty_ns)?;
     let fences = match options.trials.has(Trial::OlderDisk) {
@@ -54,9 +69,14 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     if options.trials.has(Trial::Rest) {
         world.rest()?;
     }
+    Ok(report_of(&world, fences))
+}
+
+fn report_of(world: &World, fences: u64) -> Report {
+    let count = |of: fn(&Histories) -> u64| world.histories.as_ref().map_or(0, of);
     let groups = world.agreement.groups.values();
     let checkpoints = groups.map(|group| group.count_committed(EntryKind::Checkpoint));
-    Ok(Report {
+    Report {
         commands: world.history.done_count,
         queries: world.history.answered_count,
         events: world.history.event_count,
@@ -76,9 +96,12 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
             .sum(),
         fences,
         falls: world.fall_count,
-        fingerprint: trace.fingerprint(),
+        recoveries: count(Histories::recovery_count),
+        forks: count(Histories::fork_count),
+        drops: count(Histories::drop_count),
+        fingerprint: world.trace.fingerprint(),
         virtual_ms: world.now_ns / MS,
-    })
+    }
 }
 
 /// Runs a seed, and returns a panic as an error.

@@ -2,6 +2,7 @@
 //!
 //! Everything is drawn in a fixed order, so that the seed alone decides it.
 
+use crate::checkers::histories::Histories;
 use crate::disk::options::DiskOptions;
 use crate::faults::schedule::{FaultKind, Schedule, draw_network};
 use crate::faults::trials::Trial;
@@ -16,17 +17,17 @@ use crate::plan::replacements::plan_replacements;
 use crate::plan::rulebook::Rulebook;
 use crate::trace::Trace;
 use crate::users::client::Client;
-use crate::users::history::History;
 use crate::users::operator::Operator;
 use crate::users::workload::WorkloadOptions;
 use crate::world::world::{Repair, World};
 use margay_types::{Random, Rules};
 use margay_wire::genesis::{Genesis, GenesisNode};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const MS: u64 = 1_000_000;
 
+/// The name of the cluster.
+const NAME: &str = "simulated";
 /// Mean pause between two bits that flip.
 const FLIP_NS: u64 = 1_500 * MS;
 /// Largest filler of a command, if segments must fill up during a run.
@@ -61,7 +62,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     let clients = make_clients(&mut random, workload, &endpoints, &trace);
     let place = all_count + clients.len();
     let rulebook = Rulebook::draw(options);
-    let genesis = genesis_of(&nodes[..node_count]).with_rules(rulebook.at_first());
+    let genesis = first_genesis(&nodes[..node_count], options, rulebook);
     let mut operator = Operator::new(place, node_count, genesis.encode());
     plan_usual(&mut operator, &mut random, (options, node_count));
     others.plan(&mut operator);
@@ -72,35 +73,11 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     let nodes_and_faults = format!("seed {seed}: {node_count} nodes, {peer_order:?}, {kinds:?}");
     trace.note(0, &nodes_and_faults);
     trace.note(0, &format!("{rulebook:?} {network:?} {workload:?}"));
-    let mut world = World {
-        now_ns: 0,
-        held: nodes.iter().map(|_| Vec::new()).collect(),
-        network: Network::new(network, random.next_number()),
-        nodes,
-        clients,
-        operator,
-        offered: Vec::new(),
-        idle: Vec::new(),
-        history: History::default(),
-        votes: crate::checkers::votes::Votes::default(),
-        durability: crate::checkers::durability::Durability::default(),
-        agreement: crate::checkers::agreement::Agreement::default(),
-        hearing: crate::checkers::hearing::Hearing::default(),
-        trace,
-        peer_order,
-        schedule,
-        succession: None,
-        fall_count: 0,
-        trials: options.trials,
-        rulebook,
-        limping: Vec::new(),
-        dismissed: BTreeSet::new(),
-        repairs: BTreeMap::new(),
-        repair_count: 0,
-        dials: BTreeMap::new(),
-        roles: BTreeMap::new(),
-        random,
-    };
+    let network = Network::new(network, random.next_number());
+    let mut world = World::new(nodes, network, operator, (random, trace));
+    (world.clients, world.peer_order, world.schedule) = (clients, peer_order, schedule);
+    (world.trials, world.rulebook) = (options.trials, rulebook);
+    world.histories = options.trials.has(Trial::Recovery).then(Histories::default);
     start_nodes(&mut world);
     world
 }
@@ -133,14 +110,14 @@ fn draw_schedule(random: &mut Random, options: &RunOptions, node_count: usize) -
 }
 
 /// Starts each node after its own random delay.
-fn start_nodes(world: &mut World) {
+pub(crate) fn start_nodes(world: &mut World) {
     for place in 0..world.nodes.len() {
         let pause_ns = world.random.below(100 * MS);
         world.repair_after(pause_ns, Repair::Start(place));
     }
 }
 
-fn described(nodes: &[Node]) -> Vec<GenesisNode> {
+pub(crate) fn described(nodes: &[Node]) -> Vec<GenesisNode> {
     let members = nodes.iter().map(|node| GenesisNode {
         incarnation: node.incarnation,
         address: node.address.clone(),
@@ -149,8 +126,17 @@ fn described(nodes: &[Node]) -> Vec<GenesisNode> {
     members.collect()
 }
 
-fn genesis_of(nodes: &[Node]) -> Genesis {
-    Genesis::new("simulated".to_owned(), described(nodes)).expect("legal names")
+pub(crate) fn genesis_of(nodes: &[Node]) -> Genesis {
+    Genesis::new(NAME.to_owned(), described(nodes)).expect("legal names")
+}
+
+/// Operators who recover name nodes by their numbers, so there these follow the places.
+fn first_genesis(nodes: &[Node], options: &RunOptions, rulebook: Rulebook) -> Genesis {
+    let rules = rulebook.at_first();
+    match options.trials.has(Trial::Recovery) {
+        true => Genesis::listed(NAME.to_owned(), described(nodes), rules).expect("legal names"),
+        false => genesis_of(nodes).with_rules(rules),
+    }
 }
 
 fn make_nodes(random: &mut Random, count: usize, shard_count: Option<u16>) -> Vec<Node> {
@@ -181,7 +167,7 @@ fn draw_shard_count(random: &mut Random) -> u16 {
 }
 
 /// Makes the clients. Their places follow those of the nodes.
-fn make_clients(
+pub(crate) fn make_clients(
     random: &mut Random,
     workload: WorkloadOptions,
     endpoints: &[String],
@@ -195,7 +181,7 @@ fn make_clients(
 }
 
 /// In a storm, clients have many sessions, and close them soon.
-fn draw_workload(random: &mut Random, is_storm: bool) -> WorkloadOptions {
+pub(crate) fn draw_workload(random: &mut Random, is_storm: bool) -> WorkloadOptions {
     let (sessions_max, closes_max) = if is_storm { (12, 400) } else { (4, 20) };
     let think_ns_min = between(random, MS, 20 * MS);
     WorkloadOptions {

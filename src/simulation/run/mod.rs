@@ -5,15 +5,21 @@
 //!              (world::steps)  one stays   all work     nearly
 //!                              broken      must end     no writes
 //! ```
+//!
+//! A run with a `disaster` has other phases after the faults. A run at `scale` has no faults, and only counts.
 
 pub mod course;
+pub(crate) mod disaster;
 #[cfg(feature = "mutants")]
 pub mod finder;
 pub(crate) mod limping;
 pub mod making;
 pub(crate) mod older_disk;
+pub(crate) mod rescuer;
 pub(crate) mod resting;
+pub mod scale;
 pub(crate) mod settling;
+pub(crate) mod terminal;
 
 pub use crate::plan::options::RunOptions;
 pub use course::{Report, run, run_caught};

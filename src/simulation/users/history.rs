@@ -73,6 +73,8 @@ pub struct GroupHistory {
 pub struct History {
     /// The answers of each group.
     pub groups: BTreeMap<GroupId, GroupHistory>,
+    /// Answers may be undone by a recovery, so one that contradicts another is no mistake.
+    pub is_void: bool,
     /// How many commands were done.
     pub done_count: u64,
     /// How many queries were answered.

@@ -66,6 +66,12 @@ impl Operator {
         operator
     }
 
+    /// Its place in the network.
+    #[must_use]
+    pub const fn place(&self) -> Place {
+        self.place
+    }
+
     /// From now on it asks so many nodes in turn: there are more than the founders.
     pub fn ask_all_of(&mut self, node_count: usize) {
         self.node_count = node_count;

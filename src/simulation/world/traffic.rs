@@ -27,6 +27,8 @@ impl World {
             } = arrival;
             if at < self.nodes.len() {
                 self.held[at].push((connection, parcel));
+            } else if at > self.operator.place() {
+                self.at_terminals.push((connection, parcel));
             } else if let Some(client) = self.clients.get_mut(at - self.nodes.len()) {
                 client.on_arrival(self.now_ns, connection, &parcel);
             } else {
@@ -125,7 +127,11 @@ impl World {
             self.trace.note(now_ns, &line);
         }
         for (peer, bytes) in outgoing.peers {
-            self.votes.on_sent(&bytes)?;
+            if !self.has_gone_back {
+                self.votes.on_sent(&bytes)?;
+            }
+            self.peer_sends += 1;
+            self.peer_bytes += bytes.len() as u64;
             if let Some(connection) = self.nodes[place].sockets.peer(shard, peer) {
                 self.network.send(now_ns, connection, place, &bytes);
             }
@@ -159,6 +165,7 @@ impl World {
     /// Makes shards dial the peers that they want. Of two nodes, the one with the smaller id dials. Where nodes change,
     /// the other one does, too, but slowly.
     pub(crate) fn dial_peers(&mut self) {
+        let do_nodes_change = self.trials.has(Trial::Nodes) || self.has_gone_back;
         for place in 0..self.nodes.len() {
             let node = &self.nodes[place];
             let Some((_, own)) = node.membership() else {
@@ -171,7 +178,7 @@ impl World {
                 for wanted in wanted.iter() {
                     if wanted.peer.node > own {
                         self.dial_peer(place, shard, wanted, REDIAL_NS);
-                    } else if wanted.peer.shard == ShardId::FIRST && self.trials.has(Trial::Nodes) {
+                    } else if wanted.peer.shard == ShardId::FIRST && do_nodes_change {
                         self.dial_peer(place, shard, wanted, SLOW_REDIAL_NS);
                     }
                 }

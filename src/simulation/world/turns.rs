@@ -51,7 +51,7 @@ impl World {
                 if !ended.is_excused || ended.is_gone {
                     return Err(format!("node {place} ends by itself: {}", ended.reason));
                 }
-                for shard in self.nodes[place].shards() {
+                for shard in self.nodes[place].shards().filter(|_| !self.has_gone_back) {
                     self.agreement.note_logs(place, shard)?;
                 }
                 self.end_process(place);
@@ -74,7 +74,10 @@ impl World {
             self.drop_unwanted(place);
         }
         self.set_backlogs(place);
-        self.look(place)
+        match self.nodes[place].is_checked {
+            true => self.look(place),
+            false => Ok(()),
+        }
     }
 
     /// Ends a process that failed by itself. Its machine starts a new one soon.
@@ -91,7 +94,10 @@ impl World {
 
     /// Shows the state of a node to the checkers, and notes changed roles in the trace.
     fn look(&mut self, place: Place) -> Result<(), String> {
-        for shard in self.nodes[place].shards() {
+        if let Some(histories) = &mut self.histories {
+            histories.look(&self.nodes[place])?;
+        }
+        for shard in self.nodes[place].shards().filter(|_| !self.has_gone_back) {
             self.agreement.look(place, shard)?;
         }
         for end in std::mem::take(&mut self.agreement.ends) {

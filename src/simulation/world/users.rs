@@ -53,8 +53,10 @@ impl World {
                 &mut self.network,
                 &mut self.history,
                 &self.offered,
-            )?;
-            dialed.extend(more);
+            );
+            if more.is_ok() || !self.history.is_void {
+                dialed.extend(more?);
+            }
         }
         for (connection, node) in dialed {
             self.connect(connection, node);

@@ -3,6 +3,7 @@
 use crate::checkers::agreement::Agreement;
 use crate::checkers::durability::Durability;
 use crate::checkers::hearing::Hearing;
+use crate::checkers::histories::Histories;
 use crate::checkers::votes::Votes;
 use crate::disk::fault::Loss;
 use crate::faults::flip::Flip;
@@ -18,7 +19,7 @@ use crate::users::history::History;
 use crate::users::operator::Operator;
 use margay::shard::{PeerId, ReplicaView};
 use margay_raft::Role;
-use margay_types::{GroupId, Incarnation, Index, Random, ShardId, Term};
+use margay_types::{GroupId, Incarnation, Index, Random, Rules, ShardId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The whole state of a run.
@@ -47,6 +48,10 @@ pub struct World {
     pub agreement: Agreement,
     /// The checker of when leaders heard from sessions.
     pub hearing: Hearing,
+    /// The checker of recoveries, in a run that has them.
+    pub histories: Option<Histories>,
+    /// Whether logs may have gone back or forked. `votes` and `agreement` cannot judge that.
+    pub has_gone_back: bool,
     /// The events of the run.
     pub trace: Trace,
     /// The random source for everything that no part of the world draws for itself.
@@ -71,6 +76,11 @@ pub struct World {
     pub repairs: BTreeMap<(u64, u64), Repair>,
     /// The number of the last repair. It orders repairs of the same time.
     pub repair_count: u64,
+    /// How often a shard has sent something to a peer at the end of a turn, and how many bytes in all.
+    pub(crate) peer_sends: u64,
+    pub(crate) peer_bytes: u64,
+    /// What has arrived at the places behind the operator's, and was not taken yet.
+    pub(crate) at_terminals: Vec<(ConnectionNumber, Parcel)>,
     pub(crate) held: Vec<Vec<(ConnectionNumber, Parcel)>>,
     pub(crate) dials: BTreeMap<(Place, ShardId, PeerId), (u64, ConnectionNumber)>,
     pub(crate) roles: BTreeMap<(Place, u32), (Role, Term, Index)>,
@@ -101,6 +111,49 @@ pub enum Repair {
 }
 
 impl World {
+    /// A world of the newest rules, without clients and faults. No node runs yet.
+    pub(crate) fn new(
+        nodes: Vec<Node>,
+        network: Network,
+        operator: Operator,
+        (random, trace): (Random, Trace),
+    ) -> Self {
+        Self {
+            now_ns: 0,
+            held: nodes.iter().map(|_| Vec::new()).collect(),
+            network,
+            nodes,
+            clients: Vec::new(),
+            operator,
+            offered: Vec::new(),
+            idle: Vec::new(),
+            history: History::default(),
+            votes: Votes::default(),
+            durability: Durability::default(),
+            agreement: Agreement::default(),
+            hearing: Hearing::default(),
+            histories: None,
+            has_gone_back: false,
+            trace,
+            peer_order: Order::Stream,
+            schedule: Schedule::none(),
+            succession: None,
+            fall_count: 0,
+            trials: Trials::default(),
+            rulebook: Rulebook::Fixed(Rules::NEWEST),
+            limping: Vec::new(),
+            dismissed: BTreeSet::new(),
+            repairs: BTreeMap::new(),
+            repair_count: 0,
+            peer_sends: 0,
+            peer_bytes: 0,
+            at_terminals: Vec::new(),
+            dials: BTreeMap::new(),
+            roles: BTreeMap::new(),
+            random,
+        }
+    }
+
     /// A replica; `None` if its node does not serve, or has none of this group.
     pub(crate) fn replica(&self, place: Place, group: GroupId) -> Option<ReplicaView<'_>> {
         let mut replicas = self.nodes[place].replicas();
@@ -116,6 +169,7 @@ impl World {
         self.nodes[place].crash(now_ns, loss, &mut self.network);
         self.held[place].clear();
         self.agreement.on_crash(place);
+        self.histories.iter_mut().for_each(|it| it.on_crash(place));
         self.dials.retain(|(node, _, _), _| *node != place);
         self.roles.retain(|(node, _), _| *node != place);
     }

@@ -1,0 +1,200 @@
+//! Checks groups that are recovered by force, so that their logs go back or fork.
+//!
+//! * Within one history of a group, all of [`Agreement`] holds.
+//! * What a survivor had committed stays in some replica of a survivor, until an operator drops the last one.
+//! * An entry that was made after two histories parted is in only one of them.
+
+use crate::checkers::agreement::Agreement;
+use crate::network::Place;
+use crate::node::node::Node;
+use margay::shard::ReplicaView;
+use margay_raft::{EntryKind, Lineage};
+use margay_types::{GroupId, History, Index, ReplicaNumber, Stamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A recovered group 0 may give a number again, so the stamp belongs to the name.
+type Name = (GroupId, Stamp);
+
+/// Tells a replica from those that its node had before: its history, and its number in that.
+type Identity = (Stamp, u32, ReplicaNumber);
+
+/// A log up to an index.
+#[derive(Clone, Debug)]
+struct Prefix {
+    last: Index,
+    lineage: Lineage,
+}
+
+impl Prefix {
+    fn includes(&self, other: &Self) -> bool {
+        self.last >= other.last && self.lineage.contradiction(&other.lineage).is_none()
+    }
+}
+
+/// What all histories of all groups have shown.
+#[derive(Debug, Default)]
+pub struct Histories {
+    /// The nodes that are lost. What only they have may be lost, too.
+    pub(crate) lost: BTreeSet<Place>,
+    /// By stamp, and by the number of the history.
+    agreements: BTreeMap<(Stamp, u32), Agreement>,
+    /// The recoveries of each history that a configuration has named.
+    lists: BTreeMap<(Name, u32), History>,
+    /// The durable log of each replica, when it was last seen.
+    logs: BTreeMap<(Place, GroupId), (Identity, Prefix)>,
+    /// The most that each replica has had both committed and durable, also after it has ended.
+    committed: BTreeMap<(Place, GroupId, Identity), Prefix>,
+    /// The replicas that an operator has dropped.
+    dropped: BTreeSet<(Place, GroupId, Identity)>,
+}
+
+impl Histories {
+    /// The process of a node ended.
+    pub(crate) fn on_crash(&mut self, place: Place) {
+        let agreements = self.agreements.values_mut();
+        agreements.for_each(|it| it.on_crash(place));
+    }
+
+    /// These nodes are lost, with all that only they have.
+    pub(crate) fn on_lost(&mut self, lost: BTreeSet<Place>) {
+        self.lost = lost;
+        let committed = std::mem::take(&mut self.committed).into_iter();
+        let kept = committed.filter(|((place, group, identity), prefix)| {
+            !self.lost.contains(place) && self.is_kept((*group, identity.0), prefix)
+        });
+        self.committed = kept.collect();
+    }
+
+    /// An operator is about to drop a replica, and accepts the loss of what only that one has.
+    pub(crate) fn on_drop(&mut self, place: Place, group: GroupId) {
+        if let Some((identity, log)) = self.logs.remove(&(place, group)) {
+            self.dropped.insert((place, group, identity));
+            let committed = std::mem::take(&mut self.committed).into_iter();
+            let kept = committed.filter(|((_, id, identity), prefix)| {
+                *id != group || !log.includes(prefix) || self.is_kept((group, identity.0), prefix)
+            });
+            self.committed = kept.collect();
+        }
+    }
+
+    /// Checks the replicas of a node after its turn.
+    pub(crate) fn look(&mut self, node: &Node) -> Result<(), String> {
+        let (place, mut present) = (node.place, node.damaged_groups());
+        let mut has_ended = false;
+        for shard in node.shards() {
+            for view in shard.replicas() {
+                let agreement = self.agreements.entry((view.stamp, view.history));
+                let agreement = agreement.or_default();
+                agreement.look_at_replica(place, shard, &view)?;
+                agreement.ends.clear();
+                has_ended |= self.note(place, &view);
+                present.push(view.group);
+            }
+        }
+        let count = self.logs.len();
+        if node.is_listening() {
+            self.logs
+                .retain(|(at, group), _| *at != place || present.contains(group));
+        }
+        match has_ended || self.logs.len() < count {
+            true => self.demand_kept(),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns whether the node had another replica before.
+    fn note(&mut self, place: Place, view: &ReplicaView<'_>) -> bool {
+        let (replica, group) = (view.replica, view.group);
+        let identity = (view.stamp, view.history, replica.number());
+        let history = &replica.configuration().history;
+        let list = self.lists.entry(((group, view.stamp), history.number()));
+        list.or_insert_with(|| history.clone());
+        if self.dropped.contains(&(place, group, identity)) {
+            return false;
+        }
+        let (commit, durable) = (replica.commit_index(), replica.durable_index());
+        let known = self.committed.get(&(place, group, identity));
+        let is_more = commit > known.map_or(Index::ZERO, |it| it.last);
+        if is_more && commit <= durable && !self.lost.contains(&place) {
+            let (last, lineage) = (commit, replica.committed_lineage());
+            self.committed
+                .insert((place, group, identity), Prefix { last, lineage });
+        }
+        let (last, lineage) = (durable, replica.lineage());
+        let log = (identity, Prefix { last, lineage });
+        let before = self.logs.insert((place, group), log);
+        before.is_some_and(|it| it.0 != identity)
+    }
+
+    fn is_kept(&self, name: Name, prefix: &Prefix) -> bool {
+        let mut logs = self.logs.iter();
+        logs.any(|((place, group), (identity, log))| {
+            (*group, identity.0) == name && !self.lost.contains(place) && log.includes(prefix)
+        })
+    }
+
+    fn demand_kept(&self) -> Result<(), String> {
+        // Before the loss, a replica may end whose entries are still on their way to other disks.
+        let mut committed = self.committed.iter().filter(|_| !self.lost.is_empty());
+        match committed.find(|((_, group, it), prefix)| !self.is_kept((*group, it.0), prefix)) {
+            Some(((place, group, identity), prefix)) => Err(format!(
+                "no survivor has group {group} up to entry {} any more, which {identity:?} on node {place} committed",
+                prefix.last
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The checks at the end of a run.
+    pub(crate) fn judge(&self) -> Result<(), String> {
+        let entries = |(name, number): &(Name, u32)| {
+            let agreed = self.agreements.get(&(name.1, *number))?.groups.get(&name.0);
+            Some(&agreed?.entries)
+        };
+        for (own, other) in self.pairs() {
+            let parted = own.1.kept_since(own.1.common_count(other.1));
+            let (Some(parted), Some(owns), Some(others)) =
+                (parted, entries(own.0), entries(other.0))
+            else {
+                continue;
+            };
+            // Two leaders may well begin the same term with the same empty entry.
+            let mut later = owns.iter().filter(|(at, _)| at.0 > parted);
+            let shared =
+                later.find(|(at, it)| it.kind != EntryKind::NoOp && others.get(at) == Some(it));
+            if let Some((at, _)) = shared {
+                let ((group, _), own, other) = (own.0.0, own.1, other.1);
+                return Err(format!(
+                    "entry {at:?} of group {group} has passed between the histories [{own}] and [{other}]"
+                ));
+            }
+        }
+        self.demand_kept()
+    }
+
+    /// Each two histories of one group, in both orders.
+    fn pairs(&self) -> impl Iterator<Item = (Listed<'_>, Listed<'_>)> {
+        let all = || self.lists.iter();
+        let pairs = all().flat_map(move |own| all().map(move |other| (own, other)));
+        pairs.filter(|(own, other)| own.0.0 == other.0.0 && own.0.1 != other.0.1)
+    }
+
+    /// How many histories began with a recovery.
+    pub(crate) fn recovery_count(&self) -> u64 {
+        self.lists.values().filter(|it| !it.is_first()).count() as u64
+    }
+
+    /// How many pairs of histories are forks.
+    pub(crate) fn fork_count(&self) -> u64 {
+        let forks = self.pairs();
+        let forks = forks.filter(|(own, other)| own.1.partial_cmp(other.1).is_none());
+        forks.count() as u64 / 2
+    }
+
+    /// How many replicas an operator has dropped.
+    pub(crate) fn drop_count(&self) -> u64 {
+        self.dropped.len() as u64
+    }
+}
+
+type Listed<'a> = (&'a (Name, u32), &'a History);

@@ -1,0 +1,385 @@
+//! The majority of the nodes is lost for good, and two operators recover the cluster.
+//!
+//! ```text
+//!   faults ── the loss ── both operators try, under faults ── calm: both finish ── the survivors meet
+//!          ── the lost nodes may return ── one operator chooses between forks ── every group serves
+//! ```
+//!
+//! From the loss on, logs go back and fork. So only `checkers::histories` judges them, and the clients of that time are
+//! only a load.
+
+use crate::disk::fault::{Fate, Loss};
+use crate::faults::trials::{Trial, Trials};
+use crate::network::Place;
+use crate::node::node::Phase;
+use crate::plan::options::RunOptions;
+use crate::run::making::{draw_workload, make_clients};
+use crate::run::rescuer::{Rescuer, place_of};
+use crate::run::terminal::{Terminal, both, play};
+use crate::users::errand::Errand;
+use crate::users::history::History;
+use crate::users::operator::Operator;
+use crate::users::workload::MachineKind;
+use crate::world::world::{Repair, World};
+use margay_types::{Ballot, GroupId, Random};
+use margay_wire::admin::{KeyspaceCreate, Run, Survivor};
+use std::cell::RefCell;
+
+const MS: u64 = 1_000_000;
+/// How long a calm world may take to reach a state.
+const PATIENCE_NS: u64 = 20_000 * MS;
+/// The loss comes when the cluster has done so many commands.
+const COMMANDS_MIN: u64 = 10;
+/// How often an operator runs the command in one round with bad luck.
+const UNLUCKY_RUNS: u32 = 3;
+/// The most runs in a calm world, where the last faults may still show.
+const CALM_RUNS_MAX: u32 = 10;
+
+/// What the survivors see of each other while they are recovered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sight {
+    Together,
+    /// Each operator reaches one survivor, and recovers everything there.
+    Apart,
+    /// The same, but group 0 is recovered only after they have met.
+    ApartButSystem,
+}
+
+/// The options of a run with this trial. Its checker knows of no damage, no deletion and no mistake of a machine.
+pub(crate) fn fit(options: &RunOptions) -> RunOptions {
+    let trials = [Trial::Recovery, Trial::Moving, Trial::Replacing].into_iter();
+    let trials = trials.filter(|it| options.trials.has(*it));
+    let drawn = if options.seed.is_multiple_of(5) { 3 } else { 5 };
+    RunOptions {
+        node_count: Some(options.node_count.unwrap_or(drawn).max(3)),
+        trials: trials.fold(Trials::default(), Trials::with),
+        ..*options
+    }
+}
+
+/// The script of the run.
+struct Disaster<'a> {
+    terminal: Terminal<'a>,
+    random: Random,
+    survivors: Vec<Place>,
+    lost: Vec<Place>,
+    sight: Sight,
+    /// Pairs of places between which nothing passes, whatever else is mended.
+    walls: &'a RefCell<Vec<(Place, Place)>>,
+}
+
+/// Plays the schedule above, and returns the world at its end.
+pub(crate) fn recover(world: World, options: &RunOptions) -> Result<World, String> {
+    let mut random = Random::new(options.seed ^ 0x7265_636F_7665);
+    let mut survivors: Vec<Place> = (0..world.nodes.len()).collect();
+    random.shuffle(&mut survivors);
+    let lost = survivors.split_off(survivors.len() / 2);
+    let sight = match random.below(4) {
+        0 if survivors.len() > 1 => Sight::Apart,
+        1 if survivors.len() > 1 => Sight::ApartButSystem,
+        _ => Sight::Together,
+    };
+    let (world, walls) = (RefCell::new(world), RefCell::default());
+    let mut disaster = Disaster {
+        terminal: Terminal::new(&world, 0),
+        random,
+        survivors,
+        lost,
+        sight,
+        walls: &walls,
+    };
+    play(&world, disaster.unfold(options.has_faults), |world| {
+        for (one, other) in walls.borrow().iter() {
+            world.network.cut(*one, *other);
+            world.network.cut(*other, *one);
+        }
+        world.step(world.now_ns + 10 * MS)
+    })?;
+    let world = world.into_inner();
+    world.histories.iter().try_for_each(|it| it.judge())?;
+    Ok(world)
+}
+
+impl<'a> Disaster<'a> {
+    async fn unfold(&mut self, has_faults: bool) -> Result<(), String> {
+        let unformed = |world: &World| {
+            let mut left = world.operator.left().into_iter();
+            let is_forming = left.any(|it| matches!(it, Errand::Bootstrap(_)));
+            (is_forming || world.history.done_count < COMMANDS_MIN)
+                .then(|| "the cluster does not serve".to_owned())
+        };
+        // Some schedules leave a cluster no time to form.
+        if self
+            .terminal
+            .await_that(PATIENCE_NS / 2, unformed)
+            .await
+            .is_err()
+        {
+            self.terminal.world.borrow_mut().heal();
+            self.terminal.await_that(PATIENCE_NS, unformed).await?;
+        }
+        if self.random.chance(1, 2) {
+            self.leave_one_behind().await;
+        }
+        self.strike();
+        let [mut one, mut other] = [0, 1].map(|number| self.rescuer(number, has_faults));
+        // Under heavy faults few runs get far, so in the second round only their own bad luck is left.
+        for _ in 0..2 {
+            both(try_often(&mut one), try_often(&mut other)).await;
+            self.terminal.world.borrow_mut().heal();
+            self.stop(&self.lost);
+        }
+        for rescuer in [&mut one, &mut other] {
+            (rescuer.keep, rescuer.is_unlucky) = (None, false);
+            finish(rescuer).await?;
+        }
+        self.lower_walls();
+        self.terminal.note("the survivors can see each other");
+        self.terminal.pause(1_500 * MS).await;
+        if self.sight == Sight::Apart {
+            // Each side has given the other up, so one of them is stopped.
+            self.stop(&other.reached);
+        } else {
+            (one.reached, one.takes_all) = (self.survivors.clone(), true);
+            finish(&mut one).await?;
+        }
+        if self.random.chance(1, 2) {
+            self.bring_lost_back().await?;
+        }
+        self.renew_clients();
+        let groups = choose_histories(&mut one).await?;
+        self.prove(&groups).await
+    }
+
+    /// One survivor misses the last entries.
+    async fn leave_one_behind(&mut self) {
+        let behind = *self.random.pick(&self.survivors);
+        let others = self.survivors.iter().chain(&self.lost);
+        self.walls.replace(others.map(|it| (behind, *it)).collect());
+        self.terminal.pause(800 * MS).await;
+        self.lower_walls();
+        let world = &mut *self.terminal.world.borrow_mut();
+        for other in 0..world.nodes.len() {
+            for connection in world.network.between(behind, other) {
+                world.network.break_off(world.now_ns, connection);
+            }
+        }
+    }
+
+    fn lower_walls(&self) {
+        let network = &mut self.terminal.world.borrow_mut().network;
+        for (one, other) in self.walls.take() {
+            network.mend(one, other);
+            network.mend(other, one);
+        }
+    }
+
+    /// The nodes are lost, and the wall between the survivors rises.
+    fn strike(&self) {
+        let (lost, sight) = (&self.lost, self.sight);
+        self.terminal
+            .note(&format!("nodes {lost:?} are lost; {sight:?}"));
+        self.stop(lost);
+        let world = &mut *self.terminal.world.borrow_mut();
+        (world.has_gone_back, world.history.is_void) = (true, true);
+        world.operator = Operator::new(world.operator.place(), 0, Vec::new());
+        if let Some(histories) = &mut world.histories {
+            histories.on_lost(lost.iter().copied().collect());
+        }
+        let incarnations = lost.iter().map(|place| world.nodes[*place].incarnation);
+        world.dismissed.extend(incarnations);
+        if sight == Sight::Together {
+            return;
+        }
+        let (sides, mut walls) = ([self.side(0), self.side(1)], self.walls.borrow_mut());
+        walls.extend(sides[1].iter().map(|other| (sides[0][0], *other)));
+        for client in &world.clients {
+            let hidden = sides[client.place % 2].iter();
+            walls.extend(hidden.map(|node| (client.place, *node)));
+        }
+        for (one, other) in walls.iter() {
+            for connection in world.network.between(*one, *other) {
+                world.network.break_off(world.now_ns, connection);
+            }
+        }
+    }
+
+    /// The survivors that an operator reaches.
+    fn side(&self, number: usize) -> &[Place] {
+        match (self.sight, number) {
+            (Sight::Together, _) => &self.survivors,
+            (_, 0) => &self.survivors[..1],
+            (_, _) => &self.survivors[1..],
+        }
+    }
+
+    fn rescuer(&mut self, number: usize, is_unlucky: bool) -> Rescuer<'a> {
+        let reached = self.side(number).to_vec();
+        let keep = *self.random.pick(&reached);
+        Rescuer {
+            terminal: Terminal::new(self.terminal.world, number),
+            random: Random::new(self.random.next_number()),
+            reached,
+            takes_all: self.sight != Sight::ApartButSystem,
+            keep: self.random.chance(1, 2).then_some(keep),
+            is_unlucky,
+        }
+    }
+
+    /// Only `heal` or the script starts these nodes again.
+    fn stop(&self, places: &[Place]) {
+        let world = &mut *self.terminal.world.borrow_mut();
+        for place in places {
+            world.lose(*place, &Loss::All(Fate::Kept), 0);
+        }
+        let starts = |repair: &Repair| matches!(repair, Repair::Start(it) if places.contains(it));
+        world.repairs.retain(|_, repair| !starts(repair));
+    }
+
+    /// They are a majority of the old history, and must find that they are gone.
+    async fn bring_lost_back(&self) -> Result<(), String> {
+        for place in &self.lost {
+            let mut world = self.terminal.world.borrow_mut();
+            world.repair_after(0, Repair::Start(*place));
+        }
+        self.terminal.pause(MS).await;
+        let running = |world: &World| {
+            let mut lost = self.lost.iter();
+            let place = lost.find(|it| !matches!(world.nodes[**it].phase, Phase::Down))?;
+            Some(format!("node {place} was given up, and runs on"))
+        };
+        self.terminal.await_that(PATIENCE_NS, running).await
+    }
+
+    /// One new client, whose answers are checked again. It does only what it is told.
+    fn renew_clients(&mut self) {
+        let world = &mut *self.terminal.world.borrow_mut();
+        let endpoints: Vec<String> = world.nodes.iter().map(|it| it.address.clone()).collect();
+        let workload = draw_workload(&mut self.random, false);
+        world.clients = make_clients(&mut self.random, workload, &endpoints, &world.trace);
+        world.clients.truncate(1);
+        world.clients[0].is_finishing = true;
+        world.history = History::default();
+    }
+
+    /// A keyspace can be created, and it and all earlier ones take a command.
+    async fn prove(&self, groups: &[GroupId]) -> Result<(), String> {
+        let create = KeyspaceCreate {
+            name: "after".to_owned(),
+            machine: "bench".to_owned(),
+            machine_version: 1,
+            options: Vec::new(),
+            groups: 1,
+            replicas: 1,
+        };
+        self.change(|world| {
+            let mut offered = std::mem::take(&mut world.offered);
+            offered.append(&mut world.idle);
+            // The checker of events needs the whole past of its group.
+            offered.retain(|(group, kind)| groups.contains(group) && *kind != MachineKind::Herald);
+            world.offered = offered;
+            world.operator.ask_all_of(world.nodes.len());
+            world.operator.add(0, Errand::Keyspace(create));
+        })
+        .await?;
+        self.change(|world| {
+            let offered = world.offered.iter();
+            offered.for_each(|it| world.clients[0].open_one(*it));
+        })
+        .await?;
+        self.change(|world| {
+            world.clients[0].submit_last(world.now_ns, world.offered.len(), &world.history);
+        })
+        .await?;
+        let world = self.terminal.world.borrow();
+        let mut offered = world.offered.iter();
+        match offered.find(|it| world.history.floor(it.0).number() == 0) {
+            Some((group, _)) => Err(format!("the recovered group {group} takes no command")),
+            None => Ok(()),
+        }
+    }
+
+    /// Gives the operator or the client some work, and waits for its end.
+    async fn change(&self, begin: impl FnOnce(&mut World)) -> Result<(), String> {
+        begin(&mut self.terminal.world.borrow_mut());
+        let left = |world: &World| {
+            let errand = world.operator.left().pop().map(|it| format!("{it:?}"));
+            let left = errand.or_else(|| world.clients[0].unfinished(|_| false).pop())?;
+            Some(format!("not finished in the recovered world: {left}"))
+        };
+        self.terminal.await_that(PATIENCE_NS, left).await
+    }
+}
+
+/// Runs the command some times, whatever comes of it.
+async fn try_often(rescuer: &mut Rescuer<'_>) {
+    for _ in 0..UNLUCKY_RUNS {
+        let pause_ns = rescuer.random.below(600 * MS);
+        rescuer.terminal.pause(pause_ns).await;
+        let outcome = rescuer.apply().await;
+        rescuer.terminal.note(&format!("apply: {outcome:?}"));
+    }
+}
+
+/// Repeats the command until it succeeds.
+async fn finish(rescuer: &mut Rescuer<'_>) -> Result<(), String> {
+    let mut outcome = Ok(());
+    for _ in 0..CALM_RUNS_MAX {
+        rescuer.terminal.pause(500 * MS).await;
+        outcome = rescuer.apply().await;
+        rescuer.terminal.note(&format!("apply: {outcome:?}"));
+        if outcome.is_ok() {
+            break;
+        }
+    }
+    outcome.map_err(|why| format!("the recovery fails in a calm world: {why}"))
+}
+
+/// Drops what is set aside, until each group has one history, and all its replicas are up to date. Returns the groups.
+async fn choose_histories(rescuer: &mut Rescuer<'_>) -> Result<Vec<GroupId>, String> {
+    let end_ns = rescuer.terminal.now_ns() + PATIENCE_NS;
+    loop {
+        let (decisions, groups) = rescuer.survey().await?;
+        let run = Run::new(decisions.cluster(), Ballot::default());
+        let mut lack = None;
+        for group in groups.iter().copied() {
+            let replicas = rescuer.look(&decisions, group, run.ballot).await?;
+            let chosen = chosen_history(&replicas);
+            for it in replicas.iter().filter(|it| it.is_aside) {
+                if it.is_unknown || Some(it.history.number()) != chosen {
+                    rescuer.drop_replica(run, group, it).await?;
+                }
+            }
+            if !is_whole(&replicas, &rescuer.reached) {
+                lack = Some(format!("group {group} does not heal: {replicas:?}"));
+            }
+        }
+        match lack {
+            None => return Ok(groups.into_iter().collect()),
+            Some(lack) if rescuer.terminal.now_ns() >= end_ns => return Err(lack),
+            Some(_) => rescuer.terminal.pause(300 * MS).await,
+        }
+    }
+}
+
+/// Of the histories that have a leader, the one with the most recoveries.
+fn chosen_history(replicas: &[Survivor]) -> Option<u32> {
+    let led = replicas.iter().filter(|it| it.remains.leader.is_some());
+    let ranks = led.map(|it| (it.history.recoveries().len(), it.history.number()));
+    ranks.max().map(|(_, number)| number)
+}
+
+/// Do these replicas have one history, one leader and one log, and has each voter that is reached its replica?
+fn is_whole(replicas: &[Survivor], reached: &[Place]) -> bool {
+    let Some(first) = replicas.first() else {
+        return false;
+    };
+    let state = |it: &Survivor| (it.history.number(), it.remains.leader, it.committed);
+    let voters = first.remains.voters.iter();
+    let voters = voters.filter(|(_, node)| reached.contains(&place_of(*node)));
+    first.remains.leader.is_some()
+        && voters.count() <= replicas.len()
+        && replicas
+            .iter()
+            .all(|it| !it.is_aside && state(it) == state(first))
+}

@@ -1,0 +1,236 @@
+//! An operator who runs `margay recover`. The requests are those of the command, and its own code makes the decisions.
+
+use crate::network::Place;
+use crate::run::terminal::{PAUSE_NS, Terminal};
+use crate::world::world::Repair;
+use margay::recovery::{Decision, Decisions};
+use margay_types::{Ballot, GroupId, NodeId, Random, Stamp};
+use margay_wire::admin::{
+    GroupsCountOn, KnownNodesRequest, MapRequest, NodeChange, NodeChangeRequest, NodeInfoRequest,
+    RecoverStep, RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
+    ReplicaRecovered, Request, Run, StatusRequest, Survivor,
+};
+use std::collections::BTreeSet;
+
+/// How often a replica is told a step while it believes in its last leader, or does not lead yet.
+const TRIES_MAX: u32 = 100;
+/// The power of a node fails within this time after a request, if it does.
+const POWER_CUT_NS: u64 = 40_000_000;
+const DONE: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::Done);
+
+/// One operator.
+pub(crate) struct Rescuer<'a> {
+    pub(crate) terminal: Terminal<'a>,
+    pub(crate) random: Random,
+    /// The nodes that it reaches. It takes all others for lost.
+    pub(crate) reached: Vec<Place>,
+    /// Whether it recovers group 0, too, and starts groups again of which nothing is left.
+    pub(crate) takes_all: bool,
+    /// The node whose logs it keeps, whatever that loses.
+    pub(crate) keep: Option<Place>,
+    /// Whether the command, or the node that it asks, may die at any step.
+    pub(crate) is_unlucky: bool,
+}
+
+/// Founders are numbered in the order of their places.
+fn node_at(place: Place) -> NodeId {
+    NodeId::new(u16::try_from(place + 1).expect("few nodes"))
+}
+
+pub(crate) fn place_of(node: NodeId) -> Place {
+    usize::from(node.number()) - 1
+}
+
+impl Rescuer<'_> {
+    /// One run of `recover apply`, for all groups that are stuck. It may fail, and can be repeated.
+    pub(crate) async fn apply(&mut self) -> Result<(), String> {
+        let (mut decisions, groups) = self.survey().await?;
+        let system = self.look(&decisions, GroupId::SYSTEM, Ballot::default());
+        let system = system.await?;
+        decisions.learn_system(system);
+        let mut chosen = Vec::new();
+        for group in groups.iter().copied() {
+            let replicas = self.look(&decisions, group, Ballot::default()).await?;
+            let is_meant = self.takes_all || group != GroupId::SYSTEM && !replicas.is_empty();
+            if is_meant && decisions.is_stuck(group, &replicas) {
+                match decisions.decide(group, replicas) {
+                    // It names the groups that this node can continue.
+                    Err(_) if self.keep.is_some() => {}
+                    decision => chosen.push((group, decision?)),
+                }
+            }
+        }
+        let run = self.get_promises(&decisions).await?;
+        for (group, decision) in &mut chosen {
+            let replicas = self.look(&decisions, *group, run.ballot).await?;
+            let now = decisions.decide(*group, replicas)?;
+            if now != *decision {
+                return Err(format!("the replicas of group {group} have changed"));
+            }
+        }
+        for (group, decision) in chosen.extract_if(.., |it| it.0 == GroupId::SYSTEM) {
+            self.carry_out(&decisions, run, (group, decision)).await?;
+        }
+        let system = self.look(&decisions, GroupId::SYSTEM, run.ballot).await?;
+        if !decisions.is_stuck(GroupId::SYSTEM, &system) {
+            let last = groups.last().copied().unwrap_or_default();
+            self.conclude(&decisions, last).await?;
+        }
+        for (group, decision) in chosen {
+            self.carry_out(&decisions, run, (group, decision)).await?;
+        }
+        Ok(())
+    }
+
+    /// What the nodes that answer know, and all groups that they know or have.
+    pub(crate) async fn survey(&self) -> Result<(Decisions, BTreeSet<GroupId>), String> {
+        let (mut answers, mut groups) = (Vec::new(), BTreeSet::new());
+        let status = StatusRequest {
+            from_group: GroupId::SYSTEM,
+            groups_max: 1_024,
+        };
+        for node in self.reached.chunks(1) {
+            let Ok(info) = self.terminal.ask(node, &NodeInfoRequest).await else {
+                continue;
+            };
+            let table = self.terminal.ask(node, &KnownNodesRequest).await?;
+            answers.push((info, self.terminal.ask(node, &MapRequest).await.ok(), table));
+            let status = self.terminal.ask(node, &status).await?;
+            groups.extend(status.groups.iter().map(|it| it.group));
+        }
+        let places = 0..self.terminal.world.borrow().nodes.len();
+        let lost = places.filter(|it| !self.reached.contains(it)).map(node_at);
+        let decisions = Decisions::new(answers, lost.collect(), self.keep.map(node_at));
+        if decisions.up().next().is_none() {
+            return Err("no node answers".to_owned());
+        }
+        groups.extend(decisions.mapped());
+        Ok((decisions, groups))
+    }
+
+    /// The replicas of a group on the nodes that answer.
+    pub(crate) async fn look(
+        &self,
+        decisions: &Decisions,
+        group: GroupId,
+        ballot: Ballot,
+    ) -> Result<Vec<Survivor>, String> {
+        let run = Run::new(decisions.cluster(), ballot);
+        let look = RecoveryAction::Step(RecoverStep::Look);
+        let asked = RecoveryStep::new(run, (group, Stamp::default()), look);
+        let mut replicas = Vec::new();
+        for node in decisions.up() {
+            if let RecoveryAnswer::Found(it) = self.terminal.ask(&[place_of(node)], &asked).await? {
+                replicas.push(*it);
+            }
+        }
+        Ok(replicas)
+    }
+
+    async fn get_promises(&mut self, decisions: &Decisions) -> Result<Run, String> {
+        let mut run = Run::new(decisions.cluster(), Ballot::default());
+        let promised = self.promises(decisions, run).await?;
+        run.ballot = promised.next(self.random.next_number());
+        match self.promises(decisions, run).await? {
+            promised if promised > run.ballot => Err(format!("outvoted by {promised}")),
+            _ => Ok(run),
+        }
+    }
+
+    async fn promises(&mut self, decisions: &Decisions, run: Run) -> Result<Ballot, String> {
+        let mut greatest = Ballot::default();
+        for node in decisions.up().map(place_of) {
+            greatest = greatest.max(self.tell(&[node], &RecoveryPromise(run)).await?);
+        }
+        Ok(greatest)
+    }
+
+    async fn carry_out(
+        &mut self,
+        decisions: &Decisions,
+        run: Run,
+        (group, what): (GroupId, Decision),
+    ) -> Result<(), String> {
+        let line = format!("ballot {}, group {group}: {what:?}", run.ballot);
+        self.terminal.note(&line);
+        match what {
+            Decision::Empty(node) => {
+                let (node, asked) = ([place_of(node)], RecoveryRestart(run, group));
+                let mut answer = self.tell(&node, &asked).await?;
+                for _ in 0..TRIES_MAX {
+                    let replicas = self.look(decisions, group, run.ballot).await?;
+                    if answer != DONE || replicas.iter().any(|it| it.remains.leader.is_some()) {
+                        return (answer == DONE).then_some(()).ok_or(format!("{answer:?}"));
+                    }
+                    self.terminal.pause(PAUSE_NS).await;
+                    answer = self.terminal.ask(&node, &asked).await?;
+                }
+                Err(format!("group {group} has no leader yet"))
+            }
+            Decision::Steps(steps) => {
+                for (node, stamp, step) in steps {
+                    let asked = RecoveryStep::new(run, (group, stamp), RecoveryAction::Step(step));
+                    self.take_step(place_of(node), &asked).await?;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    async fn take_step(&mut self, node: Place, asked: &RecoveryStep) -> Result<(), String> {
+        let mut answer = self.tell(&[node], asked).await?;
+        for _ in 0..TRIES_MAX {
+            if answer != RecoveryAnswer::Step(ReplicaRecovered::Led) {
+                break;
+            }
+            self.terminal.pause(PAUSE_NS).await;
+            answer = self.terminal.ask(&[node], asked).await?;
+        }
+        (answer == DONE).then_some(()).ok_or(format!("{answer:?}"))
+    }
+
+    /// Tells group 0 which nodes are given up, and what it may have forgotten.
+    async fn conclude(&mut self, decisions: &Decisions, last: GroupId) -> Result<(), String> {
+        let up: Vec<Place> = decisions.up().map(place_of).collect();
+        let count_on = GroupsCountOn(decisions.cluster(), last);
+        self.tell(&up, &count_on).await?;
+        let nothing = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));
+        let planned = self.terminal.ask(&up, &nothing).await?;
+        let table = planned.map_err(|refusal| format!("{refusal:?}"))?.table;
+        let merge = NodeChangeRequest::Make(decisions.merge(&table));
+        let merged = self.tell(&up, &merge).await?;
+        merged.map(drop).map_err(|refusal| format!("{refusal:?}"))
+    }
+
+    /// `recover drop`.
+    pub(crate) async fn drop_replica(
+        &mut self,
+        run: Run,
+        group: GroupId,
+        replica: &Survivor,
+    ) -> Result<(), String> {
+        let (node, stamp) = (place_of(replica.remains.node), replica.stamp);
+        let line = format!("drops group {group} on node {node}");
+        self.terminal.note(&line);
+        if let Some(histories) = &mut self.terminal.world.borrow_mut().histories {
+            histories.on_drop(node, group);
+        }
+        let group = (group, stamp.unwrap_or_default());
+        self.take_step(node, &RecoveryStep::new(run, group, RecoveryAction::Drop))
+            .await
+    }
+
+    /// A request that changes something.
+    async fn tell<R: Request>(&mut self, nodes: &[Place], asked: &R) -> Result<R::Answer, String> {
+        match self.random.below(24) {
+            0 if self.is_unlucky => return Err("the command is killed".to_owned()),
+            1 | 2 if self.is_unlucky => {
+                let cut = Repair::PowerCut(*self.random.pick(nodes));
+                let pause_ns = self.random.below(POWER_CUT_NS);
+                self.terminal.world.borrow_mut().repair_after(pause_ns, cut);
+            }
+            _ => {}
+        }
+        self.terminal.ask(nodes, asked).await
+    }
+}

@@ -1,0 +1,249 @@
+//! A large cluster without faults and clients, to count what grows with its nodes and groups.
+//!
+//! ```text
+//!   five founders ──> the others join ──> keyspaces are created ──> rest ──> one node leaves
+//! ```
+//!
+//! Time moves in steps of [`GRAIN_NS`], so that each node takes many messages in one turn. A message then takes that
+//! long, and the times in the report say little about a real cluster. Each node has one shard.
+
+use crate::disk::options::DiskOptions;
+use crate::faults::schedule::calm_network;
+use crate::network::{Network, Place};
+use crate::node::node::Node;
+use crate::run::making::{described, genesis_of, start_nodes};
+use crate::run::terminal::{Terminal, play};
+use crate::trace::Trace;
+use crate::users::errand::Errand;
+use crate::users::operator::Operator;
+use crate::world::world::World;
+use margay::limits::GROUPS_PER_KEYSPACE_MAX;
+use margay_types::{GroupId, Random, Rules};
+use margay_wire::admin::{
+    KeyspaceCreate, KnownNodesRequest, MapRequest, NodeChange, NodeChangeRequest, NodeChanged,
+    NodeReplace, NodeState,
+};
+use std::cell::RefCell;
+use std::fmt::Write;
+
+const MS: u64 = 1_000_000;
+const GRAIN_NS: u64 = 5 * MS;
+/// A check visits every replica, so each node has one only for one tick in this time.
+const CHECK_NS: u64 = 500 * MS;
+const FOUNDERS: usize = 5;
+/// How long each phase may take.
+const PHASE_NS: u64 = 120_000 * MS;
+/// In this time, idle groups quiesce.
+const CALM_NS: u64 = 3_000 * MS;
+/// How long the rest is measured: a whole number of beats.
+const REST_NS: u64 = 3_000 * MS;
+
+/// Grows a cluster to this size, and returns what was counted, as lines of text.
+///
+/// # Errors
+/// A promise that is broken, or a phase that does not end.
+pub fn measure(seed: u64, size: (usize, u32), trace: &Trace) -> Result<String, String> {
+    let (node_count, group_count) = size;
+    if node_count < FOUNDERS {
+        return Err(format!("a large cluster has at least {FOUNDERS} nodes"));
+    }
+    let world = RefCell::new(make_blank(seed, node_count, trace));
+    let mut census = Census {
+        terminal: Terminal::new(&world, 0),
+        report: format!("{node_count} nodes, {group_count} groups\n"),
+        before: [0; 4],
+    };
+    play(&world, census.take(group_count), |world| {
+        world.now_ns += GRAIN_NS;
+        let is_checked = world.now_ns % CHECK_NS < 2 * GRAIN_NS;
+        world
+            .nodes
+            .iter_mut()
+            .for_each(|it| it.is_checked = is_checked);
+        world.step(world.now_ns)
+    })?;
+    Ok(census.report)
+}
+
+fn make_blank(seed: u64, node_count: usize, trace: &Trace) -> World {
+    let mut random = Random::new(seed);
+    let make = |place| {
+        let mut node = Node::format(place, random.next_number(), 1, DiskOptions::default());
+        // The size of a segment limits the groups of a shard.
+        node.log_options.segment_bytes *= 2;
+        node
+    };
+    let nodes: Vec<Node> = (0..node_count).map(make).collect();
+    let genesis = genesis_of(&nodes[..FOUNDERS]).with_rules(Rules::NEWEST);
+    let operator = Operator::new(node_count, FOUNDERS, genesis.encode());
+    let network = Network::new(calm_network(), random.next_number());
+    let mut world = World::new(nodes, network, operator, (random, trace.clone()));
+    start_nodes(&mut world);
+    world
+}
+
+/// The script of the run, and what it has counted.
+struct Census<'a> {
+    terminal: Terminal<'a>,
+    report: String,
+    /// The counters at the end of the last phase.
+    before: [u64; 4],
+}
+
+impl Census<'_> {
+    async fn take(&mut self, group_count: u32) -> Result<(), String> {
+        self.run_errands([]).await?;
+        self.end_phase("founding");
+        self.join_all().await?;
+        self.end_phase("joining");
+        self.run_errands(keyspaces(group_count)).await?;
+        self.await_leaders(group_count).await?;
+        self.terminal.pause(CALM_NS).await;
+        self.end_phase("creating");
+        self.terminal.pause(REST_NS).await;
+        self.end_phase("resting");
+        self.weigh().await?;
+        self.leave().await?;
+        self.await_leaders(group_count).await?;
+        self.end_phase("leaving");
+        Ok(())
+    }
+
+    async fn run_errands(&self, errands: impl IntoIterator<Item = Errand>) -> Result<(), String> {
+        for errand in errands {
+            self.terminal.world.borrow_mut().operator.add(0, errand);
+        }
+        let left = |world: &World| {
+            Some(format!(
+                "{:.200}",
+                format!("{:?}", world.operator.left().first()?)
+            ))
+        };
+        self.terminal.await_that(PHASE_NS, left).await
+    }
+
+    async fn await_leaders(&self, group_count: u32) -> Result<(), String> {
+        let lack = |world: &World| {
+            let replicas = world.nodes.iter().flat_map(Node::replicas);
+            let led = replicas.filter(|it| it.replica.is_leader() && it.group != GroupId::SYSTEM);
+            let led = led.count();
+            (led != group_count as usize).then(|| format!("{led} groups have a leader"))
+        };
+        self.terminal.await_that(PHASE_NS, lack).await
+    }
+
+    /// Changes the table of nodes. The founders vote in group 0, and the one that leads is asked first.
+    async fn change(&self, change: NodeChange) -> Result<NodeChanged, String> {
+        let mut founders: Vec<Place> = (0..FOUNDERS).collect();
+        founders.sort_by_key(|place| {
+            let world = self.terminal.world.borrow();
+            let system = world.replica(*place, GroupId::SYSTEM);
+            !system.is_some_and(|it| it.replica.is_leader())
+        });
+        let request = NodeChangeRequest::Make(change);
+        let answer = self.terminal.ask(&founders, &request).await?;
+        answer.map_err(|refusal| format!("{request:?} is refused: {refusal:?}"))
+    }
+
+    /// Admits one node after the other, and waits until all are active.
+    async fn join_all(&self) -> Result<(), String> {
+        let nodes = described(&self.terminal.world.borrow().nodes);
+        for (place, node) in nodes.into_iter().enumerate().skip(FOUNDERS) {
+            let join = NodeChange::Join {
+                incarnation: node.incarnation,
+                address: node.address,
+                shards: node.shards,
+                zone: String::new(),
+            };
+            let welcome = self.change(join).await?.welcome.ok_or("no welcome")?;
+            self.terminal
+                .ask(&[place], &NodeReplace::Join(welcome))
+                .await?;
+        }
+        let end_ns = self.terminal.now_ns() + PHASE_NS;
+        while self.terminal.now_ns() < end_ns {
+            let table = self.terminal.ask(&[0], &KnownNodesRequest).await?.table;
+            if table.rows.iter().all(|row| row.state == NodeState::Active) {
+                return Ok(());
+            }
+        }
+        Err("some nodes are still joining".to_owned())
+    }
+
+    /// The last node hands over its replicas, and its process ends.
+    async fn leave(&self) -> Result<(), String> {
+        let (place, leaving) = {
+            let world = &mut *self.terminal.world.borrow_mut();
+            let node = world.nodes.last().expect("there are founders");
+            world.dismissed.insert(node.incarnation);
+            (node.place, node.incarnation)
+        };
+        self.change(NodeChange::Leave(leaving)).await?;
+        let lack = |world: &World| {
+            let (node, count) = (&world.nodes[place], world.nodes[place].replicas().count());
+            node.is_listening()
+                .then(|| format!("the leaving node has {count} replicas"))
+        };
+        self.terminal.await_that(PHASE_NS, lack).await
+    }
+
+    async fn weigh(&mut self) -> Result<(), String> {
+        let map = self.terminal.ask_for_bytes(&[0], &MapRequest).await?;
+        let table = self
+            .terminal
+            .ask_for_bytes(&[0], &KnownNodesRequest)
+            .await?;
+        let world = self.terminal.world.borrow();
+        let system = world.replica(0, GroupId::SYSTEM).ok_or("no group 0")?;
+        let mut state = Vec::new();
+        let frozen = system.host.freeze().map_err(|it| format!("{it:?}"))?;
+        frozen.encode(&mut state);
+        let ends: usize = world.nodes.iter().map(|it| it.sockets.peers().len()).sum();
+        let counts = || world.nodes.iter().map(|it| it.replicas().count());
+        let (least, most) = (counts().min().unwrap_or(0), counts().max().unwrap_or(0));
+        let line = format!(
+            "{} connections; {least} to {most} replicas on a node; bytes of the map {}, of the table of nodes {}, \
+             of the state of group 0 {}",
+            ends / 2,
+            map.len(),
+            table.len(),
+            state.len()
+        );
+        self.terminal.note(&line);
+        let _ = writeln!(self.report, "{line}");
+        Ok(())
+    }
+
+    fn end_phase(&mut self, name: &str) {
+        let world = self.terminal.world.borrow();
+        let system = world.replica(0, GroupId::SYSTEM);
+        let entries = system.map_or(0, |it| it.replica.commit_index().number());
+        let now = [
+            world.now_ns / MS,
+            world.peer_sends,
+            world.peer_bytes,
+            entries,
+        ];
+        let [ms, sends, bytes, entries] = [0, 1, 2, 3].map(|at| now[at] - self.before[at]);
+        self.before = now;
+        let line = format!(
+            "{name}: {ms} ms, {sends} sends between nodes with {bytes} bytes, {entries} entries of group 0"
+        );
+        self.terminal.note(&line);
+        let _ = writeln!(self.report, "{line}");
+    }
+}
+
+fn keyspaces(group_count: u32) -> impl Iterator<Item = Errand> {
+    let firsts = (0..group_count).step_by(GROUPS_PER_KEYSPACE_MAX as usize);
+    firsts.map(move |first| {
+        Errand::Keyspace(KeyspaceCreate {
+            name: format!("from-{first}"),
+            machine: "bench".to_owned(),
+            machine_version: 1,
+            options: Vec::new(),
+            groups: (group_count - first).min(GROUPS_PER_KEYSPACE_MAX),
+            replicas: 0,
+        })
+    })
+}

@@ -1,0 +1,205 @@
+//! Operators whose next request depends on several answers. Each is an `async` function that shares the world.
+//!
+//! ```text
+//!   play   the script goes on until it waits ──> the world makes a step ──> the script goes on ..
+//! ```
+
+use crate::network::{ConnectionNumber, Keep, Order, Parcel, Place};
+use crate::world::world::World;
+use margay_types::ClusterId;
+use margay_wire::admin::{Request, read_answer, write_request};
+use margay_wire::client::{Answer, response};
+use margay_wire::hello::HELLO_BYTES;
+use margay_wire::{Hello, HelloKind, Splitter};
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+
+const MS: u64 = 1_000_000;
+/// How long a request may take, with all its repeats.
+const PATIENCE_NS: u64 = 3_000 * MS;
+/// The pause before a request is repeated that was refused for a cause that passes.
+pub(crate) const PAUSE_NS: u64 = 30 * MS;
+
+/// Runs a script to its end, and lets the world make a `step` whenever the script waits.
+pub(crate) fn play<T>(
+    world: &RefCell<World>,
+    script: impl Future<Output = Result<T, String>>,
+    mut step: impl FnMut(&mut World) -> Result<(), String>,
+) -> Result<T, String> {
+    let mut script = pin!(script);
+    loop {
+        match script
+            .as_mut()
+            .poll(&mut Context::from_waker(Waker::noop()))
+        {
+            Poll::Ready(outcome) => return outcome,
+            Poll::Pending => step(&mut world.borrow_mut())?,
+        }
+    }
+}
+
+/// Runs two scripts at once.
+pub(crate) async fn both(one: impl Future<Output = ()>, other: impl Future<Output = ()>) {
+    let (mut one, mut other, mut done) = (pin!(one), pin!(other), [false; 2]);
+    poll_fn(|context| {
+        done[0] = done[0] || one.as_mut().poll(context).is_ready();
+        done[1] = done[1] || other.as_mut().poll(context).is_ready();
+        match done == [true; 2] {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        }
+    })
+    .await;
+}
+
+/// The place in the network at which an operator types.
+#[derive(Clone, Copy)]
+pub(crate) struct Terminal<'a> {
+    pub(crate) world: &'a RefCell<World>,
+    pub(crate) place: Place,
+}
+
+/// Why a request has no answer.
+enum Unanswered {
+    /// It was refused for a cause that passes.
+    NotYet,
+    Failed(String),
+}
+
+impl<'a> Terminal<'a> {
+    /// Their places follow that of the operator with the errands.
+    pub(crate) fn new(world: &'a RefCell<World>, number: usize) -> Self {
+        let place = world.borrow().operator.place() + 1 + number;
+        Self { world, place }
+    }
+
+    pub(crate) fn now_ns(self) -> u64 {
+        self.world.borrow().now_ns
+    }
+
+    pub(crate) fn note(self, what: &str) {
+        let line = format!("operator {}: {what}", self.place);
+        self.world.borrow().trace.note(self.now_ns(), &line);
+    }
+
+    /// Waits until something is found, but no longer than until `end_ns`.
+    async fn find<T>(
+        self,
+        end_ns: u64,
+        mut look: impl FnMut(&mut World) -> Option<T>,
+    ) -> Option<T> {
+        poll_fn(|_| {
+            let found = look(&mut self.world.borrow_mut());
+            match found.is_some() || self.now_ns() >= end_ns {
+                true => Poll::Ready(found),
+                false => Poll::Pending,
+            }
+        })
+        .await
+    }
+
+    pub(crate) async fn pause(self, time_ns: u64) {
+        self.find(self.now_ns() + time_ns, |_| None::<()>).await;
+    }
+
+    /// Waits for at most `time_ns` until the world lacks nothing.
+    pub(crate) async fn await_that(
+        self,
+        time_ns: u64,
+        lacks: impl Fn(&World) -> Option<String>,
+    ) -> Result<(), String> {
+        let end_ns = self.now_ns() + time_ns;
+        loop {
+            let lack = lacks(&self.world.borrow());
+            match lack {
+                None => return Ok(()),
+                Some(what) if self.now_ns() >= end_ns => return Err(what),
+                Some(_) => self.pause(PAUSE_NS).await,
+            }
+        }
+    }
+
+    /// Asks these nodes in turn, for as long as they refuse for a cause that passes.
+    pub(crate) async fn ask<R: Request>(
+        self,
+        nodes: &[Place],
+        request: &R,
+    ) -> Result<R::Answer, String> {
+        let output = self.ask_for_bytes(nodes, request).await?;
+        read_answer::<R>(&output).map_err(|error| error.to_string())
+    }
+
+    /// The same, for the encoded answer.
+    pub(crate) async fn ask_for_bytes<R: Request>(
+        self,
+        nodes: &[Place],
+        request: &R,
+    ) -> Result<Vec<u8>, String> {
+        let hello = Hello::of_client(HelloKind::Admin, ClusterId::ZERO);
+        let mut bytes = hello.encode().to_vec();
+        write_request(&mut bytes, 1, request).map_err(|error| error.to_string())?;
+        let end_ns = self.now_ns() + PATIENCE_NS;
+        for node in nodes.iter().cycle() {
+            let connection = self.dial(*node);
+            let outcome = self.exchange(connection, &bytes, end_ns).await;
+            self.hang_up(connection);
+            match outcome {
+                Ok(output) => return Ok(output),
+                Err(Unanswered::Failed(why)) => return Err(format!("node {node}: {why}")),
+                Err(Unanswered::NotYet) if self.now_ns() + 2 * PAUSE_NS > end_ns => break,
+                Err(Unanswered::NotYet) => self.pause(PAUSE_NS).await,
+            }
+        }
+        Err(format!("none of the nodes {nodes:?} is ready"))
+    }
+
+    fn dial(self, node: Place) -> ConnectionNumber {
+        let mut world = self.world.borrow_mut();
+        let connection = world.network.open(Order::Stream, self.place, node);
+        world.connect(connection, node);
+        connection
+    }
+
+    fn hang_up(self, connection: ConnectionNumber) {
+        let world = &mut *self.world.borrow_mut();
+        let network = &mut world.network;
+        network.close(world.now_ns, connection, self.place, Keep::AllBytes);
+        world.at_terminals.retain(|it| it.0 != connection);
+    }
+
+    async fn exchange(
+        self,
+        connection: ConnectionNumber,
+        request: &[u8],
+        end_ns: u64,
+    ) -> Result<Vec<u8>, Unanswered> {
+        let next = |world: &mut World| {
+            let at = world.at_terminals.iter().position(|it| it.0 == connection);
+            Some(world.at_terminals.remove(at?).1)
+        };
+        let (mut splitter, mut hello_left) = (Splitter::default(), HELLO_BYTES);
+        loop {
+            let bytes = match self.find(end_ns, next).await {
+                None | Some(Parcel::End) => return Err(Unanswered::Failed("no answer".to_owned())),
+                Some(Parcel::Bytes(bytes)) => bytes,
+                Some(Parcel::Connected) => {
+                    let world = &mut *self.world.borrow_mut();
+                    let network = &mut world.network;
+                    network.send(world.now_ns, connection, self.place, request);
+                    continue;
+                }
+            };
+            let (hello, rest) = bytes.split_at(hello_left.min(bytes.len()));
+            hello_left -= hello.len();
+            if let Some(frame) = splitter.split(rest).flatten().next() {
+                return match response(frame.body).map(|it| it.answer) {
+                    Ok(Answer::Done(output)) => Ok(output.to_vec()),
+                    Ok(Answer::Refused(why)) if why.is_transient() => Err(Unanswered::NotYet),
+                    other => Err(Unanswered::Failed(format!("{other:?}"))),
+                };
+            }
+        }
+    }
+}

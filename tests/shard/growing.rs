@@ -15,7 +15,7 @@ fn state_of(world: &mut World, place: usize) -> NodeState {
 }
 
 /// Adds a blank node, as an operator does. Returns its place when it is active.
-fn join(world: &mut World) -> usize {
+pub(crate) fn join(world: &mut World) -> usize {
     let place = world.add();
     let join = NodeChange::Join {
         incarnation: world.nodes[place].incarnation,

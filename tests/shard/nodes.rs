@@ -1,6 +1,7 @@
 //! The table of nodes: who is let in, who ends, and where the nodes find each other.
 
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
+use crate::growing::join;
 use crate::recovering::recover;
 use crate::replacing::{begin, finish, replace_node};
 use crate::world::World;
@@ -67,6 +68,21 @@ fn a_removed_node_is_not_let_in_and_ends_at_each_start() {
     demand_served(&mut world);
 }
 
+#[test]
+fn a_node_that_hangs_can_be_removed_though_its_connections_stand() {
+    let mut world = formed(3, 1);
+    let place = (leader_of(&mut world, GroupId::SYSTEM).unwrap() + 1) % 3;
+    let remove = NodeChange::Remove(world.nodes[place].incarnation);
+    world.node(place).is_paused = true;
+    world.steps(200);
+    let refused = change(&mut world, remove.clone());
+    assert_eq!(refused, Err(NodeRefusal::Connected));
+    world.steps(120);
+    change(&mut world, remove).unwrap();
+    world.node(place).is_paused = false;
+    assert_eq!(end_of(&mut world, place), NodeEnd::Removed);
+}
+
 /// The node that was away knows neither of the two that it needs for a quorum.
 #[test]
 fn a_node_that_was_away_finds_the_nodes_that_came_meanwhile() {
@@ -129,6 +145,27 @@ fn nodes_that_were_given_up_end_and_their_number_can_be_taken() {
     world.start(1);
     replace_node(&mut world, 1, first);
     assert_eq!(known(&mut world, 0).table.members().count(), 2);
+}
+
+#[test]
+fn a_node_whose_join_the_survivor_has_missed_ends_at_each_start() {
+    let mut world = formed(3, 1);
+    world.crash(0);
+    let joined = join(&mut world);
+    (1..=joined).for_each(|place| world.crash(place));
+    world.start(0);
+    world.steps(100);
+    recover(&mut world, GroupId::SYSTEM, 0);
+    world.start(joined);
+    world.steps(50);
+    assert!(world.nodes[joined].ended.is_none(), "it may yet be merged");
+    let lost = vec![world.nodes[1].incarnation, world.nodes[2].incarnation];
+    let rows = Vec::new();
+    change(&mut world, NodeChange::Merge { rows, lost }).unwrap();
+    assert_eq!(end_of(&mut world, joined), NodeEnd::Forgotten);
+    world.isolate(joined);
+    world.start(joined);
+    assert_eq!(end_of(&mut world, joined), NodeEnd::Forgotten);
 }
 
 #[test]

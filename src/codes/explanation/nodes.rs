@@ -4,8 +4,9 @@ use super::Explanation;
 
 pub(super) const NODE_GONE: Explanation = Explanation {
     meaning: "The cluster has ended this data directory: the node left, an operator removed or replaced it, or a \
-              recovery gave it up as lost. Another node has said so, and this one has written it down.",
-    danger: "None for the cluster, which goes on without the node. If the node was given up, its logs may have \
+              recovery gave it up as lost or did not know it. Another node has said so, and this one has written it \
+              down.",
+    danger: "None for the cluster, which goes on without the node. If a recovery ended it, its logs may have \
              commands that the cluster has lost.",
     done: "Stopped, and changed none of the data. Every later start on this directory stops in the same way.",
     remedy: "Take the node out of the service manager. `margay inspect log` still reads its logs. To use the machine \

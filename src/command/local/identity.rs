@@ -48,7 +48,9 @@ pub(crate) fn demand_member(directory: &Path, node: &NodeManifest) -> Result<(),
     };
     let verb = match end {
         NodeEnd::GivenUp => format!("replace {}", node.node),
-        NodeEnd::Left | NodeEnd::Removed | NodeEnd::Replaced | _ => "join".to_owned(),
+        NodeEnd::Left | NodeEnd::Removed | NodeEnd::Replaced | NodeEnd::Forgotten | _ => {
+            "join".to_owned()
+        }
     };
     Err(Failure::new(Code::NodeGone)
         .with("node", format!("{} of cluster {}", node.node, node.cluster_name))

@@ -14,7 +14,7 @@ impl<S: Seams> Shard<S> {
     /// A connection to a peer is established. It concerns the groups that live on exactly that shard of the other node.
     pub fn on_peer_up(&mut self, peer: PeerId, life: ProcessLife) {
         self.wake_groups_with(peer);
-        self.context.peers.on_up(peer);
+        self.context.peers.on_up(peer, self.context.alarms.tick());
         // Nothing about a group may leave before its stamp.
         self.send_stamps_to(peer);
         self.send_space(Some(peer));

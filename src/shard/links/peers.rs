@@ -25,6 +25,8 @@ struct Link {
     messages: MessagesWriter,
     /// Whether its log accepts commands, according to its last report. `None` before the first.
     has_room: Option<bool>,
+    /// The tick in which it was opened.
+    up_tick: u64,
     /// The tick in which its last beat arrived.
     beat_tick: Option<u64>,
     /// Whether resting groups rely on its beats.
@@ -108,11 +110,12 @@ impl Peers {
     }
 
     /// A connection is open. The messages that follow belong to this life of the peer.
-    pub(crate) fn on_up(&mut self, peer: PeerId) {
+    pub(crate) fn on_up(&mut self, peer: PeerId, tick: u64) {
         let link = Link {
             gathered: Vec::new(),
             messages: MessagesWriter::new(),
             has_room: None,
+            up_tick: tick,
             beat_tick: None,
             is_relied_on: false,
         };
@@ -203,6 +206,13 @@ impl Peers {
     /// The tick of the last beat from the shard that has this group on a node.
     pub(crate) fn beat_of(&self, node: NodeId, group: GroupId) -> Option<u64> {
         self.link(self.peer_of(node, group))?.beat_tick
+    }
+
+    /// The tick of the last sign of life from any shard of a node. `None` if the node is not connected.
+    pub(crate) fn heard_tick(&self, node: NodeId) -> Option<u64> {
+        let links = self.links.iter().filter(|(peer, _)| peer.node == node);
+        let ticks = links.map(|(_, link)| link.beat_tick.unwrap_or(link.up_tick));
+        ticks.max()
     }
 
     /// A group wants to rest and to rely on the beats of these nodes. Returns whether all of them were heard recently;
@@ -483,7 +493,7 @@ mod tests {
         };
         let mut peers = Peers::default();
         let mut outbox = Stuck::default();
-        peers.on_up(PEER);
+        peers.on_up(PEER, 0);
         assert!(peers.route(NODE, envelope, &outbox).is_some());
         outbox.backlog_bytes = FOLLOWER_WINDOW_BYTES as u64;
         assert!(peers.route(NODE, envelope, &outbox).is_none());

@@ -12,6 +12,9 @@ use margay_wire::admin::{
 use margay_wire::genesis::check_address;
 use margay_wire::refusal::Refusal;
 
+/// A node that has been silent for so long may be removed or replaced. The connections of one that hangs never end.
+const DEAD_TICKS: u64 = 300;
+
 impl<S: Seams> Shard<S> {
     /// What this node knows of the nodes. It needs neither a quorum nor a replica of group 0.
     pub(crate) fn known_nodes(&mut self) -> KnownNodes {
@@ -133,11 +136,13 @@ impl<S: Seams> Shard<S> {
         Ok(Ok(()))
     }
 
-    /// Does a data directory belong to this node, or to one of its peers that is connected?
+    /// Does a data directory belong to this node, or to one of its peers that is connected and beats?
     pub(super) fn is_connected(&self, table: &NodeTable, incarnation: Incarnation) -> bool {
         let row = table.members().find(|row| row.incarnation == incarnation);
         row.is_some_and(|row| {
-            row.node == self.context.node || self.context.peers.offer_of(row.node).is_some()
+            let heard_tick = self.context.peers.heard_tick(row.node);
+            row.node == self.context.node
+                || heard_tick.is_some_and(|it| self.context.alarms.tick() < it + DEAD_TICKS)
         })
     }
 }

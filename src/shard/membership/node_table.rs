@@ -170,7 +170,9 @@ impl<S: Seams> Shard<S> {
         if self.own_end().is_some() {
             return;
         }
-        self.membership.nodes.kept.adopt(table);
+        let kept = &mut self.membership.nodes.kept;
+        kept.adopt(table);
+        kept.end_if_forgotten(self.facts.incarnation, self.membership.promised);
         self.tell_first_shards(&self.introduction());
         self.follow_kept_nodes();
     }

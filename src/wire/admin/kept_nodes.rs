@@ -4,7 +4,7 @@
 //! table back from group 0 or from a peer.
 
 use super::node_table::{NodeAddress, NodeEnd, NodeRow, NodeTable};
-use margay_types::Incarnation;
+use margay_types::{Ballot, Incarnation};
 use serde::{Deserialize, Serialize};
 
 /// Most rows that are remembered from before a recovery. The oldest ones make room.
@@ -16,7 +16,7 @@ const FORMER_ROWS_MAX: usize = 256;
 pub struct KeptNodes {
     /// The newest table that the node has seen. It has no rows while the genesis and the places say everything.
     pub table: NodeTable,
-    /// Rows that a recovery of group 0 has dropped. Nothing obeys them, but the recovery may merge them.
+    /// Rows that a recovery of group 0 has dropped, and may merge. Only the end of the own one is obeyed.
     pub former: Vec<NodeRow>,
     /// Addresses from an operator that the table does not have yet.
     pub addresses: Vec<NodeAddress>,
@@ -32,7 +32,26 @@ impl KeptNodes {
     /// Why a data directory is gone, if it is.
     #[must_use]
     pub fn end_of(&self, incarnation: Incarnation) -> Option<NodeEnd> {
-        self.table.row_of(incarnation)?.end
+        let former = || self.former.iter().find(|it| it.incarnation == incarnation);
+        self.table.row_of(incarnation).or_else(former)?.end
+    }
+
+    /// Writes down the end of the node that keeps these files, if a recovery has dropped its row and gone on without
+    /// it. `promised` is the greatest ballot that the node has promised.
+    ///
+    /// A node that has just joined may get an older table, but has no row from an earlier history. And a recovery
+    /// merges the rows of its survivors only after it has begun the new history, so these wait.
+    pub fn end_if_forgotten(&mut self, own: Incarnation, promised: Ballot) {
+        let table = &self.table;
+        let row = self.former.iter_mut().find(|it| it.incarnation == own);
+        let (Some(row), Some(last)) = (row, table.revision.history.recoveries().last()) else {
+            return;
+        };
+        let has_gone_on = table.revision.index > last.kept && promised < last.ballot;
+        let is_taken = (table.members()).any(|it| it.node == row.node && it.since > last.kept);
+        if table.row_of(own).is_none() && (has_gone_on || is_taken) {
+            row.end_as(NodeEnd::Forgotten);
+        }
     }
 
     /// Has the cluster another member than this one? `None` if the table has no rows.
@@ -60,5 +79,65 @@ impl KeptNodes {
         self.former.drain(..excess);
         self.addresses
             .retain(|address| table.members().any(|row| address.outranks(row)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::MapNode;
+    use margay_types::{History, Index, NodeId, Revision};
+
+    const OWN: Incarnation = Incarnation::new([4; 16]);
+    const BALLOT: Ballot = Ballot::new(7);
+
+    /// Node 1, and perhaps this data directory as node 4. The recovery has kept ten entries.
+    fn table(is_recovered: bool, index: u64, fourth: Option<Incarnation>) -> NodeTable {
+        let row = |node, incarnation| NodeRow {
+            since: Index::new(index),
+            ..NodeRow::from(&MapNode {
+                node: NodeId::new(node),
+                incarnation,
+                address: format!("n{node}:7400"),
+                shards: 1,
+                shard_ports: Vec::new(),
+            })
+        };
+        let mut rows = vec![row(1, Incarnation::new([1; 16]))];
+        rows.extend(fourth.map(|it| row(4, it)));
+        let history = History::FIRST.and(BALLOT, Index::new(10));
+        let history = history.filter(|_| is_recovered).unwrap_or_default();
+        NodeTable::new(Revision::new(history, Index::new(index)), rows)
+    }
+
+    fn end_after(promised: Ballot, tables: &[&NodeTable]) -> Option<NodeEnd> {
+        let mut kept = KeptNodes::default();
+        for table in tables {
+            kept.adopt((*table).clone());
+            kept.end_if_forgotten(OWN, promised);
+        }
+        kept.end_of(OWN)
+    }
+
+    #[test]
+    fn a_node_is_forgotten_once_the_recovery_has_gone_on_without_it() {
+        let (joined, absent) = (table(false, 20, Some(OWN)), Ballot::default());
+        let (kept, later) = (table(true, 5, None), table(true, 12, None));
+        assert_eq!(end_after(absent, &[&joined, &kept]), None);
+        let forgotten = Some(NodeEnd::Forgotten);
+        assert_eq!(end_after(absent, &[&joined, &kept, &later]), forgotten);
+        let merged = table(true, 12, Some(OWN));
+        assert_eq!(end_after(absent, &[&joined, &kept, &merged]), None);
+        // A survivor waits for the merge, unless its number is taken.
+        assert_eq!(end_after(BALLOT, &[&joined, &later]), None);
+        let taken = table(true, 13, Some(Incarnation::new([5; 16])));
+        assert_eq!(end_after(BALLOT, &[&joined, &taken]), forgotten);
+    }
+
+    #[test]
+    fn a_new_node_outlives_tables_from_before_its_join() {
+        let replaced = table(true, 12, Some(Incarnation::new([5; 16])));
+        let older = [&table(false, 20, None), &table(true, 11, None), &replaced];
+        assert_eq!(end_after(Ballot::default(), &older), None);
     }
 }

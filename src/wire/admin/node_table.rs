@@ -56,6 +56,8 @@ pub enum NodeEnd {
     Replaced,
     /// A recovery counted it as lost. It can still be replaced or removed.
     GivenUp,
+    /// Group 0 was recovered by nodes that did not know it. Only its own files say so, and its number may be another's.
+    Forgotten,
 }
 
 impl fmt::Display for NodeEnd {
@@ -65,6 +67,7 @@ impl fmt::Display for NodeEnd {
             Self::Removed => "an operator removed it",
             Self::Replaced => "another data directory replaced it",
             Self::GivenUp => "a recovery gave it up as lost",
+            Self::Forgotten => "the cluster was recovered by nodes that did not know it",
         })
     }
 }
@@ -294,7 +297,7 @@ pub enum NodeRefusal {
     Groups(ChangeRefusal),
     /// An address, a zone or a number of shards is not valid. The text says which.
     Invalid(String),
-    /// The node is not dead: the leader of group 0 is connected to it, or is it.
+    /// The node is not dead: the leader of group 0 hears it, or is it.
     Connected,
     /// The rules in force are too old. Raise them first.
     RulesNeeded,

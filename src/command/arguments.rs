@@ -28,12 +28,16 @@ impl Arguments {
     pub(super) fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let mut arguments = Self::try_parse_from(arguments)?;
         arguments.demand_no_file()?;
-        if arguments.verb.asks_cluster() {
+        let refused = |text| Self::command().error(ErrorKind::ValueValidation, text);
+        let Self { globals, verb } = &mut arguments;
+        if verb.asks_cluster() {
             let named = std::env::var_os(ENDPOINTS_VARIABLE);
-            let taken = arguments.globals.take_endpoints(named);
+            globals.take_endpoints(named).map_err(refused)?;
+        }
+        // `node move --all` has no endpoints, but a cluster.
+        if verb.asks_cluster() || matches!(verb, Verb::Node(_)) {
             let cluster = std::env::var_os(CLUSTER_VARIABLE);
-            let taken = taken.and_then(|()| arguments.globals.take_cluster(cluster));
-            taken.map_err(|text| Self::command().error(ErrorKind::ValueValidation, text))?;
+            globals.take_cluster(cluster).map_err(refused)?;
         }
         Ok(arguments)
     }

@@ -39,7 +39,8 @@ impl NodeFacts {
         is_elsewhere(&self.address, known).then(|| {
             format!(
                 "this node listens on {}, but its cluster knows it as {known}: other nodes and clients cannot \
-                 reach it unless that address is forwarded here; correct `listen` and restart the node",
+                 reach it unless that address is forwarded here; correct `listen` and restart the node, or \
+                 tell the cluster: margay node move",
                 self.address
             )
         })

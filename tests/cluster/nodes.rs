@@ -1,7 +1,10 @@
 //! Nodes join, drain, move, leave and are removed, by the commands of the manual as they are written.
 
-use crate::harness::{Cluster, Load, Shape, eventually, margay};
-use margay_types::GroupId;
+use crate::harness::{Cluster, Load, Node, PATIENCE, Shape, Verb, eventually, margay, node_on};
+use margay_client::operator::{Deadline, ask_cluster};
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{ChangeRequest, Intent, Order};
+use std::process::Command;
 
 const CHAPTER: &str = include_str!("../../src/manual/servers.md");
 
@@ -128,6 +131,8 @@ fn a_node_is_rebooted_and_all_get_new_addresses() {
     for command in &before[1..] {
         run(&cluster, command);
     }
+    let both = cluster.operator(&["node", "stop-check", "2,3"]);
+    assert_eq!(both.status.code(), Some(10), "{both:?}");
     cluster.nodes[1].kill();
     cluster.nodes[1].start();
     assert!(cluster.succeeds(&["node", "list"]).contains("draining"));
@@ -161,6 +166,88 @@ fn a_node_is_rebooted_and_all_get_new_addresses() {
     }
     cluster.succeeds(&["health", "--wait"]);
     cluster.finish();
+}
+
+/// Another node on a copy of the data directory of one that does not run.
+fn copy_of(cluster: &Cluster, node: &Node, name: &str) -> Node {
+    let copy = node_on(&cluster.directory().join(name));
+    let mut command = Command::new("cp");
+    let copied = command.arg("-a").args([node.data(), copy.data()]).status();
+    assert!(copied.is_ok_and(|it| it.success()));
+    copy
+}
+
+#[test]
+fn a_copy_of_a_data_directory_is_not_taken_for_the_node() {
+    let mut cluster = Cluster::with_groups_on(1, &[1]);
+    let mut second = cluster.stranger("second");
+    let mut blank = copy_of(&cluster, &second, "blank");
+    second.start();
+    cluster.succeeds(&["node", "join", &second.address()]);
+    second.stop();
+    let mut old = copy_of(&cluster, &second, "old");
+    for node in [&mut second, &mut blank, &mut old] {
+        node.start();
+    }
+    let (blank, old) = (blank.address(), old.address());
+    for verb in [&["move", "2"][..], &["replace", "2"], &["join"]] {
+        let command = [&["node"], verb, &[&blank]].concat();
+        refuses(&cluster, &command, (5, "a blank copy"));
+    }
+    let (first, twin) = (cluster.nodes[0].address(), (5, "a copy of its data"));
+    refuses(&cluster, &["node", "move", "2", &old], twin);
+    let all = format!("{first},{old}");
+    refuses(&cluster, &["node", "move", "--all", &all], twin);
+    let mut elsewhere = margay(&["node", "move", "--all", &first]);
+    let refused = elsewhere.env("MARGAY_CLUSTER", "staging").output();
+    let said = String::from_utf8(refused.expect("it starts").stderr).expect("it is text");
+    assert!(said.contains("M147"), "{said}");
+    cluster.nodes.push(second);
+    cluster.succeeds(&["node", "move", "--all", &first, "--cluster", "prod"]);
+}
+
+#[test]
+fn a_survivor_may_move_to_the_address_of_a_dead_node() {
+    let mut cluster = Cluster::with_groups(1);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let dead = cluster.nodes.pop().expect("there are three");
+    cluster.nodes[0].set_address(&dead.address());
+    cluster.nodes[1].change_port();
+    cluster.nodes.iter_mut().for_each(Node::start);
+    let all = cluster.endpoints().join(",");
+    for _ in 0..2 {
+        cluster.succeeds(&["node", "move", "--all", &all]);
+    }
+    cluster.succeeds(&["node", "remove", "3", "--yes", "--no-wait"]);
+}
+
+/// The change waits for a node that is paused, so the endpoint fails before its end.
+#[test]
+fn a_verb_that_waits_goes_on_at_another_node() {
+    let mut cluster = Cluster::with_groups(1);
+    let fourth = add(&mut cluster);
+    cluster.succeeds(&["node", "join", &fourth]);
+    let (group, from, to) = (GroupId::new(1), NodeId::new(2), NodeId::new(4));
+    let begin = ChangeRequest::new(Order::Move { group, from, to }, Intent::Begin);
+    let others = cluster.nodes.split_off(1);
+    // The order is taken only until the pause is noticed.
+    eventually("the move has begun", || {
+        others[2].pause();
+        let begun = ask_cluster(&cluster.endpoints(), &begin, Deadline::after(PATIENCE));
+        if !matches!(begun, Ok(Ok(_))) {
+            others[2].resume();
+            return Err(format!("{begun:?}"));
+        }
+        Ok(())
+    });
+    let mut verb = Verb::start(
+        &cluster,
+        &["group", "move", "1", "--from", "2", "--to", "4"],
+    );
+    verb.says("waits for");
+    cluster.nodes[0].kill();
+    others[2].resume();
+    verb.demand_exit(0);
 }
 
 #[test]

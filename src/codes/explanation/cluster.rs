@@ -25,11 +25,12 @@ pub(super) const NODE_NOT_BLANK: Explanation = Explanation {
 
 pub(super) const DUPLICATE_NODE: Explanation = Explanation {
     meaning: "The list of a bootstrap names one node twice: by the same address, or by two addresses where the same \
-              node answers. The second case also occurs if a data directory was copied.",
+              node answers. The second case also occurs if a data directory was copied. In `health`: another node, or \
+              another data directory, answers at the address of a node.",
     danger: "A cluster that counted one node twice could see a majority where there is none.",
     done: "Formed nothing.",
     remedy: "Name each node once, by its permanent address. For another node, run `margay format` on a directory of \
-             its own.",
+             its own. If nodes have swapped their addresses: `margay node move --all`.",
     avoid: "Do not copy a data directory to create another node: the copy is the same node.",
     concerns: &["--nodes", "margay bootstrap", "margay format"],
 };

@@ -86,7 +86,8 @@ pub(super) const OTHER_ADDRESS: Explanation = Explanation {
              nodes by itself; then only clients miss it.",
     done: "Started anyway, because a port forward may lead from the known address to this one.",
     remedy: "Start the node with the address that the cluster knows: `margay run --set listen=HOST:PORT`. Or give \
-             the cluster the new one: `margay node move`. If you use a port forward, there is nothing to do.",
+             the cluster the new one: `margay node move`, with `--all` if several nodes have moved. If you use a port \
+             forward, there is nothing to do.",
     avoid: "Do not format the node or form the cluster again to change an address.",
     concerns: &[
         "listen",

@@ -2,6 +2,7 @@
 //!
 //! The cluster carries a change out. A verb only watches, so it may end at any time, and be repeated.
 
+use super::choice::with_members;
 use super::leader::{Unanswered, read_map};
 use super::named_node::node_name;
 use super::operator_failure::{Named, operator_failure};
@@ -282,6 +283,7 @@ impl Errand {
     /// # Errors
     /// When it is refused, cancelled meanwhile, or not finished in time.
     pub(crate) fn carry_out(&self, console: &Console, globals: &Globals, pace: Pace) -> Outcome {
+        let globals = &with_members(globals)?;
         let moves = self.send((console, globals), Intent::Plan, pace)?;
         let is_under_way = |it: &Change| it.cause == self.cause;
         let mut state = "planned";

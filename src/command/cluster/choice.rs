@@ -1,9 +1,16 @@
 //! Makes sure, before a verb begins, that its endpoints belong to one cluster, and to the one that the user expects.
 
+use super::leader::read_map;
 use super::operator_failure::{Named, operator_failure};
+use super::survey::at_once;
 use crate::codes::{Code, Failure};
 use crate::command::terminal::{Console, Globals};
-use margay_client::operator::{ChoiceError, Sighting, choose_cluster};
+use margay_client::operator::{ChoiceError, Sighting, choose_cluster, node_info};
+use margay_wire::admin::{Formation, MapNode, NodeInfo};
+use std::time::Duration;
+
+/// How long the address of a member may take to show that another node has it now.
+const STRANGER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Asks the endpoints for their cluster, and keeps those in `globals` that the verb may ask.
 ///
@@ -18,6 +25,43 @@ pub(crate) fn choose(console: &Console, globals: &mut Globals) -> Result<(), Fai
     }
     globals.take_choice(chosen);
     Ok(())
+}
+
+/// Checks `--cluster` for a node that a verb asks without the endpoints.
+///
+/// # Errors
+/// It belongs to a cluster with another name.
+pub(crate) fn demand_named(
+    globals: &Globals,
+    address: &str,
+    info: &NodeInfo,
+) -> Result<(), Failure> {
+    match (&globals.cluster, &info.formation) {
+        (Some(expected), Formation::Member { cluster, name, .. }) if name != expected => {
+            Err(Failure::new(Code::WrongCluster)
+                .with("expected", expected)
+                .with("node", format!("{address} of cluster {name} {cluster}"))
+                .with("changed", "nothing")
+                .remedy("correct the addresses, or --cluster or MARGAY_CLUSTER"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The options for a verb that waits for a change. Its endpoints may fail or leave meanwhile, so it may ask the other
+/// members, too.
+///
+/// # Errors
+/// Why no endpoint has answered.
+pub(crate) fn with_members(globals: &Globals) -> Result<Globals, Failure> {
+    let (mut nodes, endpoints) = (read_map(globals)?.nodes, globals.addresses());
+    nodes.retain(|node| !endpoints.contains(&node.address));
+    let address = |node: &MapNode| {
+        let info = node_info(&node.address, STRANGER_TIMEOUT);
+        let is_stranger = info.is_ok_and(|it| it.incarnation != node.incarnation);
+        (!is_stranger).then(|| node.address.clone())
+    };
+    Ok(globals.with_endpoints(at_once(&nodes, address).into_iter().flatten()))
 }
 
 fn failure(error: ChoiceError, expected: &str) -> Failure {

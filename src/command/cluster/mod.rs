@@ -23,13 +23,13 @@ mod rivals;
 pub(crate) mod samples;
 mod survey;
 
-pub(crate) use choice::choose;
+pub(crate) use choice::{choose, demand_named, with_members};
 pub(crate) use client_failure::{call_failure, client_failure, too_large};
 pub(crate) use group_number::demand_known;
 pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
 pub(crate) use leader::{Unanswered, ask_leader, read_map};
 pub(crate) use machine_offers::MachineOffers;
-pub(crate) use named_node::{NamedNode, node_at, node_name, node_names};
+pub(crate) use named_node::{NamedNode, demand_one_machine, node_at, node_name, node_names};
 pub(crate) use operator_failure::{Named, operator_failure};
 pub(crate) use overview::{NodeOverview, Overview, UNTOLD, leader_cell, member_word};
 pub(crate) use reason::{Reason, reasons, rows};

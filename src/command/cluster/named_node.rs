@@ -6,6 +6,7 @@ use margay_client::operator::node_info;
 use margay_types::NodeId;
 use margay_wire::admin::{Map, MapNode};
 use std::fmt;
+use std::net::SocketAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -76,6 +77,26 @@ fn at_address<'a>(map: &'a Map, address: &str) -> Option<&'a MapNode> {
     })
 }
 
+/// Checks an address that a node is to have in its cluster.
+///
+/// # Errors
+/// It means all interfaces, as in the `listen` setting of a server. Other machines cannot use it to reach the node.
+pub(crate) fn demand_one_machine(endpoint: &Endpoint) -> Result<(), Failure> {
+    let text = endpoint.to_string();
+    let is_any = |it: SocketAddr| it.ip().to_canonical().is_unspecified();
+    // The resolver also reads `0` and `0.0` as that address.
+    let is_zeros = text.trim_start_matches(['0', '.']).starts_with(':');
+    if !is_zeros && !text.parse().is_ok_and(is_any) {
+        return Ok(());
+    }
+    let reason =
+        "clients and the other nodes find a node by this address, but it stands for every machine";
+    Err(Failure::new(Code::ValueRefused)
+        .with("node", endpoint)
+        .with("reason", reason)
+        .remedy("name the node by an address that the others can reach"))
+}
+
 /// `node 2 (10.0.0.2:7400)`.
 pub(crate) fn node_at(node: NodeId, address: &str) -> String {
     format!("node {node} ({address})")
@@ -143,6 +164,19 @@ mod tests {
         let text = with_addresses(&map, "this node lacks what node 2 has; node 9, node 1");
         let whole = "this node lacks what node 2 (n2:7400) has; node 9, node 1 (n1:7400)";
         assert_eq!((&*text, &*with_addresses(&map, &text)), (whole, whole));
+    }
+
+    #[test]
+    fn no_node_gets_the_address_of_every_machine() {
+        let is_taken = |text: &str| demand_one_machine(&text.parse().expect("it parses")).is_ok();
+        for text in ["0.0.0.0", "0:7400", "0.0:1", "[::]:1", "[::ffff:0.0.0.0]"] {
+            assert!(!is_taken(text), "{text}");
+        }
+        assert!(
+            ["10.0.0.0", "[::1]", "0.rack:7400"]
+                .into_iter()
+                .all(is_taken)
+        );
     }
 
     #[test]

@@ -158,7 +158,7 @@ pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
         },
         NodeRefusal::AddressTaken(row) => (
             format!("{} has this address", row_name(row)),
-            "if its data is lost: margay node replace; if it runs elsewhere: margay node move",
+            "if its data is lost: margay node replace; if it has moved or is down: margay node move --all",
         ),
         NodeRefusal::MovedMeanwhile(row) => (
             format!("{} was given another address meanwhile", row_name(row)),

@@ -121,8 +121,23 @@ impl Survey {
             detours,
             rivals: Vec::new(),
         };
+        survey.judge_directories();
         survey.judge_detours(deadline);
         Ok(survey)
+    }
+
+    /// Two data directories may have one number: after a replacement, or a recovery that did not know the first. Only
+    /// the newest map says which one counts.
+    fn judge_directories(&mut self) {
+        for node in &self.map.nodes {
+            let answering = self.status(node.node).map(|it| it.incarnation);
+            if answering.is_some_and(|it| it != node.incarnation) {
+                let reason = "another data directory with its number answers at its address";
+                let failure = Failure::new(Code::DuplicateNode).with("node", &node.address);
+                let failure = failure.with("reason", reason);
+                self.seen.insert(node.node, Seen::Down(failure));
+            }
+        }
     }
 
     /// A node that answers only at an endpoint was started with another `listen`, or its port is forwarded. In the
@@ -242,7 +257,8 @@ fn out_of_reach(node: &MapNode) -> Failure {
 
 fn other_address(known: &MapNode, listens: &str) -> Failure {
     let reason = format!(
-        "the cluster knows it as {}, but it listens on {}; correct its `listen` and restart it",
+        "the cluster knows it as {}, but it listens on {}; correct its `listen` and restart it, or if it has \
+         moved: margay node move [--all]",
         known.address, listens
     );
     Failure::new(Code::OtherAddress)
@@ -274,7 +290,9 @@ fn stranger(map: &Map, node: &MapNode, status: &Status) -> Option<Failure> {
             Some(failure(Code::NodeNotBlank).with("reason", reason))
         }
         Formation::Member { node: other, .. } if *other != node.node => {
-            let reason = format!("node {other} answers at its address");
+            let reason = format!(
+                "node {other} answers at its address; if nodes have moved: margay node move --all"
+            );
             Some(failure(Code::DuplicateNode).with("reason", reason))
         }
         Formation::Member { .. } => None,
@@ -307,9 +325,9 @@ fn page(
 
 #[cfg(test)]
 mod tests {
-    use super::super::samples::{ONE, TWO, map, up};
+    use super::super::samples::{ONE, TWO, map, survey, up};
     use super::*;
-    use margay_types::ClusterId;
+    use margay_types::{ClusterId, Incarnation};
 
     fn answering(formation: Formation) -> Option<Failure> {
         let Seen::Up(mut status) = up(ONE, Vec::new()) else {
@@ -341,5 +359,14 @@ mod tests {
             let failure = answering(formation).expect("it is another one");
             assert_eq!(failure.code(), code);
         }
+    }
+
+    #[test]
+    fn another_data_directory_with_the_number_of_a_node_is_not_taken_for_it() {
+        let mut survey = survey(&[0], up(ONE, Vec::new()), up(TWO, Vec::new()));
+        survey.map.nodes[1].incarnation = Incarnation::new([2; 16]);
+        survey.judge_directories();
+        let codes = [ONE, TWO].map(|node| survey.failure(node).map(Failure::code));
+        assert_eq!(codes, [None, Some(Code::DuplicateNode)]);
     }
 }

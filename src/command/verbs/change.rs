@@ -2,6 +2,7 @@
 
 use crate::codes::Exit;
 use crate::command::cluster::changes::{self, Pace, ReportMove};
+use crate::command::cluster::with_members;
 use crate::command::terminal::{Console, Globals, Outcome, counted, rough_size, table};
 use clap::{Args, Subcommand};
 use margay_wire::admin::{self, Cause, ChangeRequest, Intent, Order};
@@ -75,7 +76,7 @@ impl Change {
 
 impl Cancel {
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let cause = &self.cause;
+        let (cause, globals) = (&self.cause, &with_members(globals)?);
         let send = |intent| {
             let request = ChangeRequest::new(Order::Cancel(cause.clone()), intent);
             changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))

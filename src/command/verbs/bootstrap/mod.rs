@@ -16,7 +16,7 @@ mod claims;
 mod conflict;
 
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Named, node_at, operator_failure};
+use crate::command::cluster::{Named, demand_one_machine, node_at, operator_failure};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value};
 use candidate::{Candidate, insist};
 use claims::{claim, let_go};
@@ -30,7 +30,6 @@ use margay_wire::admin::{
 };
 use margay_wire::genesis::{Genesis, GenesisNode};
 use serde::Serialize;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The longest first start of a node, on a slow disk.
@@ -83,13 +82,6 @@ impl Formed {
     pub(super) fn cluster(&self) -> ClusterId {
         self.genesis.cluster_id()
     }
-}
-
-/// Whether the address means all interfaces, as in the `listen` setting of a server. Other machines cannot use it to
-/// reach the node.
-fn is_any_address(endpoint: &Endpoint) -> bool {
-    let address = endpoint.to_string().parse();
-    address.is_ok_and(|address: SocketAddr| address.ip().is_unspecified())
 }
 
 impl Bootstrap {
@@ -158,13 +150,7 @@ impl Bootstrap {
     }
 
     fn demand_names_of_nodes(&self) -> Result<(), Failure> {
-        if let Some(any) = self.nodes.iter().find(|node| is_any_address(node)) {
-            let reason = "clients and the other nodes find a node by this address, but it stands for every machine";
-            return Err(Failure::new(Code::ValueRefused)
-                .with("node", any)
-                .with("reason", reason)
-                .remedy("name the node by an address that the others can reach"));
-        }
+        self.nodes.iter().try_for_each(demand_one_machine)?;
         let mut names: Vec<&Endpoint> = self.nodes.iter().collect();
         names.sort_unstable();
         match names.windows(2).find(|pair| pair[0] == pair[1]) {

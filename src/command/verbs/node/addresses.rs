@@ -5,16 +5,19 @@
 //!   --all       each says who it is ──> each gets the whole list, without a quorum ──> they meet ──> group 0 has it
 //! ```
 
-use super::change::{self, find};
+use super::change::{self, demand_original, find};
 use crate::codes::{Code, Exit, Failure};
 use crate::command::cluster::node_tables::{fetch_table, newest_table, node_refused, row_name};
-use crate::command::cluster::{Named, NamedNode, at_once, operator_failure};
+use crate::command::cluster::{
+    Named, NamedNode, at_once, demand_named, demand_one_machine, operator_failure,
+};
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::input::Endpoint;
-use margay_client::operator::{Deadline, ask_cluster};
+use margay_client::operator::{Deadline, ask, ask_cluster};
 use margay_wire::admin::{
-    AddressesSet, KnownNodes, NodeAddress, NodeChange, NodeRefusal, NodeRow, NodeTable,
+    AddressesSet, KnownNodes, NodeAddress, NodeChange, NodeInfo, NodeInfoRequest, NodeRefusal,
+    NodeRow, NodeTable,
 };
 use serde::Serialize;
 
@@ -64,6 +67,8 @@ impl Move {
     }
 
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let mut named = self.address.iter().chain(&self.all);
+        named.try_for_each(demand_one_machine)?;
         let found = match (&self.node, &self.address) {
             (Some(node), Some(address)) => {
                 vec![self.move_one(globals, node, address.to_string())?]
@@ -93,7 +98,8 @@ impl Move {
         let known = identify(globals, &address)?;
         // The node may lead group 0, and the others know only its old address.
         let mut endpoints = globals.addresses();
-        if known.table.row_of(known.incarnation).is_some() && is_same_cluster(globals, &known) {
+        let is_member = is_same_cluster(globals, &known);
+        if known.table.row_of(known.incarnation).is_some() && is_member {
             endpoints.push(address.clone());
         }
         let table = change::table(&endpoints, globals)?;
@@ -103,7 +109,11 @@ impl Move {
             (Err(_), Some(row), NamedNode::Address(_)) if row.address == address => row.clone(),
             (found, ..) => found?,
         };
-        if row.incarnation != known.incarnation {
+        if row.incarnation == known.incarnation {
+            demand_original(&row, &address, &info_of(globals, &address)?)?;
+        }
+        if row.incarnation != known.incarnation || !is_member {
+            let there = there.filter(|_| is_member);
             let who =
                 there.map_or_else(|| "a node that is not of this cluster".to_owned(), row_name);
             return Err(Failure::new(Code::Refused)
@@ -120,25 +130,29 @@ impl Move {
 
     fn move_all(&self, console: &Console, globals: &Globals) -> Result<Vec<Found>, Failure> {
         let all: Vec<String> = self.all.iter().map(Endpoint::to_string).collect();
-        let known = at_once(&all, |address| identify(globals, address));
+        let known = at_once(&all, |address| {
+            demand_named(globals, address, &info_of(globals, address)?)?;
+            identify(globals, address)
+        });
         let known: Vec<KnownNodes> = known.into_iter().collect::<Result<_, _>>()?;
         let table = newest_table(&known);
         let found = match_rows(&table, &all, &known)?;
-        for row in table.members() {
-            if found.iter().all(|(it, _)| it.node != row.node) {
-                if all.contains(&row.address) {
-                    return Err(node_refused(&NodeRefusal::AddressTaken(row.clone())));
-                }
-                console.note(&format!(
-                    "{} is not listed, and keeps its address",
-                    row_name(row)
-                ));
-            }
+        let judge = |(row, at): &Found| demand_original(row, at, &info_of(globals, at)?);
+        at_once(&found, judge).into_iter().try_for_each(|it| it)?;
+        let mut unlisted = unlisted(&table, &found);
+        for (row, address) in &unlisted {
+            let fate = match row.address == *address {
+                true => "keeps its address".to_owned(),
+                false => format!("another node runs at its address, so it gets the free {address}"),
+            };
+            console.note(&format!("{} is not listed, and {fate}", row_name(row)));
         }
+        // An earlier run may have given one a free address, and told only some nodes.
+        unlisted.retain(|(row, address)| row.address != *address || row.move_count > 0);
         if self.dry_run {
             return Ok(found);
         }
-        let set = AddressesSet(addresses(&found));
+        let set = AddressesSet([addresses(&found), addresses(&unlisted)].concat());
         let deadline = Deadline::after(globals.timeout());
         let tell = |address: &String| ask_cluster(std::slice::from_ref(address), &set, deadline);
         for told in at_once(&all, tell) {
@@ -160,11 +174,21 @@ fn identify(globals: &Globals, address: &str) -> Result<KnownNodes, Failure> {
     known.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
 }
 
-/// Is a node of the cluster of the first endpoint that answers?
+fn info_of(globals: &Globals, address: &str) -> Result<NodeInfo, Failure> {
+    let info = ask(
+        address,
+        &NodeInfoRequest,
+        Deadline::after(globals.timeout()),
+    );
+    info.map_err(|error| operator_failure(error, Named::Plainly))
+}
+
+/// Is a node of the cluster of the first endpoint that has one?
 fn is_same_cluster(globals: &Globals, known: &KnownNodes) -> bool {
     let endpoints = globals.addresses();
     let mut answers = endpoints.iter().filter_map(|it| identify(globals, it).ok());
-    answers.next().is_some_and(|it| it.cluster == known.cluster)
+    let first = answers.find(|it| !it.cluster.is_zero());
+    first.is_some_and(|it| it.cluster == known.cluster)
 }
 
 /// The row of the node at each address, by number. All must be members of one cluster, and differ.
@@ -203,6 +227,21 @@ fn match_rows(
     }
     found.sort_by_key(|(row, _)| row.node);
     Ok(found)
+}
+
+/// The members that are not listed, each with its address. No two may share one, so a member whose address is taken
+/// gets one that a listed node has left. There are as many of these as of new ones.
+fn unlisted(table: &NodeTable, found: &[Found]) -> Vec<Found> {
+    let is_taken = |address: &String| found.iter().any(|(_, new)| new == address);
+    let left = found.iter().map(|(row, _)| &row.address);
+    let mut free = left.filter(|address| !is_taken(address));
+    let with_address = |row: &NodeRow| {
+        let other = is_taken(&row.address).then(|| free.next()).flatten();
+        (row.clone(), other.unwrap_or(&row.address).clone())
+    };
+    let is_unlisted = |row: &&NodeRow| found.iter().all(|(it, _)| it.node != row.node);
+    let rows = table.members().filter(is_unlisted);
+    rows.map(with_address).collect()
 }
 
 /// An address that a row has already is named all the same: a node or group 0 may still lack it.

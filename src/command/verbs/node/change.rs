@@ -11,8 +11,8 @@ use clap::Args;
 use margay_client::operator::{Deadline, node_info};
 use margay_types::Incarnation;
 use margay_wire::admin::{
-    MapNode, Move, NodeChange, NodeChangeRequest, NodeChanged, NodeRefusal, NodeRow, NodeState,
-    NodeTable,
+    Formation, MapNode, Move, NodeChange, NodeChangeRequest, NodeChanged, NodeInfo, NodeRefusal,
+    NodeRow, NodeState, NodeTable,
 };
 use serde::Serialize;
 use std::fmt::Display;
@@ -176,4 +176,34 @@ pub(super) fn find(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, Fail
 /// Does the data directory of a node answer at its address?
 pub(super) fn is_running(node: &MapNode) -> bool {
     node_info(&node.address, SIGN_OF_LIFE).is_ok_and(|info| info.incarnation == node.incarnation)
+}
+
+/// Checks that what answers at an address, with the incarnation of a row, is that node and not a copy of its directory.
+pub(super) fn demand_original(
+    row: &NodeRow,
+    address: &str,
+    info: &NodeInfo,
+) -> Result<(), Failure> {
+    let failure = Failure::new(Code::Refused).with("node", row_name(row));
+    let may_be_blank = matches!(row.state, NodeState::Joining | NodeState::Gone);
+    if info.formation == Formation::Blank && !may_be_blank {
+        let reason = format!("at {address} runs a blank copy of its data directory");
+        return Err(failure
+            .with("reason", reason)
+            .remedy("start the node with its own data directory")
+            .remedy("to use that machine as another node, format a new directory there"));
+    }
+    // Under two names of one address, the same process answers.
+    let is_twin = |there: NodeInfo| {
+        there.incarnation == info.incarnation
+            && there.life != info.life
+            && there.formation != Formation::Blank
+    };
+    if row.address != address && node_info(&row.address, SIGN_OF_LIFE).is_ok_and(is_twin) {
+        let reason = format!("it runs there, and a copy of its data directory runs at {address}");
+        return Err(failure
+            .with("reason", reason)
+            .remedy("stop the one with the older data, and never start it again"));
+    }
+    Ok(())
 }

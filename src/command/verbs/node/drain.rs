@@ -2,8 +2,8 @@
 
 use super::change::{Report, Target};
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::Survey;
 use crate::command::cluster::node_tables::{LOOK_PAUSE, row_name};
+use crate::command::cluster::{Survey, with_members};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_client::operator::Deadline;
@@ -32,6 +32,7 @@ pub(super) struct Undrain {
 
 impl Drain {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let globals = &with_members(globals)?;
         let (row, changed) = self.target.change(globals, NodeChange::Drain)?;
         let mut text = self.target.says(&row, row.state);
         if !self.target.dry_run && !self.no_wait {

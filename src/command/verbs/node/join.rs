@@ -10,7 +10,9 @@ use super::change::{self, Report, wait_for_row};
 use crate::codes::{Code, Exit, Failure};
 use crate::command::cluster::changes::{self, Pace};
 use crate::command::cluster::node_tables::{fetch_table, row_name};
-use crate::command::cluster::{Named, operator_failure, read_map};
+use crate::command::cluster::{
+    Named, demand_one_machine, operator_failure, read_map, with_members,
+};
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::input::Endpoint;
@@ -38,10 +40,15 @@ pub(super) struct Join {
 
 impl Join {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        demand_one_machine(&self.address)?;
+        let globals = &with_members(globals)?;
         let (endpoints, address) = (globals.addresses(), self.address.to_string());
         let (map, table) = (read_map(globals)?, change::table(&endpoints, globals)?);
         let new = self.ask(globals, &NodeInfoRequest)?;
         self.demand_new(&map, &table, &new)?;
+        if let Some(row) = table.row_of(new.incarnation) {
+            change::demand_original(row, &address, &new)?;
+        }
         demand_fit_binary(globals, &map, &address)?;
         let known_zone = table.row_of(new.incarnation).map(|row| row.zone.clone());
         let join = NodeChange::Join {

@@ -4,7 +4,7 @@ use super::change::{self, Report, Target, is_running, wait_for_row};
 use crate::codes::{Code, Exit, Failure};
 use crate::command::cluster::changes::{self, moves_text};
 use crate::command::cluster::node_tables::row_name;
-use crate::command::cluster::{Overview, Survey};
+use crate::command::cluster::{Overview, Survey, with_members};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_client::operator::Deadline;
@@ -39,11 +39,9 @@ pub(super) struct Remove {
 
 impl Leave {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let globals = &with_members(globals)?;
         let (mut row, changed) = self.target.change(globals, NodeChange::Leave)?;
         if !self.target.dry_run && !self.no_wait {
-            // The node may be the only endpoint.
-            let others = changed.table.members().map(|it| it.address.clone());
-            let globals = &globals.with_endpoints(others);
             changes::wait(console, globals, &[Cause::Leave(row.node)])?;
             row = wait_for_row(globals, &row, NodeState::Leaving)?;
             if !row.is_gone() {
@@ -68,6 +66,7 @@ impl Leave {
 
 impl Remove {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let globals = &with_members(globals)?;
         let (row, dry_run) = (self.target.row(globals)?, self.target.dry_run);
         if !row.is_gone() {
             demand_dispensable(globals, &row)?;

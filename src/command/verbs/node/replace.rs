@@ -9,13 +9,15 @@
 //!
 //! Each step can be repeated, so the command continues where it ended.
 
-use super::change::is_running;
+use super::change::{demand_original, is_running};
 use super::join::demand_fit_binary;
 use super::refill::Refill;
 use crate::codes::{Code, Exit, Failure};
 use crate::command::cluster::changes::{self, Pace};
 use crate::command::cluster::node_tables::{fetch_table, node_refused};
-use crate::command::cluster::{Named, NamedNode, node_at, operator_failure, read_map};
+use crate::command::cluster::{
+    Named, NamedNode, demand_one_machine, node_at, operator_failure, read_map, with_members,
+};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_client::input::Endpoint;
@@ -42,7 +44,7 @@ pub(super) struct Replace {
     #[arg(value_name = "NEW")]
     new: Endpoint,
 
-    /// Do it even if groups have no quorum without the old node, which is shut out for good
+    /// Do it even if groups have no quorum without the old node; it is shut out for good
     #[arg(short, long)]
     yes: bool,
 
@@ -65,7 +67,8 @@ struct Report {
 
 impl Replace {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let address = self.new.to_string();
+        demand_one_machine(&self.new)?;
+        let (address, globals) = (self.new.to_string(), &with_members(globals)?);
         let map = read_map(globals)?;
         let table = any_table(globals, &map);
         let numbered = with_given_up(map.clone(), table.as_ref());
@@ -161,6 +164,9 @@ impl Replace {
             return Err(node_refused(&NodeRefusal::State(row.clone())));
         }
         let is_successor = row.is_some_and(|row| row.since > Index::ZERO);
+        if let Some(row) = row.filter(|_| is_successor) {
+            demand_original(row, &self.new.to_string(), new)?;
+        }
         if old.incarnation != new.incarnation || is_successor || is_running(old) {
             return Ok(());
         }

@@ -1,20 +1,20 @@
 //! `margay node stop-check`: whether every group goes on if some nodes stop now. For scripts that reboot hosts.
 //!
 //! ```text
-//!   exit 0    each group with a voter on these nodes keeps a quorum of voters that are up to date
+//!   exit 0    each group with a voter on these nodes keeps a quorum of voters that are up to date and can store
 //!   exit 10   some do not: each one is a line
 //! ```
 //!
 //! Under load, a voter nearly always lacks the newest entries. So it is up to date if it has, at a second look, what
 //! was committed at the first.
 
-use crate::codes::Exit;
+use crate::codes::{Code, Exit};
 use crate::command::cluster::{GroupOverview, MemberOverview, NamedNode, Survey, node_names};
 use crate::command::terminal::{Console, Globals, Outcome, counted, table};
 use clap::Args;
 use margay_client::operator::Deadline;
 use margay_types::{GroupId, Index, NodeId};
-use margay_wire::admin::ReplicaRole;
+use margay_wire::admin::{ReplicaRole, SpaceMark};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const SILENT_MS: u64 = 1_000;
 #[derive(Args, Debug)]
 pub(super) struct StopCheck {
     /// The nodes that would be down together: numbers or addresses, from `margay node list`
-    #[arg(value_name = "NODE", required = true)]
+    #[arg(value_name = "NODE", required = true, value_delimiter = ',')]
     nodes: Vec<NamedNode>,
 }
 
@@ -49,9 +49,9 @@ struct Stopping {
     group: u32,
     keyspace: String,
     needed: usize,
-    /// The other nodes whose voters are up to date.
+    /// The other nodes whose voters are up to date, and can store entries.
     left: Vec<u16>,
-    /// The other nodes whose voters are not.
+    /// The other nodes whose voters are not, or cannot.
     lacking: Vec<u16>,
 }
 
@@ -65,10 +65,10 @@ impl StopCheck {
         nodes.sort_unstable();
         nodes.dedup();
         let commits = commits_of(&first);
-        let mut groups = stopping(&first, &nodes, &commits);
+        let mut groups = stopping([&first, &first], &nodes, &commits);
         if groups.iter().any(|it| !it.lacking.is_empty()) {
             std::thread::sleep(LOOK_PAUSE);
-            groups = stopping(&look()?, &nodes, &commits);
+            groups = stopping([&first, &look()?], &nodes, &commits);
         }
         let report = Report {
             schema: 1,
@@ -90,7 +90,7 @@ fn commits_of(survey: &Survey) -> BTreeMap<GroupId, Index> {
 }
 
 fn stopping(
-    survey: &Survey,
+    [first, survey]: [&Survey; 2],
     nodes: &[NodeId],
     commits: &BTreeMap<GroupId, Index>,
 ) -> Vec<Stopping> {
@@ -98,7 +98,10 @@ fn stopping(
         let commit = commits.get(&group.group).copied().unwrap_or(group.commit);
         let others = || group.voters().filter(|it| !nodes.contains(&it.node));
         let numbers = |is_fit: bool| -> Vec<u16> {
-            let meant = others().filter(|it| is_up_to_date(it, commit) == is_fit);
+            let counts = |it: &MemberOverview<'_>| {
+                is_up_to_date(it, commit) && !cannot_store(first, it) && !cannot_store(survey, it)
+            };
+            let meant = others().filter(|it| counts(it) == is_fit);
             meant.map(|it| it.node.number()).collect()
         };
         let (left, needed) = (numbers(true), group.quorum());
@@ -125,6 +128,22 @@ fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
     })
 }
 
+/// A voter of a group at rest stays up to date even if it cannot take another entry. From the soft mark on, a leader
+/// does not count on it for commands. A log on a full disk has room for a moment whenever it reuses a segment, so both
+/// looks count.
+fn cannot_store(survey: &Survey, voter: &MemberOverview<'_>) -> bool {
+    let (Some(status), Some(own)) = (survey.status(voter.node), voter.told) else {
+        return false;
+    };
+    let mut shards = status.shards.iter();
+    let is_full = shards.any(|it| it.shard == own.shard && it.space != SpaceMark::Free);
+    let is_hindered = status.health.iter().any(|it| {
+        it.code == Code::NodeStopping.number()
+            || (it.code == Code::DiskHangs.number() && it.shard == Some(own.shard))
+    });
+    is_full || is_hindered
+}
+
 fn text(report: &Report, survey: &Survey) -> String {
     let names = |nodes: &[u16]| match nodes {
         [] => "none".to_owned(),
@@ -139,7 +158,7 @@ fn text(report: &Report, survey: &Survey) -> String {
         let keyspace = it.keyspace.clone();
         vec![group, keyspace, needed, names(&it.left), names(&it.lacking)]
     });
-    let header = ["GROUP", "KEYSPACE", "NEEDS", "LEFT", "DOWN OR BEHIND"];
+    let header = ["GROUP", "KEYSPACE", "NEEDS", "LEFT", "DOWN, BEHIND OR FULL"];
     format!(
         "safe to stop: no   {} would have no quorum without {nodes}\n{}",
         counted(report.groups.len(), "group"),
@@ -150,31 +169,86 @@ fn text(report: &Report, survey: &Survey) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples::{ONE, TWO, group, survey, up};
-    use margay_types::ReplicaNumber;
-    use margay_wire::admin::MemberStatus;
+    use crate::command::cluster::samples::{ONE, Seen, TWO, group, survey, up};
+    use margay_types::{ReplicaNumber, ShardId};
+    use margay_wire::admin::{
+        Durability, HealthReason, IoSettings, MemberStatus, ShardStatus, Status,
+    };
 
-    /// Node 3 is the third voter, and is to stop.
+    /// The third voter, which is to stop.
+    const THREE: NodeId = NodeId::new(3);
+
+    /// Node 1 leads, and the replica of node 2 is like this.
+    fn with(role: ReplicaRole, durable: u64) -> Survey {
+        let mut leader = group(1, ReplicaRole::Leader, 9, 9);
+        leader.members.push(MemberStatus {
+            node: THREE,
+            replica: ReplicaNumber::new(3),
+            ..leader.members[0]
+        });
+        let follower = group(1, role, durable, durable);
+        survey(&[1], up(ONE, vec![leader]), up(TWO, vec![follower]))
+    }
+
+    fn shard(number: u16, space: SpaceMark) -> ShardStatus {
+        ShardStatus {
+            shard: ShardId::new(number),
+            replicas: 1,
+            leads: 0,
+            sessions: 0,
+            connections: 0,
+            hopped_requests: 0,
+            requests: 0,
+            turns: 0,
+            space,
+            durability: Durability::Memory,
+            io: IoSettings {
+                write_unit_bytes: 4_096,
+                in_flight_writes_max: 1,
+                registered_buffers: false,
+                sync: String::new(),
+                device: String::new(),
+            },
+        }
+    }
+
+    #[test]
+    fn a_voter_counts_only_if_its_shard_can_store_entries() {
+        let is_safe = |change: &dyn Fn(&mut Status)| {
+            let mut survey = with(ReplicaRole::Follower, 9);
+            let Some(Seen::Up(status)) = survey.seen.get_mut(&TWO) else {
+                unreachable!("it is up")
+            };
+            change(status);
+            let later = with(ReplicaRole::Follower, 9);
+            stopping([&survey, &later], &[THREE], &commits_of(&survey)).is_empty()
+        };
+        for space in [SpaceMark::Soft, SpaceMark::Hard] {
+            assert!(!is_safe(&|it| it.shards = vec![shard(0, space)]));
+            let elsewhere = [shard(0, SpaceMark::Free), shard(1, space)];
+            assert!(is_safe(&|it| it.shards = elsewhere.to_vec()));
+        }
+        for code in [Code::DiskHangs, Code::NodeStopping] {
+            let reason = HealthReason {
+                code: code.number(),
+                since_ms: 0,
+                shard: Some(ShardId::FIRST),
+                group: None,
+                text: String::new(),
+            };
+            assert!(!is_safe(&|it| it.health = vec![reason.clone()]));
+        }
+    }
+
     #[test]
     fn a_voter_counts_only_if_it_has_what_was_committed_at_the_first_look() {
-        let three = NodeId::new(3);
-        let with = |role, durable| {
-            let mut leader = group(1, ReplicaRole::Leader, 9, 9);
-            leader.members.push(MemberStatus {
-                node: three,
-                replica: ReplicaNumber::new(3),
-                ..leader.members[0].clone()
-            });
-            let follower = group(1, role, durable, durable);
-            survey(&[1], up(ONE, vec![leader]), up(TWO, vec![follower]))
-        };
         let behind = with(ReplicaRole::Follower, 7);
-        let found = stopping(&behind, &[three], &commits_of(&behind));
+        let found = stopping([&behind; 2], &[THREE], &commits_of(&behind));
         assert_eq!((&found[0].left, &found[0].lacking), (&vec![1], &vec![2]));
         let earlier = BTreeMap::from([(GroupId::new(1), Index::new(7))]);
-        assert_eq!(stopping(&behind, &[three], &earlier), []);
+        assert_eq!(stopping([&behind; 2], &[THREE], &earlier), []);
         let forgot = with(ReplicaRole::Inactive, 9);
-        assert_eq!(stopping(&forgot, &[three], &earlier).len(), 1);
-        assert_eq!(stopping(&forgot, &[NodeId::new(4)], &earlier), []);
+        assert_eq!(stopping([&forgot; 2], &[THREE], &earlier).len(), 1);
+        assert_eq!(stopping([&forgot; 2], &[NodeId::new(4)], &earlier), []);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::leader::read_map;
 use super::operator_failure::{Named, operator_failure};
-use super::survey::at_once;
+use super::parallel::at_once;
 use crate::codes::{Code, Failure};
 use crate::command::terminal::{Console, Globals};
 use margay_client::operator::{ChoiceError, Sighting, choose_cluster, node_info};

@@ -4,7 +4,7 @@
 //! decide it.
 
 use super::named_node::node_names;
-use super::survey::at_once;
+use super::parallel::at_once;
 use crate::codes::program;
 use margay_client::operator::{Deadline, ask, locate};
 use margay_types::{NodeId, Rules};

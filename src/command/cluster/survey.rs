@@ -13,6 +13,7 @@
 //! A silent node uses up at most half of the remaining time, and does not delay the other nodes.
 
 use super::operator_failure::{Named, operator_failure};
+use super::parallel::at_once;
 use super::rivals::{Rival, history_at, judge};
 use crate::codes::{Code, Failure};
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster, locate};
@@ -21,8 +22,6 @@ use margay_wire::admin::{
     Formation, Map, MapNode, MapRequest, NodeInfoRequest, Status, StatusRequest, is_elsewhere,
 };
 use std::collections::BTreeMap;
-use std::panic::resume_unwind;
-use std::thread;
 
 /// Number of groups in one answer.
 const PAGE_GROUPS: u32 = 1024;
@@ -229,22 +228,6 @@ impl Survey {
             None => format!("node {node}"),
         }
     }
-}
-
-/// Asks all nodes in parallel, each in its own thread. The answers are in the order of the nodes.
-pub(crate) fn at_once<N: Sync, T: Send>(nodes: &[N], ask_node: impl Fn(&N) -> T + Sync) -> Vec<T> {
-    let ask_node = &ask_node;
-    thread::scope(|scope| {
-        let asked: Vec<_> = nodes
-            .iter()
-            .map(|node| scope.spawn(move || ask_node(node)))
-            .collect();
-        let answers = asked.into_iter().map(|asked| match asked.join() {
-            Ok(answer) => answer,
-            Err(panic) => resume_unwind(panic),
-        });
-        answers.collect()
-    })
 }
 
 fn out_of_reach(node: &MapNode) -> Failure {

@@ -159,11 +159,9 @@ mod tests {
         stage.tick(1);
         stage.write_all();
         assert_eq!(stage.replica.role(), Role::Leader);
-        let is_whole = |it: &Effect| match it {
-            Effect::SaveHardState { hard_state, .. } => {
-                hard_state.standing.is_whole() && hard_state.term.number() > 1
-            }
-            _ => false,
+        let is_whole = |it: &Effect| {
+            matches!(it, Effect::SaveHardState { hard_state, .. }
+                if hard_state.standing.is_whole() && hard_state.term.number() > 1)
         };
         let is_members = |it: &Effect| matches!(it, Effect::ConfigurationChanged { .. });
         let members = stage.effects.iter().rposition(is_members).unwrap();

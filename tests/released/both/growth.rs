@@ -38,7 +38,8 @@ fn a_released_cluster_is_upgraded_under_load_finalized_and_grown() {
     load.advance(COMMANDS);
     load.finish();
     assert_eq!(node_formats(&cluster), [FORMAT; 4]);
-    let map = operator::map(&[fourth.clone()], Duration::from_secs(30)).expect("it is a member");
+    let map = operator::map(std::slice::from_ref(&fourth), Duration::from_secs(30))
+        .expect("it is a member");
     let mut groups = map.groups.iter().skip(1);
     assert!(
         groups.any(|it| it.members.contains(&NodeId::new(4))),

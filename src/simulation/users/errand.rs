@@ -146,6 +146,10 @@ impl Errand {
                     })
                 }
                 Some(TOO_FEW_ANSWER) => Verdict::Again,
+                // Another operator has altered it since the first attempt, whose answer was lost.
+                Some(KeyspaceCreated::Refused(KeyspaceRefusal::Exists)) => {
+                    Verdict::Then(Self::Doubted(create.clone()))
+                }
                 // The leader's node cannot create the machine of this keyspace.
                 Some(KeyspaceCreated::Refused(_)) if create.machine == MISTAKEN => {
                     Verdict::Then(Self::Doubted(create.clone()))

@@ -124,6 +124,12 @@ fn a_group_that_does_not_exist_is_named_as_the_cause() {
     }
 }
 
+fn through(endpoint: &str, arguments: &[&str]) -> std::process::Output {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_margay"));
+    let command = command.args(["-e", endpoint, "--timeout", "20s"]);
+    command.args(arguments).output().unwrap()
+}
+
 /// Five nodes, of which three are lost: all replicas of some groups, and a majority of group 0.
 #[test]
 fn one_command_through_one_endpoint_recovers_five_nodes_and_the_lost_ones_end() {
@@ -145,11 +151,7 @@ fn one_command_through_one_endpoint_recovers_five_nodes_and_the_lost_ones_end() 
     lost.iter().for_each(|place| cluster.nodes[*place].kill());
     let named: Vec<&str> = lost.iter().map(|place| all[*place].as_str()).collect();
     let (named, endpoint) = (named.join(","), &all[survivors[0]]);
-    let through_one = |arguments: &[&str]| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_margay"));
-        let command = command.args(["-e", endpoint, "--timeout", "20s"]);
-        command.args(arguments).output().unwrap()
-    };
+    let through_one = |arguments: &[&str]| through(endpoint, arguments);
     eventually("the nodes have given up their leaders", || {
         let plan = through_one(&["recover", "plan", "-o", "json"]);
         let plan: serde_json::Value = serde_json::from_slice(&plan.stdout).unwrap_or_default();

@@ -3,7 +3,7 @@
 
 use crate::client::{Client, GROUP, Told, formed_by, keyspace, leader_of};
 use crate::deletions::delete;
-use crate::histories::{ask, await_aside, drop_replica, reasons};
+use crate::histories::{ask, await_aside, drop_replica, reasons, survivor};
 use crate::nodes::known;
 use crate::recovering::look;
 use crate::replacing::{begin, finish};
@@ -542,6 +542,27 @@ fn a_replica_that_was_removed_while_its_node_was_down_is_not_said_to_have_forgot
         view(world, c).is_none().then_some(())
     });
     assert!(told.contains(&235) && !told.contains(&204), "{told:?}");
+}
+
+/// It cannot be kept, and would stand in the way of an empty start.
+#[test]
+fn a_new_replica_whose_group_is_lost_before_it_is_filled_can_be_dropped() {
+    let mut scene = Scene::new();
+    let [a, b, c, d, _] = scene.places;
+    scene.write(40, 200 << 10);
+    let wishes = scene.wishes(&[a, b, d], &[]);
+    scene.send(&wishes);
+    scene
+        .world
+        .until("it is created", |world| view(world, d).map(drop));
+    [a, b, c].into_iter().for_each(|it| scene.world.crash(it));
+    scene.world.until("it misses its leader", |world| {
+        let found = survivor(world, d, GROUP, 0);
+        assert!(!found.is_filled);
+        found.is_aside.then_some(())
+    });
+    drop_replica(&mut scene.world, d, GROUP);
+    assert!(view(&scene.world, d).is_none());
 }
 
 /// The tombstone outlives its process and its segment, and holds no space. It goes with its keyspace.

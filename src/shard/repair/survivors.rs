@@ -85,8 +85,9 @@ impl Group {
         survivor.is_filled = configuration.is_member(replica.number());
         survivor.is_taking_over = replica.is_taking_over();
         survivor.is_unknown = self.is_set_aside();
-        // Its recovery was lost before it was filled, so it keeps an earlier history from going on here.
-        let is_orphan = !self.belongs_to(self.history()) && replica.leader().is_none();
+        // Nobody fills it, and it cannot be kept. It may keep an earlier history, or an empty start, from this node.
+        let is_new = !self.belongs_to(self.history()) || !survivor.is_filled;
+        let is_orphan = is_new && replica.leader().is_none();
         survivor.is_aside = self.is_set_aside() || is_orphan;
         survivor
     }

@@ -163,7 +163,12 @@ impl Apply {
             .filter_map(|(it, choice)| Kept::of(it, *choice))
             .collect();
         let mut lost = wishes.lost.clone();
-        lost.retain(|node| !nodes.up.contains_key(node));
+        for node in lost.extract_if(.., |node| nodes.up.contains_key(node)) {
+            console.note(&format!(
+                "{} answers, and is not given up",
+                nodes.name(node)
+            ));
+        }
         // An earlier run may have ended before it had given up the nodes.
         let is_repeated = lost.iter().any(|it| !nodes.gone.contains(it)) && nodes.has_recovered();
         if kept.is_empty() && !is_repeated {
@@ -224,7 +229,7 @@ impl Apply {
             return Ok((Scene::all_of(&groups, runner)?, Vec::new()));
         }
         let stuck = Scene::all_stuck(runner)?.into_iter();
-        Ok(stuck.partition(|scene| !scene.replicas.is_empty() || self.empty))
+        Ok(stuck.partition(|it| (!it.replicas.is_empty() || self.empty) && !it.has_only_new()))
     }
 }
 
@@ -233,10 +238,15 @@ fn demand_none(left_out: &[Scene]) -> Outcome {
         return Ok(Exit::Done);
     };
     let count = counted(left_out.len(), "group");
-    let reason = format!("no node that answers has a replica of it; left out like this: {count}");
-    Err(refused(first.group, &reason)
-        .remedy("start the other nodes, with their data")
-        .remedy("if that is lost for good, add --empty"))
+    let reason = format!("no node that answers has a filled replica of it; left out: {count}");
+    let (group, start) = (first.group, "start the other nodes, with their data");
+    let failure = refused(group, &reason).remedy(start);
+    Err(match first.replicas.first().map(|it| it.remains.node) {
+        None => failure.remedy("if that is lost for good, add --empty"),
+        Some(node) => failure.remedy(format!(
+            "if that is lost for good: `margay recover drop {group} --node {node}`, then add --empty"
+        )),
+    })
 }
 
 fn unconfirmed(scenes: &[Scene], kept: &[Kept], lost: &[NodeId], runner: &Runner<'_>) -> Failure {

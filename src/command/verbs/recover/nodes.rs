@@ -88,9 +88,9 @@ impl Nodes {
         let (nodes, patience) = (Self::of(globals)?, Deadline::after(BIRTHS_TIME));
         let deadline = Deadline::after(globals.timeout());
         for (node, address) in &nodes.up {
-            let groups = nodes.map.iter().flat_map(|map| &map.groups);
+            let mut groups = nodes.map.iter().flat_map(|map| &map.groups);
             // Groups are created in the order of their numbers.
-            let Some(last) = groups.filter(|it| it.members.contains(node)).last() else {
+            let Some(last) = groups.rfind(|it| it.members.contains(node)) else {
                 continue;
             };
             let asked = StatusRequest {

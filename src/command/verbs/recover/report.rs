@@ -246,6 +246,12 @@ fn advice_when_stuck(scene: &Scene, nodes: &Nodes) -> String {
              its keyspace goes on:\n  margay recover apply {group} --empty{lost}"
         );
     }
+    if scene.has_only_new() {
+        return format!(
+            "The replicas that answer were never filled. {first}Once they are dropped, the group can start again \
+             empty:\n  margay recover apply {group} --empty{lost}"
+        );
+    }
     let Some(best) = scene.best() else {
         return "none of the nodes that answer is known to have a vote: start another node"
             .to_owned();

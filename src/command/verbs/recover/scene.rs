@@ -160,6 +160,13 @@ impl Scene {
         !self.replicas.is_empty() && self.replicas.iter().all(|it| it.is_unknown)
     }
 
+    /// Are only replicas left that were never filled?
+    pub(super) fn has_only_new(&self) -> bool {
+        let is_new =
+            |it: &Survivor| it.is_aside && !it.is_filled && it.remains.state == RemainsState::Whole;
+        !self.replicas.is_empty() && self.replicas.iter().all(is_new)
+    }
+
     /// Does any node know which replicas vote?
     pub(super) fn are_voters_known(&self) -> bool {
         self.newest().is_some_and(|it| !it.voters.is_empty())

@@ -92,6 +92,12 @@ impl Replica {
         lasting.with_plan(plan)
     }
 
+    /// Neither leads nor knows a leader any more, because the host will pass it nothing from now on.
+    pub fn resign(&mut self, effects: &mut Vec<Effect>) {
+        self.become_follower(self.hard_state.term, effects);
+        self.settle(effects);
+    }
+
     /// Stands aside for good, because an operator lets the group continue with the log of replica `kept`.
     pub fn stand_aside(&mut self, kept: ReplicaNumber, effects: &mut Vec<Effect>) {
         self.split(kept, Position::ZERO, effects);

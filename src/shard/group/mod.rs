@@ -151,6 +151,9 @@ impl Group {
 
     /// Group 0 knows no such group. From now on the replica only keeps what it has.
     pub(crate) fn set_aside<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if self.replica.leader().is_some() {
+            self.step(context, Replica::resign);
+        }
         self.leave(context);
         self.drop_checkpoint_work(context);
         self.on_agenda = OnAgenda::default();

@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 const TRIES_MAX: u32 = 100;
 /// The power of a node fails within this time after a request, if it does.
 const POWER_CUT_NS: u64 = 40_000_000;
+/// How long nodes take at most to create the groups that they learn of.
+const BIRTHS_NS: u64 = 500_000_000;
 const DONE: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::Done);
 
 /// One operator.
@@ -44,6 +46,16 @@ pub(crate) fn place_of(node: NodeId) -> Place {
 impl Rescuer<'_> {
     /// One run of `recover apply`, for all groups that are stuck. It may fail, and can be repeated.
     pub(crate) async fn apply(&mut self) -> Result<(), String> {
+        // A recovered group 0 may create groups.
+        if self.pass().await? {
+            self.terminal.pause(BIRTHS_NS).await;
+            self.pass().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether it has recovered group 0.
+    async fn pass(&mut self) -> Result<bool, String> {
         let (mut decisions, groups) = self.survey().await?;
         let system = self.look(&decisions, GroupId::SYSTEM, Ballot::default());
         let system = system.await?;
@@ -68,6 +80,7 @@ impl Rescuer<'_> {
                 return Err(format!("the replicas of group {group} have changed"));
             }
         }
+        let has_system = chosen.iter().any(|it| it.0 == GroupId::SYSTEM);
         for (group, decision) in chosen.extract_if(.., |it| it.0 == GroupId::SYSTEM) {
             self.carry_out(&decisions, run, (group, decision)).await?;
         }
@@ -79,7 +92,7 @@ impl Rescuer<'_> {
         for (group, decision) in chosen {
             self.carry_out(&decisions, run, (group, decision)).await?;
         }
-        Ok(())
+        Ok(has_system)
     }
 
     /// What the nodes that answer know, and all groups that they know or have.

@@ -339,6 +339,37 @@ fn create(world: &mut World, place: usize, name: &str) -> GroupId {
     keyspace.groups[0]
 }
 
+#[test]
+fn the_leader_of_a_group_that_group_0_has_forgotten_resigns() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
+    let [kept, other] = [1, 2].map(|more| (leader + more) % 3);
+    world.steps(150);
+    world.isolate(kept);
+    let asked = KeyspaceCreate {
+        name: "forgotten".to_owned(),
+        replicas: 1,
+        ..keyspace(3)
+    };
+    ask(&mut world, leader, &asked);
+    let group = world.until("one of them is led there", |world| {
+        let mut replicas = world.shard(other).replicas();
+        let led = replicas.find(|it| it.group > GROUP && it.replica.is_leader());
+        led.map(|it| it.group)
+    });
+    world.crash(leader);
+    assert_eq!(take_over(&mut world, kept, GroupId::SYSTEM, 5), DONE);
+    let asked = GroupsCountOn(run(&world, 0).cluster, group);
+    ask(&mut world, kept, &asked);
+    world.cuts.clear();
+    await_aside(&mut world, other);
+    assert_eq!(drop_replica(&mut world, other, GroupId::SYSTEM), DONE);
+    let unknown = world.until("it is set aside", |world| {
+        Some(survivor(world, other, group, 0)).filter(|it| it.is_unknown)
+    });
+    assert_eq!(unknown.remains.leader, None);
+}
+
 /// The kept log lacks keyspaces that the other survivor has created replicas for, at indexes that are now used again.
 #[test]
 fn a_survivor_creates_replicas_after_group_0_has_gone_back() {

@@ -26,7 +26,7 @@ pub(super) struct Apply {
     #[arg(long, conflicts_with = "groups")]
     all: bool,
 
-    /// The node whose log is kept, or the `newest` log of each group
+    /// The node whose log is kept, or `newest` for each group
     #[arg(long, value_name = "NODE", default_value = "newest")]
     keep: Keep,
 

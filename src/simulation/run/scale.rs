@@ -4,7 +4,7 @@
 //!   five founders ──> the others join ──> keyspaces are created ──> rest ──> one node leaves
 //! ```
 //!
-//! Time moves in steps of [`GRAIN_NS`], so that each node takes many messages in one turn. A message then takes that
+//! Time moves in steps of `GRAIN_NS`, so that each node takes many messages in one turn. A message then takes that
 //! long, and the times in the report say little about a real cluster. Each node has one shard.
 
 use crate::disk::options::DiskOptions;

@@ -127,7 +127,7 @@ fn a_group_that_does_not_exist_is_named_as_the_cause() {
 fn through(endpoint: &str, arguments: &[&str]) -> std::process::Output {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_margay"));
     let command = command.args(["-e", endpoint, "--timeout", "20s"]);
-    command.args(arguments).output().unwrap()
+    command.args(arguments).output().expect("it starts")
 }
 
 /// Five nodes, of which three are lost: all replicas of some groups, and a majority of group 0.

@@ -271,6 +271,30 @@ fn a_draining_node_wins_only_an_election_that_no_other_can() {
     demand_served(&mut world);
 }
 
+/// Three nodes, and a keyspace that would take them all. Whichever comes second must see the first.
+#[test]
+fn a_leave_and_a_creation_at_once_put_no_group_on_the_leaving_node() {
+    for is_leave_first in [false, true] {
+        let mut world = formed(3, 0);
+        world.steps(100);
+        let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
+        let leaving = (leader + 1) % 3;
+        let leave = NodeChange::Leave(world.nodes[leaving].incarnation);
+        let mut operator = Client::operate(&mut world, leader, 1);
+        for is_leave in [is_leave_first, !is_leave_first] {
+            match is_leave {
+                true => operator.send_admin(&mut world, &NodeChangeRequest::Make(leave.clone())),
+                false => operator.send_create(&mut world, 1),
+            };
+        }
+        world.steps(10);
+        let rows = known(&mut world, leader).table.rows;
+        let is_active = rows.iter().all(|it| it.state == NodeState::Active);
+        assert_eq!(is_active, !is_leave_first);
+        assert_eq!(group(&mut world, leader, GROUP).is_some(), is_active);
+    }
+}
+
 #[test]
 fn older_rules_have_no_table() {
     let mut world = formed_by(Rules::EVENTS, 1, 0);

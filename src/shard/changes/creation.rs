@@ -69,6 +69,10 @@ impl<S: Seams> Shard<S> {
         self.with_driver(|shard, driver| {
             shard.demand_live_quorum()?;
             shard.watch_nodes(driver);
+            // The last order may be that a node leaves.
+            if driver.mirror.applied() < driver.ordered {
+                return Err(NOT_READY);
+            }
             let mut layout = shard.layout_of(driver);
             let (mut first, applied) = (driver.mirror.next_group(), driver.mirror.applied());
             driver.placed.retain(|(index, _)| *index > applied);

@@ -112,6 +112,11 @@ impl<S: Seams> Shard<S> {
     /// The moves that it takes for a node to leave, or why it cannot. Nothing is changed.
     pub(crate) fn plan_leave(&mut self, node: NodeId) -> Answer<Vec<Move>> {
         self.ask_driver(|shard, driver| {
+            // A group that is being created may need the node.
+            let applied = driver.mirror.applied();
+            if driver.placed.iter().any(|(index, _)| *index > applied) {
+                return Err(NOT_READY);
+            }
             let mut layout = shard.layout_of(driver);
             let plan = orders::leave(&driver.mirror, &mut layout, node);
             Ok(plan.map(|plan| moves(&driver.mirror, plan)))

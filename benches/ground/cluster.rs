@@ -389,7 +389,7 @@ impl Node {
             self.shard.on_written(token, Ok(bytes));
         }
         for (from, bytes) in self.from_peers.iter_mut().enumerate() {
-            for frame in Splitter::default().split(bytes) {
+            for frame in Splitter::default().split_any(bytes) {
                 let frame = frame.expect("a shard writes good frames");
                 self.shard.on_peer_frame(peer(from), &frame);
             }

@@ -92,8 +92,10 @@ impl Rules {
     pub const EVENTS: Self = Self::new(5);
     /// The first rules by which nodes join and leave, replicas move, and recoveries are recorded.
     pub const MEMBERS: Self = Self::new(6);
+    /// The first rules by which sessions are renewed, read at any replica, and never end by a bound on their events.
+    pub const READERS: Self = Self::new(7);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::MEMBERS;
+    pub const NEWEST: Self = Self::READERS;
 }
 
 number! {

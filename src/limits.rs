@@ -258,6 +258,12 @@ const _: () = assert!(
 /// How long a read may wait. Then its client is asked to try again: `NotReady`.
 /// Test: `a_read_waits_so_long_and_no_longer`.
 pub const WAITING_READ_MS: u64 = 1_000;
+/// Most committed entries that a follower may lack or not have applied. Beyond that it sends its readers away.
+/// Test: `a_follower_that_falls_far_behind_sends_its_readers_away`.
+pub const READER_LAG_ENTRIES_MAX: u64 = 65_536;
+/// Most renewals of one session that wait for an entry. A further one takes the place of the newest.
+/// Test: `renewals_that_wait_are_bounded`.
+pub const WAITING_RENEWALS_MAX: usize = 4;
 /// How long a node waits for group 0 to confirm the map. Then it answers with the map that it has.
 pub const MAP_CONFIRMATION_MS: u64 = 300;
 

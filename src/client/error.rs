@@ -1,8 +1,9 @@
 //! Why a call failed, and what the caller can conclude.
 
 use core::fmt;
-use margay_types::GroupId;
+use margay_types::{GroupId, NodeId};
 use margay_wire::Refusal;
+use margay_wire::client::MalformedToken;
 use thiserror::Error;
 
 /// Why a command was not accepted. It has no number and was not sent.
@@ -45,8 +46,8 @@ pub enum ClientError {
     /// The cluster refused the request, and nothing was changed.
     #[error("refused: {0}")]
     Refused(Refusal),
-    /// There is no keyspace with this name, or it is spread over several groups and the call needs all keys in one. In
-    /// the second case, the text after the name says so.
+    /// There is no keyspace with this name. Or it runs another machine, or it is spread over several groups and the
+    /// call needs all keys in one: then the text after the name says so.
     #[error(fmt = no_keyspace)]
     NoKeyspace(String),
     /// The map does not contain this group.
@@ -84,9 +85,25 @@ pub(crate) fn spread(keyspace: &str) -> ClientError {
     ClientError::NoKeyspace(format!("{keyspace}{SPREAD}"))
 }
 
+/// Follows the name in the error for a keyspace of another machine.
+const OTHER_MACHINE: &str = " has another machine than this program asks for: ";
+
+/// The error for such a keyspace.
+pub(crate) fn other_machine(keyspace: &str, machine: &str) -> ClientError {
+    ClientError::NoKeyspace(format!("{keyspace}{OTHER_MACHINE}{machine}"))
+}
+
+/// The error when a program wants to read at a node that has no replica of the group.
+pub(crate) fn no_replica(node: NodeId, group: GroupId) -> ClientError {
+    ClientError::NotReached {
+        addresses: format!("group {group} at node {node}"),
+        reason: "that node has no replica of it".to_owned(),
+    }
+}
+
 fn no_keyspace(text: &str, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-    match text.strip_suffix(SPREAD) {
-        Some(name) => write!(formatter, "keyspace {name:?}{SPREAD}"),
+    match text.find(SPREAD).or_else(|| text.find(OTHER_MACHINE)) {
+        Some(at) => write!(formatter, "keyspace {:?}{}", &text[..at], &text[at..]),
         None => write!(formatter, "no keyspace {text:?}"),
     }
 }
@@ -153,7 +170,38 @@ pub enum EventError {
     /// The session has ended for this reason, and nothing follows. Its last events may be missing.
     #[error("no more events: {0}")]
     SessionEnded(Refusal),
+    /// The session is suspended: it may end without the events that are published from now on, and their commands
+    /// need not wait for it. Only sessions of the program's own say so. `Resumed` or `SessionEnded` follows.
+    #[error("the session is suspended, and may miss events")]
+    Suspended,
+    /// The session is open again, and the events go on where they were.
+    #[error("the session is open again")]
+    Resumed,
     /// The command of `call_until` has no output.
+    #[error(transparent)]
+    Call(#[from] ClientError),
+}
+
+/// Why a token was not taken. The client is as it was before.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum TokenError {
+    /// Its text is not whole.
+    #[error(transparent)]
+    Malformed(#[from] MalformedToken),
+    /// It comes from another cluster.
+    #[error("the token belongs to another cluster")]
+    OtherCluster,
+    /// This group was recovered since, so what the token stands for may be lost.
+    #[error("the token belongs to another history of group {0}, which was recovered")]
+    OtherHistory(GroupId),
+    /// The keyspace of this group was deleted since.
+    #[error("the token belongs to group {0}, which was deleted")]
+    Deleted(GroupId),
+    /// This group has never got as far as the token says.
+    #[error("the token is from the future: group {0} has not got that far")]
+    Future(GroupId),
+    /// A group could not be asked.
     #[error(transparent)]
     Call(#[from] ClientError),
 }

@@ -38,7 +38,9 @@
 //! | making sure that it is the right cluster | `connect_to` |
 //! | your own machines | the crate `margay-machine`; their operations are called in the same way |
 //! | creating keyspaces, the state of a cluster | [`operator`] |
-//! | many commands at once from one task, cancelling one, queries answered by followers | [`tokio`], [`blocking`] |
+//! | a session that says how it stands, many commands at once, cancelling one | [`Session::open`], [`OwnSession`] |
+//! | reading at followers, and what another process has written | [`ReadAt`], [`Token`] |
+//! | calls with plain bytes | [`tokio`], [`blocking`] |
 //! | thousands of sessions on one thread | [`Driver`] |
 //!
 //! # How it works
@@ -57,8 +59,6 @@
 //!
 //! The box is a state machine without sockets or a clock. Its behaviour depends only on its inputs, so tests can script
 //! it and the simulator can run it.
-//!
-//! A session always asks and listens at the leader, never at a follower.
 
 #![cfg_attr(
     not(feature = "tokio"),
@@ -80,21 +80,24 @@ pub mod operator;
 mod option_builder;
 pub mod options;
 pub mod protocol;
+mod strategy;
 pub mod sync;
 
 #[cfg(feature = "tokio")]
-pub use asynchronous::{Client, Keyspace, Session};
+pub use asynchronous::{Client, Keyspace, OwnSession, Session};
 pub use calls::answered::Answered;
 pub use calls::fate::{Delivered, Fate, Reply};
+pub use calls::standing::{ClientState, SessionState};
 pub use drivers::{blocking, blocking::typed, epoll, epoll::Driver};
 #[cfg(feature = "tokio")]
 pub use drivers::{tokio, tokio::Events};
-pub use error::{ClientError, Conclusion, EventError, EventsLost, SubmitError};
+pub use error::{ClientError, Conclusion, EventError, EventsLost, SubmitError, TokenError};
 pub use option_builder::{OptionError, OptionsBuilder};
 pub use options::{Options, ReadFrom};
 pub use protocol::{
     Completion, ConnectionId, Contact, Dial, Outcome, Protocol, QueryKey, Question, SessionKey,
 };
+pub use strategy::{ReadAt, Renewal, Strategy};
 
 /// Old names of `protocol::keys`, kept for programs that use them.
 #[doc(hidden)]
@@ -102,9 +105,9 @@ pub use protocol::{keys as connection, keys as query, keys as session};
 
 pub use margay_machine::{Command, Machine, Query};
 pub use margay_resources as resources;
-pub use margay_types::{GroupId, Index, OperationId, Overflow, SessionId};
+pub use margay_types::{GroupId, Index, NodeId, OperationId, Overflow, SessionId};
 pub use margay_wire::Refusal;
-pub use margay_wire::client::QueryLevel;
+pub use margay_wire::client::{MalformedToken, QueryLevel, Token};
 
 #[cfg(test)]
 mod fake_server;

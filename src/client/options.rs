@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Every answer is as fresh as the query's level demands. For a linearizable read, a follower asks the leader for its
 /// commit index and answers once it has applied that far. The leader sends one small message instead of doing the read.
 ///
-/// Queries of a session always go to the leader, which has the session's commands in flight, in order.
+/// [`ReadAt`](crate::ReadAt) has more choices, and applies to sessions, too. It overrides this.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadFrom {
     /// The leader of the group.

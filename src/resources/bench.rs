@@ -128,6 +128,7 @@ operations! { Bench {
 impl Machine for Bench {
     type Options = ();
     type Event = Never;
+    const NAME: Option<&'static str> = Some("bench");
 
     fn new((): ()) -> Self {
         Self::default()

@@ -28,6 +28,9 @@ pub fn ready_machines(registry: Registry) -> Registry {
         .machine_by_default::<lock::Locks>("lock")
 }
 
+/// The names under which [`ready_machines`] registers them.
+pub const READY_NAMES: &[&str] = &["bench", "map", "lock"];
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -226,6 +226,7 @@ fn session_of<C>(commit: &Commit<C>) -> u64 {
 impl Machine for Locks {
     type Options = ();
     type Event = Outcome;
+    const NAME: Option<&'static str> = Some("lock");
 
     fn new((): ()) -> Self {
         Self::default()

@@ -314,6 +314,7 @@ fn entry_bytes(key: &[u8], value: &[u8]) -> u64 {
 impl Machine for Map {
     type Options = Limits;
     type Event = Change;
+    const NAME: Option<&'static str> = Some("map");
     /// Version 2 added [`CompareAndDelete`], and version 3 [`Watch`].
     const VERSION: u32 = 3;
     const VERSION_OLDEST: u32 = 1;

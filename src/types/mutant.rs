@@ -274,6 +274,15 @@ mutants! {
     /// A client takes a map that is older than the one it has.
     /// Test: `a_map_that_is_older_is_not_taken`.
     OlderMapTaken = "older-map-taken",
+    /// A session that reads at another replica forgets what it has seen.
+    /// Test: `a_session_that_changes_its_replica_never_reads_an_older_state`.
+    ReadGoesBack = "read-goes-back",
+    /// A client does not pass on the index of a token.
+    /// Test: `a_read_with_a_token_waits_for_its_index`.
+    TokenIgnored = "token-ignored",
+    /// A client suspends a session only after its group may have expired it.
+    /// Test: `a_session_that_is_cut_off_is_suspended_before_it_expires`.
+    SuspendedLate = "suspended-late",
 }
 
 impl Mutant {

@@ -202,6 +202,18 @@ kinds! {
         PeerLineage = 0x011A, Peer;
         /// Acknowledges what a replica may have lost (`admin::GroupAcknowledge`). Since rules version 6.
         GroupAcknowledge = 0x042A, Operator;
+        /// Asks to be told when the log has refreshed a session (`client::Renew`). Since protocol 7.
+        Renew = 0x020A, Client;
+        /// Binds a session to this connection for queries and events, at any replica (`client`). Since protocol 7.
+        ReaderAttach = 0x020B, Client;
+        /// Like `Listen`, for such an attachment (`client`). Since protocol 7.
+        ReaderListen = 0x020C, Client;
+        /// A session listens at another node, and has received events there (`client::Receipt`). Since protocol 7.
+        Receipt = 0x020D, Client;
+        /// A query with a bound on the age of the state (`client::RecentQuery`). Since protocol 7.
+        RecentQuery = 0x020E, Client;
+        /// Asks to which history a replica belongs (`client::Identify`). Since protocol 7.
+        Identify = 0x020F, Client;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -1,6 +1,7 @@
 //! The asynchronous calls of a session.
 
 use super::session::Session;
+use super::sessions::left;
 use crate::calls::answered::Answered;
 use crate::calls::fate::Fate;
 use crate::calls::fate::{Delivered, loose_output};
@@ -12,7 +13,7 @@ use crate::error::ClientError;
 use crate::error::{EventError, SubmitError};
 use core::time::Duration;
 use margay_machine::{Command, Machine, Query};
-use margay_wire::client::QueryLevel;
+use margay_wire::client::{QueryLevel, Token};
 
 impl<M: Machine> Session<M> {
     /// Runs a command and returns its output. There can be any number of concurrent calls: each call waits for room,
@@ -113,7 +114,7 @@ impl<M: Machine> Session<M> {
         loop {
             let session = self.open_until(until_ns).await?;
             match session.events().await {
-                Err(ClientError::Submit(SubmitError::NotOpen)) => self.forget(&session).await,
+                Err(ClientError::Submit(SubmitError::NotOpen)) => self.forget(&session).await?,
                 events => return events,
             }
         }
@@ -140,7 +141,9 @@ impl<M: Machine> Session<M> {
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate.decoded();
             }
-            self.forget(&session).await;
+            if let Err(error) = self.forget(&session).await {
+                return Fate::NotSent(error);
+            }
         }
     }
 
@@ -158,13 +161,48 @@ impl<M: Machine> Session<M> {
             let session = self.open_until(until_ns).await?;
             let mut bytes = Vec::new();
             query.encode(&mut bytes);
-            let asked = session.untyped().query_in_turn(Q::OPERATION, level, bytes);
-            let fate = asked.await;
+            let driver = self.client.driver().until(until_ns);
+            let place = (self.group, Some(session.untyped().key()));
+            let fate = driver
+                .query_in_turn(place, (Q::OPERATION, level), bytes)
+                .await;
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate.into_result().map(Answered::new);
             }
-            self.forget(&session).await;
+            self.forget(&session).await?;
         }
+    }
+
+    /// Asks a query without a session, so none is opened. It reflects the tokens that the client was given, and what
+    /// `level` demands of all clients. At the levels `Causal` and `Sequential`, it may miss this program's own commands
+    /// and be older than the answer before it.
+    ///
+    /// # Errors
+    /// As [`Self::ask`]. `NotReached` if it is to be answered by a node that has no replica of the group.
+    pub async fn read<Q: Query<M>>(
+        &self,
+        query: &Q,
+        level: QueryLevel,
+    ) -> Result<Answered<M, Q>, ClientError> {
+        let mut bytes = Vec::new();
+        query.encode(&mut bytes);
+        let (driver, place) = (self.client.driver(), (self.group, None));
+        let fate = driver
+            .query_in_turn(place, (Q::OPERATION, level), bytes)
+            .await;
+        fate.into_result().map(Answered::new)
+    }
+
+    /// A token of all that this client has seen of the group, including the commands that have completed. Give it to
+    /// another client, whose queries then reflect at least that.
+    ///
+    /// # Errors
+    /// The first token of a group asks one of its replicas, which may time out, or be too old to know tokens.
+    pub async fn token(&self) -> Result<Token, ClientError> {
+        self.client
+            .stamps()
+            .token(self.client.driver(), Some(self.group))
+            .await
     }
 
     /// The driver's session for this group, for tasks with many concurrent commands. There a command gets its place in
@@ -180,13 +218,19 @@ impl<M: Machine> Session<M> {
     }
 
     async fn open_until(&self, until_ns: u64) -> Result<typed::Session<M>, ClientError> {
+        if let Some(own) = &self.own {
+            return Ok(typed::Session::of(own.session.within(left(until_ns))));
+        }
         let driver = self.client.driver();
         let session = self.client.sessions().open(driver, self.group, until_ns);
         session.await.map(typed::Session::of)
     }
 
-    async fn forget(&self, session: &typed::Session<M>) {
+    /// The session has ended. Fails unless another one may take its place.
+    async fn forget(&self, session: &typed::Session<M>) -> Result<(), ClientError> {
+        self.end_of_own().map_or(Ok(()), Err)?;
         let sessions = self.client.sessions();
         sessions.forget(self.group, session.untyped().key()).await;
+        Ok(())
     }
 }

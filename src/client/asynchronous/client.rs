@@ -3,12 +3,16 @@
 use super::keyspace::Keyspace;
 use super::session::Session;
 use super::sessions::Sessions;
+use crate::calls::inquiries::{Stamps, slots_of};
+use crate::calls::standing::ClientState;
 use crate::drivers::start::listed;
 use crate::drivers::tokio;
-use crate::error::ClientError;
+use crate::error::{ClientError, TokenError};
 use crate::options::{Options, TIMEOUT};
+use crate::strategy::{ReadAt, Renewal, Strategy};
 use margay_machine::Machine;
 use margay_types::Overflow;
+use margay_wire::client::Token;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +25,7 @@ use std::time::Duration;
 pub struct Client {
     driver: tokio::Client,
     sessions: Arc<Sessions>,
+    stamps: Arc<Stamps>,
 }
 
 impl Client {
@@ -53,6 +58,7 @@ impl Client {
         Ok(Self {
             driver: tokio::Client::connect(&listed(addresses), options, timeout).await?,
             sessions: Arc::default(),
+            stamps: Arc::default(),
         })
     }
 
@@ -73,6 +79,7 @@ impl Client {
             driver: tokio::Client::connect_to(cluster, &listed(addresses), options, timeout)
                 .await?,
             sessions: Arc::default(),
+            stamps: Arc::default(),
         })
     }
 
@@ -85,7 +92,7 @@ impl Client {
     pub fn within(&self, timeout: Duration) -> Self {
         Self {
             driver: self.driver.within(timeout),
-            sessions: Arc::clone(&self.sessions),
+            ..self.clone()
         }
     }
 
@@ -99,14 +106,72 @@ impl Client {
         }
     }
 
+    /// A handle to the same client. The sessions that it opens read and listen at this replica, and its queries without
+    /// a session are answered there. Sessions that are open already stay where they are.
+    #[must_use]
+    pub fn read_at(&self, read_at: ReadAt) -> Self {
+        self.with(|strategy| strategy.read_at = read_at)
+    }
+
+    /// A handle to the same client whose `Causal` and `Sequential` queries reflect all that was committed `age` before
+    /// they were asked. A replica asks its leader once in that time.
+    #[must_use]
+    pub fn no_staler_than(&self, age: Duration) -> Self {
+        self.with(|strategy| strategy.staleness_max = Some(age))
+    }
+
+    /// A handle to the same client. The sessions that [`Session::open`] opens through it are renewed at this pace.
+    #[must_use]
+    pub fn renewing(&self, renewal: Renewal) -> Self {
+        self.with(|strategy| strategy.renewal = Some(renewal))
+    }
+
+    fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
+        Self {
+            driver: self.driver.with(change),
+            ..self.clone()
+        }
+    }
+
+    /// Whether the client is in touch with its cluster.
+    #[must_use]
+    pub fn state(&self) -> ClientState {
+        self.driver.state().value()
+    }
+
+    /// Waits until the state is another than `from`, and returns it.
+    pub async fn changed(&self, from: ClientState) -> ClientState {
+        self.driver
+            .state()
+            .until(|it| (it != from).then_some(it))
+            .await
+    }
+
+    /// A token of all that this client has seen, in all groups.
+    ///
+    /// # Errors
+    /// See [`Session::token`].
+    pub async fn token(&self) -> Result<Token, ClientError> {
+        self.stamps().token(&self.driver, None).await
+    }
+
+    /// From now on, all queries of this client reflect at least what the token stands for, at any level and replica.
+    /// That holds until a group is recovered. Unless the client has seen as much itself, this asks the token's groups.
+    ///
+    /// # Errors
+    /// See [`TokenError`].
+    pub async fn at_least(&self, token: &Token) -> Result<(), TokenError> {
+        self.stamps().at_least(&self.driver, token).await
+    }
+
     /// Finds a keyspace whose groups run the machine `M`.
     ///
     /// # Errors
-    /// `NoKeyspace` when there is no keyspace with this name. `NotReached` when no node answered in time.
+    /// `NoKeyspace` when there is no keyspace with this name, or it runs another machine: see [`Machine::NAME`].
+    /// `NotReached` when no node answered in time.
     pub async fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
         let known = self.driver.slot_map(name).await?;
-        let slots = known.slots_of(name);
-        let slots = slots.ok_or_else(|| ClientError::NoKeyspace(name.to_owned()))?;
+        let slots = slots_of::<M>(&self.driver, &known, name).await?;
         Ok(Keyspace::new(self.clone(), slots))
     }
 
@@ -130,6 +195,10 @@ impl Client {
     #[must_use]
     pub const fn driver(&self) -> &tokio::Client {
         &self.driver
+    }
+
+    pub(super) fn stamps(&self) -> &Stamps {
+        &self.stamps
     }
 
     pub(super) fn sessions(&self) -> &Sessions {

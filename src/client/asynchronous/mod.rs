@@ -11,6 +11,10 @@ mod client;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
+mod own;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/own_session.rs"]
+mod own_session;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/session.rs"]
 mod session;
@@ -18,6 +22,7 @@ mod sessions;
 
 pub use client::Client;
 pub use keyspace::Keyspace;
+pub use own_session::OwnSession;
 pub use session::Session;
 
 #[cfg(test)]

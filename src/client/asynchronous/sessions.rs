@@ -1,5 +1,6 @@
 //! The sessions of a client: one for each group, opened by the first call that needs it.
 
+use crate::calls::standing::Standing;
 use crate::clock::now_ns;
 use crate::drivers::tokio::{Client, Session};
 use crate::error::ClientError;
@@ -50,6 +51,21 @@ impl Sessions {
     }
 }
 
-fn left(until_ns: u64) -> Duration {
+/// A session of the program's own. Dropping this closes it.
+#[derive(Debug)]
+pub(super) struct Own {
+    pub(super) session: Session,
+    pub(super) standing: Standing,
+}
+
+impl Own {
+    pub(super) async fn open(client: &Client, group: GroupId) -> Result<Self, ClientError> {
+        let session = client.open_own(group).await?;
+        let standing = session.standing().expect("it was asked for").clone();
+        Ok(Self { session, standing })
+    }
+}
+
+pub(super) fn left(until_ns: u64) -> Duration {
     Duration::from_nanos(until_ns.saturating_sub(now_ns()))
 }

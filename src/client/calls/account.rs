@@ -22,10 +22,12 @@ use crate::calls::answer::{Answer, Ticket};
 use crate::calls::audience::Audience;
 use crate::calls::fate::{Fate, LOST};
 use crate::calls::request::Wish;
+use crate::calls::standing::{Known, Standing};
 use crate::clock::now_ns;
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::Protocol;
 use crate::protocol::SessionKey;
+use crate::strategy::Strategy;
 use margay_machine::Level;
 use margay_types::SessionId;
 use margay_types::{GroupId, SequenceNumber};
@@ -77,11 +79,15 @@ pub(super) struct Account {
     farewells: Vec<Farewell>,
     /// The readers of its events, once it is open.
     pub(super) audience: Option<Audience>,
+    /// Whether the program wants to know how the session stands.
+    is_watched: bool,
+    /// What it knows then, once the session is open.
+    standing: Option<Standing>,
 }
 
 impl Account {
     pub(super) const fn opening(
-        (group, deadline_ns): (GroupId, u64),
+        (group, strategy, deadline_ns): (GroupId, Strategy, u64),
         release: Release,
         answer: Answer<Result<Hold>>,
     ) -> Self {
@@ -98,6 +104,8 @@ impl Account {
             unknown: Vec::new(),
             farewells: Vec::new(),
             audience: None,
+            is_watched: strategy.renewal.is_some(),
+            standing: None,
         }
     }
 
@@ -108,18 +116,42 @@ impl Account {
 
     /// The session is open: passes it to the call that asked for it. If that call is gone, dropping the answer releases
     /// the session.
-    pub(super) fn on_opened(&mut self, key: SessionKey, id: SessionId) {
-        self.audience = Some(Audience::new(id));
+    pub(super) fn on_opened(&mut self, key: SessionKey, id: SessionId, protocol: &Protocol) {
+        self.standing = self.is_watched.then(|| {
+            // If the protocol has lost the session already, the next completion says so.
+            Standing::new(Known {
+                id,
+                recoveries: protocol.recoveries(key).unwrap_or(0),
+                timeout_ms: protocol.session_timeout_ms(),
+                confirmed_ns: protocol.confirmed_ns(key).unwrap_or(0),
+                end: None,
+            })
+        });
+        self.audience = Some(Audience::new(id, self.standing.clone()));
         let stage = core::mem::replace(&mut self.stage, Stage::Open);
         match stage {
             Stage::Opening {
                 release, answer, ..
             } => {
-                answer.send(Ok(Hold::new(key, release)));
+                answer.send(Ok(Hold::new(key, self.standing.clone(), release)));
             }
             // It opened too late, and is already being closed.
             Stage::Open | Stage::Closing(_) => self.stage = stage,
         }
+    }
+
+    /// The session was confirmed or suspended.
+    pub(super) fn on_changed(&self, key: SessionKey, protocol: &Protocol) {
+        if let Some((standing, confirmed_ns)) =
+            self.standing.as_ref().zip(protocol.confirmed_ns(key))
+        {
+            standing.change(|known| known.confirmed_ns = confirmed_ns);
+            self.audience.iter().for_each(Audience::wake);
+        }
+    }
+
+    fn on_over(&self, why: Refusal) {
+        self.standing.iter().for_each(|it| it.end(why));
     }
 
     /// Queues a command, or refuses it before it has a number.
@@ -247,6 +279,8 @@ impl Account {
     /// Stops accepting commands. The session closes after those that were accepted. A call that waits for the session
     /// to open fails with `why`. Call `refill` afterwards.
     pub(super) fn close(&mut self, why: ClientError) {
+        // The group frees what the session holds before its answer is here.
+        self.on_over(Refusal::SessionClosed);
         let stage = core::mem::replace(&mut self.stage, Stage::Closing(Told::NotYet));
         match stage {
             Stage::Open => {}
@@ -268,6 +302,7 @@ impl Account {
     /// The session is gone. `refusal` is the reason, unless it was closed on request. Commands that still wait were
     /// never sent.
     pub(super) fn end(mut self, refusal: Option<Refusal>) {
+        self.on_over(refusal.unwrap_or(Refusal::SessionClosed));
         let stage = core::mem::replace(&mut self.stage, Stage::Closing(Told::Yes));
         if let Stage::Opening { answer, .. } = stage {
             let error = refusal.map_or(ClientError::TimedOut, ClientError::Refused);
@@ -332,6 +367,7 @@ impl Drop for Account {
     /// Tells callers that the outcome of their commands is unknown. If the answers were only dropped, callers would
     /// conclude that the commands were never sent.
     fn drop(&mut self) {
+        self.on_over(Refusal::SessionClosed);
         let in_flight = self.in_flight.drain(..).map(|command| command.answer);
         for answer in in_flight.chain(self.unknown.drain(..)) {
             let why = "the client was closed before the answer arrived";

@@ -163,6 +163,20 @@ pub(crate) fn block_on<T>(
     }
 }
 
+/// Blocks this thread until a future is ready, for at most `timeout`. The future must need no runtime.
+pub(crate) fn wait_within<F: Future>(timeout: Duration, future: F) -> Option<F::Output> {
+    let mut future = core::pin::pin!(future);
+    match block_on(timeout, |context| future.as_mut().poll(context)) {
+        Poll::Ready(output) => Some(output),
+        Poll::Pending => None,
+    }
+}
+
+/// The same without a limit, for a future that has a deadline of its own.
+pub(crate) fn wait<F: Future>(future: F) -> F::Output {
+    wait_within(Duration::MAX, future).expect("centuries have not passed")
+}
+
 /// Wakes a thread that waits.
 struct Parked(Thread);
 

@@ -1,6 +1,7 @@
 //! The readers of one session's events. Each gets all events from the moment at which it joined.
 
 use crate::calls::mailbox::{Mailbox, Reader, mailbox};
+use crate::calls::standing::Standing;
 use margay_types::SessionId;
 use margay_wire::Refusal;
 use std::sync::Arc;
@@ -17,16 +18,18 @@ pub(super) struct Audience {
     mailboxes: Vec<Mailbox>,
     /// Has the events from the opening on, in case the first call of the session asks for events.
     first: Option<Reader>,
+    standing: Option<Standing>,
 }
 
 impl Audience {
-    pub(super) fn new(session: SessionId) -> Self {
-        let (mailbox, first) = mailbox(session, 0);
+    pub(super) fn new(session: SessionId, standing: Option<Standing>) -> Self {
+        let (mailbox, first) = mailbox(session, 0, standing.clone());
         Self {
             session,
             last: 0,
             mailboxes: vec![mailbox],
             first: Some(first),
+            standing,
         }
     }
 
@@ -39,7 +42,7 @@ impl Audience {
 
     pub(super) fn join(&mut self) -> Reader {
         self.first.take().unwrap_or_else(|| {
-            let (mailbox, reader) = mailbox(self.session, self.last);
+            let (mailbox, reader) = mailbox(self.session, self.last, self.standing.clone());
             self.mailboxes.retain(Mailbox::has_reader);
             self.mailboxes.push(mailbox);
             reader
@@ -59,6 +62,11 @@ impl Audience {
                 mailbox.trim(UNASKED_BYTES);
             }
         }
+    }
+
+    /// The state of the session may have changed.
+    pub(super) fn wake(&self) {
+        self.mailboxes.iter().for_each(Mailbox::wake);
     }
 
     /// The session is lost.

@@ -7,8 +7,11 @@
 use super::ledger::{Ledger, Turn};
 use super::request::{Request, Result};
 use crate::calls::answer::Answer;
+use crate::calls::standing::ClientState;
+use crate::calls::watched::Watched;
 use crate::error::ClientError;
 use crate::protocol::Protocol;
+use margay_types::ClusterId;
 
 /// The stage of a client.
 enum Life {
@@ -24,15 +27,45 @@ enum Life {
 pub(crate) struct Desk {
     ledger: Ledger,
     life: Life,
+    state: Published,
+}
+
+/// The state of a client, for its handles. It is `Closed` when the driver is gone, in whatever way.
+struct Published {
+    shared: Watched<ClientState>,
+    last: ClientState,
+}
+
+impl Published {
+    fn set(&mut self, state: ClientState) {
+        if core::mem::replace(&mut self.last, state) != state {
+            self.shared.change(|shared| *shared = state);
+        }
+    }
+}
+
+impl Drop for Published {
+    fn drop(&mut self) {
+        self.set(ClientState::Closed);
+    }
 }
 
 impl Desk {
     /// `addresses` are those that the user gave, for error texts.
-    pub(crate) const fn new(addresses: String) -> Self {
+    pub(crate) fn new(addresses: String) -> Self {
         Self {
             ledger: Ledger::new(addresses),
             life: Life::Running,
+            state: Published {
+                shared: Watched::new(ClientState::Suspended),
+                last: ClientState::Suspended,
+            },
         }
+    }
+
+    /// A handle to the state of the client.
+    pub(crate) fn state(&self) -> Watched<ClientState> {
+        self.state.shared.clone()
     }
 
     /// Whether the client is ending. It then takes only the requests that are already in the queue.
@@ -65,39 +98,52 @@ impl Desk {
 
     /// Passes the protocol's completions on to the calls.
     pub(crate) fn deliver(&mut self, protocol: &mut Protocol) -> Turn {
+        self.state.set(match protocol.is_connected() {
+            _ if self.is_ending() => ClientState::Closed,
+            true => ClientState::Connected,
+            false => ClientState::Suspended,
+        });
         self.ledger.deliver(protocol)
     }
 
     pub(crate) fn on_request(&mut self, protocol: &mut Protocol, request: Request) {
-        let ledger = &mut self.ledger;
+        let (is_ending, ledger) = (self.is_ending(), &mut self.ledger);
         match request {
             Request::Map {
                 keyspace,
                 deadline_ns,
                 answer,
             } => ledger.map(protocol, keyspace.as_deref(), deadline_ns, answer),
+            // The answer is dropped, which tells the caller.
+            Request::Open { .. } | Request::Ask { .. } | Request::Identify { .. } if is_ending => {}
             Request::Open {
                 group,
                 deadline_ns,
-                overflow,
+                strategy,
                 release,
                 answer,
-            } => {
-                // A client that is ending opens no sessions. The answer is dropped, which tells the caller.
-                if matches!(self.life, Life::Running) {
-                    ledger.open(protocol, (group, overflow, deadline_ns), release, answer);
-                }
-            }
+            } => ledger.open(protocol, (group, strategy, deadline_ns), release, answer),
             Request::Submit { session, command } => ledger.submit(protocol, session, command),
             Request::GiveUp { session, call } => ledger.give_up(protocol, session, &call),
             Request::Ask {
                 question,
+                strategy,
                 bytes,
                 answer,
-            } => {
-                // Nor does it ask queries.
-                if matches!(self.life, Life::Running) {
-                    ledger.ask(protocol, question, &bytes, answer);
+            } => ledger.ask(protocol, (question, strategy), &bytes, answer),
+            Request::Identify {
+                place,
+                read_at,
+                deadline_ns,
+                answer,
+            } => ledger.identify(protocol, (place, read_at), deadline_ns, answer),
+            Request::Positions(answer) => {
+                let cluster = protocol.map().map_or(ClusterId::ZERO, |map| map.cluster);
+                answer.send((cluster, protocol.positions()));
+            }
+            Request::AtLeast(positions) => {
+                for it in positions {
+                    protocol.at_least(it.group, it.recovery, it.index);
                 }
             }
             Request::Close {
@@ -114,12 +160,14 @@ impl Desk {
             Request::End {
                 deadline_ns,
                 answer,
-            } => {
-                self.begin_end(protocol, deadline_ns);
-                if let Life::Ending { answers, .. } = &mut self.life {
-                    answers.push(answer);
-                }
-            }
+            } => self.on_end(protocol, deadline_ns, answer),
+        }
+    }
+
+    fn on_end(&mut self, protocol: &mut Protocol, deadline_ns: u64, answer: Answer<Result<()>>) {
+        self.begin_end(protocol, deadline_ns);
+        if let Life::Ending { answers, .. } = &mut self.life {
+            answers.push(answer);
         }
     }
 
@@ -128,6 +176,7 @@ impl Desk {
         match self.life {
             Life::Ending { .. } => Turn::Idle,
             Life::Running => {
+                self.state.set(ClientState::Closed);
                 self.ledger.release_all(protocol);
                 self.life = Life::Ending {
                     deadline_ns,

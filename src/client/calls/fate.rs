@@ -40,7 +40,7 @@ pub enum Fate<T = Reply> {
     /// Applied once, but its output is not available.
     OutputGone(ClientError),
     /// Sent, but not answered yet. It may still be applied, at most once, as long as its session lives, and before the
-    /// session's next command. Its call can be awaited again, or cancelled.
+    /// session's next command. A call from `submit` can be awaited again, or cancelled.
     UnderWay(ClientError),
     /// Applied once, or never. If repeated, it may be applied twice.
     Unknown(ClientError),
@@ -119,8 +119,9 @@ pub(crate) const LOST: &str = "the session was lost";
 pub struct Delivered<T> {
     /// The output of the command.
     pub output: T,
-    /// Whether each session has received the command's events, was told that it lost them, or has ended. Otherwise the
-    /// command stopped waiting, and the events may still arrive.
+    /// Whether each session has received the command's events, or has ended. An [`OwnSession`](crate::sync::OwnSession)
+    /// that has expired was suspended before. Otherwise a session has lost them, or the command stopped waiting and
+    /// they may still arrive.
     pub is_received_by_all: bool,
 }
 

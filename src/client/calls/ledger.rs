@@ -8,12 +8,12 @@ use crate::calls::answer::{Answer, Ticket};
 use crate::calls::audience::Audience;
 use crate::calls::fate::Fate;
 use crate::calls::mailbox::Reader;
-use crate::error::{ClientError, SubmitError};
+use crate::error::{ClientError, SubmitError, no_replica};
 use crate::protocol::QueryKey;
 use crate::protocol::SessionKey;
 use crate::protocol::{Completion, Protocol, Question};
-use margay_types::GroupId;
-use margay_types::Overflow;
+use crate::strategy::{ReadAt, Strategy};
+use margay_types::{GroupId, Index};
 use margay_wire::Refusal;
 use margay_wire::admin::{Map, SlotMap};
 use std::collections::{BTreeMap, VecDeque};
@@ -101,7 +101,7 @@ impl Ledger {
     pub(super) fn open(
         &mut self,
         protocol: &mut Protocol,
-        (group, overflow, deadline_ns): (GroupId, Overflow, u64),
+        (group, strategy, deadline_ns): (GroupId, Strategy, u64),
         release: Release,
         answer: Answer<Result<Hold>>,
     ) {
@@ -109,9 +109,12 @@ impl Ledger {
             answer.send(Err(SubmitError::QueueFull.into()));
             return;
         }
-        let key = protocol.open_session_with(group, overflow);
+        if let Some(error) = lacks_replica(protocol, group, strategy.read_at) {
+            return answer.send(Err(error));
+        }
+        let key = protocol.open_session_as(group, strategy);
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
-        let account = Account::opening((group, deadline_ns), release, answer);
+        let account = Account::opening((group, strategy, deadline_ns), release, answer);
         self.sessions.insert(key, account);
     }
 
@@ -119,7 +122,7 @@ impl Ledger {
     pub(super) fn ask(
         &mut self,
         protocol: &mut Protocol,
-        question: Question,
+        (question, strategy): (Question, Strategy),
         bytes: &[u8],
         answer: Answer<Fate>,
     ) {
@@ -135,6 +138,8 @@ impl Ledger {
             Some(SubmitError::TooLarge { bytes, bytes_max }.into())
         } else if self.queries.len() >= QUERIES_MAX {
             Some(SubmitError::QueueFull.into())
+        } else if question.session.is_none() {
+            lacks_replica(protocol, question.group, strategy.read_at)
         } else {
             None
         };
@@ -146,7 +151,22 @@ impl Ledger {
             audience.on_call();
         }
         let group = question.group;
-        let key = protocol.ask(question, |out| out.extend_from_slice(bytes));
+        let key = protocol.ask_as(question, strategy, |out| out.extend_from_slice(bytes));
+        self.queries.insert(key, QueryCall { group, answer });
+    }
+
+    /// Asks a group for its identity.
+    pub(super) fn identify(
+        &mut self,
+        protocol: &mut Protocol,
+        ((group, index), read_at): ((GroupId, Index), ReadAt),
+        deadline_ns: u64,
+        answer: Answer<Fate>,
+    ) {
+        if self.queries.len() >= QUERIES_MAX {
+            return answer.send(Fate::NotSent(SubmitError::QueueFull.into()));
+        }
+        let key = protocol.identify((group, index), read_at, deadline_ns);
         self.queries.insert(key, QueryCall { group, answer });
     }
 
@@ -262,6 +282,11 @@ impl Ledger {
         while self.deliver_one(protocol) == Turn::Moved {
             turn = Turn::Moved;
         }
+        while let Some(session) = protocol.next_changed() {
+            if let Some(account) = self.sessions.get(&session) {
+                account.on_changed(session, protocol);
+            }
+        }
         for call in self.maps.extract_if(.., |call| call.is_settled(protocol)) {
             call.end(protocol, &self.addresses);
             turn = Turn::Moved;
@@ -276,7 +301,7 @@ impl Ledger {
         match completion {
             Completion::Opened { session, id } => {
                 if let Some(account) = self.sessions.get_mut(&session) {
-                    account.on_opened(session, id);
+                    account.on_opened(session, id, protocol);
                 }
             }
             Completion::NotOpened { session, refusal } => self.end(session, Some(refusal)),
@@ -386,4 +411,17 @@ fn why_late(protocol: &Protocol, group: GroupId) -> ClientError {
         }
         Some(_) | None => ClientError::TimedOut,
     }
+}
+
+/// The error if the program has named a node to read at, and the map shows that it has no replica of the group.
+fn lacks_replica(protocol: &mut Protocol, group: GroupId, read_at: ReadAt) -> Option<ClientError> {
+    let ReadAt::Node(node) = read_at else {
+        return None;
+    };
+    if protocol.map()?.group(group)?.members.contains(&node) {
+        return None;
+    }
+    // The next call may then find that it has got one.
+    protocol.refresh_map();
+    Some(no_replica(node, group))
 }

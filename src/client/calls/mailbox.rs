@@ -1,6 +1,7 @@
 //! Carries the events of a session from the driver of a client to one reader: a task, or a thread that blocks.
 
 use crate::calls::limits::UNREAD_EVENT_BYTES_MAX;
+use crate::calls::standing::{SessionState, Standing};
 use crate::error::{EventError, EventsLost};
 use core::task::{Context, Poll, Waker};
 use margay_machine::DecodeOwned;
@@ -38,10 +39,18 @@ pub(crate) struct Reader {
     /// The last event that was read or reported as lost.
     last: u64,
     is_over: bool,
+    /// Only if the reader is to be told of suspensions.
+    standing: Option<Standing>,
+    /// What it was told last.
+    is_suspended: bool,
 }
 
 /// Creates both sides, for the events of a session behind `last`.
-pub(crate) fn mailbox(session: SessionId, last: u64) -> (Mailbox, Reader) {
+pub(crate) fn mailbox(
+    session: SessionId,
+    last: u64,
+    standing: Option<Standing>,
+) -> (Mailbox, Reader) {
     let unread = Arc::default();
     (
         Mailbox(Arc::clone(&unread)),
@@ -50,6 +59,8 @@ pub(crate) fn mailbox(session: SessionId, last: u64) -> (Mailbox, Reader) {
             session,
             last,
             is_over: false,
+            standing,
+            is_suspended: false,
         },
     )
 }
@@ -96,6 +107,10 @@ impl Mailbox {
         self.change(|unread| unread.end = unread.end.or(Some(why)));
     }
 
+    pub(crate) fn wake(&self) {
+        self.change(|_| {});
+    }
+
     fn change(&self, change: impl FnOnce(&mut Unread)) {
         let mut unread = look(&self.0);
         change(&mut unread);
@@ -118,6 +133,20 @@ impl Reader {
         context: &Context<'_>,
     ) -> Poll<Option<Result<E, EventError>>> {
         let mut unread = look(&self.unread);
+        // This overtakes the events that are not read yet: they are no reason to feel up to date.
+        let is_suspended = match self.standing.as_ref().map(|it| it.value().state()) {
+            None | Some(SessionState::Open) => false,
+            Some(SessionState::Suspended) => true,
+            Some(SessionState::Ended(why)) => {
+                self.is_suspended || (why != Refusal::SessionClosed && !unread.events.is_empty())
+            }
+        };
+        if core::mem::replace(&mut self.is_suspended, is_suspended) != is_suspended {
+            return Poll::Ready(Some(Err(match is_suspended {
+                true => EventError::Suspended,
+                false => EventError::Resumed,
+            })));
+        }
         let Some(&(number, _)) = unread.events.front() else {
             let Some(why) = unread.end else {
                 unread.waker = Some(context.waker().clone());
@@ -167,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_program_that_never_reads_loses_the_oldest_events() {
-        let (mailbox, mut reader) = mailbox(SessionId::new(1), 10);
+        let (mailbox, mut reader) = mailbox(SessionId::new(1), 10, None);
         let mut payload = Vec::new();
         "x".repeat((1 << 20) - 100).encode(&mut payload);
         (11..=30).for_each(|number| mailbox.put(number, payload[..].into()));

@@ -15,11 +15,14 @@ pub(crate) mod answered;
 mod audience;
 mod desk;
 pub(crate) mod fate;
+pub(crate) mod inquiries;
 mod ledger;
 pub mod limits;
 pub(crate) mod mailbox;
 mod map_call;
 pub(crate) mod request;
+pub(crate) mod standing;
+pub(crate) mod watched;
 
 pub(crate) use desk::Desk;
 pub(crate) use ledger::Turn;

@@ -3,14 +3,17 @@
 use crate::calls::answer::{Answer, Awaited, Ticket, pair};
 use crate::calls::fate::Fate;
 use crate::calls::mailbox::Reader;
+use crate::calls::standing::Standing;
 use crate::error::ClientError;
 use crate::protocol::Contact;
 use crate::protocol::Question;
 use crate::protocol::SessionKey;
-use margay_types::Overflow;
-use margay_types::{GroupId, OperationId};
+use crate::strategy::{ReadAt, Strategy};
+use margay_types::{ClusterId, GroupId, Index, OperationId};
 use margay_wire::Refusal;
 use margay_wire::admin::SlotMap;
+use margay_wire::client::Position;
+use std::collections::BTreeMap;
 
 /// The result of a call that is neither a command nor a query.
 pub(crate) type Result<T> = core::result::Result<T, ClientError>;
@@ -65,10 +68,11 @@ pub(crate) enum Request {
         deadline_ns: u64,
         answer: Answer<Result<SlotMap>>,
     },
+    /// With a renewal in the strategy, the session has a standing, and its readers are told of that.
     Open {
         group: GroupId,
         deadline_ns: u64,
-        overflow: Overflow,
+        strategy: Strategy,
         release: Release,
         answer: Answer<Result<Hold>>,
     },
@@ -83,9 +87,21 @@ pub(crate) enum Request {
     },
     Ask {
         question: Question,
+        strategy: Strategy,
         bytes: Vec<u8>,
         answer: Answer<Fate>,
     },
+    /// Asks a group for its identity, and whether it has reached an index.
+    Identify {
+        place: (GroupId, Index),
+        read_at: ReadAt,
+        deadline_ns: u64,
+        answer: Answer<Fate>,
+    },
+    /// Asks for the cluster, and the recovery number and index that the client has seen of each group.
+    Positions(Answer<(ClusterId, BTreeMap<GroupId, (u32, Index)>)>),
+    /// Later queries must reflect these positions.
+    AtLeast(Vec<Position>),
     /// A command of level `None`.
     Loose { group: GroupId, command: Command },
     /// Asks for the events of a session.
@@ -111,10 +127,6 @@ pub(crate) enum Request {
     /// Asks how well the client is in touch with its cluster.
     Contact(Answer<Contact>),
     /// The last handle of a session was dropped.
-    #[cfg_attr(
-        not(feature = "tokio"),
-        expect(dead_code, reason = "only tasks hold sessions by handles")
-    )]
     Release(SessionKey),
     /// Closes all sessions and ends the client.
     End {
@@ -156,12 +168,17 @@ impl core::fmt::Debug for Release {
 #[derive(Debug)]
 pub(crate) struct Hold {
     pub(crate) key: SessionKey,
+    pub(crate) standing: Option<Standing>,
     release: Release,
 }
 
 impl Hold {
-    pub(crate) const fn new(key: SessionKey, release: Release) -> Self {
-        Self { key, release }
+    pub(crate) const fn new(key: SessionKey, standing: Option<Standing>, release: Release) -> Self {
+        Self {
+            key,
+            standing,
+            release,
+        }
     }
 }
 

@@ -3,20 +3,27 @@
 //! `sync` and `asynchronous` both compile this file, each with its own `Client`. Their `calls.rs` add the calls.
 
 use super::client::Client;
+use super::sessions::Own;
+use crate::error::ClientError;
 use core::fmt;
 use core::marker::PhantomData;
 use margay_machine::Machine;
 use margay_types::GroupId;
+use margay_wire::Refusal;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The session of a client in one group, whose machine is `M`. All clones, and all handles of the client, share it.
 ///
 /// Its commands are applied in the order in which they got their turn, each exactly once, even when connections break
 /// and leaders change. The session opens with the first call. If it ends because nothing reached the cluster for longer
-/// than its timeout, the next call opens a new one.
+/// than its timeout, the next call opens a new one, without the locks and watches of the old one. If that matters, use
+/// [`Self::open`].
 pub struct Session<M> {
     pub(super) client: Client,
     pub(super) group: GroupId,
+    /// Takes the place of the shared session.
+    pub(super) own: Option<Arc<Own>>,
     machine: PhantomData<fn() -> M>,
 }
 
@@ -32,6 +39,7 @@ impl<M> Clone for Session<M> {
         Self {
             client: self.client.clone(),
             group: self.group,
+            own: self.own.clone(),
             machine: PhantomData,
         }
     }
@@ -42,6 +50,7 @@ impl<M: Machine> Session<M> {
         Self {
             client,
             group,
+            own: None,
             machine: PhantomData,
         }
     }
@@ -55,6 +64,30 @@ impl<M: Machine> Session<M> {
     /// A handle to the same session whose calls wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
-        Self::new(self.client.within(timeout), self.group)
+        self.through(self.client.within(timeout))
+    }
+
+    /// A handle to the same session whose `Causal` and `Sequential` queries reflect all that was committed `age` before
+    /// they were asked.
+    #[must_use]
+    pub fn no_staler_than(&self, age: Duration) -> Self {
+        self.through(self.client.no_staler_than(age))
+    }
+
+    fn through(&self, client: Client) -> Self {
+        Self {
+            client,
+            group: self.group,
+            own: self.own.clone(),
+            machine: PhantomData,
+        }
+    }
+
+    /// Why a session of the program's own has refused a call: it has ended, and no other takes its place.
+    pub(super) fn end_of_own(&self) -> Option<ClientError> {
+        let known = self.own.as_ref()?.standing.value();
+        Some(ClientError::Refused(
+            known.end.unwrap_or(Refusal::SessionClosed),
+        ))
     }
 }

@@ -50,8 +50,14 @@ impl Protocol {
                 }
                 self.on_command_answer(number, response);
             }
-            Kind::Listen => self.on_listen_refused(connection, number),
-            Kind::Query => self.on_query_answer(number, response),
+            Kind::Listen => self.on_listen_refused(connection, number, response),
+            Kind::Query => self.on_query_answer(connection, number, response),
+            Kind::Bind if number.sequence > 0 => {
+                self.on_reader_answer(connection, number, response)?
+            }
+            Kind::KeepAlive if number.sequence > 0 => {
+                self.on_renewal_answer(connection, number, response)?
+            }
             Kind::Bind => self.on_bind_answer(connection, number, response)?,
             Kind::Close => self.on_close_answer(number, response),
             Kind::KeepAlive => self.on_keep_alive_answer(connection, response)?,
@@ -143,6 +149,7 @@ impl Protocol {
         if !session.sequencer.is_oldest(sequence) || head.events > session.events_passed() {
             session.sequencer.on_done(sequence, head.index, output);
             session.sequencer.place_behind(sequence, head.events);
+            self.expect_events(key, head.events);
             return self.complete_due(key);
         }
         session.sequencer.complete_oldest();
@@ -239,7 +246,7 @@ impl Protocol {
     }
 
     /// Handles refusals that any request of a session can get: the session moves, waits, or is lost.
-    fn on_session_refused(&mut self, key: SessionKey, refusal: Refusal) {
+    pub(super) fn on_session_refused(&mut self, key: SessionKey, refusal: Refusal) {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
@@ -398,9 +405,8 @@ impl Protocol {
         connection: ConnectionId,
         attachment: Attachment,
     ) -> Option<SessionKey> {
-        self.link(connection)?
-            .attachments
-            .get(&attachment.0)
-            .copied()
+        let link = self.link(connection)?;
+        let found = link.attachments.get(&attachment.0);
+        found.or_else(|| link.readers.get(&attachment.0)).copied()
     }
 }

@@ -12,7 +12,7 @@ use crate::protocol::state::sequencer::Trace;
 use crate::protocol::state::session::{Binding, Closing};
 use margay_types::{GroupId, Index, NodeId, SequenceNumber, ShardId, Term};
 use margay_wire::Refusal;
-use margay_wire::client::{Attach, Attached, Close, Command, Open};
+use margay_wire::client::{Attach, Attached, Close, Command};
 
 /// Number of redirects in a row that are followed at once. Further ones are delayed.
 const HOPS_AT_ONCE: u32 = 2;
@@ -73,17 +73,14 @@ impl Protocol {
         session.begin_epoch();
         session.binding = Binding::Asked(connection);
         let number = Number::of_session(key, session, Kind::Bind, SequenceNumber::new(0)).pack();
+        let (open, events_received) = (session.open(), session.events_received);
         let (client, group) = (session.client, session.group);
-        let (timeout_ms, events_received) = (session.timeout_ms, session.events_received);
-        let (identity, attempt, overflow) = (session.identity, session.attempt, session.overflow);
+        let (identity, overflow) = (session.identity, session.overflow);
+        if let (None, Some(renewals)) = (identity, &mut session.renewals) {
+            renewals.on_opening(self.now_ns);
+        }
         self.write(connection, |out| match identity {
-            None => Open {
-                client,
-                attempt,
-                group,
-                timeout_ms,
-            }
-            .write_with_overflow(out, number, overflow),
+            None => open.write_with_overflow(out, number, overflow),
             Some(identity) => Attach {
                 client,
                 session: identity.session,
@@ -291,14 +288,12 @@ impl Protocol {
         attached: &Attached,
     ) {
         let attachment = attached.attachment;
-        let interval_ns = self.keep_alive_interval_ns();
-        let due_ns = self.now_ns + interval_ns;
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         session.binding = Binding::Bound(connection, attachment);
         session.bound_ns = self.now_ns;
-        session.bindings += 1;
+        let is_new = session.bindings == 0;
         session.sequencer.rewind_all();
         #[cfg(feature = "mutants")]
         session
@@ -306,12 +301,14 @@ impl Protocol {
             .mistake_next(attached.session, attached.next);
         if let Some(link) = self.link_mut(connection) {
             link.attachments.insert(attachment.0, key);
-            if link.keep_alive_at_ns == u64::MAX {
-                link.keep_alive_at_ns = due_ns;
-                self.timers.insert((due_ns, Timer::KeepAlive(connection)));
-            }
         }
-        self.listen(key);
+        self.begin_keep_alives(connection);
+        self.follow_leader(key, connection);
+        self.listen_anew(key);
+        match is_new {
+            true => self.begin_renewing(key),
+            false => self.renew(key),
+        }
         self.transmit(key);
         self.send_queries_of(key);
     }
@@ -327,6 +324,13 @@ impl Protocol {
         {
             link.attachments.remove(&attachment.0);
         }
+        if let Some(reader) = session.reader()
+            && let Some(link) = self.link_mut(reader.connection)
+        {
+            link.readers.remove(&reader.attachment.0);
+        }
+        self.keep_position(&session);
+        self.changed.remove(&key);
         while let Some((sequence, trace)) = session.sequencer.abandon_oldest() {
             let outcome = match trace {
                 Trace::None => Outcome::Refused(refusal),

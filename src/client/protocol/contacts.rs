@@ -57,7 +57,7 @@ impl Protocol {
     /// still be there. If the cluster is known to have left such an address, all nodes of its map must refuse, too.
     #[must_use]
     pub fn stranger(&self) -> Option<Refusal> {
-        if self.links.iter().any(Link::is_ready) {
+        if self.is_connected() {
             return None;
         }
         let has_left = |link: &Link| link.is_of_endpoint() && link.was_left;

@@ -11,14 +11,15 @@
 use super::Protocol;
 use crate::protocol::completion::{Completion, Outcome};
 use crate::protocol::keys::{ConnectionId, SessionKey};
-use crate::protocol::number::{Kind, Number};
+use crate::protocol::number::{Kind, Number, SEQUENCE_MASK};
 use crate::protocol::state::inbox::{HeldEvent, copy_in};
+use crate::protocol::state::reading::Reader;
 use crate::protocol::state::sequencer::Due;
 use crate::protocol::state::session::{Binding, Session};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, Rules, SequenceNumber};
-use margay_wire::client::{self, Listen};
+use margay_types::{Index, NodeId, Rules, SequenceNumber};
+use margay_wire::client::{self, Answer, Attachment, Listen, Receipt, Response};
 use margay_wire::{AnyFrame, Refusal, WireError};
 
 /// Whether more can arrive for a session.
@@ -43,34 +44,55 @@ impl Protocol {
         self.unreceived.remove(&(key, sequence))
     }
 
-    /// Tells the node of a bound session what it has received. This has no answer, so silence proves nothing.
-    pub(super) fn listen(&mut self, key: SessionKey) {
+    /// Begins a new binding for the events of a session. They go on after the last one that has arrived.
+    pub(super) fn listen_anew(&mut self, key: SessionKey) {
+        if let Some(session) = self.sessions.get_mut(key) {
+            session.bindings += 1;
+            self.listen(key);
+        }
+    }
+
+    /// Tells the leader, and the replica at which a session listens, what it has received.
+    fn listen(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        let Binding::Bound(connection, attachment) = session.binding else {
+        let (listen, number) = listen_of(key, session);
+        let (binding, reader, lost) = (session.binding, session.reader(), session.lost);
+        if let Some(reader) = reader {
+            let listen = listen(reader.attachment);
+            self.tell(reader.connection, |out| listen.write_as_reader(out, number));
+        }
+        if let Binding::Bound(connection, attachment) = binding {
+            let listen = listen(attachment);
+            self.tell(connection, |out| match reader {
+                Some(reader) => Receipt::new(listen, lost, reader.node).write(out, number),
+                None => listen.write(out, number),
+            });
+        }
+    }
+
+    /// Tells a replica that a session has left it, so that it sends no more events.
+    pub(super) fn stop_listening(&mut self, key: SessionKey, left: Reader) {
+        let Some(session) = self.sessions.get(key) else {
             return;
         };
-        let listen = Listen {
-            attachment,
-            binding: session.bindings,
-            received: session.events_received,
-        };
-        #[cfg(feature = "mutants")]
-        let listen = match mutant::is(Mutant::EventsTwice) {
-            true => Listen {
-                received: listen.received.saturating_sub(1),
-                ..listen
-            },
-            false => listen,
-        };
-        let number = Number::of_session(key, session, Kind::Listen, SequenceNumber::new(0));
+        // On the connection to the leader, the new binding has replaced the old one.
+        if session.connection() != Some(left.connection) {
+            let (listen, number) = listen_of(key, session);
+            let receipt = Receipt::new(listen(left.attachment), session.lost, NodeId::new(0));
+            self.tell(left.connection, |out| receipt.write(out, number));
+        }
+    }
+
+    /// Writes a frame that has no answer, so silence proves nothing.
+    fn tell(&mut self, connection: ConnectionId, write: impl FnOnce(&mut Vec<u8>)) {
         let link = self.link_mut(connection);
         let Some(link) = link.filter(|link| link.protocol >= Rules::EVENTS.number()) else {
             return;
         };
         let was_empty = link.out.is_empty();
-        listen.write(&mut link.out, number.pack());
+        write(&mut link.out);
         if was_empty {
             self.unsent.push_back(connection);
         }
@@ -86,12 +108,29 @@ impl Protocol {
     }
 
     /// A node refused a session's request to listen, so the session may get no events.
-    pub(super) fn on_listen_refused(&mut self, connection: ConnectionId, number: Number) {
-        let Some(key) = self.session_of(number) else {
+    pub(super) fn on_listen_refused(
+        &mut self,
+        connection: ConnectionId,
+        number: Number,
+        response: Response<'_>,
+    ) {
+        let (Some(key), Answer::Refused(refusal)) = (self.session_of(number), response.answer)
+        else {
             return;
         };
-        let binding = self.sessions.get(key).map(|session| session.binding);
-        if matches!(binding, Some(Binding::Bound(bound, _)) if bound == connection) {
+        let is_current = |it: &&Session| u64::from(it.bindings) & SEQUENCE_MASK == number.sequence;
+        let Some(session) = self.sessions.get(key).filter(is_current) else {
+            return;
+        };
+        if session
+            .reader()
+            .is_some_and(|it| it.connection == connection)
+        {
+            self.leave_reader(key);
+        } else if matches!(session.binding, Binding::Bound(bound, _) if bound == connection) {
+            if let Some(hint) = refusal.leader_hint() {
+                self.follow_hint(session.group, hint, self.node_of(connection));
+            }
             self.rebind_later(key, 0);
         }
     }
@@ -114,7 +153,15 @@ impl Protocol {
         #[cfg(feature = "mutants")]
         let is_next = is_next || mutant::is(Mutant::EventsTwice);
         if !is_next || event.number == u64::MAX {
+            // The one before it was dropped on its way, and would never be sent again.
+            let received = session.events_received;
+            if event.number > received && session.gap_at.replace(received) != Some(received) {
+                self.listen_anew(key);
+            }
             return Ok(());
+        }
+        if event.number > session.events_received + 1 {
+            session.lost = event.index;
         }
         session.events_received = event.number;
         session.seen = session.seen.max(event.index);
@@ -163,6 +210,21 @@ impl Protocol {
             }
         }
     }
+}
+
+/// What a session says when it listens through some attachment, and the number of that request.
+fn listen_of(key: SessionKey, session: &Session) -> (impl Fn(Attachment) -> Listen + use<>, u64) {
+    let (binding, received) = (session.bindings, session.events_received);
+    #[cfg(feature = "mutants")]
+    let received = received.saturating_sub(mutant::is(Mutant::EventsTwice).into());
+    let count = SequenceNumber::new(binding.into());
+    let number = Number::of_session(key, session, Kind::Listen, count).pack();
+    let listen = move |attachment| Listen {
+        attachment,
+        binding,
+        received,
+    };
+    (listen, number)
 }
 
 fn next_of(session: &Session, stream: Stream) -> Option<Next> {

@@ -6,7 +6,7 @@ use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
 use crate::protocol::state::link::{Link, LinkState, Target, Way};
 use crate::protocol::state::session::Binding;
-use margay_types::{ClusterId, Incarnation, NodeId, ShardId};
+use margay_types::{ClusterId, Incarnation, NodeId, Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
 use margay_wire::{AnyFrame, AnyKind, Refusal};
 
@@ -56,10 +56,11 @@ impl Protocol {
             let place = self.router.map().and_then(|map| map.node(node));
             hello.receiver = place.map_or(Incarnation::ZERO, |place| place.incarnation);
         }
+        let now_ns = self.now_ns;
         let Some(link) = self.link_mut(connection) else {
             return;
         };
-        link.state = LinkState::Greeting;
+        (link.state, link.greeted_ns) = (LinkState::Greeting, now_ns);
         self.write(connection, |out| out.extend_from_slice(&hello.encode()));
     }
 
@@ -289,20 +290,28 @@ impl Protocol {
             self.want_map();
         }
         self.on_map_link_lost(connection);
-        let bound: Vec<_> = self
-            .sessions
-            .keys()
-            .filter(|key| {
-                self.sessions
-                    .get(*key)
-                    .is_some_and(|session| session.connection() == Some(connection))
-            })
-            .collect();
-        for key in bound {
-            self.rebind_later(key, 0);
-        }
+        self.move_sessions_from(connection);
         self.rebind_waiting(waiting);
         self.on_query_link_lost(connection);
+    }
+
+    fn move_sessions_from(&mut self, connection: ConnectionId) {
+        for key in self.sessions.keys().collect::<Vec<SessionKey>>() {
+            let session = self.sessions.get(key);
+            let reads = session.is_some_and(|it| it.reading_on() == Some(connection));
+            if session.is_some_and(|it| it.connection() == Some(connection)) {
+                self.rebind_later(key, 0);
+            }
+            if reads {
+                self.leave_reader(key);
+            }
+        }
+    }
+
+    /// Whether the server on a connection has the protocol of these rules.
+    pub(super) fn speaks(&self, connection: ConnectionId, rules: Rules) -> bool {
+        let link = self.link(connection);
+        link.is_some_and(|link| link.protocol >= rules.number())
     }
 
     /// These sessions waited for a link that will not become ready.

@@ -13,9 +13,10 @@
 //! ```
 //!
 //! Files in this folder: `links` (connections), `binding` (sessions find their leader), `answers` and `reaction` (what
-//! a response means), `overload`, `events`, `queries`, `maps`, `contacts` (nodes come and go), `detours` (forwarded
-//! ports) and `timers`. `number` packs into a request number what is needed to find the request of an answer. These
-//! files make the decisions; their data is in `state`.
+//! a response means), `overload`, `events`, `asking`, `queries` and `replies`, `readers` (sessions at followers),
+//! `renewing` (whether a session lives), `positions` (for tokens), `maps`, `contacts` (nodes come and go), `detours`
+//! (forwarded ports) and `timers`. `number` packs into a request number what is needed to find the request of an
+//! answer. These files make the decisions; their data is in `state`.
 //!
 //! Invariants:
 //! * Commands of a session are sent and complete in the order of their numbers.
@@ -23,6 +24,7 @@
 //! * Each retry waits longer than the one before. Only the first redirects to a known leader do not wait.
 
 mod answers;
+mod asking;
 mod binding;
 mod completion;
 mod contacts;
@@ -33,28 +35,36 @@ mod links;
 mod maps;
 mod number;
 mod overload;
+mod positions;
 mod queries;
 mod reaction;
+mod readers;
+mod renewing;
+mod replies;
 mod state;
 mod timers;
 
 pub use completion::{Completion, Outcome};
 pub use keys::{ConnectionId, QueryKey, SessionKey};
 pub use state::contact::Contact;
+pub use state::query::Question;
+pub(crate) use state::renewals::suspension_ns;
 
 use crate::error::SubmitError;
 use crate::options::Options;
+use crate::strategy::{ReadAt, Renewal, Strategy};
 use completion::Completions;
 use margay_machine::{CommandHeader, Level};
 use margay_types::Overflow;
 use margay_types::{ClientId, GroupId, Index, OperationId, Random, SequenceNumber};
 use margay_wire::Refusal;
 use margay_wire::admin::{Map, SlotMap};
-use margay_wire::client::{Attach, QueryLevel};
-use state::backoff::Backoff;
+use margay_wire::client::Attach;
 use state::link::{Link, Target};
 use state::map_search::MapSearch;
-use state::query::{PendingQuery, Queries};
+use state::query::Queries;
+use state::reading::Reading;
+use state::renewals::Renewals;
 use state::router::Router;
 use state::session::{Binding, Closing, Session, Sessions};
 use state::timer::Timer;
@@ -68,21 +78,6 @@ pub struct Dial {
     pub connection: ConnectionId,
     /// `host:port`.
     pub address: String,
-}
-
-/// A query for a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Question {
-    /// The session that asks. Its queries never see an older state than it has already seen.
-    pub session: Option<SessionKey>,
-    /// The group that answers.
-    pub group: GroupId,
-    /// The query's id in the group's machine.
-    pub operation: OperationId,
-    /// How fresh the answer must be.
-    pub level: QueryLevel,
-    /// When to abandon the query; `u64::MAX` for never.
-    pub deadline_ns: u64,
 }
 
 /// The whole client, without sockets or a clock.
@@ -125,6 +120,12 @@ pub struct Protocol {
     last_failure: Option<String>,
     /// Since when every address has belonged to another cluster.
     strange_since_ns: Option<u64>,
+    /// Sessions that were confirmed or suspended.
+    changed: BTreeSet<SessionKey>,
+    /// What the tokens demand that this client was given.
+    floors: BTreeMap<GroupId, (u32, Index)>,
+    /// What sessions had seen that have ended.
+    seen_by_ended: BTreeMap<GroupId, (u32, Index)>,
 }
 
 impl Protocol {
@@ -173,6 +174,9 @@ impl Protocol {
             refused_count: 0,
             last_failure: None,
             strange_since_ns: None,
+            changed: BTreeSet::new(),
+            floors: BTreeMap::new(),
+            seen_by_ended: BTreeMap::new(),
         }
     }
 
@@ -206,6 +210,18 @@ impl Protocol {
         refusal.or_else(|| self.last_failure.clone())
     }
 
+    /// Whether a connection to some node is ready.
+    #[must_use]
+    pub fn is_connected(&self) -> bool {
+        self.links.iter().any(Link::is_ready)
+    }
+
+    /// The timeout of its sessions.
+    #[must_use]
+    pub const fn session_timeout_ms(&self) -> u32 {
+        self.options.session_timeout_ms
+    }
+
     /// Largest payload of a command or a query, in bytes.
     #[must_use]
     pub const fn command_bytes_max(&self) -> usize {
@@ -226,6 +242,15 @@ impl Protocol {
 
     /// The same, with a policy for the case that the session cannot keep up with its events.
     pub fn open_session_with(&mut self, group: GroupId, overflow: Overflow) -> SessionKey {
+        let strategy = Strategy {
+            overflow,
+            ..Strategy::default()
+        };
+        self.open_session_as(group, strategy)
+    }
+
+    /// The same, with all choices.
+    pub fn open_session_as(&mut self, group: GroupId, strategy: Strategy) -> SessionKey {
         let mut bytes = self.client.bytes();
         for (byte, count) in bytes.iter_mut().zip(self.opened_count.to_le_bytes()) {
             *byte ^= count;
@@ -233,8 +258,14 @@ impl Protocol {
         self.opened_count += 1;
         let timeout_ms = self.options.session_timeout_ms;
         let session = Session::new(group, ClientId::new(bytes), timeout_ms);
+        let read_at = Some(strategy.read_at).filter(|at| *at != ReadAt::Leader);
+        self.asked_count = self.asked_count.wrapping_add(read_at.is_some().into());
+        // The answers to renewals also show whether a follower is behind with events.
+        let renewal = strategy.renewal.or(read_at.map(|_| Renewal::Steady));
         let key = self.sessions.insert(Session {
-            overflow,
+            overflow: strategy.overflow,
+            reading: read_at.map(|at| Box::new(Reading::new(at, self.asked_count))),
+            renewals: renewal.map(|pace| Box::new(Renewals::new(pace))),
             ..session
         });
         self.bind(key);
@@ -374,70 +405,6 @@ impl Protocol {
     /// create duplicates. Nothing is applied twice, and each command completes once.
     pub fn repeat_in_flight(&mut self, key: SessionKey) {
         self.send_twice(key);
-    }
-
-    /// Asks a query. `encode` appends its bytes. A query that is too large completes as refused.
-    pub fn ask(&mut self, question: Question, encode: impl FnOnce(&mut Vec<u8>)) -> QueryKey {
-        self.ask_with(question, None, encode)
-    }
-
-    /// Submits a command of level `None`: it has no session and no order, and is sent again until it is answered, so it
-    /// may be applied more than once. It completes like a query.
-    pub fn submit_loose(
-        &mut self,
-        group: GroupId,
-        operation: OperationId,
-        deadline_ns: u64,
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) -> QueryKey {
-        let question = Question {
-            session: None,
-            group,
-            operation,
-            level: QueryLevel::default(),
-            deadline_ns,
-        };
-        self.ask_with(
-            question,
-            Some(CommandHeader::without_session(operation)),
-            encode,
-        )
-    }
-
-    fn ask_with(
-        &mut self,
-        question: Question,
-        header: Option<CommandHeader>,
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) -> QueryKey {
-        let mut payload = self.queries.buffer();
-        payload.extend(header.iter().flat_map(CommandHeader::bytes));
-        encode(&mut payload);
-        let bytes = payload.len();
-        self.asked_count = self.asked_count.wrapping_add(1);
-        let key = self.queries.insert(PendingQuery {
-            session: question.session,
-            group: question.group,
-            level: question.level,
-            is_command: header.is_some(),
-            operation: question.operation,
-            payload,
-            deadline_ns: question.deadline_ns,
-            turn: self.asked_count,
-            sent_on: None,
-            behind: self.issued_before(question.session, question.level),
-            passed_over: None,
-            backoff: Backoff::default(),
-            retry_at_ns: 0,
-        });
-        if bytes > self.options.command_bytes_max {
-            let bytes_max = u32::try_from(self.options.command_bytes_max).unwrap_or(u32::MAX);
-            self.finish_query_refused(key, Refusal::CommandTooLarge { bytes_max });
-            return key;
-        }
-        self.deadline_ns = self.deadline_ns.min(question.deadline_ns);
-        self.send_query(key);
-        key
     }
 
     /// The next event for the application.

@@ -1,22 +1,19 @@
-//! Sends each query to a node that can answer it: over the connection of its session, to the leader of its group, or to
-//! any member.
+//! Sends each query to a node that can answer it: over a connection of its session, to the leader of its group, or to
+//! another member.
 
-use super::Protocol;
-use super::Timer;
-use super::completion::{Completion, Outcome};
 use super::number::Number;
+use super::readers::Choice;
+use super::{Protocol, Timer};
 use crate::options::ReadFrom;
-use crate::protocol::ConnectionId;
-use crate::protocol::QueryKey;
-use crate::protocol::SessionKey;
-use crate::protocol::events::Stream;
-use crate::protocol::state::inbox::HeldAnswer;
+use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
+use crate::protocol::state::query::Form;
 use crate::protocol::state::session::Binding;
-use margay_types::Rules;
-use margay_types::{GroupId, Index, NodeId, SequenceNumber};
-use margay_wire::client::LooseCommand;
-use margay_wire::client::{Answer, Attachment, Query, QueryLevel, Response};
-use margay_wire::{Code, Refusal};
+use crate::strategy::ReadAt;
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber};
+use margay_wire::Refusal;
+use margay_wire::client::{Attachment, Identify, LooseCommand, Query, QueryLevel, RecentQuery};
 
 /// The present destination of a query.
 enum Route {
@@ -46,42 +43,36 @@ impl Protocol {
         let (session, group) = (query.session, query.group);
         let (passed_over, turn) = (query.passed_over, query.turn);
         let tried = query.backoff.failures() as usize;
-        let (is_command, issued) = (query.is_command, query.behind);
-        let read_from = if is_command {
-            ReadFrom::Leader
-        } else {
-            self.options.read_from
+        let (level, issued, read_at) = (query.level, query.behind, query.read_at);
+        let read_from = match (query.form, read_at) {
+            (Form::Loose, _) => ReadFrom::Leader,
+            (_, ReadAt::Leader) => self.options.read_from,
+            // Only the leader has a lease.
+            _ if level == QueryLevel::BoundedLinearizable => ReadFrom::Leader,
+            (_, ReadAt::Follower) => ReadFrom::Followers,
+            (_, ReadAt::Nearest | ReadAt::Node(_)) => ReadFrom::Any,
         };
-        let route = match (session, read_from) {
-            (Some(session), _) => self.route_in_session(session, issued),
-            (None, ReadFrom::Leader) => self.route_alone(group, key.slot),
-            (None, ReadFrom::Followers | ReadFrom::Any) => {
-                self.route_to_member(group, passed_over, (turn, key.slot, tried))
+        let choice = match (session, read_from) {
+            (None, ReadFrom::Any) => {
+                self.choose(read_at, (group, key.slot), 0, [passed_over, None])
+            }
+            (Some(_), _) | (None, ReadFrom::Leader | ReadFrom::Followers) => Choice::None,
+        };
+        let route = match (session, choice) {
+            (Some(session), _) => self.route_in_session(session, level, issued),
+            (None, Choice::Node(_, connection)) => Route::alone(connection),
+            (None, Choice::Dialing) => Route::Wait,
+            (None, Choice::None) if read_from == ReadFrom::Leader => {
+                self.route_alone(group, key.slot)
+            }
+            (None, Choice::None) => {
+                let spared = self.spared_leader((group, read_from), tried);
+                self.route_to_member(group, [passed_over, spared], (turn, key.slot, tried))
             }
         };
         match route {
-            Route::On(connection, ..) if is_command => self.send_loose(key, connection),
             Route::On(connection, attachment, seen) => {
-                let Some(query) = self.queries.get_mut(key) else {
-                    return;
-                };
-                query.sent_on = Some(connection);
-                let number = Number::of_query(key.slot, key.generation);
-                let payload = core::mem::take(&mut query.payload);
-                let (operation, level) = (query.operation, query.level);
-                let asked = Query {
-                    attachment,
-                    group,
-                    operation,
-                    level,
-                    seen,
-                    issued,
-                    payload: &payload,
-                };
-                self.write(connection, |out| asked.write(out, number.pack()));
-                if let Some(query) = self.queries.get_mut(key) {
-                    query.payload = payload;
-                }
+                self.write_query(key, connection, (attachment, seen))
             }
             // The queries of a session are sent when it is bound, and in its turn.
             Route::Wait if session.is_some() => {}
@@ -94,23 +85,57 @@ impl Protocol {
         }
     }
 
-    /// Sends a command of level `None`. A server that does not know the frame would close the connection.
-    fn send_loose(&mut self, key: QueryKey, connection: ConnectionId) {
-        if self
-            .link(connection)
-            .is_some_and(|link| link.protocol < Rules::EVENTS.number())
-        {
-            return self.finish_query_refused(key, Refusal::VersionRefused);
-        }
-        let Some(command) = self.queries.get_mut(key) else {
+    fn write_query(
+        &mut self,
+        key: QueryKey,
+        connection: ConnectionId,
+        (attachment, seen): (Attachment, Index),
+    ) {
+        let has_readers = self.speaks(connection, Rules::READERS);
+        let has_events = has_readers || self.speaks(connection, Rules::EVENTS);
+        let Some(query) = self.queries.get_mut(key) else {
             return;
         };
-        command.sent_on = Some(connection);
-        let (group, payload) = (command.group, &command.payload.clone());
+        let (form, group, session) = (query.form, query.group, query.session);
+        // A server that does not know a frame would close the connection.
+        let level = match form {
+            Form::Loose if !has_events => None,
+            Form::Identify(_) if !has_readers => None,
+            Form::Recent(_) if !has_readers => Some(QueryLevel::Linearizable),
+            Form::Query | Form::Recent(_) | Form::Loose | Form::Identify(_) => Some(query.level),
+        };
+        let Some(level) = level else {
+            return self.finish_query_refused(key, Refusal::VersionRefused);
+        };
+        query.sent_on = Some(connection);
+        let payload = core::mem::take(&mut query.payload);
+        let (operation, issued) = (query.operation, query.behind);
+        let identity = session.and_then(|it| self.sessions.get(it)?.identity);
+        let asked = Query {
+            attachment,
+            group,
+            operation,
+            level,
+            seen: seen.max(self.floor(group, identity.map(|it| it.incarnation))),
+            issued,
+            payload: &payload,
+        };
         let number = Number::of_query(key.slot, key.generation).pack();
-        self.write(connection, |out| {
-            LooseCommand { group, payload }.write(out, number)
+        self.write(connection, |out| match form {
+            Form::Recent(age_ms) if has_readers => {
+                RecentQuery::new(asked, age_ms).write(out, number)
+            }
+            Form::Query | Form::Recent(_) => asked.write(out, number),
+            Form::Loose => LooseCommand {
+                group,
+                payload: &payload,
+            }
+            .write(out, number),
+            Form::Identify(index) => Identify::new(group, index).write(out, number),
         });
+        if let Some(query) = self.queries.get_mut(key) {
+            query.payload = payload;
+        }
     }
 
     /// The last command that a query must see, if it is asked now; 0 for none.
@@ -124,19 +149,39 @@ impl Protocol {
         SequenceNumber::new(session.map_or(0, |it| it.sequencer.next().number() - 1))
     }
 
-    fn route_in_session(&self, key: SessionKey, issued: SequenceNumber) -> Route {
+    fn route_in_session(
+        &self,
+        key: SessionKey,
+        level: QueryLevel,
+        issued: SequenceNumber,
+    ) -> Route {
         let Some(session) = self.sessions.get(key) else {
             return Route::Gone;
         };
-        match session.binding {
-            // At the leader it would wait, too, in a place that the queries of other clients need.
-            Binding::Bound(..) if session.sequencer.is_unsent(issued) && self.awaits_turn(key) => {
-                Route::Wait
+        // At a replica it would wait, too, in a place that the queries of other clients need.
+        let is_held_back = session.sequencer.is_unsent(issued) && self.awaits_turn(key);
+        let is_early = session
+            .reading
+            .as_ref()
+            .is_some_and(|it| it.holds_until_ns > 0);
+        if is_held_back || is_early {
+            return Route::Wait;
+        }
+        let seen = session.seen;
+        #[cfg(feature = "mutants")]
+        let seen = match mutant::is(Mutant::ReadGoesBack) {
+            true => Index::ZERO,
+            false => seen,
+        };
+        let reader = session
+            .reader()
+            .filter(|_| level != QueryLevel::BoundedLinearizable);
+        match (reader, session.binding) {
+            (Some(reader), _) => Route::On(reader.connection, reader.attachment, seen),
+            (None, Binding::Bound(connection, attachment)) => {
+                Route::On(connection, attachment, seen)
             }
-            Binding::Bound(connection, attachment) => {
-                Route::On(connection, attachment, session.seen)
-            }
-            Binding::Unbound | Binding::Waiting | Binding::Asked(_) => Route::Wait,
+            (None, Binding::Unbound | Binding::Waiting | Binding::Asked(_)) => Route::Wait,
         }
     }
 
@@ -166,14 +211,12 @@ impl Protocol {
     fn route_to_member(
         &mut self,
         group: GroupId,
-        passed_over: Option<NodeId>,
+        last @ [passed_over, _]: [Option<NodeId>; 2],
         (turn, slot, tried): (usize, u32, usize),
     ) -> Route {
         if self.router.members(group).is_empty() {
             return Route::NoGroup;
         }
-        let spared = self.spared_leader(group, tried);
-        let last = [passed_over, spared];
         let is_other = |node: &&NodeId| !last.contains(&Some(**node));
         let others = self.router.members(group).iter().filter(is_other).count();
         // Only the last node that refused is passed over. Without this shift, two nodes could refuse in turns.
@@ -192,8 +235,12 @@ impl Protocol {
     }
 
     /// The leader, if it should not answer. `None` when all other members refused or cannot be reached.
-    fn spared_leader(&self, group: GroupId, tried: usize) -> Option<NodeId> {
-        let leader = match self.options.read_from {
+    fn spared_leader(
+        &self,
+        (group, read_from): (GroupId, ReadFrom),
+        tried: usize,
+    ) -> Option<NodeId> {
+        let leader = match read_from {
             ReadFrom::Followers => self.router.leader(group)?,
             ReadFrom::Leader | ReadFrom::Any => return None,
         };
@@ -204,7 +251,12 @@ impl Protocol {
     }
 
     /// The connection to the group's shard on this node. Dials it if it is not ready.
-    fn connected_to(&mut self, node: NodeId, group: GroupId, slot: u32) -> Option<ConnectionId> {
+    pub(super) fn connected_to(
+        &mut self,
+        node: NodeId,
+        group: GroupId,
+        slot: u32,
+    ) -> Option<ConnectionId> {
         let shard = self.router.shard(node, group);
         let link = self.shard_link(node, shard, slot);
         let connection = self.ready(link);
@@ -231,168 +283,5 @@ impl Protocol {
         for key in core::mem::take(&mut self.queries.waiting) {
             self.send_query(key);
         }
-    }
-
-    pub(super) fn on_query_answer(&mut self, number: Number, response: Response<'_>) {
-        let key = QueryKey {
-            slot: number.slot,
-            generation: number.query_generation(),
-        };
-        if self.queries.get_mut(key).is_none() {
-            return;
-        }
-        match response.answer {
-            Answer::Done(output) => {
-                let query = self.queries.get_mut(key);
-                if let Some((owner, behind)) = query.and_then(|it| Some((it.session?, it.behind)))
-                    && let Some(session) = self.sessions.get_mut(owner)
-                {
-                    session.seen = session.seen.max(response.head.index);
-                    let (index, events) = (response.head.index, response.head.events);
-                    let is_early = events > session.events_passed()
-                        || behind >= session.sequencer.acknowledged_below();
-                    if is_early || !session.inbox.answers.is_empty() {
-                        let output = output.to_vec();
-                        session.inbox.answers.push_back(HeldAnswer {
-                            query: key,
-                            index,
-                            events,
-                            behind,
-                            output,
-                        });
-                        return self.deliver(owner, Stream::Open);
-                    }
-                }
-                self.completions
-                    .push_answer(key, response.head.index, output);
-                self.queries.remove(key);
-            }
-            Answer::Refused(refusal) => self.on_query_refused(key, refusal),
-        }
-    }
-
-    fn on_query_refused(&mut self, key: QueryKey, refusal: Refusal) {
-        // A command may be what has stopped the machine. Each copy of it would need a skip.
-        let is_transient = match refusal.code() == Code::StoppedMachine {
-            true => self.queries.get_mut(key).is_some_and(|it| !it.is_command),
-            false => refusal.is_transient(),
-        };
-        if !is_transient {
-            if refusal.code() == Code::NotFound
-                && let Some(query) = self.queries.get_mut(key)
-            {
-                self.router.on_deleted(query.group);
-            }
-            self.finish_query_refused(key, refusal);
-            return;
-        }
-        let Some(query) = self.queries.get_mut(key) else {
-            return;
-        };
-        let Some(connection) = query.sent_on.take() else {
-            return;
-        };
-        let (session, group) = (query.session, query.group);
-        let node = self.node_of(connection);
-        if let Some(query) = self.queries.get_mut(key) {
-            query.passed_over = node;
-        }
-        if let Some(hint) = refusal.leader_hint() {
-            self.follow_hint(group, hint, node);
-        } else if refusal.code() == Code::UnknownGroup {
-            self.on_group_absent(group, node);
-        }
-        let moves = refusal.leader_hint().is_some()
-            || matches!(refusal.code(), Code::UnknownAttachment | Code::UnknownGroup);
-        if let Some(session) = session.filter(|_| moves) {
-            let is_bound_there = self
-                .sessions
-                .get(session)
-                .is_some_and(|session| session.connection() == Some(connection));
-            if is_bound_there {
-                self.rebind_later(session, 0);
-            }
-        }
-        let least_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
-        self.repeat_query_later(key, least_ns);
-    }
-
-    fn repeat_query_later(&mut self, key: QueryKey, least_ns: u64) {
-        let bounds = self.retry_bounds();
-        let Some(query) = self.queries.get_mut(key) else {
-            return;
-        };
-        query.sent_on = None;
-        let is_first = query.backoff.failures() == 0;
-        let delay_ns = query.backoff.delay_ns(&mut self.random, bounds, least_ns);
-        if is_first && least_ns == 0 {
-            self.send_query(key);
-            return;
-        }
-        self.queries.rest(key, self.now_ns + delay_ns);
-    }
-
-    /// Sends the queries whose pause is over.
-    pub(super) fn send_rested_queries(&mut self) {
-        while let Some(key) = self.queries.take_rested(self.now_ns) {
-            self.send_query(key);
-        }
-    }
-
-    pub(super) fn finish_query_refused(&mut self, key: QueryKey, refusal: Refusal) {
-        let outcome = Outcome::Refused(refusal);
-        self.completions.push(Completion::Query {
-            query: key,
-            index: Index::ZERO,
-            outcome,
-        });
-        self.queries.remove(key);
-    }
-
-    /// A connection is gone. Its unanswered queries are sent elsewhere.
-    pub(super) fn on_query_link_lost(&mut self, connection: ConnectionId) {
-        for key in self.queries.keys() {
-            let was_there = self
-                .queries
-                .get_mut(key)
-                .is_some_and(|query| query.sent_on == Some(connection));
-            if was_there {
-                self.repeat_query_later(key, 0);
-            }
-        }
-        self.send_waiting_queries();
-    }
-
-    /// A session is lost. Its queries are refused for the same reason.
-    pub(super) fn fail_queries_of(&mut self, session: SessionKey, refusal: Refusal) {
-        for key in self.queries.of_session(session) {
-            self.finish_query_refused(key, refusal);
-        }
-    }
-
-    /// Abandons the queries whose deadline has passed. Returns the earliest deadline of the others.
-    pub(super) fn expire_queries(&mut self) -> u64 {
-        let mut earliest_ns = u64::MAX;
-        for key in self.queries.keys() {
-            let Some(query) = self.queries.get_mut(key) else {
-                continue;
-            };
-            if query.deadline_ns > self.now_ns {
-                earliest_ns = earliest_ns.min(query.deadline_ns);
-                continue;
-            }
-            let owner = query.session;
-            self.completions
-                .push(Completion::QueryTimedOut { query: key });
-            self.queries.remove(key);
-            if let Some(owner) = owner
-                && let Some(session) = self.sessions.get_mut(owner)
-            {
-                session.inbox.answers.retain(|held| held.query != key);
-                // Other answers may have waited only for this one.
-                self.deliver(owner, Stream::Open);
-            }
-        }
-        earliest_ns
     }
 }

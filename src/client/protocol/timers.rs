@@ -29,6 +29,10 @@ impl Protocol {
             self.timers.remove(&(due_ns, timer));
             match timer {
                 Timer::Session(key) => self.on_session_timer(key, due_ns),
+                Timer::Renewal(key) => self.on_renewal_timer(key),
+                Timer::Suspension(key) => self.changed.extend(self.sessions.get(key).map(|_| key)),
+                Timer::Reader(key) => self.on_reader_timer(key, due_ns),
+                Timer::Hold(key) => self.end_hold(key),
                 Timer::Dial(link) => self.on_dial_timer(link),
                 Timer::Silence(connection) => self.on_silence_timer(connection, due_ns),
                 Timer::KeepAlive(connection) => self.on_keep_alive_timer(connection),
@@ -122,12 +126,23 @@ impl Protocol {
             || self.sessions.keys().any(is_asked)
     }
 
+    /// A session is bound to this connection. Keep-alives go on as long as one is.
+    pub(super) fn begin_keep_alives(&mut self, connection: ConnectionId) {
+        let due_ns = self.now_ns + self.keep_alive_interval_ns();
+        if let Some(link) = self.link_mut(connection)
+            && link.keep_alive_at_ns == u64::MAX
+        {
+            link.keep_alive_at_ns = due_ns;
+            self.timers.insert((due_ns, Timer::KeepAlive(connection)));
+        }
+    }
+
     fn on_keep_alive_timer(&mut self, connection: ConnectionId) {
         let due_ns = self.now_ns + self.keep_alive_interval_ns();
         let Some(link) = self.link_mut(connection) else {
             return;
         };
-        if link.attachments.is_empty() {
+        if link.attachments.is_empty() && link.readers.is_empty() {
             link.keep_alive_at_ns = u64::MAX;
             return;
         }
@@ -149,6 +164,10 @@ impl Protocol {
         self.timers.insert((due_ns, Timer::KeepAlive(connection)));
         let number = Number::plain(Kind::KeepAlive).pack();
         self.write(connection, |out| {
+            // Sessions that only listen here need to know that the node still answers.
+            if items.is_empty() {
+                KeepAlive::write(out, number, core::iter::empty());
+            }
             for chunk in items.chunks(KeepAlive::ITEMS_MAX) {
                 KeepAlive::write(out, number, chunk.iter().copied());
             }

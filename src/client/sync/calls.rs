@@ -1,6 +1,7 @@
 //! The blocking calls of a session.
 
 use super::session::Session;
+use crate::calls::answer::wait;
 use crate::calls::answered::Answered;
 use crate::calls::fate::Fate;
 use crate::calls::fate::{Delivered, loose_output};
@@ -10,9 +11,10 @@ use crate::clock::now_ns;
 use crate::drivers::blocking::Events;
 use crate::error::ClientError;
 use crate::error::{EventError, SubmitError};
+use crate::protocol::SessionKey;
 use core::time::Duration;
 use margay_machine::{Command, Machine, Query};
-use margay_wire::client::QueryLevel;
+use margay_wire::client::{QueryLevel, Token};
 
 impl<M: Machine> Session<M> {
     /// Runs a command and returns its output. Any number of threads can call at once: each call waits for room, and its
@@ -105,12 +107,9 @@ impl<M: Machine> Session<M> {
     pub fn events(&self) -> Result<Events<M::Event>, ClientError> {
         let until_ns = self.client.driver().deadline_ns();
         loop {
-            let sessions = &self.client.shared().sessions;
-            let session = sessions.open(self.client.driver(), self.group, until_ns)?;
+            let session = self.open_until(until_ns)?;
             match self.client.driver().events(session) {
-                Err(ClientError::Submit(SubmitError::NotOpen)) => {
-                    sessions.forget(self.group, session)
-                }
+                Err(ClientError::Submit(SubmitError::NotOpen)) => self.forget(session)?,
                 events => return events,
             }
         }
@@ -128,8 +127,7 @@ impl<M: Machine> Session<M> {
             return Fate::NotSent(ClientError::TimedOut);
         };
         loop {
-            let sessions = &self.client.shared().sessions;
-            let session = match sessions.open(self.client.driver(), self.group, until_ns) {
+            let session = match self.open_until(until_ns) {
                 Ok(session) => session,
                 Err(error) => return Fate::NotSent(error),
             };
@@ -142,7 +140,9 @@ impl<M: Machine> Session<M> {
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate.decoded();
             }
-            sessions.forget(self.group, session);
+            if let Err(error) = self.forget(session) {
+                return Fate::NotSent(error);
+            }
         }
     }
 
@@ -161,15 +161,62 @@ impl<M: Machine> Session<M> {
         let turn = self.client.shared().turns.wait(bytes.len(), until_ns);
         let _turn = turn.ok_or(ClientError::TimedOut)?;
         loop {
-            let sessions = &self.client.shared().sessions;
-            let session = sessions.open(self.client.driver(), self.group, until_ns)?;
+            let session = self.open_until(until_ns)?;
             let driver = self.client.driver().until(until_ns);
             let place = (self.group, Some(session));
             let fate = driver.query_fate(place, Q::OPERATION, level, &bytes);
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate.into_result().map(Answered::new);
             }
-            sessions.forget(self.group, session);
+            self.forget(session)?;
         }
+    }
+
+    /// Asks a query without a session, so none is opened. It reflects the tokens that the client was given, and what
+    /// `level` demands of all clients. At the levels `Causal` and `Sequential`, it may miss this program's own commands
+    /// and be older than the answer before it.
+    ///
+    /// # Errors
+    /// As [`Self::ask`]. `NotReached` if it is to be answered by a node that has no replica of the group.
+    pub fn read<Q: Query<M>>(
+        &self,
+        query: &Q,
+        level: QueryLevel,
+    ) -> Result<Answered<M, Q>, ClientError> {
+        let mut bytes = Vec::new();
+        query.encode(&mut bytes);
+        let until_ns = self.client.driver().deadline_ns();
+        let turn = self.client.shared().turns.wait(bytes.len(), until_ns);
+        let _turn = turn.ok_or(ClientError::TimedOut)?;
+        let driver = self.client.driver().until(until_ns);
+        let fate = driver.query_fate((self.group, None), Q::OPERATION, level, &bytes);
+        fate.into_result().map(Answered::new)
+    }
+
+    /// A token of all that this client has seen of the group, including the commands that have completed. Give it to
+    /// another client, whose queries then reflect at least that.
+    ///
+    /// # Errors
+    /// The first token of a group asks one of its replicas, which may time out, or be too old to know tokens.
+    pub fn token(&self) -> Result<Token, ClientError> {
+        wait(
+            self.client
+                .stamps()
+                .token(self.client.driver(), Some(self.group)),
+        )
+    }
+
+    fn open_until(&self, until_ns: u64) -> Result<SessionKey, ClientError> {
+        let sessions = &self.client.shared().sessions;
+        match &self.own {
+            Some(own) => Ok(own.key),
+            None => sessions.open(self.client.driver(), self.group, until_ns),
+        }
+    }
+
+    /// The session has ended. Fails unless another one may take its place.
+    fn forget(&self, ended: SessionKey) -> Result<(), ClientError> {
+        self.client.shared().sessions.forget(self.group, ended);
+        self.end_of_own().map_or(Ok(()), Err)
     }
 }

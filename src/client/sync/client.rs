@@ -4,12 +4,17 @@ use super::keyspace::Keyspace;
 use super::session::Session;
 use super::sessions::Sessions;
 use super::turns::Turns;
+use crate::calls::answer::{wait, wait_within};
+use crate::calls::inquiries::{Stamps, slots_of};
+use crate::calls::standing::ClientState;
 use crate::drivers::blocking;
 use crate::drivers::start::listed;
-use crate::error::ClientError;
+use crate::error::{ClientError, TokenError};
 use crate::options::{Options, TIMEOUT};
+use crate::strategy::{ReadAt, Renewal, Strategy};
 use margay_machine::Machine;
 use margay_types::Overflow;
+use margay_wire::client::Token;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +34,7 @@ pub struct Client {
 pub(super) struct Shared {
     pub(super) sessions: Sessions,
     pub(super) turns: Turns,
+    stamps: Stamps,
 }
 
 impl Client {
@@ -97,14 +103,71 @@ impl Client {
         }
     }
 
+    /// A handle to the same client. The sessions that it opens read and listen at this replica, and its queries without
+    /// a session are answered there. Sessions that are open already stay where they are.
+    #[must_use]
+    pub fn read_at(&self, read_at: ReadAt) -> Self {
+        self.with(|strategy| strategy.read_at = read_at)
+    }
+
+    /// A handle to the same client whose `Causal` and `Sequential` queries reflect all that was committed `age` before
+    /// they were asked. A replica asks its leader once in that time.
+    #[must_use]
+    pub fn no_staler_than(&self, age: Duration) -> Self {
+        self.with(|strategy| strategy.staleness_max = Some(age))
+    }
+
+    /// A handle to the same client. The sessions that [`Session::open`] opens through it are renewed at this pace.
+    #[must_use]
+    pub fn renewing(&self, renewal: Renewal) -> Self {
+        self.with(|strategy| strategy.renewal = Some(renewal))
+    }
+
+    fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
+        Self {
+            driver: self.driver.with(change),
+            ..self.clone()
+        }
+    }
+
+    /// Whether the client is in touch with its cluster.
+    #[must_use]
+    pub fn state(&self) -> ClientState {
+        self.driver.state().value()
+    }
+
+    /// Waits until the state is another than `from`, for at most `timeout`. Returns the state then.
+    #[must_use]
+    pub fn changed(&self, from: ClientState, timeout: Duration) -> ClientState {
+        let other = self.driver.state().until(|it| (it != from).then_some(it));
+        wait_within(timeout, other).unwrap_or(from)
+    }
+
+    /// A token of all that this client has seen, in all groups.
+    ///
+    /// # Errors
+    /// See [`Session::token`].
+    pub fn token(&self) -> Result<Token, ClientError> {
+        wait(self.stamps().token(&self.driver, None))
+    }
+
+    /// From now on, all queries of this client reflect at least what the token stands for, at any level and replica.
+    /// That holds until a group is recovered. Unless the client has seen as much itself, this asks the token's groups.
+    ///
+    /// # Errors
+    /// See [`TokenError`].
+    pub fn at_least(&self, token: &Token) -> Result<(), TokenError> {
+        wait(self.stamps().at_least(&self.driver, token))
+    }
+
     /// Finds a keyspace whose groups run the machine `M`.
     ///
     /// # Errors
-    /// `NoKeyspace` when there is no keyspace with this name. `NotReached` when no node answered in time.
+    /// `NoKeyspace` when there is no keyspace with this name, or it runs another machine: see [`Machine::NAME`].
+    /// `NotReached` when no node answered in time.
     pub fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
         let known = self.driver.slot_map(name)?;
-        let slots = known.slots_of(name);
-        let slots = slots.ok_or_else(|| ClientError::NoKeyspace(name.to_owned()))?;
+        let slots = wait(slots_of::<M>(&self.driver, &known, name))?;
         Ok(Keyspace::new(self.clone(), slots))
     }
 
@@ -128,6 +191,10 @@ impl Client {
     #[must_use]
     pub const fn driver(&self) -> &blocking::Client {
         &self.driver
+    }
+
+    pub(super) fn stamps(&self) -> &Stamps {
+        &self.shared.stamps
     }
 
     pub(super) fn shared(&self) -> &Shared {

@@ -23,6 +23,9 @@ mod calls;
 mod client;
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
+mod own;
+#[path = "../handles/own_session.rs"]
+mod own_session;
 #[path = "../handles/session.rs"]
 mod session;
 mod sessions;
@@ -31,6 +34,7 @@ mod turns;
 pub use crate::drivers::blocking::Events;
 pub use client::Client;
 pub use keyspace::Keyspace;
+pub use own_session::OwnSession;
 pub use session::Session;
 
 #[cfg(test)]

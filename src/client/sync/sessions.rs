@@ -1,6 +1,7 @@
 //! The sessions of a client: one for each group, opened by the first call that needs it.
 
 use super::turns::Turns;
+use crate::calls::standing::Standing;
 use crate::drivers::blocking::Client;
 use crate::error::ClientError;
 use crate::protocol::SessionKey;
@@ -58,6 +59,31 @@ impl Sessions {
             })
         });
         Arc::clone(place)
+    }
+}
+
+/// A session of the program's own. Dropping this closes it.
+#[derive(Debug)]
+pub(super) struct Own {
+    client: Client,
+    pub(super) key: SessionKey,
+    pub(super) standing: Standing,
+}
+
+impl Own {
+    pub(super) fn open(client: &Client, group: GroupId) -> Result<Self, ClientError> {
+        let hold = client.open_own(group)?;
+        Ok(Self {
+            client: client.clone(),
+            key: hold.key,
+            standing: hold.standing.clone().expect("it was asked for"),
+        })
+    }
+}
+
+impl Drop for Own {
+    fn drop(&mut self) {
+        self.client.release(self.key);
     }
 }
 

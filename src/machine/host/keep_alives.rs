@@ -116,6 +116,11 @@ impl KeepAlives {
             .insert(refresh.session(), Heard { refresh, at: now });
     }
 
+    /// Makes the next refresh entry due at this time at the latest.
+    pub fn hasten(&mut self, at: LogTime) {
+        self.due_at = self.due_at.map(|due_at| due_at.min(at));
+    }
+
     /// Was this session heard from since the last refresh entry?
     #[must_use]
     pub fn contains(&self, session: SessionId) -> bool {

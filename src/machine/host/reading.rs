@@ -142,6 +142,12 @@ impl Host {
         })
     }
 
+    /// The name that the type of the machine gives itself.
+    #[must_use]
+    pub fn type_name(&self) -> Option<&'static str> {
+        self.kind.name
+    }
+
     /// May clients send commands of level `None`?
     #[must_use]
     pub fn takes_loose_commands(&self) -> bool {

@@ -93,6 +93,7 @@ pub(crate) type Made = Result<Box<dyn AnyMachine>, DecodeError>;
 
 /// The facts about a type of machine. All hosts of the type share one of these.
 pub(crate) struct MachineType {
+    pub(crate) name: Option<&'static str>,
     pub(crate) version: u32,
     version_oldest: u32,
     pub(crate) event_wait_ms_max: u32,
@@ -131,6 +132,7 @@ impl MachineType {
             "the oldest version of a machine is not above its newest"
         );
         Self {
+            name: M::NAME,
             version: M::VERSION,
             version_oldest: M::VERSION_OLDEST,
             event_wait_ms_max: M::EVENT_WAIT_MS_MAX,
@@ -157,6 +159,7 @@ impl MachineType {
     /// A type that this binary does not have.
     pub(crate) const fn absent() -> Self {
         Self {
+            name: None,
             version: 0,
             version_oldest: 0,
             event_wait_ms_max: 0,

@@ -76,6 +76,9 @@ pub trait Machine: Sized + 'static {
     type Options: DecodeOwned + Default;
     /// The events that the machine sends to sessions; `Never` if there are none.
     type Event: Encode + DecodeOwned;
+    /// The name by which clients recognize the machine. They refuse a keyspace of another one, where their commands
+    /// could decode as something else. Use the name under which the server registers it.
+    const NAME: Option<&'static str> = None;
     /// The newest version of the machine. Raise it with every change that affects the result of old entries: the effect
     /// of an operation, a limit, or the default of an option. A group keeps its version until an operator raises it,
     /// and a binary without the version in force refuses the group.

@@ -76,6 +76,22 @@ impl Replica {
         self.remember(effects);
     }
 
+    /// Tells one member the commit index now, because clients read there. It repeats the last round's heartbeat.
+    pub fn tell_commit(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
+        let RoleState::Leader(leader) = &self.role else {
+            return;
+        };
+        if leader.progress(to).is_some() {
+            let message = Message::Heartbeat(Heartbeat {
+                term: self.hard_state.term,
+                commit_index: self.commit_index,
+                stable_index: self.stable_index,
+                round: leader.round,
+            });
+            effects.push(Effect::Send { to, message });
+        }
+    }
+
     /// Would `flush` send anything? It may be called when not; it need not be.
     #[must_use]
     pub fn has_to_flush(&self) -> bool {

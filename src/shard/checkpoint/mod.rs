@@ -189,6 +189,11 @@ impl Checkpoints {
 }
 
 impl Group {
+    /// Is the checkpoint of another replica on its way here?
+    pub(crate) fn is_being_refilled(&self) -> bool {
+        self.checkpoints.incoming.is_some()
+    }
+
     /// How much the state has, or may have by now.
     pub(crate) fn state_bytes(&self) -> u64 {
         self.checkpoints.newest_bytes + self.machine.triggers.appended_bytes

@@ -51,6 +51,9 @@ impl Group {
                 self.append_due_tick(context);
             }
         }
+        if self.listeners.has_readers() {
+            self.tend_readers(context);
+        }
         let term = self.replica.term();
         let are_answered = self.reads.answer_ready(&self.machine.host, term, context);
         context.deferred.note_blocked(self.id);
@@ -268,11 +271,12 @@ impl Group {
                     leader.on_term_applied(context);
                 }
             }
-            EntryKind::Open
-            | EntryKind::Close
-            | EntryKind::Expire
-            | EntryKind::Refresh
-            | EntryKind::Tick => {}
+            EntryKind::Expire | EntryKind::Refresh => {
+                if let Some(mut leader) = self.as_leader() {
+                    leader.answer_renewals(context);
+                }
+            }
+            EntryKind::Open | EntryKind::Close | EntryKind::Tick => {}
             EntryKind::Settings => self.checkpoints.on_raised(),
         }
         self.machine.are_sessions_dirty = true;

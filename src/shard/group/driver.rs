@@ -205,6 +205,9 @@ impl Group {
         let wants_checkpoint =
             matches!(&message, Message::HeartbeatResponse(answer) if answer.wants_checkpoint);
         let is_heard = matches!(&message, Message::HeartbeatResponse(_));
+        if let Message::Heartbeat(heartbeat) = &message {
+            self.on_leader_commit(context, heartbeat.commit_index);
+        }
         self.step(context, |core, effects| core.step(from, message, effects));
         if is_heard && let Some(mut leader) = self.as_leader() {
             leader.check_need_of_state(context, from);

@@ -15,9 +15,10 @@ use crate::shard::checkpoint::{Checkpoints, Streams};
 use crate::shard::context::ShardContext;
 use crate::shard::divergence::ChainReports;
 use crate::shard::group::agenda::OnAgenda;
-use crate::shard::group::events::listeners::Listeners;
+use crate::shard::group::events::listeners::{Listeners, Way};
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::members::{Members, Routing};
+use crate::shard::group::renewals::Renewals;
 use crate::shard::group::{Group, LogTail};
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::{Identity, PeerStamps, Reconfiguration};
@@ -100,6 +101,9 @@ pub(crate) struct LeaderState {
     pub(super) refresh: Index,
     /// When this leader began to hear sessions, if that was long after its first entry. Their timeouts count from here.
     pub(super) hears_since: Option<LogTime>,
+    pub(super) renewals: Renewals,
+    /// The commit index that the replicas with readers were told.
+    pub(super) told_commit: Index,
     /// An earlier commit index, to find members that are behind.
     committed: Committed,
     pub(crate) catch_ups: CatchUps,
@@ -207,6 +211,7 @@ impl Group {
         leader.end_all_streams(context);
         leader.refuse_all(context, &refusal);
         self.leader = None;
+        self.send_away(context, &refusal, |way| way != Way::Reader);
     }
 
     /// Counts the commands in the unapplied part of the log.
@@ -349,6 +354,9 @@ impl Leader<'_> {
         refusal: &Refusal,
     ) {
         self.refuse_waits(context);
+        for requester in self.state.renewals.take_all() {
+            context.refuse(requester, self.head(), refusal);
+        }
         for requester in self.state.waiters.take_all() {
             context.refuse(requester, self.head(), refusal);
         }
@@ -375,6 +383,8 @@ impl LeaderState {
             tick: Index::ZERO,
             refresh: Index::ZERO,
             hears_since: None,
+            renewals: Renewals::default(),
+            told_commit: Index::ZERO,
             committed: Committed::new(commit),
             catch_ups: CatchUps::default(),
             streams: Streams::default(),

@@ -10,6 +10,7 @@ use crate::shard::divergence::OwnChain;
 use crate::shard::group::Group;
 use crate::shard::group::answers::refusal_of;
 use crate::shard::group::applying::Loading;
+use crate::shard::group::events::listeners::Way;
 use crate::shard::health::{News, SlowEntries};
 use crate::shard::links::seams::Seams;
 use crate::shard::upkeep::Task;
@@ -100,7 +101,7 @@ impl Group {
             std::mem::replace(&mut self.machine, MachineInstance::new(host, configuration));
         let is_open = |session| self.machine.host.session(session).is_some();
         context.attachments.keep_open(self.id, is_open);
-        self.look_at_listeners();
+        self.look_at_listeners(context);
         self.skips.announce(&mut self.machine.host);
         self.replica.set_applies(Applies::Yes);
         context.drop_apart(before.host, bytes_before);
@@ -120,6 +121,7 @@ impl Group {
         if let Some(mut leader) = self.as_leader() {
             leader.refuse_all(context, &Refusal::StoppedMachine);
         }
+        self.send_away(context, &Refusal::StoppedMachine, |way| way == Way::Reader);
     }
 
     /// Committed entries cannot be read from disk. The machine stops, and `status` names the group. If the read was

@@ -4,7 +4,8 @@
 //! ```text
 //!   command ── proposals ─ admission ──> driver ──> log, followers
 //!   entry   ── driver (effects of raft) ──> applying ──> machine, answers, events
-//!   query   ── queries ─ reads
+//!   query   ── queries ─ reads             readers: sessions at followers
+//!   session ── sessions ─ renewals
 //! ```
 //!
 //! This folder is the path of commands, queries and events. What only a leader may do is on [`leader::Leader`].
@@ -22,7 +23,9 @@ pub(crate) mod machine;
 pub(crate) mod members;
 pub(crate) mod proposals;
 pub(crate) mod queries;
+pub(crate) mod readers;
 pub(crate) mod reads;
+pub(crate) mod renewals;
 pub(crate) mod sessions;
 pub(crate) mod timers;
 
@@ -44,6 +47,7 @@ use margay_machine::Host;
 use margay_raft::{Configuration, Replica};
 use margay_types::{GroupId, History, Index, LogTime, NodeId, ProcessLife, Revision, Rules};
 use margay_wire::client::ResponseHead;
+use margay_wire::refusal::Refusal;
 use members::Members;
 use reads::Reads;
 use std::collections::BTreeMap;
@@ -141,6 +145,7 @@ impl Group {
         let group = self.id();
         self.end_leadership(context, None);
         self.end_reads(context);
+        self.send_away(context, &Refusal::UnknownAttachment, |_| true);
         self.checkpoints.stop_encoder();
         context.attachments.on_replica_ended(group);
         context.agenda.forget(group);

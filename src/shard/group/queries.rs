@@ -6,6 +6,9 @@
 //!   Linearizable   ... and an index that a quorum confirmed after arrival  the leader, or a follower that asks it
 //! ```
 //!
+//! A bound on staleness needs an index that a quorum has confirmed within that time. If there is none, the query asks
+//! for one like a linearizable one, and the next queries share it.
+//!
 //! A query is answered from the current state as soon as its index is applied. A query that waits too long is refused,
 //! so that the client can try another node.
 
@@ -13,13 +16,14 @@ use crate::limits::{MAP_CONFIRMATION_MS, OVERLOADED_RETRY_MS, WAITING_READ_MS};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::reads::Question;
+use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
-use crate::shard::requests::requester::Requester;
+use crate::shard::requests::requester::{Purpose, Requester};
 use margay_raft::{ReadId, Standing};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, OperationId, SequenceNumber, SessionId};
-use margay_wire::client::{Query, QueryLevel};
+use margay_types::{Index, SequenceNumber, SessionId};
+use margay_wire::client::{Identity, Query, QueryLevel};
 use margay_wire::refusal::Refusal;
 
 impl Group {
@@ -29,7 +33,7 @@ impl Group {
         context: &mut ShardContext<S>,
         to: Requester,
         session: Option<SessionId>,
-        query: &Query<'_>,
+        (query, age_ms_max): (&Query<'_>, Option<u32>),
     ) {
         if !self.reads.has_room(query.payload.len()) {
             let refusal = Refusal::Overloaded {
@@ -43,6 +47,12 @@ impl Group {
             let refusal = self.routing().not_leader();
             context.refuse(to, self.head(), &refusal);
             return;
+        }
+        if session.is_some()
+            && !self.is_leading()
+            && let Err(refusal) = self.check_readers()
+        {
+            return context.refuse(to, self.head(), &refusal);
         }
         let seen = query.seen;
         #[cfg(feature = "mutants")]
@@ -63,21 +73,85 @@ impl Group {
                 | QueryLevel::BoundedLinearizable
                 | QueryLevel::Linearizable => query.issued,
             },
+            arrived_ns: context.now_ns,
             deadline_ns: context.now_ns + WAITING_READ_MS * 1_000_000,
         };
         self.reads.bytes += question.payload.len();
         match query.level {
             QueryLevel::Causal | QueryLevel::Sequential => {
-                let read = self.reads.next_id();
-                self.reads
-                    .confirmed
-                    .insert((question.index, read), question);
-                self.touch(context);
+                self.answer_locally(context, question, age_ms_max);
             }
             QueryLevel::BoundedLinearizable | QueryLevel::Linearizable => {
                 self.ask_index(context, question);
             }
         }
+    }
+
+    /// Answers without a quorum, if the bound on staleness allows that.
+    fn answer_locally<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        mut question: Question,
+        age_ms_max: Option<u32>,
+    ) {
+        if let Some(age_ms) = age_ms_max {
+            // The turn's time will not do: the process may have been stopped since.
+            let now_ns = context.clock.now_ns();
+            let since_ns = now_ns.saturating_sub(u64::from(age_ms) * 1_000_000);
+            match self.reads.index_at(since_ns) {
+                Some(index) => question.index = question.index.max(index),
+                None => return self.ask_index(context, question),
+            }
+        }
+        if question.session.is_none() && question.index > self.replica.commit_index() {
+            self.fetch_commit(context);
+        }
+        let read = self.reads.next_id();
+        self.reads
+            .confirmed
+            .insert((question.index, read), question);
+        self.touch(context);
+    }
+
+    /// Asks the leader what is committed. It tells that by itself only to replicas at which sessions listen.
+    pub(super) fn fetch_commit<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let read = self.reads.next_id();
+        self.ask_core(context, |core, effects| core.read(read, effects));
+    }
+
+    /// A client asks to which history this replica belongs, and whether that has reached an index.
+    pub(crate) fn on_identify<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        index: Index,
+    ) -> Result<(), Refusal> {
+        let (_, stamp) = self.identity.description().origin();
+        let host = &self.machine.host;
+        let payload = Identity::new(stamp, self.recovery_number(), host.type_name()).encode();
+        if self.machine.stopped.is_some() {
+            return Err(Refusal::StoppedMachine);
+        }
+        if index <= host.applied_index() {
+            context.answer(to, self.head(), &payload);
+            return Ok(());
+        }
+        if !self.reads.has_room(payload.len()) {
+            let retry_after_ms = OVERLOADED_RETRY_MS;
+            return Err(Refusal::Overloaded { retry_after_ms });
+        }
+        self.reads.bytes += payload.len();
+        let purpose = Purpose::Identity;
+        let to = Requester { purpose, ..to };
+        let question = Question::plain(to, context.now_ns, WAITING_READ_MS);
+        self.ask_index(
+            context,
+            Question {
+                payload,
+                ..question
+            },
+        );
+        Ok(())
     }
 
     /// A client wants the map. This replica of group 0 first catches up with the group. If the group has no leader, or
@@ -87,15 +161,7 @@ impl Group {
             context.deferred.maps.push(to);
             return;
         }
-        let question = Question {
-            to,
-            session: None,
-            operation: OperationId::new(0),
-            payload: Vec::new(),
-            index: Index::ZERO,
-            issued: SequenceNumber::new(0),
-            deadline_ns: context.now_ns + MAP_CONFIRMATION_MS * 1_000_000,
-        };
+        let question = Question::plain(to, context.now_ns, MAP_CONFIRMATION_MS);
         self.ask_index(context, question);
     }
 

@@ -28,10 +28,25 @@ pub(crate) struct Question {
     pub(super) index: Index,
     /// The session's commands must be applied up to this one.
     pub(super) issued: SequenceNumber,
+    pub(super) arrived_ns: u64,
     pub(super) deadline_ns: u64,
 }
 
 impl Question {
+    /// A question that is not for the machine, and waits for at most `wait_ms`.
+    pub(super) fn plain(to: Requester, now_ns: u64, wait_ms: u64) -> Self {
+        Self {
+            to,
+            session: None,
+            operation: OperationId::new(0),
+            payload: Vec::new(),
+            index: Index::ZERO,
+            issued: SequenceNumber::new(0),
+            arrived_ns: now_ns,
+            deadline_ns: now_ns + wait_ms * 1_000_000,
+        }
+    }
+
     fn is_due(&self, host: &Host) -> bool {
         if host.applied_index() < self.index {
             return false;
@@ -63,6 +78,11 @@ pub(crate) struct Reads {
     /// Payload bytes of all waiting queries.
     pub(super) bytes: usize,
     last: u64,
+    /// The commit index in the last heartbeat.
+    pub(super) leader_commit: Index,
+    /// When a query arrived whose index a quorum has confirmed, and that index: the newest such pair. The state at that
+    /// index has all that was committed by then, whatever has happened since.
+    confirmed_last: Option<(u64, Index)>,
 }
 
 impl Reads {
@@ -89,9 +109,16 @@ impl Reads {
     /// The core has confirmed an index for a read.
     pub(super) fn on_ready(&mut self, read: ReadId, index: Index) {
         if let Some(mut question) = self.unconfirmed.remove(&read) {
+            self.confirmed_last = self.confirmed_last.max(Some((question.arrived_ns, index)));
             question.index = question.index.max(index);
             self.confirmed.insert((question.index, read), question);
         }
+    }
+
+    /// An index that has all that was committed at this time, if one is known.
+    pub(super) fn index_at(&self, time_ns: u64) -> Option<Index> {
+        let (arrived_ns, index) = self.confirmed_last?;
+        (arrived_ns >= time_ns).then_some(index)
     }
 
     /// Answers the queries whose index is applied, while the turn has time. Returns false if the time ran out.
@@ -232,7 +259,9 @@ fn refuse<S: Seams>(
 ) {
     match to.purpose {
         Purpose::Map(..) => context.deferred.maps.push(to),
-        Purpose::Output | Purpose::Open | Purpose::Close => context.refuse(to, head, refusal),
+        Purpose::Output | Purpose::Open | Purpose::Close | Purpose::Identity => {
+            context.refuse(to, head, refusal)
+        }
     }
 }
 
@@ -241,6 +270,15 @@ fn answer<S: Seams>(host: &Host, term: Term, context: &mut ShardContext<S>, ques
         let (purpose, to) = (Purpose::Map(fields, Freshness::Confirmed), question.to);
         context.deferred.maps.push(Requester { purpose, ..to });
         return;
+    }
+    if question.to.purpose == Purpose::Identity {
+        let (index, events) = (host.applied_index(), 0);
+        let head = ResponseHead {
+            term,
+            index,
+            events,
+        };
+        return context.answer(question.to, head, &question.payload);
     }
     let gone = question.session.and_then(|id| how_it_ended(host, id));
     if let Some(refusal) = gone {

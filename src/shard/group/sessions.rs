@@ -97,7 +97,7 @@ impl Group {
 
     /// Finds the session that a connection is to be bound to, and the number of its last applied command. Any replica
     /// that has applied the session's opening can do this, not only the leader.
-    fn bind(&self, attach: &Attach) -> Result<(Attachment, SequenceNumber), Refusal> {
+    pub(super) fn bind(&self, attach: &Attach) -> Result<(Attachment, SequenceNumber), Refusal> {
         let session = attach.session;
         if attach.incarnation != self.recovery_number() {
             // An operator let the group continue without its quorum.
@@ -359,6 +359,9 @@ impl Leader<'_> {
         {
             self.state.refresh = index;
         }
+        self.state.renewals.on_refresh(now);
+        // Sessions that their commands have refreshed are not in the entry.
+        self.answer_renewals(context);
         true
     }
 

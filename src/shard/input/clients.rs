@@ -2,6 +2,7 @@
 
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
+use crate::shard::group::events::listeners::Way;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::askers::Asked;
@@ -10,8 +11,8 @@ use crate::shard::requests::requester::{Purpose, Requester};
 use crate::shard::shard::Shard;
 use margay_types::{GroupId, Overflow, Term};
 use margay_wire::client::{
-    Attach, Attachment as AttachmentNumber, ClientRequest, Close, Command, Detached, Listen,
-    LooseCommand, Open, Query, ResponseHead, keep_alive, write_detached,
+    Attach, Attachment as AttachmentNumber, ClientRequest, Close, Command, Detached, Identify,
+    Listen, LooseCommand, Open, Query, Receipt, Renew, ResponseHead, keep_alive, write_detached,
 };
 use margay_wire::code::Code;
 use margay_wire::frame::{AnyFrame, AnyKind, Frame};
@@ -104,21 +105,23 @@ impl<S: Seams> Shard<S> {
         let taken = match asked {
             Asked::Client(request) => match request {
                 ClientRequest::Command(command) => self.on_command(to, command),
-                ClientRequest::Listen(listen) => self.on_listen(to, listen),
+                ClientRequest::Listen(listen) => self.on_listen((to, Way::Leader), listen),
                 ClientRequest::LooseCommand(command) => {
                     let group = command.group;
                     let taken = self.on_loose_command(to, command);
                     taken.map_err(|refusal| self.membership.send_on(group, refusal))
                 }
-                ClientRequest::Query(query) => {
-                    let group = query.group;
-                    let taken = self.on_query(to, query);
-                    taken.map_err(|refusal| self.membership.send_on(group, refusal))
-                }
+                ClientRequest::Query(query) => self.on_query(to, query, None),
                 ClientRequest::Open(open, overflow) => self.on_open(to, open, overflow),
                 ClientRequest::Attach(attach) => self.on_attach(to, attach),
                 ClientRequest::KeepAlive(items) => self.on_keep_alive(to, items),
                 ClientRequest::Close(close) => self.on_close(to, close),
+                ClientRequest::Renew(renew) => self.on_renew(to, renew),
+                ClientRequest::ReaderAttach(attach) => self.on_reader_attach(to, attach),
+                ClientRequest::ReaderListen(listen) => self.on_listen((to, Way::Reader), listen),
+                ClientRequest::Receipt(receipt) => self.on_receipt(to, receipt),
+                ClientRequest::RecentQuery(it) => self.on_query(to, it.query, Some(it.age_ms_max)),
+                ClientRequest::Identify(identify) => self.on_identify(to, identify),
                 // Clippy names a request that has no arm.
                 _ => Err(Refusal::BadRequest),
             },
@@ -154,14 +157,50 @@ impl<S: Seams> Shard<S> {
             .try_loose_command(context, to, command.payload)
     }
 
-    fn on_listen(&mut self, to: Requester, listen: Listen) -> Result<(), Refusal> {
+    fn on_listen(&mut self, (to, way): (Requester, Way), listen: Listen) -> Result<(), Refusal> {
         let attachment = self.attached(to, listen.attachment)?;
         let (group, context) = self.enter(attachment.group)?;
-        group.on_listen(context, to.connection, attachment.session, &listen);
-        Ok(())
+        group.on_listen(context, (to, way), attachment.session, &listen)
     }
 
-    fn on_query(&mut self, to: Requester, query: Query<'_>) -> Result<(), Refusal> {
+    fn on_receipt(&mut self, to: Requester, receipt: Receipt) -> Result<(), Refusal> {
+        let attachment = self.attached(to, receipt.listen.attachment)?;
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_receipt(context, to, attachment.session, &receipt)
+    }
+
+    fn on_renew(&mut self, to: Requester, renew: Renew) -> Result<(), Refusal> {
+        let attachment = self.attached(to, renew.attachment)?;
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_renew(context, to, attachment.session, renew)
+    }
+
+    fn on_reader_attach(&mut self, to: Requester, attach: Attach) -> Result<(), Refusal> {
+        let (group, context) = self.group_of_clients(attach.group)?;
+        group.on_reader_attach(context, to, &attach)
+    }
+
+    fn on_identify(&mut self, to: Requester, identify: Identify) -> Result<(), Refusal> {
+        let (group, context) = self.group_of_clients(identify.group)?;
+        group.on_identify(context, to, identify.index)
+    }
+
+    fn on_query(
+        &mut self,
+        to: Requester,
+        query: Query<'_>,
+        age_ms_max: Option<u32>,
+    ) -> Result<(), Refusal> {
+        let taken = self.try_query(to, query, age_ms_max);
+        taken.map_err(|refusal| self.membership.send_on(query.group, refusal))
+    }
+
+    fn try_query(
+        &mut self,
+        to: Requester,
+        query: Query<'_>,
+        age_ms_max: Option<u32>,
+    ) -> Result<(), Refusal> {
         let session = if query.attachment == AttachmentNumber::NONE {
             None
         } else {
@@ -171,7 +210,7 @@ impl<S: Seams> Shard<S> {
                 .ok_or(Refusal::BadRequest)?
         };
         let (group, context) = self.group_of_clients(query.group)?;
-        group.on_query(context, to, session, &query);
+        group.on_query(context, to, session, (&query, age_ms_max));
         if let Some(session) = session {
             group.on_heard(context, session);
         }

@@ -246,6 +246,7 @@ impl<S: Seams> Shard<S> {
             context.note(written);
             group.identity.on_recovered(number);
         }
+        group.send_away(context, &Refusal::UnknownAttachment, |_| true);
         context.attachments.on_replica_ended(id);
         context.news.tell(News::of_taking_over(id));
         let learners = group.successors(context.node, asked.greatest);

@@ -12,6 +12,8 @@ pub(crate) enum Purpose {
     Open,
     /// To close a session.
     Close,
+    /// To learn to which history a replica belongs.
+    Identity,
     /// To get the map of the cluster with these fields.
     Map(MapFields, Freshness),
 }

@@ -1,6 +1,7 @@
 //! Everything that a client sends about sessions and groups, in one type.
 
 use super::event::{Listen, listen};
+use super::reading::{Identify, Receipt, RecentQuery, Renew};
 use super::request::{
     Attach, Attachment, Close, Command, LooseCommand, Open, Query, attach, close, command,
     loose_command, open_with_overflow, query,
@@ -29,6 +30,18 @@ pub enum ClientRequest<'a> {
     KeepAlive(&'a [u8]),
     /// Closes a session.
     Close(Close),
+    /// Asks to be told when the log has refreshed a session.
+    Renew(Renew),
+    /// Binds a session to this connection for queries and events, at any replica.
+    ReaderAttach(Attach),
+    /// Asks such a replica for events, or acknowledges them.
+    ReaderListen(Listen),
+    /// Acknowledges events that came from another replica.
+    Receipt(Receipt),
+    /// A query with a bound on the age of the state.
+    RecentQuery(RecentQuery<'a>),
+    /// Asks to which history a replica belongs.
+    Identify(Identify),
 }
 
 impl<'a> ClientRequest<'a> {
@@ -54,6 +67,12 @@ impl<'a> ClientRequest<'a> {
             AnyKind::Listen => listen(body).map(Self::Listen),
             AnyKind::KeepAlive => Ok(Self::KeepAlive(body)),
             AnyKind::Close => close(body).map(Self::Close),
+            AnyKind::Renew => Renew::read(body).map(Self::Renew),
+            AnyKind::ReaderAttach => attach(body).map(Self::ReaderAttach),
+            AnyKind::ReaderListen => listen(body).map(Self::ReaderListen),
+            AnyKind::Receipt => Receipt::read(body).map(Self::Receipt),
+            AnyKind::RecentQuery => RecentQuery::read(body).map(Self::RecentQuery),
+            AnyKind::Identify => Identify::read(body).map(Self::Identify),
             other => Err(other.unexpected()),
         }
     }
@@ -65,8 +84,17 @@ impl<'a> ClientRequest<'a> {
             Self::Open(Open { group, .. }, _)
             | Self::Attach(Attach { group, .. })
             | Self::LooseCommand(LooseCommand { group, .. })
+            | Self::ReaderAttach(Attach { group, .. })
+            | Self::Identify(Identify { group, .. })
             | Self::Query(Query { group, .. }) => Some(*group),
-            Self::Command(_) | Self::Listen(_) | Self::KeepAlive(_) | Self::Close(_) => None,
+            Self::RecentQuery(recent) => Some(recent.query.group),
+            Self::Command(_)
+            | Self::Listen(_)
+            | Self::KeepAlive(_)
+            | Self::Close(_)
+            | Self::Renew(_)
+            | Self::ReaderListen(_)
+            | Self::Receipt(_) => None,
         }
     }
 
@@ -76,11 +104,17 @@ impl<'a> ClientRequest<'a> {
         match self {
             Self::Command(Command { attachment, .. })
             | Self::Listen(Listen { attachment, .. })
+            | Self::ReaderListen(Listen { attachment, .. })
+            | Self::Renew(Renew { attachment, .. })
             | Self::Close(Close { attachment }) => Some(*attachment),
+            Self::Receipt(receipt) => Some(receipt.listen.attachment),
             Self::Open(..)
             | Self::Attach(_)
             | Self::LooseCommand(_)
             | Self::Query(_)
+            | Self::ReaderAttach(_)
+            | Self::RecentQuery(_)
+            | Self::Identify(_)
             | Self::KeepAlive(_) => None,
         }
     }

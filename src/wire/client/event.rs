@@ -11,7 +11,7 @@
 
 use super::request::Attachment;
 use crate::error::WireError;
-use crate::frame::{FrameKind, FrameWriter};
+use crate::frame::{AnyKind, FrameKind, FrameWriter};
 use crate::layout;
 use margay_types::Index;
 use zerocopy::little_endian::{U32, U64};
@@ -99,7 +99,16 @@ struct ListenLayout {
 impl Listen {
     /// Appends the frame.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
-        let mut frame = FrameWriter::begin(out, FrameKind::Listen, request);
+        self.write_as(AnyKind::Listen, out, request);
+    }
+
+    /// Appends the frame that a replica accepts although it does not lead.
+    pub fn write_as_reader(&self, out: &mut Vec<u8>, request: u64) {
+        self.write_as(AnyKind::ReaderListen, out, request);
+    }
+
+    fn write_as(&self, kind: AnyKind, out: &mut Vec<u8>, request: u64) {
+        let mut frame = FrameWriter::begin(out, kind, request);
         let layout = ListenLayout {
             attachment: U32::new(self.attachment.0),
             binding: U32::new(self.binding),

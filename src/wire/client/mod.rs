@@ -6,6 +6,8 @@
 //!   Query            ──────────>  Response with the index at which it was evaluated
 //!   KeepAlive (all sessions of the connection) ──> Response { those that must move }
 //!   Listen           ──────────>  Event × many; Listen again acknowledges them
+//!   Renew            ──────────>  Response, when the log has refreshed the session
+//!   ReaderAttach, ReaderListen, Query ──> any replica; Receipt ──> the leader
 //! ```
 //!
 //! [`Open`] or [`Attach`] binds a session to a connection. After that, a small number identifies the session. The
@@ -13,11 +15,14 @@
 
 mod decoded;
 mod event;
+mod reading;
 mod request;
 mod response;
+mod token;
 
 pub use decoded::ClientRequest;
 pub use event::{Event, Listen, event, listen};
+pub use reading::{Identify, Identity, Receipt, RecentQuery, Renew};
 pub use request::{
     Attach, Attachment, Close, Command, KeepAlive, KeepAliveItem, LooseCommand, Open, Query,
     QueryLevel, attach, close, command, keep_alive, loose_command, open, open_with_overflow, query,
@@ -27,3 +32,4 @@ pub use response::{
     detached, exact_code, is_unreceived, response, write_attached, write_code, write_detached,
     write_done, write_refusal, write_unreceived,
 };
+pub use token::{MalformedToken, Position, Token};

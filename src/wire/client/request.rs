@@ -12,7 +12,7 @@
 //! ```
 
 use crate::error::WireError;
-use crate::frame::{FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
+use crate::frame::{AnyKind, FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
 use crate::layout::{end, exactly, take, zeros};
 use margay_types::Overflow;
 use margay_types::{ClientId, GroupId, Index, OperationId, SequenceNumber, SessionId};
@@ -41,7 +41,7 @@ pub struct Open {
     pub timeout_ms: u32,
 }
 
-/// Binds an open session to this connection; the binding before, on whatever connection, ends.
+/// Binds an open session to this connection. Its attachments on other connections stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attach {
     /// The client that opened the session.
@@ -229,6 +229,15 @@ impl Open {
 impl Attach {
     /// Appends the frame.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
+        self.write_as(AnyKind::Attach, out, request);
+    }
+
+    /// Appends the frame that a replica accepts although it does not lead, for queries and events.
+    pub fn write_as_reader(&self, out: &mut Vec<u8>, request: u64) {
+        self.write_as(AnyKind::ReaderAttach, out, request);
+    }
+
+    fn write_as(&self, kind: AnyKind, out: &mut Vec<u8>, request: u64) {
         let layout = AttachLayout {
             client: self.client.bytes(),
             session: U64::new(self.session.number()),
@@ -236,7 +245,7 @@ impl Attach {
             group: U32::new(self.group.number()),
             incarnation: U32::new(self.incarnation),
         };
-        write(out, FrameKind::Attach, request, [layout.as_bytes(), &[]]);
+        write(out, kind, request, [layout.as_bytes(), &[]]);
     }
 }
 
@@ -272,6 +281,12 @@ impl LooseCommand<'_> {
 impl Query<'_> {
     /// Appends the frame.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
+        let mut frame = FrameWriter::begin(out, FrameKind::Query, request);
+        self.write_body(frame.body());
+        frame.finish();
+    }
+
+    pub(super) fn write_body(&self, body: &mut Vec<u8>) {
         let layout = QueryLayout {
             attachment: U32::new(self.attachment.0),
             group: U32::new(self.group.number()),
@@ -281,12 +296,8 @@ impl Query<'_> {
             seen: U64::new(self.seen.number()),
             issued: U64::new(self.issued.number()),
         };
-        write(
-            out,
-            FrameKind::Query,
-            request,
-            [layout.as_bytes(), self.payload],
-        );
+        body.extend_from_slice(layout.as_bytes());
+        body.extend_from_slice(self.payload);
     }
 }
 
@@ -301,7 +312,7 @@ impl Close {
     }
 }
 
-fn write(out: &mut Vec<u8>, kind: FrameKind, request: u64, parts: [&[u8]; 2]) {
+fn write(out: &mut Vec<u8>, kind: impl Into<AnyKind>, request: u64, parts: [&[u8]; 2]) {
     let mut frame = FrameWriter::begin(out, kind, request);
     for part in parts {
         frame.body().extend_from_slice(part);

@@ -2,6 +2,8 @@
 
 use crate::calls::limits::{QUEUE_PLACES, REQUESTS_PER_TURN};
 use crate::calls::request::Request;
+use crate::calls::standing::ClientState;
+use crate::calls::watched::Watched;
 use crate::calls::{Desk, Turn};
 use crate::drivers::epoll::Driver;
 use crate::error::{ClientError, SubmitError};
@@ -19,6 +21,7 @@ pub(super) struct Line {
     addresses: String,
     /// The process that started the thread. After a fork, the child has this queue, but not the thread.
     process: u32,
+    pub(super) state: Watched<ClientState>,
 }
 
 impl Line {
@@ -31,6 +34,7 @@ impl Line {
         let waker = driver.waker();
         let (requests, queue) = sync_channel(QUEUE_PLACES);
         let desk = Desk::new(addresses.clone());
+        let state = desk.state();
         thread::Builder::new()
             .name("margay-client".to_owned())
             .spawn(move || drive(driver, desk, &queue, timeout_ns))?;
@@ -39,6 +43,7 @@ impl Line {
             waker,
             addresses,
             process: process::id(),
+            state,
         })
     }
 

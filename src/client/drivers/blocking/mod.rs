@@ -29,14 +29,18 @@ pub use events::Events;
 
 use crate::calls::answer::{Answer, pair};
 use crate::calls::fate::Fate;
+use crate::calls::inquiries::Post;
 use crate::calls::request::Wish;
-use crate::calls::request::{Command, Release, Request};
+use crate::calls::request::{Command, Hold, Release, Request};
+use crate::calls::standing::ClientState;
+use crate::calls::watched::Watched;
 use crate::clock::now_ns;
 use crate::drivers::start::start;
-use crate::error::{ClientError, not_reached};
+use crate::error::{ClientError, SubmitError, not_reached};
 use crate::options::Options;
 use crate::protocol::SessionKey;
 use crate::protocol::{Contact, Question};
+use crate::strategy::{ReadAt, Renewal, Strategy};
 use line::Line;
 use margay_machine::DecodeOwned;
 use margay_types::Overflow;
@@ -55,7 +59,8 @@ pub struct Client {
     map: Arc<SlotMap>,
     endpoints: Arc<[String]>,
     timeout_ns: u64,
-    overflow: Overflow,
+    /// Its renewal applies only to sessions that the program has as its own.
+    strategy: Strategy,
 }
 
 impl Client {
@@ -101,7 +106,7 @@ impl Client {
             map: Arc::new(map),
             endpoints,
             timeout_ns,
-            overflow: Overflow::default(),
+            strategy: Strategy::default(),
         })
     }
 
@@ -117,10 +122,14 @@ impl Client {
     /// with their events. Sessions that are open already keep theirs.
     #[must_use]
     pub fn on_overflow(&self, overflow: Overflow) -> Self {
-        Self {
-            overflow,
-            ..self.clone()
-        }
+        self.with(|strategy| strategy.overflow = overflow)
+    }
+
+    /// A handle to the same client with another strategy.
+    pub(crate) fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
+        let mut client = self.clone();
+        change(&mut client.strategy);
+        client
     }
 
     /// The newest map that this handle has seen.
@@ -177,15 +186,36 @@ impl Client {
     /// # Errors
     /// `Refused`, or `TimedOut`. A session that opens after the timeout is closed.
     pub fn open(&mut self, group: GroupId) -> Result<SessionKey, ClientError> {
-        let deadline_ns = self.deadline_ns();
-        let hold = self.ask(|answer| Request::Open {
-            overflow: self.overflow,
+        Ok(self.open_with(group, None)?.key)
+    }
+
+    /// Opens a session that has a standing. It stays open until [`Self::release`].
+    pub(crate) fn open_own(&self, group: GroupId) -> Result<Hold, ClientError> {
+        self.open_with(group, Some(self.strategy.renewal.unwrap_or_default()))
+    }
+
+    fn open_with(&self, group: GroupId, renewal: Option<Renewal>) -> Result<Hold, ClientError> {
+        self.ask(|answer| Request::Open {
+            strategy: Strategy {
+                renewal,
+                ..self.strategy
+            },
             group,
-            deadline_ns,
+            deadline_ns: self.deadline_ns(),
             release: Release::with_client(),
             answer,
-        })?;
-        Ok(hold.key)
+        })
+    }
+
+    /// Closes a session without waiting for its end. A full queue delays this, but must not keep the session open.
+    pub(crate) fn release(&self, session: SessionKey) {
+        while self.line.post(Request::Release(session)) == Err(SubmitError::QueueFull.into()) {
+            std::thread::yield_now();
+        }
+    }
+
+    pub(crate) fn state(&self) -> &Watched<ClientState> {
+        &self.line.state
     }
 
     /// Runs a command and returns its output.
@@ -296,6 +326,7 @@ impl Client {
         let (answer, answered) = pair();
         let posted = self.line.post(Request::Ask {
             question,
+            strategy: self.strategy,
             bytes: bytes.to_vec(),
             answer,
         });
@@ -379,6 +410,20 @@ impl Client {
 
     pub(crate) fn deadline_ns(&self) -> u64 {
         now_ns().saturating_add(self.timeout_ns)
+    }
+}
+
+impl Post for Client {
+    async fn put(&self, request: Request) -> Result<(), ClientError> {
+        self.line.post(request)
+    }
+
+    fn closed(&self) -> ClientError {
+        self.ended()
+    }
+
+    fn wishes(&self) -> (ReadAt, u64) {
+        (self.strategy.read_at, self.deadline_ns())
     }
 }
 

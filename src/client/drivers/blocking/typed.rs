@@ -65,12 +65,16 @@ impl<M: Machine> Session<M> {
     /// # Errors
     /// See [`Client::open`].
     pub fn open_in(client: &mut Client, group: GroupId) -> Result<Self, ClientError> {
-        let key = client.open(group)?;
-        Ok(Self {
+        Ok(Self::of(group, client.open(group)?))
+    }
+
+    pub(crate) const fn of(group: GroupId, key: SessionKey) -> Self {
+        let machine = PhantomData;
+        Self {
             group,
             key,
-            machine: PhantomData,
-        })
+            machine,
+        }
     }
 
     /// The untyped session.

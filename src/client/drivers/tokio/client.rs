@@ -4,16 +4,21 @@ use super::call::Call;
 use super::driver::Driver;
 use super::session::Session;
 use super::turns::Turns;
+use crate::calls::Desk;
 use crate::calls::answer::{Answer, Awaited, pair};
 use crate::calls::fate::Fate;
+use crate::calls::inquiries::Post;
 use crate::calls::limits::QUEUE_PLACES;
 use crate::calls::request::{Command, Wish};
 use crate::calls::request::{Hold, Release, Request};
+use crate::calls::standing::ClientState;
+use crate::calls::watched::Watched;
 use crate::clock::now_ns;
 use crate::drivers::start::start;
 use crate::error::{ClientError, SubmitError, not_reached};
 use crate::options::Options;
-use crate::protocol::{Contact, Question};
+use crate::protocol::{Contact, Question, SessionKey};
+use crate::strategy::{ReadAt, Renewal, Strategy};
 use margay_types::Overflow;
 use margay_types::{GroupId, OperationId};
 use margay_wire::Refusal;
@@ -32,9 +37,11 @@ pub struct Client {
     endpoints: Arc<[String]>,
     options: Options,
     timeout_ns: u64,
-    overflow: Overflow,
+    /// Its renewal applies only to sessions that the program has as its own.
+    strategy: Strategy,
     /// The places for concurrent queries.
     asks: Turns,
+    state: Watched<ClientState>,
 }
 
 impl Client {
@@ -79,14 +86,17 @@ impl Client {
         let protocol = start(cluster, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
         let (requests, queue) = mpsc::channel(QUEUE_PLACES);
-        tokio::spawn(Driver::new(protocol, queue, endpoints.join(","), timeout_ns).run());
+        let desk = Desk::new(endpoints.join(","));
+        let state = desk.state();
+        tokio::spawn(Driver::new(protocol, queue, desk, timeout_ns).run());
         let client = Self {
             requests,
             endpoints: endpoints.into(),
             options,
             timeout_ns,
-            overflow: Overflow::default(),
+            strategy: Strategy::default(),
             asks: Turns::new(),
+            state,
         };
         client.refresh_map().await?;
         Ok(client)
@@ -104,10 +114,14 @@ impl Client {
     /// with their events. Sessions that are open already keep theirs.
     #[must_use]
     pub fn on_overflow(&self, overflow: Overflow) -> Self {
-        Self {
-            overflow,
-            ..self.clone()
-        }
+        self.with(|strategy| strategy.overflow = overflow)
+    }
+
+    /// A handle to the same client with another strategy.
+    pub(crate) fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
+        let mut client = self.clone();
+        change(&mut client.strategy);
+        client
     }
 
     /// Runs a command of level `None` when it is its turn.
@@ -171,7 +185,7 @@ impl Client {
         // Reserves a place in the queue for the end of the session, so that a handle can always be dropped.
         let place = self.requests.clone().try_reserve_owned();
         let place = place.map_err(|error| self.not_taken(&error))?;
-        let (request, answered) = self.opening(group, place);
+        let (request, answered) = self.opening((group, None), place);
         self.post(request)?;
         let hold = answered.await.unwrap_or_else(|| Err(self.ended()))?;
         Ok(Session::new(self.clone(), group, hold))
@@ -179,8 +193,22 @@ impl Client {
 
     /// Opens a session in a group as soon as there is room in the queue.
     pub(crate) async fn open_in_turn(&self, group: GroupId) -> Result<Session, ClientError> {
+        self.open_with(group, None).await
+    }
+
+    /// The same for a session that has a standing.
+    pub(crate) async fn open_own(&self, group: GroupId) -> Result<Session, ClientError> {
+        let renewal = self.strategy.renewal.unwrap_or_default();
+        self.open_with(group, Some(renewal)).await
+    }
+
+    async fn open_with(
+        &self,
+        group: GroupId,
+        renewal: Option<Renewal>,
+    ) -> Result<Session, ClientError> {
         let place = self.requests.clone().reserve_owned().await;
-        let (request, answered) = self.opening(group, place.map_err(|_| self.ended())?);
+        let (request, answered) = self.opening((group, renewal), place.map_err(|_| self.ended())?);
         self.post_in_turn(request).await?;
         let hold = answered.await.unwrap_or_else(|| Err(self.ended()))?;
         Ok(Session::new(self.clone(), group, hold))
@@ -188,7 +216,7 @@ impl Client {
 
     fn opening(
         &self,
-        group: GroupId,
+        (group, renewal): (GroupId, Option<Renewal>),
         place: mpsc::OwnedPermit<Request>,
     ) -> (Request, Awaited<Result<Hold, ClientError>>) {
         let (answer, answered) = pair();
@@ -196,7 +224,10 @@ impl Client {
             place.send(Request::Release(session));
         });
         let request = Request::Open {
-            overflow: self.overflow,
+            strategy: Strategy {
+                renewal,
+                ..self.strategy
+            },
             group,
             deadline_ns: self.deadline_ns(),
             release,
@@ -303,12 +334,44 @@ impl Client {
         let (answer, call) = Call::new(self.ended());
         let request = Request::Ask {
             question,
+            strategy: self.strategy,
             bytes,
             answer,
         };
         match self.post(request) {
             Ok(()) => call,
             Err(error) => Call::refused(error),
+        }
+    }
+
+    /// Asks a query when it is its turn.
+    pub(crate) async fn query_in_turn(
+        &self,
+        (group, session): (GroupId, Option<SessionKey>),
+        (operation, level): (OperationId, QueryLevel),
+        bytes: Vec<u8>,
+    ) -> Fate {
+        let deadline_ns = self.deadline_ns();
+        let Some(_turn) = self.asks.wait(bytes.len(), deadline_ns).await else {
+            return Fate::NotSent(ClientError::TimedOut);
+        };
+        let question = Question {
+            session,
+            group,
+            operation,
+            level,
+            deadline_ns,
+        };
+        let (answer, call) = Call::new(self.ended());
+        let request = Request::Ask {
+            question,
+            strategy: self.strategy,
+            bytes,
+            answer,
+        };
+        match self.post_in_turn(request).await {
+            Ok(()) => call.fate().await,
+            Err(error) => Fate::NotSent(error),
         }
     }
 
@@ -340,8 +403,13 @@ impl Client {
         self.options.command_bytes_max
     }
 
-    pub(super) const fn asks(&self) -> &Turns {
-        &self.asks
+    pub(crate) const fn state(&self) -> &Watched<ClientState> {
+        &self.state
+    }
+
+    /// A handle to the same client whose calls wait until `until_ns` at most.
+    pub(crate) fn until(&self, until_ns: u64) -> Self {
+        self.within(Duration::from_nanos(until_ns.saturating_sub(now_ns())))
     }
 
     /// The timeout of each call.
@@ -351,6 +419,20 @@ impl Client {
 
     pub(crate) fn deadline_ns(&self) -> u64 {
         now_ns().saturating_add(self.timeout_ns)
+    }
+}
+
+impl Post for Client {
+    async fn put(&self, request: Request) -> Result<(), ClientError> {
+        self.post_in_turn(request).await
+    }
+
+    fn closed(&self) -> ClientError {
+        self.ended()
+    }
+
+    fn wishes(&self) -> (ReadAt, u64) {
+        (self.strategy.read_at, self.deadline_ns())
     }
 }
 

@@ -40,7 +40,7 @@ impl Driver {
     pub(super) fn new(
         mut protocol: Protocol,
         queue: mpsc::Receiver<Request>,
-        addresses: String,
+        desk: Desk,
         timeout_ns: u64,
     ) -> Self {
         protocol.on_time(now_ns());
@@ -49,7 +49,7 @@ impl Driver {
             queue,
             taken: Vec::with_capacity(REQUESTS_PER_TURN),
             sockets: Sockets::new(),
-            desk: Desk::new(addresses),
+            desk,
             alarm: Alarm {
                 sleep: Box::pin(sleep(Duration::ZERO)),
                 due_ns: None,

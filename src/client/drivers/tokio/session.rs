@@ -8,6 +8,7 @@ use crate::calls::answer::pair;
 use crate::calls::fate::{Fate, Reply};
 use crate::calls::request::Wish;
 use crate::calls::request::{Command, Hold, Request};
+use crate::calls::standing::Standing;
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::Question;
 use crate::protocol::SessionKey;
@@ -118,28 +119,9 @@ impl Session {
         }
     }
 
-    /// Asks a query when it is its turn.
-    pub(crate) async fn query_in_turn(
-        &self,
-        operation: OperationId,
-        level: QueryLevel,
-        bytes: Vec<u8>,
-    ) -> Fate {
-        let question = self.question(operation, level);
-        let turn = self.client.asks().wait(bytes.len(), question.deadline_ns);
-        let Some(_turn) = turn.await else {
-            return Fate::NotSent(ClientError::TimedOut);
-        };
-        let (answer, call) = Call::new(self.client.ended());
-        let request = Request::Ask {
-            question,
-            bytes,
-            answer,
-        };
-        match self.client.post_in_turn(request).await {
-            Ok(()) => call.fate().await,
-            Err(error) => Fate::NotSent(error),
-        }
+    /// How the session stands, if the program has it as its own.
+    pub(crate) fn standing(&self) -> Option<&Standing> {
+        self.hold.standing.as_ref()
     }
 
     fn question(&self, operation: OperationId, level: QueryLevel) -> Question {

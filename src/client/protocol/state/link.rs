@@ -79,6 +79,10 @@ pub(crate) struct Link {
     pub(crate) backoff: Backoff,
     /// The link is not dialed before this time.
     pub(crate) retry_at_ns: u64,
+    /// When the hello was sent.
+    pub(crate) greeted_ns: u64,
+    /// How long its answer took.
+    pub(crate) greeting_ns: u64,
     /// When the connection became ready.
     pub(crate) ready_ns: u64,
     /// When the client began to wait for an answer; `None` if something has arrived since.
@@ -93,6 +97,8 @@ pub(crate) struct Link {
     pub(crate) keep_alive_at_ns: u64,
     /// The sessions bound to this connection, by attachment number.
     pub(crate) attachments: BTreeMap<u32, SessionKey>,
+    /// The sessions that only read and listen on it, by attachment number.
+    pub(crate) readers: BTreeMap<u32, SessionKey>,
     /// The sessions that wait for this link to become ready.
     pub(crate) waiting: Vec<SessionKey>,
 }
@@ -115,6 +121,8 @@ impl Link {
             splitter: Splitter::default(),
             backoff: Backoff::default(),
             retry_at_ns: 0,
+            greeted_ns: 0,
+            greeting_ns: 0,
             ready_ns: 0,
             asked_at_ns: None,
             is_silence_armed: false,
@@ -122,6 +130,7 @@ impl Link {
             refused: None,
             keep_alive_at_ns: u64::MAX,
             attachments: BTreeMap::new(),
+            readers: BTreeMap::new(),
             waiting: Vec::new(),
         }
     }
@@ -173,6 +182,7 @@ impl Link {
         self.state = LinkState::Ready;
         self.protocol = hello.common_version().unwrap_or_default();
         self.ready_ns = now_ns;
+        self.greeting_ns = now_ns - self.greeted_ns;
         self.answerer = Some(hello.sender);
         self.was_left = false;
         self.failure = None;
@@ -189,6 +199,7 @@ impl Link {
         self.is_silence_armed = false;
         self.keep_alive_at_ns = u64::MAX;
         self.attachments.clear();
+        self.readers.clear();
     }
 
     /// Collects the server's hello. When it is complete, returns it with the bytes after it.

@@ -2,6 +2,7 @@
 //!
 //! * `link` is a connection to a shard. `session` is a session and its binding, with its `sequencer` (numbers, and
 //!   commands that may be resent) and its `allowance` (how much may be on the wire). `query` has the queries.
+//! * `reading` is the binding of a session to a follower, and `renewals` what the log has confirmed of its life.
 //! * `waiting_room` has the sessions that wait for their turn at an overloaded leader.
 //! * `router` has the map and the leaders, and `map_search` the search for a newer map.
 //! * `timer` says what is due. `backoff` and `buffers` are used by all of them.
@@ -14,6 +15,8 @@ pub(crate) mod inbox;
 pub(crate) mod link;
 pub(crate) mod map_search;
 pub(crate) mod query;
+pub(crate) mod reading;
+pub(crate) mod renewals;
 pub(crate) mod router;
 pub(crate) mod sequencer;
 pub(crate) mod session;

@@ -4,12 +4,53 @@
 use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
 use crate::protocol::state::backoff::Backoff;
 use crate::protocol::state::buffers::Buffers;
-use margay_types::{GroupId, NodeId, OperationId, SequenceNumber};
+use crate::strategy::ReadAt;
+use margay_types::{GroupId, Index, NodeId, OperationId, SequenceNumber};
 use margay_wire::client::QueryLevel;
 use std::collections::BTreeSet;
 
 /// Pauses end at multiples of this.
 const REST_STEP_NS: u64 = 5_000_000;
+
+/// A query for a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Question {
+    /// The session that asks. Its queries never see an older state than it has already seen.
+    pub session: Option<SessionKey>,
+    /// The group that answers.
+    pub group: GroupId,
+    /// The query's id in the group's machine.
+    pub operation: OperationId,
+    /// How fresh the answer must be.
+    pub level: QueryLevel,
+    /// When to abandon the query; `u64::MAX` for never.
+    pub deadline_ns: u64,
+}
+
+impl Question {
+    /// A question without a session, of the default level.
+    pub(crate) fn alone(group: GroupId, operation: OperationId, deadline_ns: u64) -> Self {
+        Self {
+            session: None,
+            group,
+            operation,
+            level: QueryLevel::default(),
+            deadline_ns,
+        }
+    }
+}
+
+/// The frame that is sent. All may be repeated, so all are kept as queries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    Query,
+    /// A query with a bound on staleness, in milliseconds.
+    Recent(u32),
+    /// A command of level `None`.
+    Loose,
+    /// The question to which history the group belongs, and whether it has reached this index.
+    Identify(Index),
+}
 
 /// A query that has no answer yet.
 #[derive(Debug)]
@@ -17,8 +58,9 @@ pub(crate) struct PendingQuery {
     pub(crate) session: Option<SessionKey>,
     pub(crate) group: GroupId,
     pub(crate) level: QueryLevel,
-    /// A command of level `None` may be repeated like a query, so it is kept as one.
-    pub(crate) is_command: bool,
+    pub(crate) form: Form,
+    /// Where it is answered, if it has no session.
+    pub(crate) read_at: ReadAt,
     pub(crate) operation: OperationId,
     pub(crate) payload: Vec<u8>,
     pub(crate) deadline_ns: u64,

@@ -16,11 +16,13 @@ use crate::protocol::keys::{ConnectionId, SessionKey};
 use crate::protocol::state::allowance::Allowance;
 use crate::protocol::state::backoff::Backoff;
 use crate::protocol::state::inbox::Inbox;
+use crate::protocol::state::reading::{Reader, Reading, Stage};
+use crate::protocol::state::renewals::Renewals;
 use crate::protocol::state::sequencer::Sequencer;
 use margay_types::Overflow;
 use margay_types::{ClientId, GroupId, Index, SessionId};
 use margay_wire::Refusal;
-use margay_wire::client::Attachment;
+use margay_wire::client::{Attachment, Open};
 
 /// The binding of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +92,13 @@ pub(crate) struct Session {
     pub(crate) bindings: u32,
     pub(crate) overflow: Overflow,
     pub(crate) inbox: Inbox,
+    /// The last entry of which events were lost on their way here.
+    pub(crate) lost: Index,
+    /// The value of `events_received` when an event came too early, and the session began to listen anew.
+    pub(crate) gap_at: Option<u64>,
+    /// Only if it is not to read at the leader.
+    pub(crate) reading: Option<Box<Reading>>,
+    pub(crate) renewals: Option<Box<Renewals>>,
 }
 
 impl Session {
@@ -118,7 +127,34 @@ impl Session {
             bindings: 0,
             overflow: Overflow::default(),
             inbox: Inbox::default(),
+            lost: Index::ZERO,
+            gap_at: None,
+            reading: None,
+            renewals: None,
         }
+    }
+
+    /// The request that opens it.
+    pub(crate) const fn open(&self) -> Open {
+        Open {
+            client: self.client,
+            attempt: self.attempt,
+            group: self.group,
+            timeout_ms: self.timeout_ms,
+        }
+    }
+
+    /// The replica that answers its queries and sends its events, unless that is the leader.
+    pub(crate) fn reader(&self) -> Option<Reader> {
+        match self.reading.as_ref()?.stage {
+            Stage::Bound(reader) => Some(reader),
+            Stage::AtLeader | Stage::Asked(_) => None,
+        }
+    }
+
+    /// The connection to that replica, even if it has not answered yet.
+    pub(crate) fn reading_on(&self) -> Option<ConnectionId> {
+        self.reading.as_ref()?.connection()
     }
 
     /// Refusals of earlier sendings are ignored from here on. That includes a refusal of the close request, so this

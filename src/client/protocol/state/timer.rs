@@ -8,6 +8,14 @@ use margay_types::GroupId;
 pub(crate) enum Timer {
     /// The pause of a session ends.
     Session(SessionKey),
+    /// A session asks for a confirmation.
+    Renewal(SessionKey),
+    /// A session has had no confirmation for too long.
+    Suspension(SessionKey),
+    /// A session looks for a replica to read at, or checks the one that it has.
+    Reader(SessionKey),
+    /// The first queries of a session wait no longer for that replica.
+    Hold(SessionKey),
     /// The pause of a link ends, and it may be dialed.
     Dial(u32),
     /// Checks whether a connection is silent.

@@ -18,6 +18,7 @@ use crate::options::ReadFrom;
 use margay_machine::{CommandView, SKIP};
 use margay_types::{ClusterId, Incarnation, NodeId, SessionId, Term};
 use margay_wire::admin::{LeaderHint, MapGroup, MapNode};
+use margay_wire::client::QueryLevel;
 use margay_wire::client::{
     self as wire, Attached, Attachment, Detached, Event, ResponseHead, write_attached,
     write_detached, write_done, write_refusal,

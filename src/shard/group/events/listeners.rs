@@ -5,20 +5,32 @@
 
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
-use crate::shard::links::address::ConnectionId;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use crate::shard::upkeep::Task;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, LogTime, SequenceNumber, SessionId};
+use margay_types::{Index, LogTime, NodeId, SequenceNumber, SessionId};
 use margay_wire::client::{Attachment, Listen};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The way by which the events of one session leave.
+/// Where a session gets its events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Way {
+    /// Here, as long as this replica leads.
+    Leader,
+    /// Here, as long as this replica keeps up.
+    Reader,
+    /// At this other node. This replica leads, and only gets the receipts.
+    Elsewhere(NodeId),
+}
+
+/// How the events of one session leave, and what has arrived.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Listener {
-    pub(super) connection: ConnectionId,
+    /// The request that began the binding. It is refused when the binding ends.
+    pub(super) to: Requester,
+    pub(super) way: Way,
     pub(super) attachment: Attachment,
     binding: u32,
     /// The last event that was sent this way, or need not be.
@@ -46,6 +58,8 @@ pub(crate) struct Wait {
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
     pub(super) sessions: BTreeMap<SessionId, Listener>,
+    /// The number of sessions for each way but the usual one, at the leader.
+    readers: BTreeMap<Way, usize>,
     /// Sessions whose connections had no room for their next event.
     pub(super) behind: BTreeSet<SessionId>,
     /// By the receiver and the event that they wait for, and a count; each with the time at which it gives that up.
@@ -57,12 +71,13 @@ impl Listeners {
     /// A client says where it listens, and what it has received. The later of two bindings wins.
     pub(crate) fn on_listen(
         &mut self,
-        connection: ConnectionId,
+        (to, way): (Requester, Way),
         session: SessionId,
         listen: &Listen,
     ) {
         let new = Listener {
-            connection,
+            to,
+            way,
             attachment: listen.attachment,
             binding: listen.binding,
             sent: listen.received,
@@ -70,27 +85,62 @@ impl Listeners {
             under_way_bytes: 0,
             lost: self.lost_by(session),
         };
-        let known = self.sessions.entry(session).or_insert(new);
-        if new.binding > known.binding {
+        let known = self.sessions.get(&session);
+        if known.is_none_or(|known| new.binding > known.binding) {
             #[cfg(feature = "mutants")]
-            let new = match mutant::is(Mutant::EventsLostAtReconnect) {
-                true => Listener {
+            let new = match known.filter(|_| mutant::is(Mutant::EventsLostAtReconnect)) {
+                Some(known) => Listener {
                     sent: known.sent,
                     ..new
                 },
-                false => new,
+                None => new,
             };
-            *known = new;
+            self.forget(session);
+            if way != Way::Leader {
+                *self.readers.entry(way).or_default() += 1;
+            }
+            self.sessions.insert(session, new);
         }
+        let known = self.sessions.get_mut(&session).expect("it is there now");
         let before = known.sent.saturating_sub(known.received);
         known.received = known.received.max(listen.received);
         let left = known.sent.saturating_sub(known.received);
         known.under_way_bytes = known.under_way_bytes.saturating_mul(left) / before.max(1);
     }
 
-    /// The session has ended.
+    /// The session has ended, or listens here no more.
     pub(crate) fn forget(&mut self, session: SessionId) {
-        self.sessions.remove(&session);
+        if let Some(Listener { way, .. }) = self.sessions.remove(&session)
+            && let Some(count) = self.readers.remove(&way)
+            && count > 1
+        {
+            self.readers.insert(way, count - 1);
+        }
+    }
+
+    /// Forgets a session whose client has begun a later binding elsewhere.
+    pub(super) fn forget_before(&mut self, session: SessionId, binding: u32) {
+        let known = self.sessions.get(&session);
+        if known.is_some_and(|known| known.binding < binding) {
+            self.forget(session);
+        }
+    }
+
+    /// A client says that it has lost events of entries up to this one.
+    pub(super) fn on_lost(&mut self, session: SessionId, lost: Index) {
+        if let Some(known) = self.sessions.get_mut(&session) {
+            known.lost = known.lost.max(lost);
+        }
+    }
+
+    /// Does any session listen at a replica because its client chose that one?
+    pub(crate) fn has_readers(&self) -> bool {
+        !self.readers.is_empty()
+    }
+
+    /// Does any session listen at this other node?
+    pub(crate) fn are_at(&self, node: NodeId) -> bool {
+        self.readers.contains_key(&Way::Elsewhere(node))
     }
 
     /// The last event that a session has acknowledged here.

@@ -1,19 +1,22 @@
-//! Sends events to the sessions that listen here. Listening needs no leader.
+//! Sends events to the sessions that listen here. That can be at any replica.
 //!
 //! Events leave right after their entry. If a connection is full they stay in the host, whose bounds then decide.
 
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
-use crate::shard::links::address::ConnectionId;
+use crate::shard::group::events::listeners::Way;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
-use margay_types::SessionId;
+use crate::shard::requests::requester::Requester;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_wire::client::{Event, Listen};
+use margay_types::{Index, SessionId};
+use margay_wire::client::{Event, Listen, OUTPUT_BYTES_MAX, Receipt};
+use margay_wire::refusal::Refusal;
+use std::collections::BTreeSet;
 
-/// Room that an event leaves in its connection, so that answers still fit.
-const SPARE_BYTES: usize = 64 << 10;
+/// Room that an event leaves in its connection, so that answers still fit. A query waits until the largest would.
+const SPARE_BYTES: usize = OUTPUT_BYTES_MAX + (64 << 10);
 
 /// Events that a session has not acknowledged. Only this holds events back if another shard has the connection.
 const UNDER_WAY_BYTES: u64 = 8 << 20;
@@ -23,13 +26,69 @@ impl Group {
     pub(crate) fn on_listen<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        connection: ConnectionId,
+        (to, way): (Requester, Way),
         session: SessionId,
         listen: &Listen,
-    ) {
-        self.listeners.on_listen(connection, session, listen);
+    ) -> Result<(), Refusal> {
+        match way {
+            Way::Reader => self.check_readers()?,
+            Way::Leader | Way::Elsewhere(_) => drop(self.leading()?),
+        }
+        self.listeners.on_listen((to, way), session, listen);
         self.send_events(context, session);
         self.on_received(context, session, listen.received);
+        Ok(())
+    }
+
+    /// A client says that it listens at another node, and what it has received there.
+    pub(crate) fn on_receipt<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        session: SessionId,
+        receipt: &Receipt,
+    ) -> Result<(), Refusal> {
+        let (way, listen) = (Way::Elsewhere(receipt.node), &receipt.listen);
+        let Some(state) = &mut self.leader else {
+            self.listeners.forget_before(session, listen.binding);
+            return Err(self.routing().not_leader());
+        };
+        if !self.listeners.are_at(receipt.node) {
+            state.told_commit = Index::ZERO;
+            self.will_apply(context);
+        }
+        self.listeners.on_listen((to, way), session, listen);
+        self.listeners.on_lost(session, receipt.lost);
+        self.on_received(context, session, listen.received);
+        Ok(())
+    }
+
+    /// Ends the bindings of some ways. Their clients are told, and listen elsewhere.
+    pub(crate) fn send_away<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        refusal: &Refusal,
+        is_meant: impl Fn(Way) -> bool,
+    ) {
+        let listeners = self.listeners.sessions.iter();
+        let meant = listeners.filter(|(_, listener)| is_meant(listener.way));
+        for session in meant.map(|(it, _)| *it).collect::<Vec<SessionId>>() {
+            self.end_binding(context, session, refusal);
+        }
+    }
+
+    fn end_binding<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        session: SessionId,
+        refusal: &Refusal,
+    ) {
+        if let Some(listener) = self.listeners.sessions.get(&session)
+            && context.attachments.is_open(listener.to.connection)
+        {
+            context.refuse(listener.to, self.head(), refusal);
+        }
+        self.listeners.forget(session);
     }
 
     /// Sends a session the events that it lacks, as far as its connection has room.
@@ -42,8 +101,11 @@ impl Group {
         let Some(listener) = self.listeners.sessions.get_mut(&session) else {
             return;
         };
+        if matches!(listener.way, Way::Elsewhere(_)) {
+            return;
+        }
         // A host that stopped within an entry has events of that entry, which may never count.
-        if self.machine.stopped.is_some() || !context.attachments.is_open(listener.connection) {
+        if self.machine.stopped.is_some() || !context.attachments.is_open(listener.to.connection) {
             return;
         }
         for (number, event) in self.machine.host.events_after(session, listener.sent) {
@@ -52,7 +114,7 @@ impl Group {
             }
             if !context
                 .outbox
-                .has_room(listener.connection, event.bytes.len() + SPARE_BYTES)
+                .has_room(listener.to.connection, event.bytes.len() + SPARE_BYTES)
             {
                 self.listeners.behind.insert(session);
                 return context.upkeep.add(group);
@@ -71,7 +133,7 @@ impl Group {
             };
             context
                 .responses
-                .send(listener.connection, &mut context.outbox, |out| {
+                .send(listener.to.connection, &mut context.outbox, |out| {
                     event.write_after(out, lost)
                 });
             if lost > 0 {
@@ -90,9 +152,13 @@ impl Group {
     }
 
     /// The host was replaced, and may hold events of entries that were never applied here.
-    pub(crate) fn look_at_listeners(&mut self) {
-        let sessions = &mut self.listeners.sessions;
-        sessions.retain(|session, _| self.machine.host.session(*session).is_some());
-        self.listeners.behind = sessions.keys().copied().collect();
+    pub(crate) fn look_at_listeners<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let sessions = self.listeners.sessions.keys().copied();
+        let (open, gone): (BTreeSet<SessionId>, _) =
+            sessions.partition(|session| self.machine.host.session(*session).is_some());
+        self.listeners.behind = open;
+        for session in gone {
+            self.end_binding(context, session, &Refusal::UnknownAttachment);
+        }
     }
 }

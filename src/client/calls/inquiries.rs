@@ -1,0 +1,165 @@
+//! Calls that take several requests: finding a keyspace, and giving and taking tokens. They need no runtime, so both
+//! clients use them.
+
+use crate::calls::answer::{Answer, Awaited, pair};
+use crate::calls::fate::{Fate, Reply};
+use crate::calls::request::{Request, Result};
+use crate::error::{ClientError, TokenError, other_machine};
+use crate::strategy::ReadAt;
+use margay_machine::Machine;
+use margay_resources::READY_NAMES;
+use margay_types::{GroupId, Index, Stamp};
+use margay_wire::Refusal;
+use margay_wire::admin::{SlotMap, Slots};
+use margay_wire::client::{Identity, Position, Token};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Groups that are asked at the same time.
+const GROUPS_AT_ONCE: usize = 256;
+
+/// The queue to the driver of a client.
+pub(crate) trait Post: Sync {
+    /// Puts a request into it.
+    fn put(&self, request: Request) -> impl Future<Output = Result<()>> + Send;
+    /// The error when the driver has ended.
+    fn closed(&self) -> ClientError;
+    /// Where queries without a session go, and the deadline of a call that begins now.
+    fn wishes(&self) -> (ReadAt, u64);
+}
+
+/// The stamps of groups. They never change, so each is asked for once.
+#[derive(Debug, Default)]
+pub(crate) struct Stamps(Mutex<BTreeMap<GroupId, Stamp>>);
+
+async fn request<T>(post: &impl Post, make: impl FnOnce(Answer<T>) -> Request) -> Result<T> {
+    let (answer, answered) = pair();
+    post.put(make(answer)).await?;
+    answered.await.ok_or_else(|| post.closed())
+}
+
+/// Asks groups for their identities, and whether they have reached an index each.
+async fn identify(post: &impl Post, groups: &[(GroupId, Index)]) -> Result<Vec<Result<Reply>>> {
+    let ((read_at, deadline_ns), mut replies) = (post.wishes(), Vec::new());
+    for chunk in groups.chunks(GROUPS_AT_ONCE) {
+        let mut awaited: Vec<Awaited<Fate>> = Vec::new();
+        for &place in chunk {
+            let (answer, answered) = pair();
+            let identify = Request::Identify {
+                place,
+                read_at,
+                deadline_ns,
+                answer,
+            };
+            post.put(identify).await?;
+            awaited.push(answered);
+        }
+        for answered in awaited {
+            replies.push(answered.await.ok_or_else(|| post.closed())?.into_result());
+        }
+    }
+    Ok(replies)
+}
+
+fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
+    Identity::decode(&reply.bytes).map_err(|error| ClientError::BadAnswer(error.to_string()))
+}
+
+/// The slots of a keyspace, unless it runs another machine than `M`.
+pub(crate) async fn slots_of<M: Machine>(
+    post: &impl Post,
+    known: &SlotMap,
+    name: &str,
+) -> Result<Slots> {
+    let missing = || ClientError::NoKeyspace(name.to_owned());
+    let keyspace = known.map.keyspace(name).ok_or_else(missing)?;
+    let slots = known.slots_of(name).ok_or_else(missing)?;
+    let is_ready = READY_NAMES.contains(&keyspace.machine.as_str());
+    if M::NAME.map_or(!is_ready, |own| own == keyspace.machine) {
+        return Ok(slots);
+    }
+    // A server can register any machine under any name, so only the group knows which type it runs.
+    let group = *keyspace.groups.first().ok_or_else(missing)?;
+    let reply = identify(post, &[(group, Index::ZERO)]).await?.remove(0);
+    let is_other = match reply {
+        Err(ClientError::Refused(Refusal::VersionRefused)) => is_ready && M::NAME.is_some(),
+        reply => identity_of(&reply?)?.machine != M::NAME,
+    };
+    match is_other {
+        true => Err(other_machine(name, &keyspace.machine)),
+        false => Ok(slots),
+    }
+}
+
+impl Stamps {
+    fn look(&self) -> MutexGuard<'_, BTreeMap<GroupId, Stamp>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A token of all that the client has seen of one group, or of all.
+    pub(crate) async fn token(&self, post: &impl Post, only: Option<GroupId>) -> Result<Token> {
+        let (cluster, mut seen) = request(post, Request::Positions).await?;
+        seen.retain(|group, _| only.is_none_or(|only| only == *group));
+        let unknown = seen.keys().filter(|it| !self.look().contains_key(it));
+        let unknown: Vec<(GroupId, Index)> = unknown.map(|it| (*it, Index::ZERO)).collect();
+        for ((group, _), reply) in unknown.iter().zip(identify(post, &unknown).await?) {
+            if reply != Err(ClientError::Refused(Refusal::NotFound)) {
+                self.look().insert(*group, identity_of(&reply?)?.stamp);
+            }
+        }
+        let stamps = self.look();
+        let positions = seen.into_iter().filter_map(|(group, (recovery, index))| {
+            Some(Position::new(group, *stamps.get(&group)?, recovery, index))
+        });
+        Ok(Token::new(cluster, positions.collect()))
+    }
+
+    /// Checks a token against its groups, and makes the client's queries wait for it. Nothing of a bad one is taken:
+    /// an index that is never reached would block all queries of its group.
+    pub(crate) async fn at_least(
+        &self,
+        post: &impl Post,
+        token: &Token,
+    ) -> core::result::Result<(), TokenError> {
+        let (cluster, seen) = request(post, Request::Positions).await?;
+        if token.cluster() != cluster {
+            return Err(TokenError::OtherCluster);
+        }
+        let is_known = |it: &Position| {
+            let (recovery, index) = seen.get(&it.group).copied().unwrap_or_default();
+            self.look().get(&it.group) == Some(&it.stamp)
+                && it.recovery == recovery
+                && it.index <= index
+        };
+        let new: Vec<&Position> = token
+            .positions()
+            .iter()
+            .filter(|it| !is_known(it))
+            .collect();
+        let places: Vec<(GroupId, Index)> = new.iter().map(|it| (it.group, it.index)).collect();
+        for (position, reply) in new.into_iter().zip(identify(post, &places).await?) {
+            check(position, reply)?;
+            self.look().insert(position.group, position.stamp);
+        }
+        Ok(post
+            .put(Request::AtLeast(token.positions().to_vec()))
+            .await?)
+    }
+}
+
+fn check(position: &Position, reply: Result<Reply>) -> core::result::Result<(), TokenError> {
+    let group = position.group;
+    let reply = match reply {
+        Err(ClientError::Refused(Refusal::NotFound)) => return Err(TokenError::Deleted(group)),
+        Err(ClientError::NoGroup(_)) => return Err(TokenError::Future(group)),
+        reply => reply?,
+    };
+    let identity = identity_of(&reply)?;
+    if (identity.stamp, identity.recovery) != (position.stamp, position.recovery) {
+        return Err(TokenError::OtherHistory(group));
+    }
+    match reply.index < position.index {
+        true => Err(TokenError::Future(group)),
+        false => Ok(()),
+    }
+}

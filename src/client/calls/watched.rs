@@ -1,0 +1,103 @@
+//! A value that the driver of a client changes, and that any number of tasks and threads can read and wait for.
+
+use core::future::{Future, poll_fn};
+use core::task::{Poll, Waker};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Clones are handles to the same value.
+#[derive(Debug)]
+pub(crate) struct Watched<T>(Arc<Mutex<Shared<T>>>);
+
+#[derive(Debug)]
+struct Shared<T> {
+    value: T,
+    wakers: BTreeMap<u64, Waker>,
+    waiter_count: u64,
+}
+
+/// The place of one future among the wakers. A future that is dropped leaves nothing behind.
+struct Waiter<'a, T>(&'a Watched<T>, u64);
+
+impl<T> Clone for Watched<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T> Watched<T> {
+    pub(crate) fn new(value: T) -> Self {
+        Self(Arc::new(Mutex::new(Shared {
+            value,
+            wakers: BTreeMap::new(),
+            waiter_count: 0,
+        })))
+    }
+
+    /// No code that can panic runs while the lock is held.
+    fn look(&self) -> MutexGuard<'_, Shared<T>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes the value, and wakes all who wait.
+    pub(crate) fn change(&self, change: impl FnOnce(&mut T)) {
+        let mut shared = self.look();
+        change(&mut shared.value);
+        let wakers = core::mem::take(&mut shared.wakers);
+        drop(shared);
+        wakers.into_values().for_each(Waker::wake);
+    }
+}
+
+impl<T: Copy> Watched<T> {
+    pub(crate) fn value(&self) -> T {
+        self.look().value
+    }
+
+    /// Waits until `find` finds something in the value.
+    pub(crate) fn until<R>(&self, find: impl Fn(T) -> Option<R>) -> impl Future<Output = R> {
+        let mut shared = self.look();
+        shared.waiter_count += 1;
+        let waiter = Waiter(self, shared.waiter_count);
+        drop(shared);
+        poll_fn(move |context| {
+            let Waiter(watched, number) = &waiter;
+            let mut shared = watched.look();
+            if let Some(found) = find(shared.value) {
+                return Poll::Ready(found);
+            }
+            shared.wakers.insert(*number, context.waker().clone());
+            Poll::Pending
+        })
+    }
+}
+
+impl<T> Drop for Waiter<'_, T> {
+    fn drop(&mut self) {
+        let waker = self.0.look().wakers.remove(&self.1);
+        drop(waker);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::calls::answer::wait_within;
+    use std::time::Duration;
+
+    #[test]
+    fn a_wait_that_is_given_up_leaves_nothing_and_another_one_is_woken() {
+        let watched = Watched::new(1);
+        let two = |value| (value == 2).then_some(());
+        assert_eq!(wait_within(Duration::ZERO, watched.until(two)), None);
+        assert!(watched.look().wakers.is_empty());
+        std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| wait_within(Duration::MAX, watched.until(two)));
+            while watched.look().wakers.is_empty() {
+                std::thread::yield_now();
+            }
+            watched.change(|value| *value = 2);
+            assert_eq!(waiting.join().unwrap(), Some(()));
+        });
+    }
+}

@@ -1,0 +1,95 @@
+//! Takes queries, and the other requests that may be repeated at any replica.
+
+use super::Protocol;
+use crate::protocol::keys::QueryKey;
+use crate::protocol::state::backoff::Backoff;
+use crate::protocol::state::query::{Form, PendingQuery, Question};
+use crate::strategy::{ReadAt, Strategy};
+use margay_machine::CommandHeader;
+use margay_types::{GroupId, Index, OperationId};
+use margay_wire::Refusal;
+use std::time::Duration;
+
+impl Protocol {
+    /// Asks a query. `encode` appends its bytes. A query that is too large completes as refused.
+    pub fn ask(&mut self, question: Question, encode: impl FnOnce(&mut Vec<u8>)) -> QueryKey {
+        self.ask_as(question, Strategy::default(), encode)
+    }
+
+    /// The same, with a bound on staleness and, if it has no session, the replica that should answer.
+    pub fn ask_as(
+        &mut self,
+        question: Question,
+        strategy: Strategy,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> QueryKey {
+        let age_ms = |age: Duration| u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
+        let form = strategy.staleness_max.map(age_ms);
+        let form = form.map_or(Form::Query, Form::Recent);
+        self.ask_with(question, (form, strategy.read_at), encode)
+    }
+
+    /// Asks a replica of a group for its [`Identity`](margay_wire::client::Identity). It completes like a query. The
+    /// index of the completion is below `index` only if the group has not got that far.
+    pub fn identify(
+        &mut self,
+        (group, index): (GroupId, Index),
+        read_at: ReadAt,
+        deadline_ns: u64,
+    ) -> QueryKey {
+        let question = Question::alone(group, OperationId::new(0), deadline_ns);
+        self.ask_with(question, (Form::Identify(index), read_at), |_| {})
+    }
+
+    /// Submits a command of level `None`: it has no session and no order, and is sent again until it is answered, so it
+    /// may be applied more than once. It completes like a query.
+    pub fn submit_loose(
+        &mut self,
+        group: GroupId,
+        operation: OperationId,
+        deadline_ns: u64,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> QueryKey {
+        let question = Question::alone(group, operation, deadline_ns);
+        self.ask_with(question, (Form::Loose, ReadAt::Leader), |out| {
+            out.extend_from_slice(CommandHeader::without_session(operation).bytes());
+            encode(out);
+        })
+    }
+
+    fn ask_with(
+        &mut self,
+        question: Question,
+        (form, read_at): (Form, ReadAt),
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> QueryKey {
+        let mut payload = self.queries.buffer();
+        encode(&mut payload);
+        let bytes = payload.len();
+        self.asked_count = self.asked_count.wrapping_add(1);
+        let key = self.queries.insert(PendingQuery {
+            session: question.session,
+            group: question.group,
+            level: question.level,
+            form,
+            read_at,
+            operation: question.operation,
+            payload,
+            deadline_ns: question.deadline_ns,
+            turn: self.asked_count,
+            sent_on: None,
+            behind: self.issued_before(question.session, question.level),
+            passed_over: None,
+            backoff: Backoff::default(),
+            retry_at_ns: 0,
+        });
+        if bytes > self.options.command_bytes_max {
+            let bytes_max = u32::try_from(self.options.command_bytes_max).unwrap_or(u32::MAX);
+            self.finish_query_refused(key, Refusal::CommandTooLarge { bytes_max });
+            return key;
+        }
+        self.deadline_ns = self.deadline_ns.min(question.deadline_ns);
+        self.send_query(key);
+        key
+    }
+}

@@ -1,0 +1,305 @@
+//! Binds sessions to the replica at which they read and listen, and leaves it when it fails them.
+//!
+//! Whenever there is no such binding, the leader serves. So no call waits for a follower that is gone.
+
+use super::Protocol;
+use super::number::{Kind, Number, SEQUENCE_MASK};
+use crate::protocol::keys::{ConnectionId, SessionKey};
+use crate::protocol::state::reading::{Reader, Reading, Stage};
+use crate::protocol::state::session::{Binding, Closing};
+use crate::protocol::state::timer::Timer;
+use crate::strategy::ReadAt;
+use margay_types::{GroupId, NodeId, Rules, SequenceNumber};
+use margay_wire::client::{self, Answer, Response};
+use margay_wire::{Code, WireError};
+
+/// How long the first queries of a session wait for its replica.
+const HOLD_NS: u64 = 500_000_000;
+
+/// How long a replica may take with events that the leader has named.
+const EVENT_PATIENCE_NS: u64 = 500_000_000;
+
+/// How long a replica that has failed a session is left alone. Also the longest time between two attempts.
+const AVOID_NS: u64 = 1_000_000_000;
+
+/// A replica may say this often in a row that it is not ready, as it does until it has applied the opening.
+const NOT_READY_COUNT_MAX: u32 = 5;
+
+/// The result of looking for a replica.
+pub(super) enum Choice {
+    Node(NodeId, ConnectionId),
+    /// The connection to the best one is being made.
+    Dialing,
+    None,
+}
+
+impl Protocol {
+    /// The node at which a session reads and listens now; `None` if that is the leader.
+    #[must_use]
+    pub fn reads_at(&self, key: SessionKey) -> Option<NodeId> {
+        Some(self.sessions.get(key)?.reader()?.node)
+    }
+
+    fn reading(&mut self, key: SessionKey) -> Option<&mut Reading> {
+        self.sessions.get_mut(key)?.reading.as_deref_mut()
+    }
+
+    /// A session is bound to a leader, which may be the replica that it reads at.
+    pub(super) fn follow_leader(&mut self, key: SessionKey, leader: ConnectionId) {
+        let (now_ns, node) = (self.now_ns, self.node_of(leader));
+        let Some(reading) = self.reading(key) else {
+            return;
+        };
+        reading.holds_until_ns = reading.holds_until_ns.min(now_ns + HOLD_NS);
+        if let Some(reader) = reading.connection()
+            && (self.node_of(reader) == node || !self.speaks(leader, Rules::READERS))
+        {
+            self.leave_reader(key);
+        }
+        self.seek_reader(key);
+    }
+
+    pub(super) fn on_reader_timer(&mut self, key: SessionKey, due_ns: u64) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let reading = session.reading.as_mut();
+        let Some(reading) = reading.filter(|it| it.check_at_ns == due_ns) else {
+            return;
+        };
+        match reading.stage {
+            Stage::Bound(_) if reading.stalled_at.take() == Some(session.events_received) => {
+                self.leave_reader(key);
+            }
+            Stage::Bound(_) => {}
+            Stage::Asked(_) => self.leave_reader(key),
+            Stage::AtLeader => self.seek_reader(key),
+        }
+    }
+
+    fn check_reader_in(&mut self, key: SessionKey, time_ns: u64) {
+        let due_ns = self.now_ns + time_ns;
+        if let Some(reading) = self.reading(key) {
+            reading.check_at_ns = due_ns;
+            self.timers.insert((due_ns, Timer::Reader(key)));
+        }
+    }
+
+    fn seek_reader_later(&mut self, key: SessionKey) {
+        let bounds = self.options.retry_ns_min..AVOID_NS.max(self.options.retry_ns_max);
+        let session = self.sessions.get_mut(key);
+        if let Some(reading) = session.and_then(|it| it.reading.as_mut()) {
+            let delay_ns = reading.backoff.delay_ns(&mut self.random, bounds, 0);
+            self.check_reader_in(key, delay_ns);
+        }
+    }
+
+    /// Asks the replica that the strategy picks. An unbound session does that when it is bound again.
+    fn seek_reader(&mut self, key: SessionKey) {
+        let Some(session) = self.sessions.get(key) else {
+            return;
+        };
+        let (Binding::Bound(leader, _), Some(reading), Closing::No) =
+            (session.binding, &session.reading, session.closing)
+        else {
+            return;
+        };
+        if reading.stage != Stage::AtLeader {
+            return;
+        }
+        let avoided = reading
+            .avoided
+            .filter(|(_, until_ns)| *until_ns > self.now_ns);
+        let (at, group, turn) = (reading.at, session.group, reading.turn);
+        let own = self.node_of(leader);
+        let passed = [
+            avoided.map(|(node, _)| node),
+            own.filter(|_| at == ReadAt::Follower),
+        ];
+        let choice = match self.speaks(leader, Rules::READERS) {
+            true => self.choose(at, (group, key.slot), turn, passed),
+            false => Choice::None,
+        };
+        match choice {
+            Choice::Node(node, connection)
+                if Some(node) != own && self.speaks(connection, Rules::READERS) =>
+            {
+                self.ask_reader(key, connection);
+            }
+            Choice::Dialing => self.seek_reader_later(key),
+            Choice::Node(..) | Choice::None => {
+                self.end_hold(key);
+                self.seek_reader_later(key);
+            }
+        }
+        if self.reading(key).is_some_and(|it| it.holds_until_ns > 0) {
+            self.hold_queries(key);
+        }
+    }
+
+    /// The first queries wait, but not for ever.
+    fn hold_queries(&mut self, key: SessionKey) {
+        if let Some(due_ns) = self.reading(key).map(|it| it.holds_until_ns) {
+            self.timers.insert((due_ns, Timer::Hold(key)));
+        }
+    }
+
+    pub(super) fn end_hold(&mut self, key: SessionKey) {
+        if let Some(reading) = self.reading(key) {
+            reading.holds_until_ns = 0;
+            self.send_queries_of(key);
+        }
+    }
+
+    /// Picks a member of a group that is not among `passed`, and dials the candidates. The slot determines the lane.
+    pub(super) fn choose(
+        &mut self,
+        at: ReadAt,
+        (group, slot): (GroupId, u32),
+        turn: usize,
+        passed: [Option<NodeId>; 2],
+    ) -> Choice {
+        let mut nodes = self.router.members(group).to_vec();
+        nodes.retain(|node| !passed.contains(&Some(*node)));
+        match at {
+            ReadAt::Leader => return Choice::None,
+            ReadAt::Node(wanted) => nodes.retain(|node| *node == wanted),
+            ReadAt::Follower | ReadAt::Nearest => {}
+        }
+        let first = turn.checked_rem(nodes.len()).unwrap_or(0);
+        nodes.rotate_left(first);
+        let (mut best, mut is_dialing) = (None, false);
+        for node in nodes {
+            match self.connected_to(node, group, slot) {
+                Some(connection) => {
+                    let time_ns = self.link(connection).map(|link| link.greeting_ns);
+                    let found = (time_ns, node, connection);
+                    best = Some(best.map_or(found, |best| found.min(best)));
+                }
+                None if self.has_failed(node, group) => continue,
+                None => is_dialing = true,
+            }
+            if at != ReadAt::Nearest {
+                break;
+            }
+        }
+        let leader = self.router.leader(group);
+        match best {
+            // The connection to the leader is only the oldest, not the fastest.
+            Some((_, node, _)) if is_dialing && Some(node) == leader => Choice::Dialing,
+            Some((_, node, connection)) => Choice::Node(node, connection),
+            None if is_dialing => Choice::Dialing,
+            None => Choice::None,
+        }
+    }
+
+    fn ask_reader(&mut self, key: SessionKey, connection: ConnectionId) {
+        let attach = self.attach_elsewhere(key);
+        let (Some(attach), Some(session)) = (attach, self.sessions.get_mut(key)) else {
+            return;
+        };
+        let Some(reading) = &mut session.reading else {
+            return;
+        };
+        reading.stage = Stage::Asked(connection);
+        reading.asked_count = reading.asked_count % SEQUENCE_MASK + 1;
+        let count = SequenceNumber::new(reading.asked_count);
+        let number = Number::of_session(key, session, Kind::Bind, count).pack();
+        self.write(connection, |out| attach.write_as_reader(out, number));
+        self.check_reader_in(key, self.options.silence_ns);
+    }
+
+    pub(super) fn on_reader_answer(
+        &mut self,
+        connection: ConnectionId,
+        number: Number,
+        response: Response<'_>,
+    ) -> Result<(), WireError> {
+        let (Some(key), Some(node)) = (self.session_of(number), self.node_of(connection)) else {
+            return Ok(());
+        };
+        let is_awaited = |it: &&mut Reading| {
+            it.stage == Stage::Asked(connection) && it.asked_count == number.sequence
+        };
+        let Some(reading) = self.reading(key).filter(is_awaited) else {
+            return Ok(());
+        };
+        match response.answer {
+            Answer::Done(output) => {
+                let attachment = client::attached(output)?.attachment;
+                reading.stage = Stage::Bound(Reader {
+                    connection,
+                    attachment,
+                    node,
+                });
+                reading.backoff.reset();
+                if let Some(link) = self.link_mut(connection) {
+                    link.readers.insert(attachment.0, key);
+                }
+                self.begin_keep_alives(connection);
+                self.listen_anew(key);
+                self.end_hold(key);
+            }
+            Answer::Refused(refusal)
+                if refusal.code() == Code::NotReady
+                    && reading.backoff.failures() < NOT_READY_COUNT_MAX =>
+            {
+                reading.stage = Stage::AtLeader;
+                self.seek_reader_later(key);
+            }
+            // Whether the session has ended is for the leader to say.
+            Answer::Refused(refusal) => {
+                if refusal.code() == Code::UnknownGroup {
+                    self.want_map();
+                }
+                self.leave_reader(key);
+            }
+        }
+        Ok(())
+    }
+
+    /// An answer has named the session's events up to this one. A replica that is stopped or stuck says nothing, so
+    /// this is how the client finds out.
+    pub(super) fn expect_events(&mut self, key: SessionKey, number: u64) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        if number > session.events_received
+            && session.reader().is_some()
+            && let Some(reading) = &mut session.reading
+            && reading.stalled_at.is_none()
+        {
+            reading.stalled_at = Some(session.events_received);
+            self.check_reader_in(key, EVENT_PATIENCE_NS);
+        }
+    }
+
+    /// The leader serves the session again, until another replica is found. Unanswered queries go there.
+    pub(super) fn leave_reader(&mut self, key: SessionKey) {
+        let Some(connection) = self.reading(key).and_then(|it| it.connection()) else {
+            return;
+        };
+        let until_ns = self.now_ns + AVOID_NS;
+        let avoided = self.node_of(connection).map(|node| (node, until_ns));
+        let Some(reading) = self.reading(key) else {
+            return;
+        };
+        let stage = core::mem::replace(&mut reading.stage, Stage::AtLeader);
+        (reading.avoided, reading.stalled_at) = (avoided, None);
+        reading.turn = reading.turn.wrapping_add(1);
+        if let Stage::Bound(reader) = stage {
+            if let Some(link) = self.link_mut(connection) {
+                link.readers.remove(&reader.attachment.0);
+            }
+            self.listen_anew(key);
+            self.stop_listening(key, reader);
+            for query in self.queries.of_session(key) {
+                if let Some(query) = self.queries.get_mut(query) {
+                    query.sent_on.take_if(|on| *on == connection);
+                }
+            }
+        }
+        self.end_hold(key);
+        self.seek_reader_later(key);
+    }
+}

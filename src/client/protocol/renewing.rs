@@ -1,0 +1,151 @@
+//! Lets a session know how it stands.
+//!
+//! ```text
+//!   open ── no confirmation of a request sent within 9/10 of the timeout ──> suspended ── a confirmation ──> open
+//! ```
+//!
+//! Time counts from the *sending* of a request, because its answer may have waited anywhere. Only a server can say
+//! that a session has ended: without a leader, its time stands still.
+
+use super::Protocol;
+use super::number::{Kind, Number, SEQUENCE_MASK};
+use crate::protocol::keys::{ConnectionId, SessionKey};
+use crate::protocol::state::renewals::suspension_ns;
+use crate::protocol::state::session::{Binding, Closing};
+use crate::protocol::state::timer::Timer;
+use crate::strategy::Renewal;
+use margay_types::{Rules, SequenceNumber};
+use margay_wire::client::{self, Answer, Open, Renew, Response};
+use margay_wire::{Code, Refusal, WireError};
+
+impl Protocol {
+    /// The group cannot expire the session before one session timeout after this time. `None` unless the session is
+    /// open and has a [`Renewal`].
+    #[must_use]
+    pub fn confirmed_ns(&self, key: SessionKey) -> Option<u64> {
+        let session = self.sessions.get(key)?;
+        session.identity?;
+        Some(session.renewals.as_ref()?.confirmed_ns())
+    }
+
+    /// From this time on the session is suspended, unless it is confirmed again. `None` as for [`Self::confirmed_ns`].
+    #[must_use]
+    pub fn suspension_ns(&self, key: SessionKey) -> Option<u64> {
+        let timeout_ms = self.options.session_timeout_ms;
+        Some(suspension_ns(self.confirmed_ns(key)?, timeout_ms))
+    }
+
+    /// The next session that was confirmed, or has just been suspended.
+    pub fn next_changed(&mut self) -> Option<SessionKey> {
+        self.changed.pop_first()
+    }
+
+    /// A session has opened. Its renewals go on until it ends.
+    pub(super) fn begin_renewing(&mut self, key: SessionKey) {
+        self.watch_suspension(key);
+        self.renew_later(key);
+    }
+
+    pub(super) fn on_renewal_timer(&mut self, key: SessionKey) {
+        self.renew(key);
+        self.renew_later(key);
+    }
+
+    fn renew_later(&mut self, key: SessionKey) {
+        let renewals = self.sessions.get(key).and_then(|it| it.renewals.as_ref());
+        if let Some(renewals) = renewals {
+            let due_ns = self.now_ns + renewals.interval_ns(self.options.session_timeout_ms);
+            self.timers.insert((due_ns, Timer::Renewal(key)));
+        }
+    }
+
+    fn watch_suspension(&mut self, key: SessionKey) {
+        if let Some(due_ns) = self.suspension_ns(key) {
+            self.timers.insert((due_ns, Timer::Suspension(key)));
+        }
+    }
+
+    /// Asks the leader of a bound session for a confirmation.
+    pub(super) fn renew(&mut self, key: SessionKey) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let (Binding::Bound(connection, attachment), Some(renewals), Closing::No) =
+            (session.binding, &mut session.renewals, session.closing)
+        else {
+            return;
+        };
+        let renew = Renew::new(attachment, renewals.pace == Renewal::Eager);
+        let count = SequenceNumber::new(renewals.on_sent(self.now_ns, SEQUENCE_MASK));
+        let number = Number::of_session(key, session, Kind::KeepAlive, count).pack();
+        // An older server confirms a session, too, when it is asked to open it again. That takes an entry each time.
+        let (again, overflow) = (session.open(), session.overflow);
+        let is_known = self.speaks(connection, Rules::READERS);
+        self.write(connection, |out| match is_known {
+            true => renew.write(out, number),
+            false => Open::write_with_overflow(&again, out, number, overflow),
+        });
+    }
+
+    pub(super) fn on_renewal_answer(
+        &mut self,
+        connection: ConnectionId,
+        number: Number,
+        response: Response<'_>,
+    ) -> Result<(), WireError> {
+        let Some(key) = self.session_of(number) else {
+            return Ok(());
+        };
+        let output = match response.answer {
+            Answer::Done(output) => output,
+            Answer::Refused(refusal) => {
+                self.on_renewal_refused(key, (connection, number), refusal);
+                return Ok(());
+            }
+        };
+        if !self.speaks(connection, Rules::READERS) {
+            let opened = client::attached(output)?;
+            let known = self.sessions.get(key).and_then(|it| it.identity);
+            let known = known.map(|it| (it.session, it.incarnation));
+            if known != Some((opened.session, opened.incarnation)) {
+                // The group had forgotten the session. The new one expires, because nobody keeps it alive.
+                self.lose(key, Refusal::UnknownSession);
+                return Ok(());
+            }
+        }
+        if let Some(due_ns) = self.suspension_ns(key) {
+            self.timers.remove(&(due_ns, Timer::Suspension(key)));
+        }
+        let renewals = self
+            .sessions
+            .get_mut(key)
+            .and_then(|it| it.renewals.as_mut());
+        if let Some(renewals) = renewals {
+            renewals.on_confirmed(number.sequence);
+            self.changed.insert(key);
+        }
+        self.watch_suspension(key);
+        self.expect_events(key, response.head.events);
+        Ok(())
+    }
+
+    /// After a refusal that a later request may not get, the next renewal simply tries again.
+    fn on_renewal_refused(
+        &mut self,
+        key: SessionKey,
+        (connection, number): (ConnectionId, Number),
+        refusal: Refusal,
+    ) {
+        let is_current = self
+            .sessions
+            .get(key)
+            .is_some_and(|it| it.connection() == Some(connection) && it.epoch == number.epoch);
+        let may_pass = matches!(
+            refusal.code(),
+            Code::NotReady | Code::Overloaded | Code::NoSpace | Code::TooManySessions
+        );
+        if is_current && !may_pass {
+            self.on_session_refused(key, refusal);
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! What becomes of a query that was sent: it is answered, in order with its session, or asked again elsewhere.
+
+use super::Protocol;
+use super::completion::{Completion, Outcome};
+use super::number::Number;
+use crate::protocol::events::Stream;
+use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
+use crate::protocol::state::inbox::HeldAnswer;
+use crate::protocol::state::query::Form;
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, SequenceNumber};
+use margay_wire::client::{Answer, Response, ResponseHead};
+use margay_wire::{Code, Refusal};
+
+impl Protocol {
+    pub(super) fn on_query_answer(
+        &mut self,
+        connection: ConnectionId,
+        number: Number,
+        response: Response<'_>,
+    ) {
+        let key = QueryKey {
+            slot: number.slot,
+            generation: number.query_generation(),
+        };
+        // A query that has moved on is answered where it is now.
+        let query = self.queries.get_mut(key);
+        let Some(query) = query.filter(|it| it.sent_on == Some(connection)) else {
+            return;
+        };
+        match (response.answer, query.session) {
+            (Answer::Done(output), Some(owner)) => {
+                let behind = query.behind;
+                self.on_session_answer((key, owner, behind), response.head, output);
+            }
+            (Answer::Done(output), None) => self.finish_query(key, response.head.index, output),
+            (Answer::Refused(refusal), _) => self.on_query_refused(key, refusal),
+        }
+    }
+
+    fn on_session_answer(
+        &mut self,
+        (key, owner, behind): (QueryKey, SessionKey, SequenceNumber),
+        ResponseHead { index, events, .. }: ResponseHead,
+        output: &[u8],
+    ) {
+        let Some(session) = self.sessions.get_mut(owner) else {
+            return;
+        };
+        if let Some(reading) = &mut session.reading {
+            let goes_back = index < reading.answered;
+            #[cfg(feature = "mutants")]
+            let goes_back = goes_back && !mutant::is(Mutant::ReadGoesBack);
+            if goes_back {
+                return self.repeat_query_later(key, 0);
+            }
+            reading.answered = index;
+        }
+        session.seen = session.seen.max(index);
+        let is_early =
+            events > session.events_passed() || behind >= session.sequencer.acknowledged_below();
+        if !is_early && session.inbox.answers.is_empty() {
+            return self.finish_query(key, index, output);
+        }
+        session.inbox.answers.push_back(HeldAnswer {
+            query: key,
+            index,
+            events,
+            behind,
+            output: output.to_vec(),
+        });
+        self.expect_events(owner, events);
+        self.deliver(owner, Stream::Open);
+    }
+
+    fn finish_query(&mut self, key: QueryKey, index: Index, output: &[u8]) {
+        self.completions.push_answer(key, index, output);
+        self.queries.remove(key);
+    }
+
+    fn on_query_refused(&mut self, key: QueryKey, refusal: Refusal) {
+        if let Some(session) = self.reader_of(key)
+            && (refusal.is_transient() || refusal.code() == Code::StoppedMachine)
+        {
+            return self.leave_reader(session);
+        }
+        // A command may be what has stopped the machine. Each copy of it would need a skip.
+        let is_transient = match refusal.code() == Code::StoppedMachine {
+            true => self
+                .queries
+                .get_mut(key)
+                .is_some_and(|it| it.form != Form::Loose),
+            false => refusal.is_transient(),
+        };
+        if !is_transient {
+            if refusal.code() == Code::NotFound
+                && let Some(query) = self.queries.get_mut(key)
+            {
+                self.router.on_deleted(query.group);
+            }
+            self.finish_query_refused(key, refusal);
+            return;
+        }
+        let Some(query) = self.queries.get_mut(key) else {
+            return;
+        };
+        let Some(connection) = query.sent_on.take() else {
+            return;
+        };
+        let (session, group) = (query.session, query.group);
+        let node = self.node_of(connection);
+        if let Some(query) = self.queries.get_mut(key) {
+            query.passed_over = node;
+        }
+        if let Some(hint) = refusal.leader_hint() {
+            self.follow_hint(group, hint, node);
+        } else if refusal.code() == Code::UnknownGroup {
+            self.on_group_absent(group, node);
+        }
+        // The index of a token is never reached if the group was recovered, which a newer map would show.
+        if refusal.code() == Code::NotReady && self.floors.contains_key(&group) {
+            self.want_map();
+        }
+        let moves = refusal.leader_hint().is_some()
+            || matches!(refusal.code(), Code::UnknownAttachment | Code::UnknownGroup);
+        if let Some(session) = session.filter(|_| moves) {
+            let is_bound_there = self
+                .sessions
+                .get(session)
+                .is_some_and(|session| session.connection() == Some(connection));
+            if is_bound_there {
+                self.rebind_later(session, 0);
+            }
+        }
+        let least_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
+        self.repeat_query_later(key, least_ns);
+    }
+
+    /// The session of a query that was sent to the replica at which that session reads.
+    fn reader_of(&mut self, key: QueryKey) -> Option<SessionKey> {
+        let query = self.queries.get_mut(key)?;
+        let (session, sent_on) = (query.session?, query.sent_on?);
+        (self.sessions.get(session)?.reader()?.connection == sent_on).then_some(session)
+    }
+
+    fn repeat_query_later(&mut self, key: QueryKey, least_ns: u64) {
+        let bounds = self.retry_bounds();
+        let Some(query) = self.queries.get_mut(key) else {
+            return;
+        };
+        query.sent_on = None;
+        let is_first = query.backoff.failures() == 0;
+        let delay_ns = query.backoff.delay_ns(&mut self.random, bounds, least_ns);
+        if is_first && least_ns == 0 {
+            self.send_query(key);
+            return;
+        }
+        self.queries.rest(key, self.now_ns + delay_ns);
+    }
+
+    /// Sends the queries whose pause is over.
+    pub(super) fn send_rested_queries(&mut self) {
+        while let Some(key) = self.queries.take_rested(self.now_ns) {
+            self.send_query(key);
+        }
+    }
+
+    pub(super) fn finish_query_refused(&mut self, key: QueryKey, refusal: Refusal) {
+        let outcome = Outcome::Refused(refusal);
+        self.completions.push(Completion::Query {
+            query: key,
+            index: Index::ZERO,
+            outcome,
+        });
+        self.queries.remove(key);
+    }
+
+    /// A connection is gone. Its unanswered queries are sent elsewhere.
+    pub(super) fn on_query_link_lost(&mut self, connection: ConnectionId) {
+        for key in self.queries.keys() {
+            let was_there = self
+                .queries
+                .get_mut(key)
+                .is_some_and(|query| query.sent_on == Some(connection));
+            if was_there {
+                self.repeat_query_later(key, 0);
+            }
+        }
+        self.send_waiting_queries();
+    }
+
+    /// A session is lost. Its queries are refused for the same reason.
+    pub(super) fn fail_queries_of(&mut self, session: SessionKey, refusal: Refusal) {
+        for key in self.queries.of_session(session) {
+            self.finish_query_refused(key, refusal);
+        }
+    }
+
+    /// Abandons the queries whose deadline has passed. Returns the earliest deadline of the others.
+    pub(super) fn expire_queries(&mut self) -> u64 {
+        let mut earliest_ns = u64::MAX;
+        for key in self.queries.keys() {
+            let Some(query) = self.queries.get_mut(key) else {
+                continue;
+            };
+            if query.deadline_ns > self.now_ns {
+                earliest_ns = earliest_ns.min(query.deadline_ns);
+                continue;
+            }
+            let owner = query.session;
+            self.completions
+                .push(Completion::QueryTimedOut { query: key });
+            self.queries.remove(key);
+            if let Some(owner) = owner
+                && let Some(session) = self.sessions.get_mut(owner)
+            {
+                session.inbox.answers.retain(|held| held.query != key);
+                // Other answers may have waited only for this one.
+                self.deliver(owner, Stream::Open);
+            }
+        }
+        earliest_ns
+    }
+}

@@ -1,0 +1,69 @@
+//! The blocking calls of a session of the program's own.
+
+use super::own_session::OwnSession;
+use super::session::Session;
+use super::sessions::Own;
+use crate::calls::answer::wait_within;
+use crate::calls::standing::SessionState;
+use crate::drivers::blocking::typed::{self, Call};
+use crate::error::ClientError;
+use margay_machine::{Command, Machine};
+use margay_wire::Refusal;
+use std::time::Duration;
+
+impl<M: Machine> Session<M> {
+    /// Opens another session in the same group, which belongs to the caller alone and never opens again. Use it for
+    /// whatever a machine keeps for a session: locks, watches, leases.
+    ///
+    /// # Errors
+    /// `Refused`, or `TimedOut`. `NotReached` if it is to read at a node that has no replica of the group.
+    pub fn open(&self) -> Result<OwnSession<M>, ClientError> {
+        let own = Own::open(self.client.driver(), self.group)?;
+        Ok(OwnSession::new(self, own))
+    }
+}
+
+impl<M: Machine> OwnSession<M> {
+    /// Waits until the state is another than `from`, for at most `timeout`. Returns the state then.
+    #[must_use]
+    pub fn changed(&self, from: SessionState, timeout: Duration) -> SessionState {
+        wait_within(timeout, self.own.standing.changed(from)).unwrap_or_else(|| self.state())
+    }
+
+    /// Waits for the end of the session, for at most `timeout`. Returns its reason.
+    #[must_use]
+    pub fn ended(&self, timeout: Duration) -> Option<Refusal> {
+        wait_within(timeout, self.own.standing.ended())
+    }
+
+    /// Submits a command without waiting. It has its place in the session's order when this returns. After
+    /// `Fate::UnderWay` the call can be awaited on, for as long as the session lives.
+    ///
+    /// # Errors
+    /// When the client has ended or its queue is full. The command was not accepted.
+    pub fn submit<C: Command<M>>(&self, command: &C) -> Result<Call<C::Output>, ClientError> {
+        self.typed()
+            .submit(&mut self.client.driver().clone(), command)
+    }
+
+    /// Cancels a command. Its call then ends with `Refused` and `Skipped`, or with its output if it was too late.
+    ///
+    /// # Errors
+    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    pub fn give_up<O>(&self, call: &Call<O>) -> Result<(), ClientError> {
+        self.typed()
+            .give_up(&mut self.client.driver().clone(), call)
+    }
+
+    /// Closes the session for all its handles, after the commands that were submitted before, and waits for that.
+    ///
+    /// # Errors
+    /// `TimedOut` when the end was not confirmed. The session then ends by its timeout.
+    pub fn close(self) -> Result<(), ClientError> {
+        self.typed().close(&mut self.client.driver().clone())
+    }
+
+    fn typed(&self) -> typed::Session<M> {
+        typed::Session::of(self.group, self.own.key)
+    }
+}

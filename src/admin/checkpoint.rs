@@ -57,6 +57,7 @@ struct FrozenSystem1 {
 
 impl Residual for System {
     type Frozen = FrozenSystem;
+    const FROZEN_SINCE: u32 = 6;
 
     fn freeze(&self) -> FrozenSystem {
         FrozenSystem {

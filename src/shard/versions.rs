@@ -397,5 +397,8 @@ mod tests {
         assert!(format.demand(Rules::SLOTS));
         assert!(!format.demand(Rules::HEALING));
         assert_eq!(format.take_wanted(), Some(3));
+        assert!(format.on_written(4));
+        assert!(format.demand(Rules::MEMBERS));
+        assert!(!format.demand(Rules::READERS));
     }
 }

@@ -22,13 +22,14 @@ use crate::shared;
 use alloc::collections::VecDeque;
 use alloc::string::ToString;
 use alloc::sync::Arc;
-use margay_types::{ClientId, Index, LogTime, SequenceNumber, SessionId, Term};
+use margay_types::{ClientId, Index, LogTime, Rules, SequenceNumber, SessionId, Term};
 use zerocopy::FromBytes;
 
 /// A host whose state was read, and which only needs its machine.
 pub struct ThawedHost {
     name: Arc<str>,
     in_force: InForce,
+    rules: Rules,
     parts: Parts,
     residual: Thawed,
 }
@@ -84,6 +85,7 @@ impl ThawedHost {
         Ok(Self {
             name: host.name.clone(),
             in_force,
+            rules: host.rules,
             parts,
             residual: residual.map_err(|DecodeError| HostError::Checkpoint)?,
         })
@@ -93,6 +95,12 @@ impl ThawedHost {
     #[must_use]
     pub fn index(&self) -> Index {
         self.parts.position.index
+    }
+
+    /// The rules in force at that index.
+    #[must_use]
+    pub fn rules(&self) -> Rules {
+        self.rules
     }
 
     /// Makes the machine, on the thread that it stays on.
@@ -105,6 +113,7 @@ impl ThawedHost {
             in_force,
             parts,
             residual,
+            ..
         } = self;
         let mut host = in_force.host(registry, &name)?;
         let (version, options) = (host.version, host.options.clone());

@@ -12,7 +12,7 @@ use crate::storage::{ChunkReader, Disk};
 use crossbeam::channel::{self, TryRecvError, TrySendError};
 use margay_machine::{Host, HostError, Registry, Stream, ThawedHost};
 use margay_raft::Configuration;
-use margay_types::Index;
+use margay_types::{Index, Rules};
 use std::fmt;
 use std::time::Duration;
 
@@ -35,6 +35,14 @@ impl DecodedState {
     /// Is this the state at `index`, with members from there or before?
     pub(crate) fn is_at(&self, index: Index) -> bool {
         self.host.index() == index && self.opening.configuration.0 <= index
+    }
+
+    /// The rules that a binary must know to read it.
+    pub(super) fn rules(&self) -> Rules {
+        match self.opening.configuration.1.is_plain() {
+            true => self.host.rules(),
+            false => self.host.rules().max(Rules::MEMBERS),
+        }
     }
 
     /// Makes the machine. Returns it with the members in force, and the index of their configuration.

@@ -21,11 +21,9 @@ impl Group {
         if self.is_loading() || self.replica.role() != Role::Follower {
             return;
         }
-        // An older binary must not find members that it cannot read.
+        // An older binary must not find members or a state that it cannot read.
         let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
-        if matches!(stage, Some(Stage::Read(it)) if !it.opening.configuration.1.is_plain())
-            && !context.format.demand(Rules::MEMBERS)
-        {
+        if matches!(stage, Some(Stage::Read(it)) if !context.format.demand(it.rules())) {
             return;
         }
         let Some((incoming, arrived)) = self.take_arrived(context) else {

@@ -119,6 +119,12 @@ impl Description {
         }
     }
 
+    /// The rules with which the group began.
+    pub(super) fn rules(&self) -> Rules {
+        let settings = self.settings.as_deref().and_then(Settings::decode);
+        settings.map_or(Rules::FIRST, |it| it.rules)
+    }
+
     /// Can this replica begin with the first entry?
     pub(crate) fn is_enough_for(&self, replica: ReplicaNumber) -> bool {
         self.is_whole() || self.is_first_member(replica)

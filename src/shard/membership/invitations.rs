@@ -36,10 +36,15 @@ impl<S: Seams> Shard<S> {
             0 => Rules::HEALING,
             _ => Rules::MEMBERS,
         };
-        if !self.context.format.demand(rules) {
+        let new_replica = NewReplica::of_invitation(&invitation, self.facts.incarnation);
+        let first = new_replica.as_ref().map(|it| it.description.rules());
+        if !self
+            .context
+            .format
+            .demand(rules.max(first.unwrap_or(rules)))
+        {
             return;
         }
-        let new_replica = NewReplica::of_invitation(&invitation, self.facts.incarnation);
         let new_replica = new_replica.filter(|new_replica| {
             let succession = self.succession_of(peer, new_replica);
             succession != Succession::Barred && self.is_replaced_by(new_replica, succession)

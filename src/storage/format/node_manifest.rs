@@ -28,9 +28,8 @@ use margay_types::{
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest format: the logs may contain records of rules 6. Format 3 means the same for rules 4 and 5, and format 2
-/// for rules 2 and 3.
-pub const FORMAT: u16 = 4;
+/// The newest format: the logs may contain records of rules 7. [`format_of`] has the older ones.
+pub const FORMAT: u16 = 5;
 
 /// The format that a manifest must have before records of these rules are written.
 #[must_use]
@@ -39,6 +38,7 @@ pub const fn format_of(rules: Rules) -> u16 {
         0 | 1 => 1,
         2 | 3 => 2,
         4 | 5 => 3,
+        6 => 4,
         _ => FORMAT,
     }
 }

@@ -290,6 +290,7 @@ impl Apply<Acquire<'_>> for Locks {
 impl Apply<Release> for Locks {
     type Output = bool;
     const OUTPUT_BYTES_MAX: usize = 1;
+    const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Release>, context: &mut Context<Self>) -> bool {
         let fence = commit.command.fence;
@@ -301,6 +302,7 @@ impl Apply<Release> for Locks {
 impl Apply<Confirm> for Locks {
     type Output = bool;
     const OUTPUT_BYTES_MAX: usize = 1;
+    const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Confirm>, _: &mut Context<Self>) -> bool {
         let fence = commit.command.fence;

@@ -350,6 +350,7 @@ impl Apply<Put<'_>> for Map {
 impl Apply<Delete<'_>> for Map {
     type Output = Option<u64>;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Delete<'_>>, context: &mut Context<Self>) -> Option<u64> {
         self.remove(commit.command.key, context)
@@ -386,6 +387,7 @@ impl Apply<CompareAndDelete<'_>> for Map {
     type Output = ComparedDelete;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
     const SINCE: u32 = 2;
+    const GROWS_STATE: bool = false;
 
     fn apply(
         &mut self,

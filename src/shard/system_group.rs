@@ -48,7 +48,7 @@ impl<S: Seams> Shard<S> {
         if C::IS_UPKEEP {
             leader.admit_with_reserve(context, payload.len())?;
         } else {
-            leader.admit(context, payload.len())?;
+            leader.admit(context, C::OPERATION, payload.len())?;
         }
         match to {
             Some(to) => leader.append_for(context, to, EntryKind::CommandPlain, &payload),

@@ -7,7 +7,8 @@ pub enum Overflow {
     /// The oldest events are dropped, and the client is told which ones.
     #[default]
     LoseOldest = 0,
-    /// The session expires.
+    /// The session ends if its client has not received one of those that are dropped. Before
+    /// [`Rules::READERS`](crate::Rules::READERS), it expires as soon as one is dropped.
     EndSession = 1,
 }
 

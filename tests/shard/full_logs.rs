@@ -52,6 +52,35 @@ fn commands_are_refused_while_no_quorum_has_room() {
     }
 }
 
+/// The full log is that of a lone leader, or that of the only follower that is left.
+#[test]
+fn a_command_that_does_not_grow_the_state_passes_the_soft_mark() {
+    for nodes in [1, 3] {
+        let mut world = formed(nodes, 1);
+        let leader = leader_of(&mut world, GROUP).unwrap();
+        let mut client = Client::connect(&mut world, leader, 1);
+        let sessions = client.open_many(&mut world, 2);
+        let full = (leader + 1) % nodes;
+        if nodes > 1 {
+            world.isolate((leader + 2) % nodes);
+        }
+        world.nodes[full].disk.set_capacity_bytes(0);
+        write_until_refused(&mut world, &mut client, sessions[0]);
+        let requests = [
+            client.count(&mut world, sessions[1], (1, 1), 0),
+            client.swarm(&mut world, sessions[1], 0),
+        ];
+        let told = requests.map(|request| client.wait(&mut world, request));
+        assert!(
+            matches!(
+                told,
+                [Told::Refused(Refusal::NoSpace { .. }), Told::Done(_)]
+            ),
+            "of {nodes} nodes: {told:?}"
+        );
+    }
+}
+
 /// All disks are full. A keyspace must still be deletable, and its space must serve the next one.
 #[test]
 fn a_keyspace_is_deleted_although_all_logs_are_full() {

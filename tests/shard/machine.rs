@@ -88,12 +88,13 @@ impl Apply<Tell> for Counter {
     }
 }
 
-/// Sets this many timers that do nothing, all due at once.
+/// Sets this many timers that do nothing, all due at once. They leave nothing in the state.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Swarm(pub(crate) u64);
 
 impl Apply<Swarm> for Counter {
     type Output = ();
+    const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Swarm>, context: &mut Context<Self>) {
         for number in 0..commit.command.0 {

@@ -18,14 +18,15 @@ pub const EVENT_BYTES_MAX: usize = 64 << 10;
 /// The memory that a pending event needs in addition to its bytes.
 pub(crate) const EVENT_OVERHEAD_BYTES: u64 = 64;
 
-/// Events that are kept for a session until the log says that it has received them. Beyond that, the session's
-/// [`Overflow`](crate::Overflow) decides. Test: `a_session_that_never_reads_loses_its_oldest_events_or_ends`.
+/// Events that are kept for a session until the log says that it has received them. Beyond that, the oldest
+/// are dropped. Test: `no_bound_on_events_ends_a_session`.
 pub const PENDING_EVENTS_MAX: usize = 1_024;
 
 /// The same limit, in bytes. Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
 pub const PENDING_EVENT_BYTES_MAX: u64 = 1 << 20;
 
 /// Bytes of the pending events of all sessions. Beyond that, each session may only have an equal share of them.
+/// A session is cut back only by an entry that concerns it, and keeps its newest event. So the sum can be higher.
 /// Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
 pub const GROUP_EVENT_BYTES_MAX: u64 = 256 << 20;
 

@@ -17,7 +17,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use margay_types::{OperationId, SessionId};
+use margay_types::{OperationId, Rules, SessionId};
 
 /// An event for one session is copied into the session's buffer up to this size. A larger one is worth an allocation.
 const COPIED_BYTES_MAX: usize = 1 << 10;
@@ -135,7 +135,7 @@ impl Host {
             for &Waiting { session, slot, .. } in receivers {
                 let number = self.sessions.publish(slot, &event, shared.as_ref());
                 effects.publications.numbered.push((session, number));
-                if !self.sessions.try_bound_events(slot, entry.time) {
+                if !self.sessions.try_bound_events(slot, entry.time) && self.ends_by_bounds() {
                     effects.publications.note_overflow(session);
                 }
             }
@@ -144,9 +144,15 @@ impl Host {
         effects.publications.waiting = waiting;
     }
 
-    /// Lets the policy of a session decide, if its pending events are beyond their bounds.
+    /// Does the host itself carry out `Overflow::EndSession`? It cannot know what a client has received since its last
+    /// logged receipt. So later rules leave that to those who see a gap.
+    pub(crate) fn ends_by_bounds(&self) -> bool {
+        self.rules < Rules::READERS
+    }
+
+    /// Brings the pending events of a session within their bounds.
     pub(crate) fn bound_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
-        if !self.sessions.try_bound_events(slot, entry.time) {
+        if !self.sessions.try_bound_events(slot, entry.time) && self.ends_by_bounds() {
             let session = self.sessions.id_at(slot);
             effects.publications.note_overflow(session);
             effects.is_used = true;

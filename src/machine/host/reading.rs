@@ -14,7 +14,9 @@ use crate::sessions::session::{Session, Standing};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use margay_types::{ClientId, Index, LogTime, OperationId, Rules, SequenceNumber, SessionId, Term};
+use margay_types::{
+    ClientId, Index, LogTime, OperationId, Overflow, Rules, SequenceNumber, SessionId, Term,
+};
 
 /// A command that may be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +86,8 @@ pub struct SessionView {
     pub events_received: u64,
     /// Events that were published to it.
     pub event_counter: u64,
-    /// Log time of the last sign of its client.
+    /// Log time of the last sign of its client, or as much later as new terms have extended it. The session does not
+    /// expire before one timeout after this.
     pub refreshed: LogTime,
     /// How long it lives without a sign of its client.
     pub timeout_ns: u64,
@@ -146,6 +149,12 @@ impl Host {
     #[must_use]
     pub fn type_name(&self) -> Option<&'static str> {
         self.kind.name
+    }
+
+    /// Can this command make the state larger? See [`Apply::GROWS_STATE`](crate::Apply::GROWS_STATE).
+    #[must_use]
+    pub fn grows_state(&self, operation: OperationId) -> bool {
+        (self.kind.grows_state)(operation)
     }
 
     /// May clients send commands of level `None`?
@@ -220,6 +229,13 @@ impl Host {
             .map(|slot| self.view(self.sessions.at(slot)))
     }
 
+    /// What an open session wants at a gap in its events. Since [`Rules::READERS`] the host only keeps this wish.
+    #[must_use]
+    pub fn overflow(&self, id: SessionId) -> Option<Overflow> {
+        let slot = self.sessions.find(id)?;
+        Some(self.sessions.at(slot).overflow)
+    }
+
     /// The open session of a client, if it has one.
     #[must_use]
     pub fn session_of(&self, client: ClientId) -> Option<SessionId> {
@@ -292,7 +308,9 @@ impl Host {
             .sessions
             .find(session)
             .map(|slot| self.sessions.at(slot));
-        let session = session.filter(|it| !it.is_cut_off_at(number.max(it.events_received)));
+        let session = session.filter(|it| {
+            !(it.is_cut_off_at(number.max(it.events_received)) && self.ends_by_bounds())
+        });
         session.map_or_else(Newest::none, |it| it.events_after(number))
     }
 

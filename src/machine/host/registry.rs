@@ -111,6 +111,7 @@ pub(crate) struct MachineType {
     pub(crate) check: fn(OperationId, &[u8]) -> Result<usize, Unfit>,
     pub(crate) output_bytes_max: fn(OperationId) -> Option<usize>,
     pub(crate) since: fn(OperationId) -> u32,
+    pub(crate) grows_state: fn(OperationId) -> bool,
     pub(crate) outputs: fn() -> Vec<(OperationId, usize)>,
 }
 
@@ -152,6 +153,7 @@ impl MachineType {
             check: M::check_operation,
             output_bytes_max: M::output_bytes_max,
             since: M::since,
+            grows_state: M::grows_state,
             outputs: M::outputs,
         }
     }
@@ -172,6 +174,7 @@ impl MachineType {
             check: |_, _| Err(Unfit::Unknown),
             output_bytes_max: |_| None,
             since: |_| 1,
+            grows_state: |_| true,
             outputs: Vec::new,
         }
     }

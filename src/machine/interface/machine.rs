@@ -173,6 +173,9 @@ pub trait Apply<C>: Machine {
     /// The first version of the machine that has this command. While an older one is in force, leaders refuse the
     /// command, because a replica with an older binary would stop at it.
     const SINCE: u32 = 1;
+    /// Whether the command can make the state larger. One that cannot, such as a deletion, is still accepted when the
+    /// disks are almost full and others are refused. Only leaders look at this, so a change needs no new version.
+    const GROWS_STATE: bool = true;
 
     /// Changes the state. The result must be the same on every replica.
     fn apply(&mut self, commit: Commit<C>, context: &mut Context<Self>) -> Self::Output;

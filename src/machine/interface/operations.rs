@@ -111,6 +111,12 @@ pub trait Operations: Machine {
         1
     }
 
+    /// Whether a command can make the state larger.
+    fn grows_state(operation: OperationId) -> bool {
+        let _ = operation;
+        true
+    }
+
     /// All commands, each with its largest output, as they are listed.
     fn outputs() -> Vec<(OperationId, usize)>;
 
@@ -261,6 +267,12 @@ macro_rules! operations {
                 1
             }
 
+            fn grows_state(operation: $crate::OperationId) -> bool {
+                $( $crate::operations!(@grows $kind $id $operation, operation); )*
+                let _ = operation;
+                true
+            }
+
             fn outputs() -> $crate::macros::Vec<($crate::OperationId, usize)> {
                 #[allow(unused_mut, reason = "a machine may have no commands")]
                 let mut outputs = $crate::macros::Vec::new();
@@ -350,6 +362,12 @@ macro_rules! operations {
         }
     };
     (@since query $id:literal $operation:ty, $called:ident) => {};
+    (@grows command $id:literal $operation:ty, $called:ident) => {
+        if $called.number() == $id {
+            return <Self as $crate::Apply<$operation>>::GROWS_STATE;
+        }
+    };
+    (@grows query $id:literal $operation:ty, $called:ident) => {};
     (@output command $id:literal $operation:ty, $outputs:ident) => {
         $outputs.push((
             $crate::OperationId::new($id),

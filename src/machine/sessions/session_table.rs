@@ -295,7 +295,7 @@ impl SessionTable {
         session.event_counter
     }
 
-    /// Brings the pending events of a session within their bounds. Returns `false` if the session must end.
+    /// Brings the pending events of a session within their bounds. Returns `false` if that goes against its policy.
     #[inline]
     pub(crate) fn try_bound_events(&mut self, slot: Slot, now: LogTime) -> bool {
         let session = self.at(slot);

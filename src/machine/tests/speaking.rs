@@ -246,8 +246,23 @@ fn older_rules_have_neither_events_nor_timers() {
 }
 
 #[test]
-fn a_session_that_never_reads_loses_its_oldest_events_or_ends() {
-    let mut group = Group::new();
+fn no_bound_on_events_ends_a_session() {
+    // Too many, too large, too old.
+    for (count, bytes, now_ms, first) in [(1_030, 1, 0, 7), (20, 60_000, 0, 4), (3, 1, 5_001, 3)] {
+        let mut group = Group::new();
+        let strict = group.open(Overflow::EndSession);
+        group.call(&Do::Say(None, count, bytes));
+        group.restart();
+        group.now_ms = now_ms;
+        group.receive(strict, 0);
+        assert_eq!(group.host.overflow(strict), Some(Overflow::EndSession));
+        assert!(group.pending(strict).into_iter().eq(first..=count.into()));
+    }
+}
+
+#[test]
+fn under_older_rules_a_session_that_never_reads_loses_its_oldest_events_or_ends() {
+    let mut group = Group::by(Rules::MEMBERS);
     let [deaf, reading] = [(); 2].map(|()| group.open(Overflow::EndSession));
     group.call(&Do::Say(None, 1_024, 1));
     group.restart();
@@ -264,7 +279,7 @@ fn a_session_that_never_reads_loses_its_oldest_events_or_ends() {
 
 #[test]
 fn sessions_that_overflow_together_end_over_several_entries() {
-    let mut group = Group::new();
+    let mut group = Group::by(Rules::MEMBERS);
     let deaf = [(); 100].map(|()| group.open(Overflow::EndSession));
     for (events, left) in [(1_025, 36), (1, 0)] {
         group.call(&Do::Say(None, events, 1));
@@ -285,9 +300,9 @@ fn events_that_are_older_than_the_timeout_overflow_unless_the_term_is_new() {
     let mut group = Group::new();
     let strict = group.open(Overflow::EndSession);
     group.call(&Do::Say(None, 3, 1));
-    group.now_ms = 4_000;
+    group.tick_at(4_000);
     group.apply(Input::NoOp).unwrap();
-    for (now_ms, left) in [(8_000, [3, 3]), (9_001, [1, 0])] {
+    for (now_ms, left) in [(8_000, [3, 3]), (9_001, [1, 1])] {
         group.now_ms = now_ms;
         group.receive(ONE, 0);
         group.receive(strict, 0);

@@ -105,6 +105,7 @@ impl Apply<Unwatch<'_>> for Map {
     type Output = bool;
     const OUTPUT_BYTES_MAX: usize = 1;
     const SINCE: u32 = 3;
+    const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Unwatch<'_>>, _: &mut Context<Self>) -> bool {
         let (Watch { key, reach }, session) = (

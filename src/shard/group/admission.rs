@@ -17,9 +17,9 @@ use crate::shard::context::ShardContext;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::waiters::Waiters;
-use crate::storage::record;
+use crate::storage::{Room, record};
 use margay_machine::CheckedCommand;
-use margay_types::SessionId;
+use margay_types::{OperationId, SessionId};
 use margay_wire::refusal::Refusal;
 
 /// Are there too many bytes under way, or is the oldest command too old, to accept a command of `payload_bytes`?
@@ -37,9 +37,10 @@ impl Leader<'_> {
     pub(crate) fn admit<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
+        operation: OperationId,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
-        if !self.has_space_for_commands(context) {
+        if !self.has_space_for_commands(context) && !self.may_pass_soft_mark(context, operation) {
             return Err(Refusal::NoSpace {
                 retry_after_ms: NO_SPACE_RETRY_MS,
             });
@@ -49,6 +50,17 @@ impl Leader<'_> {
         }
         self.admit_upkeep(context, payload_bytes)
             .map_err(|_| self.overloaded(context.now_ns))
+    }
+
+    /// Commands that do not grow the state are accepted up to the hard mark. Without them nobody could give up a lock,
+    /// or delete what fills the disk.
+    #[cold]
+    fn may_pass_soft_mark<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+        operation: OperationId,
+    ) -> bool {
+        context.log.room() < Room::Hard && !self.machine.host.grows_state(operation)
     }
 
     /// Is there room for one more entry about sessions, or of the leader's own upkeep? Ordinary commands are refused

@@ -7,6 +7,7 @@
 //! All replicas decide the same, because the limit is an option of the group, and the count depends only on the
 //! entries. A checkpoint does not contain the count; a restored map computes it again.
 
+mod catch_up;
 mod change;
 mod list;
 mod state;
@@ -14,11 +15,13 @@ mod watch;
 mod watchers;
 
 pub use crate::shared_bytes::SharedBytes;
+pub use catch_up::{ChangedAfter, ChangedPage, Deletion, DeletionsAfter};
 pub use change::Change;
 pub use list::{List, Listed, Page};
 pub use state::{State, Versioned};
 pub use watch::{
-    DeletedAfter, NotWatched, SESSION_WATCHES_MAX, Unwatch, WATCHED_BYTES_MAX, WATCHES_MAX, Watch,
+    DeletedAfter, KEY_WATCHES_MAX, NotWatched, SESSION_WATCHES_MAX, Unwatch, WATCHED_BYTES_MAX,
+    WATCHES_MAX, Watch,
 };
 pub use watchers::{DELETED_BYTES_MAX, Reach};
 
@@ -210,6 +213,8 @@ operations! { Map {
     query 1 Get<'_>;
     query 2 List<'_>;
     query 3 DeletedAfter<'_>;
+    query 4 ChangedAfter<'_>;
+    query 5 DeletionsAfter<'_>;
     residual
 } }
 
@@ -290,7 +295,7 @@ impl Map {
         };
         let version = context.index().number();
         if value.is_none() {
-            watchers.note_deleted(key, version);
+            watchers.note_deleted(key, version, context.version());
         }
         let (Some(watchers), spare) = (&self.watchers, &mut self.spare) else {
             return;
@@ -315,8 +320,9 @@ impl Machine for Map {
     type Options = Limits;
     type Event = Change;
     const NAME: Option<&'static str> = Some("map");
-    /// Version 2 added [`CompareAndDelete`], and version 3 [`Watch`].
-    const VERSION: u32 = 3;
+    /// Version 2 added [`CompareAndDelete`], and version 3 [`Watch`]. Version 4 has [`KEY_WATCHES_MAX`], and remembers
+    /// only the beginning of a very long key that is deleted.
+    const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
 
     fn new(limits: Limits) -> Self {

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 /// The most that an encoded change has besides its key and value.
 const OVERHEAD_BYTES: usize = 32;
 
+/// The most bytes of key and value that fit into an event.
+pub(super) const TOLD_BYTES_MAX: usize = EVENT_BYTES_MAX - OVERHEAD_BYTES;
+
 /// A change of a key that a session watches. A session gets each change once, however many of its watches cover it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
@@ -53,7 +56,7 @@ impl Change {
         new_version: u64,
         last_put: &'a mut Option<Self>,
     ) -> Cow<'a, Self> {
-        let Some(room) = (EVENT_BYTES_MAX - OVERHEAD_BYTES).checked_sub(new_key.len()) else {
+        let Some(room) = TOLD_BYTES_MAX.checked_sub(new_key.len()) else {
             return Cow::Owned(Self::Untold {
                 version: new_version,
             });

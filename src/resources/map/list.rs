@@ -3,9 +3,9 @@
 //! Each page shows a later state than the one before. A key that exists all the time is listed exactly once. A key that
 //! is created or deleted meanwhile may be missing.
 
-use super::Map;
+use super::{Map, Versioned};
+use crate::shared_bytes::whole;
 use crate::shared_bytes::whole_or_none;
-use crate::shared_bytes::{SharedBytes, whole};
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::ops::Bound;
@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 
 /// Size limit of a page, in bytes. Only a single entry may exceed it. Commands wait while a page is created, so the
 /// limit is far below the largest answer.
-const PAGE_BYTES_MAX: usize = 256 << 10;
+pub(super) const PAGE_BYTES_MAX: usize = 256 << 10;
 
 /// Largest size of an entry besides its key and value, in bytes.
-const LISTED_OVERHEAD_BYTES: usize = 24;
+pub(super) const LISTED_OVERHEAD_BYTES: usize = 24;
 
 /// Asks for the keys that begin with a prefix, with their values, in the order of their bytes.
 ///
@@ -61,22 +61,32 @@ pub struct Listed<'a> {
     pub value: &'a [u8],
 }
 
+impl Map {
+    /// The entries whose keys have this prefix and follow `after`.
+    pub(super) fn with_prefix<'a, 'q>(
+        &'a self,
+        prefix: &'q [u8],
+        after: Option<&'q [u8]>,
+    ) -> impl Iterator<Item = (&'a [u8], &'a Versioned)> + use<'a, 'q> {
+        let from = match after {
+            Some(after) if after >= prefix => Bound::Excluded(after),
+            Some(_) | None => Bound::Included(prefix),
+        };
+        let known = self.entries.range::<[u8]>((from, Bound::Unbounded));
+        known.map_while(move |(key, versioned)| {
+            let key: &[u8] = key.borrow();
+            key.starts_with(prefix).then_some((key, versioned))
+        })
+    }
+}
+
 impl Answer<List<'_>> for Map {
     type Output<'a> = Page<'a>;
 
     fn answer<'a>(&'a self, query: List<'_>, _: &View) -> Page<'a> {
-        let from = match query.after {
-            Some(after) if after >= query.prefix => Bound::Excluded(after),
-            Some(_) | None => Bound::Included(query.prefix),
-        };
-        let known = self.entries.range::<[u8]>((from, Bound::Unbounded));
-        let with_prefix = |(key, _): &(&SharedBytes, _)| {
-            let key: &[u8] = (*key).borrow();
-            key.starts_with(query.prefix)
-        };
         let (mut entries, mut bytes) = (Vec::new(), 0);
-        for (key, versioned) in known.take_while(with_prefix) {
-            let (key, value): (&[u8], &[u8]) = (key.borrow(), versioned.value.borrow());
+        for (key, versioned) in self.with_prefix(query.prefix, query.after) {
+            let value: &[u8] = versioned.value.borrow();
             let told = value.len().min(query.value_bytes_max as usize);
             let listed = Listed {
                 key,

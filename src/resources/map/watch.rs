@@ -1,10 +1,10 @@
 //! Sessions watch keys of a map, and get their changes as events. Since version 3 of the machine.
 //!
-//! To go on from an earlier version: send [`Watch`], which returns the version at which events begin. Between the two
-//! lie the keys of `List` with such versions, and those of [`DeletedAfter`].
+//! These operations are what the watch of the client library is made of. Use that one: it has a session of its own,
+//! and catches up after lost events.
 
 use super::Map;
-use super::watchers::Reach;
+use super::watchers::{CUT_KEY_BYTES, Reach};
 use crate::shared_bytes::whole;
 use alloc::vec::Vec;
 use core::fmt;
@@ -24,7 +24,13 @@ const _: () = assert!(
     "each ended session can have a timer"
 );
 
+/// Watches of one key and of its beginnings together, since version 4: each is an event for each change of the key.
+/// Further ones are refused: `NotWatched::TooMany`. Test: `no_key_has_more_watches_than_its_limit`.
+pub const KEY_WATCHES_MAX: usize = 16_384;
+
 /// Lets the session watch keys, until it ends. Returns a version: it gets all later changes as events.
+///
+/// A session has a watch only once: one [`Unwatch`] ends it for all who share the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch<'a> {
     /// The key, or the prefix.
@@ -43,7 +49,7 @@ pub struct Unwatch<'a>(#[serde(borrow)] pub Watch<'a>);
 pub enum NotWatched {
     /// The key has more than [`WATCHED_BYTES_MAX`] bytes.
     TooLong,
-    /// The session or the group has too many watches.
+    /// The session, the group or one of the keys has too many watches.
     TooMany,
     /// The group has no events yet.
     NotInForce,
@@ -67,7 +73,10 @@ impl fmt::Display for NotWatched {
 impl core::error::Error for NotWatched {}
 
 /// Asks which of these keys were deleted after a version. Returns version and key of each deletion, oldest first;
-/// `None` if the map does not remember so far back.
+/// `None` if the map does not remember so far back, or remembers only the beginning of one of them.
+///
+/// The memory of a map begins with its first change or watch, not at version 0. It covers each version that the map has
+/// given out, until [`super::DELETED_BYTES_MAX`] is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedAfter<'a> {
     /// The keys.
@@ -84,15 +93,17 @@ impl Apply<Watch<'_>> for Map {
 
     fn apply(&mut self, commit: Commit<Watch<'_>>, context: &mut Context<Self>) -> Self::Output {
         let Watch { key, reach } = commit.command;
+        let is_limited = context.version() >= 4;
         let watchers = self.watchers(context).filter(|_| context.has_events());
         let (watchers, session) = watchers.zip(commit.session).ok_or(NotWatched::NotInForce)?;
         if key.len() > WATCHED_BYTES_MAX {
             return Err(NotWatched::TooLong);
         }
         // A watch that is repeated needs no second place.
-        watchers.remove(session.number(), reach, key);
+        let is_new = !watchers.remove(session.number(), reach, key);
         if watchers.len() >= WATCHES_MAX
             || watchers.of_session(session.number()).count() >= SESSION_WATCHES_MAX
+            || is_limited && is_new && watchers.is_crowded(key, reach, KEY_WATCHES_MAX)
         {
             return Err(NotWatched::TooMany);
         }
@@ -123,11 +134,9 @@ impl Answer<DeletedAfter<'_>> for Map {
 
     fn answer<'a>(&'a self, query: DeletedAfter<'_>, _: &View) -> Self::Output<'a> {
         let deleted = self.watchers.as_ref()?.deleted_after(query.version)?;
-        Some(
-            deleted
-                .filter(|(_, key)| query.keys.reach.covers(query.keys.key, key))
-                .collect(),
-        )
+        let covered = deleted.filter(|(_, key)| query.keys.reach.covers(query.keys.key, key));
+        let whole = covered.map(|it| (it.1.len() != CUT_KEY_BYTES).then_some(it));
+        whole.collect()
     }
 }
 
@@ -188,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_watcher_that_was_away_too_long_is_told_so() {
-        let mut host = Host::<Map>::new();
+        let mut host = Host::<Map>::of_version(3, &[]);
         let (session, key) = (host.open(), &alloc::vec![7; 300_000]);
         let versions = [(); 3].map(|()| {
             let version = put(&mut host, session, key, b"1");
@@ -201,6 +210,43 @@ mod tests {
             })
         });
         assert_eq!(deleted, [None, Some(2), Some(1)]);
+    }
+
+    #[test]
+    fn the_memory_covers_the_first_version_that_a_map_gave_out() {
+        let mut host = Host::<Map>::new();
+        let session = host.open();
+        let version = put(&mut host, session, b"a", b"1");
+        host.call(session, &Delete { key: b"a" });
+        let asked = DeletedAfter { keys: ALL, version };
+        assert_eq!(
+            host.query(session, &asked, |it| it.map(|it| it.len())),
+            Some(1)
+        );
+    }
+
+    /// The order in which the watches come must not matter.
+    #[test]
+    fn no_key_has_more_watches_than_its_limit() {
+        for (version, refused) in [(3, false), (4, true)] {
+            let mut host = Host::<Map>::of_version(version, &[]);
+            let sessions = [(); 32].map(|()| host.open());
+            let long = [b'a'; KEY_WATCHES_MAX / 32 + 1];
+            let mut is_refused = |session, key: &[u8], reach| {
+                host.call(session, &Watch { key, reach }) == Err(NotWatched::TooMany)
+            };
+            for length in (1..long.len()).rev() {
+                for session in sessions {
+                    assert!(!is_refused(session, &long[..length], Reach::Prefix));
+                }
+            }
+            let one = sessions[0];
+            assert_eq!(is_refused(one, &long, Reach::Key), refused);
+            assert_eq!(is_refused(one, b"", Reach::Prefix), refused);
+            assert!(!is_refused(one, b"a", Reach::Prefix), "it is repeated");
+            assert!(!is_refused(one, b"ab", Reach::Prefix));
+            assert!(!is_refused(one, b"", Reach::Key));
+        }
     }
 
     #[test]

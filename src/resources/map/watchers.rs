@@ -3,10 +3,12 @@
 //! A map keeps no old values. A watcher that was away finds what it missed by the versions of the keys that are there,
 //! and by the deletions that are remembered here.
 
+use super::change::TOLD_BYTES_MAX;
 use crate::key::Key;
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
+use core::ops::Bound;
 use margay_machine::{SessionId, shared};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +17,10 @@ use serde::{Deserialize, Serialize};
 pub const DELETED_BYTES_MAX: u64 = 768 << 10;
 
 const DELETED_OVERHEAD_BYTES: u64 = 64;
+
+/// Since version 4, a deleted key that fits into no event is remembered by this many bytes, so that it does not
+/// displace all others. Test: `one_long_key_does_not_displace_the_other_deletions`.
+pub(super) const CUT_KEY_BYTES: usize = TOLD_BYTES_MAX + 1;
 
 /// Watches of an ended session that one callback removes, so that many sessions can end in one entry.
 const CLEARED_AT_ONCE: usize = 16;
@@ -139,7 +145,39 @@ impl Watchers {
         }
     }
 
-    pub(super) fn note_deleted(&mut self, key: &[u8], version: u64) {
+    /// Whether one of these keys has `limit` watches already, counting all of the key itself and of its beginnings.
+    pub(super) fn is_crowded(&self, key: &[u8], reach: Reach, limit: usize) -> bool {
+        // A key has one beginning of each length, and each of the other watched keys has at least one watch.
+        if self.len() + self.lengths.len() < limit + self.by_key.len() {
+            return false;
+        }
+        let beginnings = self.lengths.range(..=key.len());
+        let watched =
+            beginnings.filter_map(|(&length, _)| self.by_key.get(Key::of(&key[..length])));
+        let own: usize = watched.map(shared::Map::len).sum();
+        own >= limit || reach == Reach::Prefix && own + self.most_watches_below(key) >= limit
+    }
+
+    /// The most watches that a longer key with this prefix has in addition to those of the prefix.
+    fn most_watches_below(&self, prefix: &[u8]) -> usize {
+        let (mut path, mut most) = (Vec::<(&[u8], usize)>::new(), 0);
+        let later = (Bound::Excluded(prefix), Bound::Unbounded);
+        for (key, watches) in self.by_key.range::<[u8]>(later) {
+            let key: &[u8] = key.borrow();
+            if !key.starts_with(prefix) {
+                break;
+            }
+            while path.pop_if(|(above, _)| !key.starts_with(above)).is_some() {}
+            let count = path.last().map_or(0, |(_, count)| *count) + watches.len();
+            path.push((key, count));
+            most = most.max(count);
+        }
+        most
+    }
+
+    pub(super) fn note_deleted(&mut self, key: &[u8], version: u64, machine_version: u32) {
+        let cut = key.get(..CUT_KEY_BYTES).filter(|_| machine_version >= 4);
+        let key = cut.unwrap_or(key);
         let bytes_of = |key: &[u8]| DELETED_OVERHEAD_BYTES + key.len() as u64;
         self.deleted.insert(version, key.into());
         self.deleted_bytes += bytes_of(key);

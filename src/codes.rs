@@ -125,6 +125,8 @@ codes! {
     OtherShardCount = 127, Configuration, "another number of shards";
     /// The result could not be written to standard output.
     ResultLost = 128, Configuration, "the result cannot be printed";
+    /// The command line has an unknown word, lacks one, or has options that exclude each other.
+    Misused = 129, Usage, "the command line is not valid";
 
     /// The cluster has ended this data directory, so the node does not run.
     NodeGone = 130, DirectoryLocked, "the node belongs to its cluster no more";

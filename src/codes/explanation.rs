@@ -70,6 +70,7 @@ impl Code {
             Self::ValueMissing => &configuration::VALUE_MISSING,
             Self::UnknownMachine => &configuration::UNKNOWN_MACHINE,
             Self::OtherShardCount => &configuration::OTHER_SHARD_COUNT,
+            Self::Misused => &configuration::MISUSED,
             Self::ResultLost => &configuration::RESULT_LOST,
             Self::NodeGone => &nodes::NODE_GONE,
             Self::NodeLeft => &nodes::NODE_LEFT,

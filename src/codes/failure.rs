@@ -66,7 +66,7 @@ impl Failure {
     /// All facts on one line, without what to do.
     #[must_use]
     pub fn known(&self) -> String {
-        let known = self.facts.iter().filter(|(key, _)| *key != REMEDY);
+        let known = self.facts();
         let known = known.map(|(key, value)| format!("{key} {}", value.replace('\n', " ")));
         known.collect::<Vec<_>>().join(", ")
     }
@@ -74,8 +74,19 @@ impl Failure {
     /// The first remedy.
     #[must_use]
     pub fn advice(&self) -> Option<&str> {
-        let remedy = self.facts.iter().find(|(key, _)| *key == REMEDY);
-        remedy.map(|(_, remedy)| remedy.as_str())
+        self.remedies().next()
+    }
+
+    /// The facts with their names, without what to do.
+    pub(crate) fn facts(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let facts = self.facts.iter().filter(|(key, _)| *key != REMEDY);
+        facts.map(|(key, value)| (*key, value.as_str()))
+    }
+
+    /// What to do.
+    pub(crate) fn remedies(&self) -> impl Iterator<Item = &str> {
+        let remedies = self.facts.iter().filter(|(key, _)| *key == REMEDY);
+        remedies.map(|(_, remedy)| remedy.as_str())
     }
 
     /// The code.

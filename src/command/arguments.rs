@@ -25,8 +25,9 @@ impl Arguments {
     ///
     /// # Errors
     /// The help or the version, if the user asked for it. Otherwise, what is wrong.
-    pub(super) fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
-        let mut arguments = Self::try_parse_from(arguments)?;
+    pub(super) fn read(words: &[OsString]) -> Result<Self, clap::Error> {
+        let mut arguments = Self::try_parse_from(words)?;
+        arguments.globals.has_separator = words.iter().any(|word| word == "--");
         arguments.demand_no_file()?;
         let refused = |text| Self::command().error(ErrorKind::ValueValidation, text);
         let Self { globals, verb } = &mut arguments;
@@ -56,4 +57,20 @@ impl Arguments {
             Some(_) | None => Ok(()),
         }
     }
+}
+
+/// Whether words that the parser has refused contain `-o json`, in any of its spellings.
+pub(super) fn ask_for_json(words: &[OsString]) -> bool {
+    let options = words.iter().take_while(|word| *word != "--");
+    let options: Vec<_> = options.map(|word| word.to_string_lossy()).collect();
+    options.iter().enumerate().any(|(at, word)| {
+        let short = word
+            .strip_prefix('-')
+            .map(|it| it.trim_start_matches(['q', 'v']));
+        let value = word.strip_prefix("--output");
+        match value.or_else(|| short?.strip_prefix('o')) {
+            Some("") => options.get(at + 1).is_some_and(|next| next == "json"),
+            value => matches!(value, Some("json" | "=json")),
+        }
+    })
 }

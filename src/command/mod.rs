@@ -16,24 +16,25 @@ mod local;
 mod terminal;
 mod verbs;
 
-use crate::codes::{Exit, program};
+use crate::codes::{Code, Exit, Failure, program};
 use arguments::Arguments;
 use local::parent;
 use std::ffi::OsString;
-use terminal::{Console, Outcome};
+use terminal::{Console, Outcome, print_error_object};
+use verbs::Verb;
 
 pub use verbs::decisions;
 pub(crate) use verbs::{Program, Start};
 
 /// Runs the command line. The first argument is the name of the program.
 pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>) -> Exit {
-    let mut arguments = arguments.into_iter().peekable();
-    if let Some(name) = arguments.peek() {
+    let words: Vec<OsString> = arguments.into_iter().collect();
+    if let Some(name) = words.first() {
         program::remember(name);
     }
-    let arguments = match Arguments::read(arguments) {
+    let arguments = match Arguments::read(&words) {
         Ok(arguments) => arguments,
-        Err(refusal) => return refuse(&refusal),
+        Err(refusal) => return refuse(&refusal, &words),
     };
     let console = Console::new(&arguments.globals);
     let outcome = execute(&console, arguments, program);
@@ -41,7 +42,7 @@ pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>, program: Progr
     match outcome {
         Ok(exit) => exit,
         Err(failure) => {
-            console.fail(&failure);
+            console.give_up(&failure);
             failure.exit()
         }
     }
@@ -49,6 +50,10 @@ pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>, program: Progr
 
 fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Outcome {
     let Arguments { mut globals, verb } = arguments;
+    if matches!(verb, Verb::Lock(_)) {
+        // It belongs to the command that runs under the lock.
+        console.yield_output();
+    }
     if let Some(parent) = globals.parent {
         parent::end_with(parent)?;
     }
@@ -59,12 +64,18 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
 }
 
 /// Prints the help, the version, or what is wrong with the arguments.
-fn refuse(refusal: &clap::Error) -> Exit {
+fn refuse(refusal: &clap::Error, words: &[OsString]) -> Exit {
     // If the reader is gone, nothing needs to be printed.
     let _ = refusal.print();
     if refusal.exit_code() == 0 {
-        Exit::Done
-    } else {
-        Exit::Usage
+        return Exit::Done;
     }
+    let text = refusal.to_string();
+    let reason = text.split("\n\nUsage:").next().unwrap_or_default();
+    let reason = reason.split("\n\nFor more").next().unwrap_or_default();
+    let failure = Failure::new(Code::Misused).with("reason", reason.trim_start_matches("error: "));
+    if arguments::ask_for_json(words) {
+        print_error_object(&failure);
+    }
+    failure.exit()
 }

@@ -186,6 +186,91 @@ fn keys_and_values_are_any_bytes() {
 }
 
 #[test]
+fn what_is_printed_can_be_given_back() {
+    let shell = Shell::start();
+    for (key, value) in [
+        ("C:\new", "line"),
+        (r"C:\new", "backslash"),
+        ("z ", "space"),
+    ] {
+        shell.run(&["kv", "put", "kv", key, value]).succeeds();
+    }
+    let listed = shell.run(&["kv", "list", "kv"]);
+    for row in listed.succeeds().lines().skip(1) {
+        let row: Vec<&str> = row.split_whitespace().collect();
+        let found = shell.run(&["kv", "get", "kv", "--escaped", row[0]]);
+        assert_eq!(found.succeeds(), row[3]);
+    }
+    let first = shell.run(&["kv", "list", "kv", "--limit", "1"]);
+    first.fails_with(0, &[r"--escaped --after='C:\new'"]);
+
+    shell
+        .run(&["kv", "put", "kv", "--hex", "61", "00ff"])
+        .succeeds();
+    for (form, from, to) in [("--hex", "61", "62"), ("--escaped", "b", "c")] {
+        let printed = shell.piped(&["kv", "get", "kv", form, from], b"");
+        shell.piped(&["kv", "put", "kv", form, to, "--file", "-"], &printed);
+    }
+    assert_eq!(shell.piped(&["kv", "get", "kv", "c"], b""), b"\0\xff");
+
+    shell
+        .run(&["kv", "put", "kv", "dash", "-"])
+        .fails_with(2, &["--file -"]);
+    shell
+        .run(&["kv", "put", "kv", "dash", "--", "-"])
+        .succeeds();
+    assert_eq!(shell.run(&["kv", "get", "kv", "dash"]).succeeds(), "-");
+}
+
+#[test]
+fn an_error_is_one_object_for_programs() {
+    let shell = Shell::start();
+    for (words, code, reason) in [
+        (&["kv", "get", "none", "a"][..], "M152", "no such keyspace"),
+        (&["keyspace", "show", "none"], "M152", "no such keyspace"),
+        (&["kv", "put", "kv", "a", "-"], "M129", "ambiguous"),
+        (&["status", "--unknown"], "M129", "--unknown"),
+    ] {
+        let told = shell.json(words);
+        assert_eq!(
+            (&told["schema"], &told["error"]["code"]),
+            (&1.into(), &code.into())
+        );
+        assert!(
+            told["error"]["facts"]["reason"]
+                .to_string()
+                .contains(reason),
+            "{told}"
+        );
+    }
+    for spelling in ["-ojson", "-qo=json", "--output=json"] {
+        let run = margay(&["--unknown", spelling]);
+        assert!(run.exit == 2 && run.stdout.contains("M129"), "{run:?}");
+    }
+    let run = shell.run(&["-o", "json", "lock", "a", "--", "true"]);
+    run.fails_with(5, &[r#"{"schema":1,"error":{"code":"M152""#]);
+    assert_eq!(run.stdout, "", "it belongs to the command");
+}
+
+#[test]
+fn the_limit_that_a_refusal_names_is_the_true_one() {
+    let shell = Shell::start();
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it is writable");
+    let file = folder.path().join("value");
+    for (options, limit) in [(&["--if-version", "0"][..], 1_048_547), (&[], 1_048_548)] {
+        let put = [&["kv", "put", "kv", "k", "--file", text(&file)], options].concat();
+        fs::write(&file, vec![7; limit]).expect("it is writable");
+        shell.run(&put).fails_with(5, &[&format!("{limit} bytes")]);
+        fs::write(&file, vec![7; limit - 1]).expect("it is writable");
+        shell.run(&put).succeeds();
+    }
+    assert_eq!(
+        shell.json(&["kv", "list", "kv"])["keys"][0]["value_bytes"],
+        1_048_547
+    );
+}
+
+#[test]
 fn a_large_value_comes_back_and_one_that_is_too_large_is_refused_by_its_size() {
     let shell = Shell::start();
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it is writable");

@@ -122,3 +122,13 @@ pub(super) const RESULT_LOST: Explanation = Explanation {
     avoid: "Do not assume that the list is complete because the file ends.",
     concerns: &["--output"],
 };
+
+pub(super) const MISUSED: Explanation = Explanation {
+    meaning: "The command line has an unknown command or option, lacks an argument, or has options that exclude each \
+              other. Only the error of `-o json` shows this code.",
+    danger: "None. Nothing was changed.",
+    done: "Named the word that is wrong or missing.",
+    remedy: "Add --help to the command to see its arguments and options.",
+    avoid: "Do not leave out `--` before a key or value that begins with a dash.",
+    concerns: &["--output"],
+};

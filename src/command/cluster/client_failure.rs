@@ -56,12 +56,8 @@ pub(crate) fn client_failure(asked: &[String], error: ClientError) -> Failure {
 }
 
 /// The error for a command that is too large for any group.
-pub(crate) fn too_large(bytes_max: usize) -> Failure {
+fn too_large(bytes_max: usize) -> Failure {
     Failure::new(Code::Refused)
         .with("reason", "the command is too large")
-        .with(
-            "at most",
-            format!("{bytes_max} bytes, key and value together"),
-        )
-        .remedy("split the value over several keys, or store it elsewhere and put its address here")
+        .with("at most", format!("{bytes_max} bytes, with its header"))
 }

@@ -25,7 +25,7 @@ pub(crate) mod samples;
 mod survey;
 
 pub(crate) use choice::{choose, demand_named, with_members};
-pub(crate) use client_failure::{call_failure, client_failure, too_large};
+pub(crate) use client_failure::{call_failure, client_failure};
 pub(crate) use group_number::demand_known;
 pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
 pub(crate) use leader::{Unanswered, ask_leader, read_map};

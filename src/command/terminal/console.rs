@@ -3,7 +3,8 @@
 use super::globals::{Color, Globals, Output};
 use crate::codes::{Code, Exit, Failure};
 use serde::Serialize;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IsTerminal, Write, stderr, stdout};
 use std::sync::mpsc::channel;
 use std::thread;
@@ -24,6 +25,24 @@ pub(crate) struct Console {
     is_verbose: bool,
     /// Why a result could not be printed; `None` if all were.
     lost: RefCell<Option<Failure>>,
+    /// Whether standard output has a result, so that an error must not follow there.
+    is_output_taken: Cell<bool>,
+}
+
+/// An error, for programs.
+#[derive(Serialize)]
+struct ErrorReport<'a> {
+    schema: u32,
+    error: ReportedError<'a>,
+}
+
+#[derive(Serialize)]
+struct ReportedError<'a> {
+    code: String,
+    title: &'static str,
+    /// Facts with the same name are joined by line ends.
+    facts: BTreeMap<String, String>,
+    remedies: Vec<&'a str>,
 }
 
 impl Console {
@@ -39,7 +58,13 @@ impl Console {
             is_quiet: globals.quiet,
             is_verbose: globals.verbose,
             lost: RefCell::new(None),
+            is_output_taken: Cell::new(false),
         }
+    }
+
+    /// Leaves standard output to a writer that does not print through the console.
+    pub(crate) fn yield_output(&self) {
+        self.is_output_taken.set(true);
     }
 
     /// The form of results, for verbs that print them in pieces.
@@ -66,6 +91,7 @@ impl Console {
 
     /// Remembers why a result could not be printed.
     fn note_lost(&self, printed: io::Result<()>) {
+        self.is_output_taken.set(true);
         // A reader that closed the pipe does not want more.
         if let Err(error) = printed
             && error.kind() != ErrorKind::BrokenPipe
@@ -105,6 +131,11 @@ impl Console {
         }
     }
 
+    /// Prints a message about something that the results lack, even with `--quiet`.
+    pub(crate) fn warn(&self, text: &str) {
+        let _ = writeln!(stderr(), "{text}");
+    }
+
     /// Can a line about the progress be drawn again and again?
     pub(crate) fn can_redraw(&self) -> bool {
         !self.is_quiet && stderr().is_terminal()
@@ -119,20 +150,65 @@ impl Console {
 
     /// Prints an error about options or values that cannot be combined, in the form of the command line's parser.
     pub(crate) fn misused(&self, text: &str) -> Exit {
-        let _ = writeln!(
-            stderr(),
-            "error: {text}\n\nFor more information, try '--help'."
-        );
-        Exit::Usage
+        let failure = Failure::new(Code::Misused).with("reason", text);
+        let text = format!("error: {text}\n\nFor more information, try '--help'.");
+        self.print_last_error(&failure, &text);
+        failure.exit()
     }
 
-    /// Prints why a verb failed.
-    pub(crate) fn fail(&self, failure: &Failure) {
-        let mut text = failure.to_string();
-        if self.is_coloured {
-            let code = failure.code().to_string();
-            text = text.replacen(&code, &format!("{RED}{code}{PLAIN}"), 1);
-        }
-        let _ = writeln!(stderr(), "{text}");
+    /// Prints the error with which a verb ends.
+    pub(crate) fn give_up(&self, failure: &Failure) {
+        self.print_last_error(failure, &self.text_of(failure));
     }
+
+    /// Prints an error beside the results of a verb.
+    pub(crate) fn fail(&self, failure: &Failure) {
+        self.print_error(failure, &self.text_of(failure));
+    }
+
+    /// For programs the error takes the place of the result, if there is none. People get its text, too.
+    fn print_last_error(&self, failure: &Failure, text: &str) {
+        if self.output == Output::Json && !self.is_output_taken.get() {
+            print_error_object(failure);
+            return self.warn(text);
+        }
+        self.print_error(failure, text);
+    }
+
+    fn print_error(&self, failure: &Failure, text: &str) {
+        match self.output {
+            Output::Json => self.warn(&object_of(failure)),
+            Output::Table => self.warn(text),
+        }
+    }
+
+    fn text_of(&self, failure: &Failure) -> String {
+        let (text, code) = (failure.to_string(), failure.code().to_string());
+        match self.is_coloured {
+            true => text.replacen(&code, &format!("{RED}{code}{PLAIN}"), 1),
+            false => text,
+        }
+    }
+}
+
+/// Prints an error for programs, in the place of the result.
+pub(crate) fn print_error_object(failure: &Failure) {
+    // The exit code and standard error say the same.
+    let _ = writeln!(stdout(), "{}", object_of(failure));
+}
+
+fn object_of(failure: &Failure) -> String {
+    let mut facts = BTreeMap::<String, String>::new();
+    for (name, value) in failure.facts() {
+        let name = name.trim_start_matches('-').replace([' ', '-'], "_");
+        let known = facts.entry(name).and_modify(|known| known.push('\n'));
+        known.or_default().push_str(value);
+    }
+    let error = ReportedError {
+        code: failure.code().to_string(),
+        title: failure.code().title(),
+        facts,
+        remedies: failure.remedies().collect(),
+    };
+    serde_json::to_string(&ErrorReport { schema: 1, error }).expect("its keys are text")
 }

@@ -38,6 +38,10 @@ pub(crate) struct Globals {
     #[arg(skip)]
     others: Vec<String>,
 
+    /// Whether the command line has `--`, after which no word has a special meaning.
+    #[arg(skip)]
+    pub(crate) has_separator: bool,
+
     /// Output format
     #[arg(
         short,

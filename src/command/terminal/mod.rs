@@ -11,7 +11,7 @@ mod version;
 
 use crate::codes::{Exit, Failure};
 
-pub(crate) use console::Console;
+pub(crate) use console::{Console, print_error_object};
 pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
 pub(crate) use progress::Progress;
 pub(crate) use quantity::{counted, exact_size, rough_size, time};

@@ -85,6 +85,7 @@ impl Log {
             from: self.from,
             to: self.to,
         };
+        console.yield_output();
         let mut page = Page::new(BufWriter::new(stdout().lock()), console.output());
         page.begin(found, &selection)?;
         let mut exit = Exit::Done;

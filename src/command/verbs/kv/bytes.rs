@@ -1,8 +1,10 @@
-//! Reads and prints keys and values: as text, or with `--hex` as hexadecimal digits, which can express any bytes.
+//! Reads and prints keys and values: as they are, with escapes, or as hexadecimal digits.
 //!
-//! An argument is used byte by byte, without escapes. Only a zero byte cannot be typed in this way.
+//! An argument or a file is used byte by byte, unless an option names another form. Lines and tables have escapes, so
+//! that different bytes never look the same. `--escaped` reads these back.
 
 use crate::codes::{Code, Failure};
+use crate::command::terminal::shell_word;
 use clap::Args;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -13,6 +15,10 @@ pub(super) struct Writing {
     /// Read and print keys and values as hexadecimal digits
     #[arg(long)]
     hex: bool,
+
+    /// Read and print them with escapes such as \n and \xff, as `list` and `watch` do
+    #[arg(long, conflicts_with = "hex")]
+    escaped: bool,
 }
 
 /// Bytes for programs: as text if they are valid text, otherwise as digits. The other field is null.
@@ -25,22 +31,45 @@ impl Writing {
     /// The bytes of an argument.
     ///
     /// # Errors
-    /// `ValueRefused` when it should consist of digits, but does not.
+    /// `ValueRefused` when it is not written as the options say.
     pub(super) fn read(self, what: &'static str, argument: &OsStr) -> Result<Vec<u8>, Failure> {
-        let bytes = argument.as_bytes();
-        if !self.hex {
-            return Ok(bytes.to_vec());
+        let decoded = self.decoded(argument.as_bytes());
+        decoded.ok_or_else(|| self.refusal(what, &argument.to_string_lossy()))
+    }
+
+    /// The bytes that the contents of a file stand for. Digits may be spread over lines, and a line may have its end.
+    ///
+    /// # Errors
+    /// See [`Self::read`].
+    pub(super) fn read_file(self, name: &str, mut contents: Vec<u8>) -> Result<Vec<u8>, Failure> {
+        if self.hex {
+            contents.retain(|byte| !byte.is_ascii_whitespace());
         }
-        let digits = bytes.chunks(2).map(byte_of).collect::<Option<Vec<u8>>>();
-        digits.ok_or_else(|| {
-            Failure::new(Code::ValueRefused)
-                .with(what, argument.to_string_lossy())
-                .with(
-                    "reason",
-                    "with --hex, each byte is written as two digits of 0-9 a-f",
-                )
-                .remedy("leave --hex out if it is text")
-        })
+        contents.pop_if(|last| self.escaped && *last == b'\n');
+        let decoded = self.decoded(&contents);
+        decoded.ok_or_else(|| self.refusal("file", name))
+    }
+
+    fn decoded(self, written: &[u8]) -> Option<Vec<u8>> {
+        match (self.hex, self.escaped) {
+            (true, _) => written.chunks(2).map(byte_of).collect(),
+            (false, true) => unescaped(written),
+            (false, false) => Some(written.to_vec()),
+        }
+    }
+
+    fn refusal(self, what: &'static str, name: &str) -> Failure {
+        let (option, rule) = match self.hex {
+            true => ("--hex", "each byte is written as two digits of 0-9 a-f"),
+            false => (
+                "--escaped",
+                r"a backslash begins \\, \n, \r, \t, or \x with two digits",
+            ),
+        };
+        Failure::new(Code::ValueRefused)
+            .with(what, name)
+            .with("reason", format!("with {option}, {rule}"))
+            .remedy(format!("leave {option} out if it is text"))
     }
 
     /// The bytes for programs.
@@ -52,7 +81,7 @@ impl Writing {
         }
     }
 
-    /// The bytes as one line for people. Characters that would disturb a terminal are escaped.
+    /// The bytes as one line for people. Characters that would disturb a terminal or cannot be seen are escaped.
     pub(super) fn line(self, bytes: &[u8]) -> String {
         if self.hex {
             return hex(bytes);
@@ -61,9 +90,8 @@ impl Writing {
         for piece in bytes.utf8_chunks() {
             for letter in piece.valid().chars() {
                 match letter {
-                    '\n' | '\r' | '\t' => line.extend(letter.escape_default()),
-                    _ if letter.is_ascii_control() => line += &escaped(letter as u8),
-                    _ if letter.is_control() => line.extend(letter.escape_unicode()),
+                    '\n' | '\r' | '\t' | '\\' => line.extend(letter.escape_default()),
+                    _ if is_hidden(letter) => line.extend(letter.to_string().bytes().map(escaped)),
                     _ => line.push(letter),
                 }
             }
@@ -72,13 +100,59 @@ impl Writing {
         line
     }
 
-    /// The bytes for a file or a pipe: unchanged, or as digits with `--hex`.
-    pub(super) fn whole(self, bytes: &[u8]) -> Vec<u8> {
-        if self.hex {
-            hex(bytes).into_bytes()
-        } else {
-            bytes.to_vec()
+    /// The bytes for a table, in which spaces also separate the columns.
+    pub(super) fn cell(self, bytes: &[u8]) -> String {
+        let mut cell = self.line(bytes).replace("  ", r" \x20");
+        if cell.starts_with(' ') {
+            cell.replace_range(..1, r"\x20");
         }
+        if cell.ends_with(' ') {
+            cell.replace_range(cell.len() - 1.., r"\x20");
+        }
+        cell
+    }
+
+    /// The words that give these bytes to an option, for a shell.
+    pub(super) fn option(self, option: &str, bytes: &[u8]) -> String {
+        let line = self.line(bytes);
+        let needs_form = !self.escaped && line.contains('\\');
+        let form = if needs_form { "--escaped " } else { "" };
+        format!("{form}{option}={}", shell_word::quoted(&line))
+    }
+
+    /// The bytes for a file or a pipe: unchanged, unless an option names another form.
+    pub(super) fn whole(self, bytes: &[u8]) -> Vec<u8> {
+        match self.hex || self.escaped {
+            true => self.line(bytes).into_bytes(),
+            false => bytes.to_vec(),
+        }
+    }
+}
+
+/// Whether a terminal obeys the character, shows nothing for it, or shows it like a space.
+fn is_hidden(letter: char) -> bool {
+    let is_format = matches!(
+        letter,
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
+    );
+    is_format || letter.is_control() || letter.is_whitespace() && letter != ' '
+}
+
+fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    loop {
+        let (byte, length) = match rest {
+            [] => return Some(bytes),
+            [b'\\', b'\\', ..] => (b'\\', 2),
+            [b'\\', b'n', ..] => (b'\n', 2),
+            [b'\\', b'r', ..] => (b'\r', 2),
+            [b'\\', b't', ..] => (b'\t', 2),
+            [b'\\', b'x', high, low, ..] => (byte_of(&[*high, *low])?, 4),
+            [b'\\', ..] => return None,
+            [byte, ..] => (*byte, 1),
+        };
+        bytes.push(byte);
+        rest = &rest[length..];
     }
 }
 
@@ -100,8 +174,46 @@ fn hex(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    const TEXT: Writing = Writing { hex: false };
-    const HEX: Writing = Writing { hex: true };
+    const TEXT: Writing = Writing {
+        hex: false,
+        escaped: false,
+    };
+    const HEX: Writing = Writing { hex: true, ..TEXT };
+    const ESCAPED: Writing = Writing {
+        escaped: true,
+        ..TEXT
+    };
+
+    #[test]
+    fn what_is_printed_is_read_back_as_the_same_bytes() {
+        let all: Vec<u8> = (0..=255).collect();
+        let texts = [
+            r"C:\new",
+            "C:\new",
+            r"\x41\",
+            "",
+            " ",
+            "  a   b c  ",
+            "\u{85}\u{a0}\u{202e}ö",
+        ];
+        for bytes in texts.iter().map(|it| it.as_bytes()).chain([&all[..]]) {
+            let cell = TEXT.cell(bytes);
+            assert!(cell.trim() == cell && !cell.contains("  "), "{cell}");
+            for printed in [TEXT.line(bytes), cell] {
+                assert_eq!(
+                    ESCAPED.read("key", OsStr::new(&printed)),
+                    Ok(bytes.to_vec())
+                );
+            }
+            for writing in [HEX, ESCAPED] {
+                let file = [writing.whole(bytes), b"\n".to_vec()].concat();
+                assert_eq!(writing.read_file("file", file), Ok(bytes.to_vec()));
+            }
+        }
+        for wrong in [r"\", r"\q", r"\x4", r"cut\.."] {
+            assert!(ESCAPED.read("key", OsStr::new(wrong)).is_err(), "{wrong}");
+        }
+    }
 
     #[test]
     fn any_bytes_can_be_typed_and_come_back() {

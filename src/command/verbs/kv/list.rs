@@ -97,7 +97,7 @@ impl List {
         let wanted = self.wanted(console.output())?;
         let mut store = Store::open(console, globals, &self.keyspace)?;
         let (known, has_more) = wanted.all(&mut store)?;
-        let last = known.last().map(|known| self.writing.line(&known.key));
+        let last = known.last().filter(|_| has_more);
         let report = Report {
             schema: 1,
             keyspace: self.keyspace.clone(),
@@ -108,8 +108,9 @@ impl List {
             has_more,
         };
         console.result(&report, |_| self.text(&known));
-        if let Some(last) = last.filter(|_| has_more) {
-            console.note(&format!("there are more keys, after {last}: see --after"));
+        if let Some(last) = last {
+            let next = self.writing.option("--after", &last.key);
+            console.note(&format!("there are more keys: go on with {next}"));
         }
         Ok(Exit::Done)
     }
@@ -150,7 +151,7 @@ impl List {
         let shown = header.len() - usize::from(self.keys_only);
         let rows = known.iter().map(|known| {
             let mut row = vec![
-                self.writing.line(&known.key),
+                self.writing.cell(&known.key),
                 known.version.to_string(),
                 known.value_bytes.to_string(),
                 self.beginning(known),
@@ -161,15 +162,19 @@ impl List {
         table(&header[..shown], rows)
     }
 
-    /// The beginning of a value, as far as it fits on a line.
+    /// The beginning of a value, as far as it fits on a line. No whole value is printed with the mark at its end.
     fn beginning(&self, known: &Known) -> String {
-        let line = self.writing.line(&known.value);
-        let is_whole = known.value.len() as u64 == known.value_bytes;
-        if is_whole && line.chars().count() <= SHOWN_LETTERS {
-            return line;
+        let mut shown = known.value.as_slice();
+        loop {
+            let cell = self.writing.cell(shown);
+            let excess = cell.chars().count().saturating_sub(SHOWN_LETTERS);
+            match excess {
+                0 if shown.len() as u64 == known.value_bytes => return cell,
+                0 => return format!("{cell}\\.."),
+                // A byte is printed as four characters at most.
+                _ => shown = &shown[..shown.len() - excess.div_ceil(4)],
+            }
         }
-        let shown: String = line.chars().take(SHOWN_LETTERS).collect();
-        format!("{shown}..")
     }
 }
 

@@ -26,6 +26,7 @@ use clap::{Args, Subcommand};
 These commands work with keyspaces whose machine is `map`.
 
 Keys and values are bytes. You type them as they are, or with --hex as hexadecimal digits.
+`list` and `watch` print them with escapes, which --escaped reads back.
 Each write gives the key a new version. With `--if-version N`, `put` and `delete` change a key
 only if its value is still the one that you have read.")]
 pub(crate) struct Kv {

@@ -3,10 +3,10 @@
 use super::bytes::Writing;
 use super::store::{Store, is_full};
 use crate::codes::{Code, Exit, Failure, program};
-use crate::command::cluster::too_large;
 use crate::command::terminal::{Console, Globals, Outcome};
 use crate::limits::COMMAND_BYTES_MAX;
 use clap::Args;
+use margay_machine::{COMMAND_HEADER_BYTES, Encode};
 use margay_resources::map::{CompareAndSet, Compared, Put as Set, Written};
 use serde::Serialize;
 use std::ffi::OsString;
@@ -68,8 +68,15 @@ enum Effect {
 
 impl Put {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        if self.value.as_ref().is_some_and(|it| it == "-") && !globals.has_separator {
+            let why =
+                "the value `-` is ambiguous: `--file -` reads standard input, `-- -` stores a dash";
+            return Ok(console.misused(why));
+        }
         let key = self.writing.read("key", &self.key)?;
-        let value = self.value()?;
+        let bytes_max = self.bytes_max(&key);
+        let value = self.value()?.filter(|it| key.len() + it.len() <= bytes_max);
+        let value = value.ok_or_else(|| too_large(bytes_max))?;
         let store = Store::open(console, globals, &self.keyspace)?;
         let effect = self.set(store, &key, &value)?;
         let (written, version, replaced) = match &effect {
@@ -117,20 +124,41 @@ impl Put {
         }
     }
 
-    fn value(&self) -> Result<Vec<u8>, Failure> {
+    /// The most bytes of key and value together that fit into the command.
+    fn bytes_max(&self, key: &[u8]) -> usize {
+        let (mut empty, value) = (Vec::new(), &[][..]);
+        match self.if_version {
+            None => Set { key, value }.encode(&mut empty),
+            Some(version) => {
+                let expected = Some(version).filter(|version| *version > 0);
+                CompareAndSet {
+                    key,
+                    expected,
+                    value,
+                }
+                .encode(&mut empty);
+            }
+        }
+        // The length of a large value takes two bytes more than that of an empty one.
+        COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES - (empty.len() - key.len() + 2)
+    }
+
+    /// The value; `None` if it is in a file that is too large to be read.
+    fn value(&self) -> Result<Option<Vec<u8>>, Failure> {
         match (&self.value, &self.file) {
-            (Some(value), _) => self.writing.read("value", value),
-            (None, Some(file)) => read(file),
+            (Some(value), _) => self.writing.read("value", value).map(Some),
+            (None, Some(file)) => read(file, self.writing),
             (None, None) => unreachable!("the parser demands one of them"),
         }
     }
 }
 
-/// Reads a value from a file. It stops after the largest command, because a pipe may never end.
-fn read(file: &Path) -> Result<Vec<u8>, Failure> {
+/// Reads a value from a file. It stops after the longest form of the largest value, because a pipe may never end.
+fn read(file: &Path, writing: Writing) -> Result<Option<Vec<u8>>, Failure> {
+    const FILE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
     let mut bytes = Vec::new();
     let mut read = |source: &mut dyn Read| {
-        let limit = COMMAND_BYTES_MAX as u64 + 1;
+        let limit = FILE_BYTES_MAX as u64 + 1;
         source.take(limit).read_to_end(&mut bytes)
     };
     let (name, read) = if file.as_os_str() == "-" {
@@ -141,12 +169,22 @@ fn read(file: &Path) -> Result<Vec<u8>, Failure> {
         (file.display().to_string(), read)
     };
     match read {
-        Ok(read) if read > COMMAND_BYTES_MAX => Err(too_large(COMMAND_BYTES_MAX)),
-        Ok(_) => Ok(bytes),
+        Ok(read) if read > FILE_BYTES_MAX => Ok(None),
+        Ok(_) => writing.read_file(&name, bytes).map(Some),
         Err(error) => Err(Failure::new(Code::FileUnreadable)
             .with("file", name)
             .with("reason", error)),
     }
+}
+
+fn too_large(bytes_max: usize) -> Failure {
+    Failure::new(Code::Refused)
+        .with("reason", "the command is too large")
+        .with(
+            "at most",
+            format!("{bytes_max} bytes, key and value together"),
+        )
+        .remedy("split the value over several keys, or store it elsewhere and put its address here")
 }
 
 fn text(effect: &Effect) -> String {

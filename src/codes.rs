@@ -166,6 +166,10 @@ codes! {
     NotFormed = 154, Refused, "the node belongs to no cluster";
     /// A command that cannot be undone was not confirmed with `--yes`.
     Unconfirmed = 155, Usage, "this cannot be taken back, and was not confirmed";
+    /// A token is not whole, or stands for something that this cluster does not have.
+    TokenRefused = 156, Refused, "the token is refused";
+    /// The node at which the user wants to read has no replica of the group.
+    NoReplica = 157, Refused, "the node has no replica of the group";
 
     /// A node that `dev` started has ended unexpectedly.
     NodeEnded = 160, NotReached, "a node has ended";

@@ -40,6 +40,7 @@
 //! | creating keyspaces, the state of a cluster | [`operator`] |
 //! | a session that says how it stands, many commands at once, cancelling one | [`Session::open`], [`OwnSession`] |
 //! | reading at followers, and what another process has written | [`ReadAt`], [`Token`] |
+//! | following the keys of a `map` through outages | [`Keyspace::watch`], [`watch`] |
 //! | calls with plain bytes | [`tokio`], [`blocking`] |
 //! | thousands of sessions on one thread | [`Driver`] |
 //!
@@ -82,7 +83,10 @@ pub mod options;
 pub mod protocol;
 mod strategy;
 pub mod sync;
+pub mod watch;
 
+#[cfg(feature = "tokio")]
+pub use asynchronous::Watcher;
 #[cfg(feature = "tokio")]
 pub use asynchronous::{Client, Keyspace, OwnSession, Session};
 pub use calls::answered::Answered;

@@ -90,6 +90,8 @@ impl Code {
             Self::NoLeader => &cluster::NO_LEADER,
             Self::NotFormed => &cluster::NOT_FORMED,
             Self::Unconfirmed => &cluster::UNCONFIRMED,
+            Self::TokenRefused => &cluster::TOKEN_REFUSED,
+            Self::NoReplica => &cluster::NO_REPLICA,
             Self::NodeEnded => &dev::NODE_ENDED,
             Self::NodeKilled => &dev::NODE_KILLED,
             Self::ParentEnded => &dev::PARENT_ENDED,

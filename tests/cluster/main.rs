@@ -86,4 +86,6 @@ mod starts;
 mod strangers;
 mod streams;
 mod studies;
+mod tokens_in_shell;
 mod unread_output;
+mod watches;

@@ -3,10 +3,13 @@
 use crate::harness::{Cluster, PATIENCE};
 use margay_client::QueryLevel;
 use margay_client::resources::lock::{Acquire, Acquired, Holder, Locks, Release};
-use margay_client::resources::map::{Change, Delete, Get, Map, Put, Reach, Watch};
+use margay_client::resources::map::{Get, Map, Put, Reach, Watch};
 use margay_client::sync::Client;
 use std::error::Error;
 use std::time::Duration;
+
+use margay_client::watch::{Update, WatchOptions};
+use std::collections::BTreeMap;
 
 /// The chapters that quote this file.
 const CHAPTERS: [&str; 3] = [
@@ -44,20 +47,28 @@ fn announce(writer: &Client, reader: &Client) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn follow(client: &Client) -> Result<(), Box<dyn Error>> {
-    let (key, reach) = (b"jobs/", Reach::Prefix);
-    let session = client.session::<Map>("kv")?; // all keys are in one group
-    let mut events = session.events()?;
-    let begin = session.call(&Watch { key, reach })??;
+#[derive(Default)]
+struct Saved {
+    jobs: BTreeMap<Vec<u8>, Vec<u8>>,
+    position: Option<String>,
+}
 
-    let (key, value) = (b"jobs/1", b"build");
-    session.call(&Put { key, value })??;
-    session.call(&Delete { key })?;
-
-    let first = events.next_within(Duration::from_secs(30))?;
-    let second = events.next_within(Duration::from_secs(30))?;
-    assert!(matches!(first, Change::Put { version, .. } if version > begin));
-    assert!(matches!(second, Change::Deleted { .. }));
+fn mirror(client: &Client, saved: &mut Saved) -> Result<(), Box<dyn Error>> {
+    let options = match &saved.position {
+        Some(position) => WatchOptions::prefix("jobs/").after(position.parse()?),
+        None => WatchOptions::prefix("jobs/").with_present_values(),
+    };
+    let mut watcher = client.keyspace::<Map>("kv")?.watch(options)?;
+    while let Some(update) = watcher.next() {
+        match update? {
+            Update::Put { key, value, .. } => drop(saved.jobs.insert(key, value)),
+            Update::Deleted { key, .. } => drop(saved.jobs.remove(&key)),
+            Update::Reset(_) => saved.jobs.clear(),
+            Update::CaughtUp => break, // or go on, to follow the changes
+            _ => {}
+        }
+    }
+    saved.position = Some(watcher.position().to_string());
     Ok(())
 }
 
@@ -96,7 +107,13 @@ fn the_programs_of_the_manual_run() -> Result<(), Box<dyn Error>> {
     let one = Client::connect(&addresses)?.within(PATIENCE);
     let other = Client::connect(&addresses)?.within(PATIENCE);
     announce(&one, &other)?;
-    follow(&one)?;
+    let mut saved = Saved::default();
+    for (old, new) in [("jobs/0", "jobs/1"), ("jobs/1", "jobs/2")] {
+        cluster.succeeds(&["kv", "delete", "kv", old]);
+        cluster.succeeds(&["kv", "put", "kv", new, "build"]);
+        mirror(&one, &mut saved)?;
+        assert!(saved.jobs.keys().eq([new.as_bytes()]));
+    }
     let mut fences = Vec::new();
     with_lock(&one, |fence| fences.push(fence))?;
     with_lock(&other, |fence| fences.push(fence))?;

@@ -341,6 +341,51 @@ fn keys_are_found_in_whichever_group_they_are() {
     assert_eq!((groups("wide"), groups("narrow")), ((4, true), (1, false)));
 }
 
+#[test]
+fn a_prefix_is_deleted_in_pages_and_the_empty_one_only_when_confirmed() {
+    let shell = Shell::start();
+    let client = Client::connect(
+        &[shell.0.endpoints()],
+        Options::default(),
+        Duration::from_secs(60),
+    );
+    let mut client = client.expect("the node runs");
+    let session = Session::<Map>::open(&mut client, "kv").expect("it is led");
+    let keys = (0..600)
+        .map(|number| format!("a/{number}"))
+        .chain(["a".into(), "b".into()]);
+    let put = |key: String| {
+        session.submit(
+            &mut client,
+            &Put {
+                key: key.as_bytes(),
+                value: b"",
+            },
+        )
+    };
+    for call in keys.map(put).collect::<Vec<_>>() {
+        call.unwrap()
+            .wait(Duration::MAX)
+            .into_result()
+            .unwrap()
+            .unwrap();
+    }
+    let deleted =
+        |words: &[&str]| shell.json(&[&["kv", "delete", "kv", "--prefix"], words].concat());
+    assert_eq!(deleted(&["a/"])["deleted_count"], 600);
+    assert_eq!(deleted(&["a/"])["deleted"], false);
+    assert_eq!(
+        deleted(&["a", "--if-version", "1"])["error"]["code"],
+        "M129"
+    );
+    assert_eq!(deleted(&[""])["error"]["code"], "M155");
+    let all = deleted(&["", "--yes", "--print-token"]);
+    assert_eq!(all["deleted_count"], 2);
+    let token = all["token"].as_str().expect("it was asked for");
+    let listed = shell.json(&["kv", "list", "kv", "--at-least", token]);
+    assert_eq!(listed["keys"], Value::Array(Vec::new()));
+}
+
 /// A program that knows no slots writes to the first group of a keyspace.
 #[test]
 fn what_a_program_put_into_the_first_group_is_found() {

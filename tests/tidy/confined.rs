@@ -113,6 +113,7 @@ const CONFINED: [Confined; 13] = [
             "src/client/examples/",
             "src/doors/",
             "tests/authors.rs",
+            "tests/cluster/watches.rs",
             "tests/released/0c491be/",
             "tests/template/",
         ],

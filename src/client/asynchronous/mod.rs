@@ -19,11 +19,13 @@ mod own_session;
 #[path = "../handles/session.rs"]
 mod session;
 mod sessions;
+mod watcher;
 
 pub use client::Client;
 pub use keyspace::Keyspace;
 pub use own_session::OwnSession;
 pub use session::Session;
+pub use watcher::Watcher;
 
 #[cfg(test)]
 mod asynchronous_tests;

@@ -8,7 +8,7 @@ use crate::error::{ClientError, TokenError, other_machine};
 use crate::strategy::ReadAt;
 use margay_machine::Machine;
 use margay_resources::READY_NAMES;
-use margay_types::{GroupId, Index, Stamp};
+use margay_types::{ClusterId, GroupId, Index, Stamp};
 use margay_wire::Refusal;
 use margay_wire::admin::{SlotMap, Slots};
 use margay_wire::client::{Identity, Position, Token};
@@ -36,6 +36,19 @@ async fn request<T>(post: &impl Post, make: impl FnOnce(Answer<T>) -> Request) -
     let (answer, answered) = pair();
     post.put(make(answer)).await?;
     answered.await.ok_or_else(|| post.closed())
+}
+
+/// The id of the cluster that the client is connected to.
+pub(crate) async fn cluster_of(post: &impl Post) -> Result<ClusterId> {
+    Ok(request(post, Request::Positions).await?.0)
+}
+
+/// The stamp of a group; 0 if its servers are too old to tell.
+pub(crate) async fn stamp_of(post: &impl Post, group: GroupId) -> Result<Stamp> {
+    match identify(post, &[(group, Index::ZERO)]).await?.remove(0) {
+        Err(ClientError::Refused(Refusal::VersionRefused)) => Ok(Stamp::new(0)),
+        reply => Ok(identity_of(&reply?)?.stamp),
+    }
 }
 
 /// Asks groups for their identities, and whether they have reached an index each.

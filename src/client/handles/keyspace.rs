@@ -15,8 +15,8 @@ use std::time::Duration;
 
 /// A keyspace whose groups run the machine `M`. Clones are handles to the same keyspace.
 pub struct Keyspace<M> {
-    client: Client,
-    slots: Arc<Slots>,
+    pub(super) client: Client,
+    pub(super) slots: Arc<Slots>,
     machine: PhantomData<fn() -> M>,
 }
 

@@ -30,12 +30,14 @@ mod own_session;
 mod session;
 mod sessions;
 mod turns;
+mod watcher;
 
 pub use crate::drivers::blocking::Events;
 pub use client::Client;
 pub use keyspace::Keyspace;
 pub use own_session::OwnSession;
 pub use session::Session;
+pub use watcher::Watcher;
 
 #[cfg(test)]
 mod sync_tests;

@@ -100,3 +100,23 @@ pub(super) const UNCONFIRMED: Explanation = Explanation {
     avoid: "Do not use --yes in scripts that run unattended.",
     concerns: &["--yes", "margay upgrade finalize", "margay upgrade status"],
 };
+
+pub(super) const TOKEN_REFUSED: Explanation = Explanation {
+    meaning: "The token of --at-least is cut off, or comes from another cluster. Or one of its groups was deleted or \
+              recovered since, or has never got as far as the token says. The message says which.",
+    danger: "After a recovery, the write that the token stands for may be lost.",
+    done: "Checked the token against its groups, and read nothing.",
+    remedy: "Pass the whole token to the cluster that has printed it. After a recovery, read without the token to see \
+             whether the write is there.",
+    avoid: "Do not shorten or edit a token: it has a checksum.",
+    concerns: &["--at-least", "--print-token", "margay kv get"],
+};
+
+pub(super) const NO_REPLICA: Explanation = Explanation {
+    meaning: "The node that --from names belongs to the cluster, but has no replica of a group that has the keys.",
+    danger: "None. Nothing was read.",
+    done: "Named the nodes that have a replica of that group.",
+    remedy: "Name one of those nodes, or let the client choose with `--from follower` or `--from nearest`.",
+    avoid: "Do not fix a node in scripts: replicas can move.",
+    concerns: &["--from", "margay group show", "margay keyspace show"],
+};

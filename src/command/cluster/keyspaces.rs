@@ -4,8 +4,8 @@ use super::client_failure::client_failure;
 use super::operator_failure::{Named, operator_failure};
 use crate::codes::{Code, Failure};
 use crate::command::terminal::{Console, Globals};
-use margay_client::blocking::Client;
 use margay_client::operator::{Deadline, PAUSE, keyspace_list, slot_map};
+use margay_client::sync::Client;
 use margay_client::{ClientError, Options};
 use margay_wire::admin::{Keyspace, SlotMap, Slots};
 
@@ -43,17 +43,21 @@ pub(crate) fn connect(
     let failed = |error| client_failure(&endpoints, error);
     let left = deadline.left().unwrap_or_default();
     let client = match cluster {
-        Some(cluster) => Client::connect_to(cluster, &endpoints, options, left),
-        None => Client::connect(&endpoints, options, left),
+        Some(cluster) => Client::connect_to(cluster, &endpoints.join(","), options, left),
+        None => Client::connect_with(&endpoints.join(","), options, left),
     };
     let client = client.map_err(failed)?;
     // The client has looked for a map that group 0 confirms. There the name may belong to another keyspace, or none.
-    if client.map().version > known.map.version {
-        known = client.slot_map(name).map_err(failed)?;
+    if client.driver().map().version > known.map.version {
+        known = client.driver().slot_map(name).map_err(failed)?;
     }
     let keyspace = named(&known.map.keyspaces, name)?;
     if let Some(slots) = known.slots_of(name).filter(|_| keyspace.machine == machine) {
-        if client.contact().is_ok_and(|it| it.is_map_unconfirmed) {
+        if client
+            .driver()
+            .contact()
+            .is_ok_and(|it| it.is_map_unconfirmed)
+        {
             console.note(&format!(
                 "group 0 has no quorum that can be reached from here: if keyspace {name} was deleted meanwhile, \
                  this uses what is left of it"

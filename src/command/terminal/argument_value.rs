@@ -82,7 +82,7 @@ mod tests {
     fn a_code_that_does_not_exist_gets_the_nearest_and_an_exit_code_those_that_end_with_it() {
         for (text, words) in [
             ("M3212", "M212"),
-            ("m157", "M155"),
+            ("m159", "M15"),
             ("m999", "did you mean M"),
             ("22", "M201"),
             ("M21", "did you mean M121"),

@@ -29,6 +29,10 @@ impl<E: DecodeOwned> Events<E> {
         }
     }
 
+    pub(crate) fn into_reader(self) -> Reader {
+        self.reader
+    }
+
     /// The id by which the machine knows the session.
     #[must_use]
     pub fn session(&self) -> SessionId {

@@ -1,19 +1,29 @@
-//! `margay kv delete`: removes a key and its value.
+//! `margay kv delete`: removes a key and its value, or all keys with a prefix.
+//!
+//! A prefix is listed in pages, and each key is deleted by a command of its own. So no entry holds up a shard, and each
+//! deletion has its own version, from which a watch can go on.
 
 use super::key::Key;
-use super::store::Store;
-use crate::codes::{Exit, Failure};
-use crate::command::terminal::{Console, Globals, Outcome};
+use super::store::{PrintToken, Store, text_or_token};
+use crate::codes::{Code, Exit, Failure};
+use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::{Args, value_parser};
-use margay_resources::map::{self, CompareAndDelete, ComparedDelete};
+use margay_client::sync::{OwnSession, Session};
+use margay_client::{ClientError, QueryLevel};
+use margay_resources::map::{self, CompareAndDelete, ComparedDelete, List, Map};
 use serde::Serialize;
+use std::time::Duration;
+
+/// Keys of a prefix that are deleted at once. Their events are a quarter of what a watcher may have pending.
+const PAGE_KEYS: u32 = 256;
 
 /// Delete a key, if it is there
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   margay kv delete kv greeting
-  margay kv delete kv greeting --if-version 3  only if nobody has changed version 3")]
+  margay kv delete kv greeting --if-version 3  only if nobody has changed version 3
+  margay kv delete kv jobs/ --prefix           key by key, not all at one moment")]
 pub(super) struct Delete {
     #[command(flatten)]
     key: Key,
@@ -21,6 +31,17 @@ pub(super) struct Delete {
     /// Delete only if the key has this version; else exit 10
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     if_version: Option<u64>,
+
+    /// Delete all keys that begin with KEY
+    #[arg(long, conflicts_with = "if_version")]
+    prefix: bool,
+
+    /// Confirm that an empty prefix deletes every key
+    #[arg(short, long, requires = "prefix")]
+    yes: bool,
+
+    #[command(flatten)]
+    token: PrintToken,
 }
 
 /// The result, for programs.
@@ -34,14 +55,41 @@ struct Report {
     deleted: bool,
     /// The version that it had, or still has; null if it did not exist.
     version: Option<u64>,
+    deleted_count: u64,
+    /// Null without `--print-token`.
+    token: Option<String>,
+}
+
+/// The number of deleted keys with the version of the key, and the token.
+type Deleted = ((u64, Option<u64>), Option<String>);
+
+/// How far the deletion of a prefix has come.
+#[derive(Default)]
+struct Progress {
+    deleted_count: u64,
+    has_sent: bool,
 }
 
 impl Delete {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let key = self.key.bytes()?;
-        let store = Store::open(console, globals, &self.key.keyspace)?;
-        let (deleted, version) = self.delete(store, &key)?;
-        let told = self.key.writing.told(&key);
+        if self.prefix && key.is_empty() && !self.yes {
+            return Err(Failure::new(Code::Unconfirmed)
+                .with(
+                    "would",
+                    format!("delete every key of {}", self.key.keyspace),
+                )
+                .remedy("if the empty prefix is meant, repeat the command with --yes"));
+        }
+        let mut store = Store::open(console, globals, &self.key.keyspace)?;
+        let ((deleted_count, version), token) = match self.prefix {
+            true => (
+                (self.delete_prefix(&mut store, &key)?, None),
+                store.token(self.token)?,
+            ),
+            false => self.delete(&store, &key)?,
+        };
+        let (told, deleted) = (self.key.writing.told(&key), deleted_count > 0);
         let report = Report {
             schema: 1,
             keyspace: self.key.keyspace.clone(),
@@ -49,8 +97,12 @@ impl Delete {
             key_hex: told.hex,
             deleted,
             version,
+            deleted_count,
+            token,
         };
-        console.result(&report, |report| self.text(report));
+        console.result(&report, |it| {
+            text_or_token(console, self.text(it), it.token.as_deref())
+        });
         Ok(if deleted || self.if_version.is_none() {
             Exit::Done
         } else {
@@ -58,25 +110,98 @@ impl Delete {
         })
     }
 
-    /// Whether the key was deleted, and its version.
-    fn delete(&self, store: Store, key: &[u8]) -> Result<(bool, Option<u64>), Failure> {
+    fn delete(&self, store: &Store, key: &[u8]) -> Result<Deleted, Failure> {
         let Some(expected) = self.if_version else {
-            let version = store.run(key, &map::Delete { key })?;
-            return Ok((version.is_some(), version));
+            let (version, token) = store.run(key, &map::Delete { key }, self.token)?;
+            return Ok(((version.is_some().into(), version), token));
         };
-        let deleted = store.run(key, &CompareAndDelete { key, expected })?;
+        let (deleted, token) = store.run(key, &CompareAndDelete { key, expected }, self.token)?;
         Ok(match deleted {
-            ComparedDelete::Deleted => (true, Some(expected)),
-            ComparedDelete::Differs { version } => (false, version),
+            ComparedDelete::Deleted => ((1, Some(expected)), token),
+            ComparedDelete::Differs { version } => ((0, version), token),
         })
     }
 
+    /// Returns the number of deleted keys.
+    fn delete_prefix(&self, store: &mut Store, prefix: &[u8]) -> Result<u64, Failure> {
+        let (keyspace, mut progress) = (store.keyspace().clone(), Progress::default());
+        let done = keyspace
+            .sessions()
+            .try_for_each(|group| self.delete_in(store, &group, prefix, &mut progress));
+        match done {
+            Ok(()) => Ok(progress.deleted_count),
+            // Its own text may say that nothing was changed.
+            Err(failure) if progress.has_sent => Err(Failure::new(Code::OutcomeUnknown)
+                .with("reason", failure.summary())
+                .with("deleted", format!("at least {}", progress.deleted_count))
+                .remedy("repeat the command: it deletes the keys that are left")),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    fn delete_in(
+        &self,
+        store: &mut Store,
+        group: &Session<Map>,
+        prefix: &[u8],
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
+        let (mut session, mut last) = (None, None::<Vec<u8>>);
+        loop {
+            let list = List {
+                prefix,
+                after: last.as_deref(),
+                keys_max: PAGE_KEYS,
+                value_bytes_max: 0,
+            };
+            let (mut keys, has_more) =
+                store.ask((group, QueryLevel::Linearizable), &list, |page| {
+                    let keys: Vec<Vec<u8>> =
+                        page.entries.iter().map(|it| it.key.to_vec()).collect();
+                    (keys, page.has_more)
+                })?;
+            // A token must also stand for the groups in which others have deleted the keys.
+            if session.is_none() && (!keys.is_empty() || self.token.print_token) {
+                session = Some(store.open_session(group, self.token)?);
+            }
+            if let Some(session) = &session {
+                progress
+                    .delete(session, &keys)
+                    .map_err(|error| store.failure(error))?;
+            }
+            store.renew();
+            if !has_more {
+                return Ok(());
+            }
+            last = keys.pop();
+        }
+    }
+
     fn text(&self, report: &Report) -> String {
+        if self.prefix {
+            let count = usize::try_from(report.deleted_count).unwrap_or(usize::MAX);
+            return format!("deleted {}", counted(count, "key"));
+        }
         match (report.deleted, report.version) {
             (true, Some(version)) => format!("deleted; it had version {version}"),
             (false, Some(version)) => format!("not deleted: the key has version {version}"),
             (_, None) if self.if_version.is_some() => "not deleted: the key has no value".into(),
             (_, None) => "nothing to delete: the key has no value".into(),
         }
+    }
+}
+
+impl Progress {
+    fn delete(&mut self, session: &OwnSession<Map>, keys: &[Vec<u8>]) -> Result<(), ClientError> {
+        let mut calls = Vec::new();
+        for key in keys {
+            calls.push(session.submit(&map::Delete { key })?);
+            self.has_sent = true;
+        }
+        for mut call in calls {
+            let version = call.wait(Duration::MAX).into_result()?;
+            self.deleted_count += u64::from(version.is_some());
+        }
+        Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! `margay kv get`: prints the value of a key unchanged, so that it can be piped or stored in a file.
 
 use super::key::Key;
+use super::reading::Reading;
 use super::store::Store;
 use crate::codes::Exit;
 use crate::command::terminal::{Console, Globals, Outcome, Output};
@@ -13,6 +14,9 @@ use serde::Serialize;
 pub(super) struct Get {
     #[command(flatten)]
     key: Key,
+
+    #[command(flatten)]
+    reading: Reading,
 }
 
 /// The value of a key, for programs. Without a value, all fields are null.
@@ -29,11 +33,19 @@ struct Report {
 
 impl Get {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        if let Some(why) = self.reading.source.conflict() {
+            return Ok(console.misused(why));
+        }
+        let tokens = self.reading.tokens()?;
         let key = self.key.bytes()?;
         let mut store = Store::open(console, globals, &self.key.keyspace)?;
-        let found = store.ask_key(&key, &map::Get { key: &key }, |found| {
-            found.map(|found| (found.version, found.value.to_vec()))
-        })?;
+        let group = store.group_of(&key);
+        let level = self.reading.direct(&mut store, &[group], &tokens)?;
+        let found = store.ask(
+            (&store.keyspace().of(&key), level),
+            &map::Get { key: &key },
+            |found| found.map(|found| (found.version, found.value.to_vec())),
+        )?;
         match (console.output(), &found) {
             (Output::Json, _) => {
                 console.result(&self.report(&key, found.as_ref()), |_| String::new())

@@ -4,12 +4,14 @@
 //! missing.
 
 use super::bytes::Writing;
+use super::reading::Reading;
 use super::store::Store;
 use crate::codes::{Exit, Failure};
 use crate::command::terminal::{Console, Globals, Outcome, Output, table};
 use clap::Args;
-use margay_client::GroupId;
-use margay_resources::map::{List as Ask, Listed};
+use margay_client::QueryLevel;
+use margay_client::sync::Session;
+use margay_resources::map::{List as Ask, Listed, Map};
 use serde::Serialize;
 use std::ffi::OsString;
 
@@ -52,6 +54,9 @@ pub(super) struct List {
 
     #[command(flatten)]
     writing: Writing,
+
+    #[command(flatten)]
+    reading: Reading,
 }
 
 /// The keys, for programs.
@@ -94,9 +99,15 @@ struct Wanted {
 
 impl List {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        if let Some(why) = self.reading.source.conflict() {
+            return Ok(console.misused(why));
+        }
+        let tokens = self.reading.tokens()?;
         let wanted = self.wanted(console.output())?;
         let mut store = Store::open(console, globals, &self.keyspace)?;
-        let (known, has_more) = wanted.all(&mut store)?;
+        let groups = store.groups();
+        let level = self.reading.direct(&mut store, &groups, &tokens)?;
+        let (known, has_more) = wanted.all(&mut store, level)?;
         let last = known.last().filter(|_| has_more);
         let report = Report {
             schema: 1,
@@ -180,10 +191,10 @@ impl List {
 
 impl Wanted {
     /// The keys of all groups, and whether there are more than requested.
-    fn all(&self, store: &mut Store) -> Result<(Vec<Known>, bool), Failure> {
+    fn all(&self, store: &mut Store, level: QueryLevel) -> Result<(Vec<Known>, bool), Failure> {
         let (mut all, mut has_more) = (Vec::new(), false);
-        for group in store.groups() {
-            let (known, more) = self.of_group(store, group)?;
+        for group in store.keyspace().clone().sessions() {
+            let (known, more) = self.of_group(store, (&group, level))?;
             all.extend(known);
             has_more |= more;
         }
@@ -193,7 +204,11 @@ impl Wanted {
         Ok((all, has_more))
     }
 
-    fn of_group(&self, store: &mut Store, group: GroupId) -> Result<(Vec<Known>, bool), Failure> {
+    fn of_group(
+        &self,
+        store: &mut Store,
+        group: (&Session<Map>, QueryLevel),
+    ) -> Result<(Vec<Known>, bool), Failure> {
         let mut known: Vec<Known> = Vec::new();
         loop {
             let last = known.last().map(|last| last.key.as_slice());

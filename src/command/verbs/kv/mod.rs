@@ -1,19 +1,18 @@
 //! `margay kv`: reads and writes keys and values from a shell, in keyspaces with the machine `map`.
 //!
 //! ```text
-//!   watch ──> follower, for each group ──┐
-//!   get, put, delete, list ──> store: which group has the key? ──> client
-//!             │
-//!             └──> bytes: reads and prints keys and values
+//!   get, put, delete, list, watch ──> store: which group has the key? ──> client
+//!                 ├──> reading: at which replica, and how fresh?
+//!                 └──> bytes: reads and prints keys and values
 //! ```
 
 mod bytes;
 mod delete;
-mod follower;
 mod get;
 mod key;
 mod list;
 mod put;
+mod reading;
 mod store;
 mod watch;
 

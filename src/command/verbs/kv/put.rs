@@ -1,7 +1,7 @@
 //! `margay kv put`: sets the value of a key, optionally only if the key has a certain version.
 
 use super::bytes::Writing;
-use super::store::{Store, is_full};
+use super::store::{PrintToken, Store, is_full, text_or_token};
 use crate::codes::{Code, Exit, Failure, program};
 use crate::command::terminal::{Console, Globals, Outcome};
 use crate::limits::COMMAND_BYTES_MAX;
@@ -43,6 +43,9 @@ pub(super) struct Put {
 
     #[command(flatten)]
     writing: Writing,
+
+    #[command(flatten)]
+    token: PrintToken,
 }
 
 /// The result, for programs.
@@ -57,6 +60,8 @@ struct Report {
     version: Option<u64>,
     /// The version of the old value; null if there was none.
     replaced: Option<u64>,
+    /// Null without `--print-token`.
+    token: Option<String>,
 }
 
 /// The result of the command.
@@ -78,7 +83,7 @@ impl Put {
         let value = self.value()?.filter(|it| key.len() + it.len() <= bytes_max);
         let value = value.ok_or_else(|| too_large(bytes_max))?;
         let store = Store::open(console, globals, &self.keyspace)?;
-        let effect = self.set(store, &key, &value)?;
+        let (effect, token) = self.set(&store, &key, &value)?;
         let (written, version, replaced) = match &effect {
             Effect::Written(written) => (true, Some(written.version), written.replaced),
             Effect::Differs(version) => (false, *version, None),
@@ -92,8 +97,11 @@ impl Put {
             written,
             version,
             replaced,
+            token,
         };
-        console.result(&report, |_| text(&effect));
+        console.result(&report, |it| {
+            text_or_token(console, text(&effect), it.token.as_deref())
+        });
         Ok(if written {
             Exit::Done
         } else {
@@ -101,11 +109,16 @@ impl Put {
         })
     }
 
-    fn set(&self, store: Store, key: &[u8], value: &[u8]) -> Result<Effect, Failure> {
+    fn set(
+        &self,
+        store: &Store,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(Effect, Option<String>), Failure> {
         let full = |full| is_full(&self.keyspace, full);
         let Some(expected) = self.if_version else {
-            let written = store.run(key, &Set { key, value })?;
-            return written.map(Effect::Written).map_err(full);
+            let (written, token) = store.run(key, &Set { key, value }, self.token)?;
+            return Ok((Effect::Written(written.map_err(full)?), token));
         };
         // Versions begin with 1.
         let expected = Some(expected).filter(|version| *version > 0);
@@ -114,14 +127,16 @@ impl Put {
             expected,
             value,
         };
-        match store.run(key, &command)? {
-            Compared::Set { version } => Ok(Effect::Written(Written {
+        let (compared, token) = store.run(key, &command, self.token)?;
+        let effect = match compared {
+            Compared::Set { version } => Effect::Written(Written {
                 version,
                 replaced: expected,
-            })),
-            Compared::Differs { version } => Ok(Effect::Differs(version)),
-            Compared::Full(state) => Err(full(state)),
-        }
+            }),
+            Compared::Differs { version } => Effect::Differs(version),
+            Compared::Full(state) => return Err(full(state)),
+        };
+        Ok((effect, token))
     }
 
     /// The most bytes of key and value together that fit into the command.

@@ -3,14 +3,13 @@
 use crate::codes::{Code, Failure};
 use crate::command::cluster::{call_failure, keyspaces};
 use crate::command::terminal::{Console, Globals};
-use margay_client::blocking::Client;
-use margay_client::operator::Deadline;
-use margay_client::typed::Session;
+use clap::Args;
+use margay_client::operator::{Deadline, PAUSE};
+use margay_client::sync::{Client, Keyspace, OwnSession, Session};
 use margay_client::{ClientError, GroupId, Options, QueryLevel, Refusal};
-use margay_machine::{Command, Decode, Query};
+use margay_machine::{Command, Query};
 use margay_resources::map::{Full, Map};
-use margay_wire::admin::Slots;
-use std::collections::BTreeSet;
+use margay_wire::admin::{self, Slots};
 use std::time::Duration;
 
 /// The machine that the keyspace must have.
@@ -20,11 +19,11 @@ const MACHINE: &str = "map";
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 /// A keyspace with the machine `map`, and a client for it.
-#[derive(Clone)]
 pub(super) struct Store {
     client: Client,
+    keyspace: Keyspace<Map>,
     endpoints: Vec<String>,
-    keyspace: String,
+    name: String,
     slots: Slots,
     timeout: Duration,
     deadline: Deadline,
@@ -35,29 +34,61 @@ impl Store {
     ///
     /// # Errors
     /// When no node answers, the keyspace does not exist, or it has another machine.
-    pub(super) fn open(
-        console: &Console,
-        globals: &Globals,
-        keyspace: &str,
-    ) -> Result<Self, Failure> {
+    pub(super) fn open(console: &Console, globals: &Globals, name: &str) -> Result<Self, Failure> {
         let deadline = Deadline::after(globals.timeout());
         let options = Options::default();
         let (client, slots) =
-            keyspaces::connect(console, globals, (keyspace, MACHINE), options, deadline)?;
+            keyspaces::connect(console, globals, (name, MACHINE), options, deadline)?;
+        let endpoints = globals.addresses();
+        let keyspace = loop {
+            match client.keyspace(name) {
+                // The node of the client may learn of a new keyspace later than the one that has named it.
+                Err(ClientError::NoKeyspace(missing))
+                    if missing == name && deadline.pause(PAUSE) => {}
+                found => {
+                    break found
+                        .map_err(|error| call_failure(client.driver(), &endpoints, error))?;
+                }
+            }
+        };
         Ok(Self {
             client,
-            endpoints: globals.addresses(),
-            keyspace: keyspace.to_owned(),
+            keyspace,
+            endpoints,
+            name: name.to_owned(),
             slots,
             timeout: globals.timeout(),
             deadline,
         })
     }
 
+    /// Goes on with another handle of the client.
+    ///
+    /// # Errors
+    /// The keyspace is gone.
+    pub(super) fn change_client(
+        &mut self,
+        change: impl FnOnce(&Client) -> Client,
+    ) -> Result<(), Failure> {
+        self.client = change(&self.client);
+        let keyspace = self.client.keyspace(&self.name);
+        self.keyspace = keyspace.map_err(|error| self.failure(error))?;
+        Ok(())
+    }
+
+    /// The nodes and groups of the cluster.
+    pub(super) fn map(&self) -> &admin::Map {
+        self.client.driver().map()
+    }
+
+    /// The keyspace, with the whole timeout for each call.
+    pub(super) const fn keyspace(&self) -> &Keyspace<Map> {
+        &self.keyspace
+    }
+
     /// The groups that may have keys.
     pub(super) fn groups(&self) -> Vec<GroupId> {
-        let groups = self.slots.ranges().map(|(_, group)| group);
-        groups.collect::<BTreeSet<GroupId>>().into_iter().collect()
+        self.slots.groups()
     }
 
     /// The group that has this key.
@@ -65,80 +96,117 @@ impl Store {
         self.slots.group_of(key)
     }
 
+    /// The client, with the time that is left for the whole verb.
+    pub(super) fn client(&self) -> Client {
+        self.client.within(self.left())
+    }
+
+    fn left(&self) -> Duration {
+        self.deadline.left().unwrap_or_default()
+    }
+
     /// Restarts the timeout for the next requests.
     pub(super) fn renew(&mut self) {
         self.deadline = Deadline::after(self.timeout);
     }
 
-    /// Runs a command on a key, exactly once.
+    /// Opens a session in which to write. If a token is wanted, this makes sure before that the group can give one.
+    ///
+    /// # Errors
+    /// Why there is no session, or no token.
+    pub(super) fn open_session(
+        &self,
+        group: &Session<Map>,
+        token: PrintToken,
+    ) -> Result<OwnSession<Map>, Failure> {
+        let session = group.within(self.left()).open();
+        let session = session.map_err(|error| self.failure(error))?;
+        self.token(token)?;
+        Ok(session.within(self.timeout))
+    }
+
+    /// Runs a command on a key, exactly once. Returns its output, and the token if one is wanted.
     ///
     /// # Errors
     /// Why there is no output, and whether the command may have been applied.
     pub(super) fn run<C: Command<Map>>(
-        mut self,
+        &self,
         key: &[u8],
         command: &C,
-    ) -> Result<C::Output, Failure> {
-        let group = self.slots.group_of(key);
-        let mut client = self.client();
-        let opened = Session::<Map>::open_in(&mut client, group);
-        let output = opened.and_then(|session| session.call(&mut client, command));
-        let output = output.map_err(|error| self.failure(group, error));
-        // The result is already known, and a session that is not closed ends by its timeout.
-        let _ = client.within(CLOSE_TIME).end();
-        output
+        token: PrintToken,
+    ) -> Result<(C::Output, Option<String>), Failure> {
+        let session = self.open_session(&self.keyspace.of(key), token)?;
+        let output = session.within(self.left()).call(command);
+        Ok((
+            output.map_err(|error| self.failure(error))?,
+            self.token(token)?,
+        ))
     }
 
-    /// Asks a group, and decodes the answer.
+    /// The token of all that was written so far, if one is wanted.
+    ///
+    /// # Errors
+    /// A group does not answer, or is too old for tokens.
+    pub(super) fn token(&self, wanted: PrintToken) -> Result<Option<String>, Failure> {
+        let token = wanted
+            .print_token
+            .then(|| self.client().token())
+            .transpose();
+        Ok(token
+            .map_err(|error| self.failure(error))?
+            .map(|it| it.to_string()))
+    }
+
+    /// Asks a group without a session, and decodes the answer.
     ///
     /// # Errors
     /// Why there is no answer.
     pub(super) fn ask<Q: Query<Map>, T>(
-        &mut self,
-        group: GroupId,
+        &self,
+        (group, level): (&Session<Map>, QueryLevel),
         query: &Q,
         read: impl FnOnce(Q::Output<'_>) -> T,
     ) -> Result<T, Failure> {
-        let mut bytes = Vec::new();
-        query.encode(&mut bytes);
-        let level = QueryLevel::Linearizable;
-        let reply = self
-            .client()
-            .query((group, None), Q::OPERATION, level, &bytes)
-            .map_err(|error| self.failure(group, error))?;
-        let answer = Q::Output::decode(&reply.bytes)
-            .map_err(|error| self.failure(group, ClientError::BadAnswer(error.to_string())))?;
-        Ok(read(answer))
+        let answer = group.within(self.left()).read(query, level);
+        let value = answer.and_then(|answer| answer.value().map(read));
+        value.map_err(|error| self.failure(error))
     }
 
-    /// Like [`Self::ask`], for the group that has this key.
-    ///
-    /// # Errors
-    /// See [`Self::ask`].
-    pub(super) fn ask_key<Q: Query<Map>, T>(
-        &mut self,
-        key: &[u8],
-        query: &Q,
-        read: impl FnOnce(Q::Output<'_>) -> T,
-    ) -> Result<T, Failure> {
-        self.ask(self.slots.group_of(key), query, read)
-    }
-
-    /// The client, with the time that is left for the whole verb.
-    pub(super) fn client(&mut self) -> Client {
-        self.client.within(self.deadline.left().unwrap_or_default())
-    }
-
-    pub(super) fn failure(&self, group: GroupId, error: ClientError) -> Failure {
-        if error == ClientError::Refused(Refusal::BadOperation) {
+    pub(super) fn failure(&self, error: ClientError) -> Failure {
+        if let ClientError::Refused(Refusal::BadOperation | Refusal::VersionRefused) = error {
             return Failure::new(Code::Refused)
-                .with("keyspace", &self.keyspace)
-                .with("group", group)
+                .with("keyspace", &self.name)
                 .with("reason", "the cluster cannot do this yet: an older version is in force")
                 .remedy("margay upgrade status   shows the versions; start the new binary on all nodes,")
                 .remedy("and put it in force: margay upgrade finalize");
         }
-        call_failure(&self.client, &self.endpoints, error)
+        call_failure(self.client.driver(), &self.endpoints, error)
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        // A session that is not closed ends by its timeout.
+        let _ = self.client.within(CLOSE_TIME).close();
+    }
+}
+
+/// The option of the verbs that write.
+#[derive(Args, Clone, Copy, Debug)]
+pub(super) struct PrintToken {
+    /// Print only a token, with which `get --at-least` sees this write at any replica
+    #[arg(long)]
+    pub(super) print_token: bool,
+}
+
+/// What a write prints for people. A token stands alone, so that a shell can keep it in a variable.
+pub(super) fn text_or_token(console: &Console, text: String, token: Option<&str>) -> String {
+    match token {
+        Some(token) => {
+            console.note(&text);
+            token.to_owned()
+        }
+        None => text,
     }
 }
 

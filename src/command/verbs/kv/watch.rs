@@ -1,19 +1,16 @@
 //! `margay kv watch`: prints the changes of a key or a prefix as they happen, one in each line.
 
-use super::follower::{Follower, Report};
 use super::key::Key;
+use super::reading::Source;
 use super::store::Store;
-use crate::codes::{Exit, Failure};
+use crate::codes::{Code, Exit, Failure};
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::Args;
-use margay_resources::map::{Change, Reach};
+use margay_client::sync::Watcher;
+use margay_client::watch::{ResetReason, Update, WatchError, WatchOptions};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
-use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
-
-/// Changes that wait to be printed. At the limit followers wait, and catch up later.
-const REPORTS_MAX: usize = 256;
 
 /// The pause between two looks whether anybody reads the output.
 const LOOK: Duration = Duration::from_millis(200);
@@ -40,6 +37,9 @@ pub(super) struct Watch {
     /// End after so many changes
     #[arg(long, value_name = "N")]
     count: Option<u64>,
+
+    #[command(flatten)]
+    source: Source,
 }
 
 /// A change, for programs.
@@ -57,75 +57,93 @@ struct Line {
 
 impl Watch {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let key = self.key.bytes()?;
-        let mut store = Store::open(console, globals, &self.key.keyspace)?;
-        let (reach, groups) = match self.prefix {
-            true => (Reach::Prefix, store.groups()),
-            false => (Reach::Key, vec![store.group_of(&key)]),
-        };
-        if groups.len() > 1 && self.after > Some(0) {
-            let why = "these keys are in several groups, each with its own versions: use --after 0";
+        if let Some(why) = self.source.conflict() {
             return Ok(console.misused(why));
         }
-        let (reports, reported) = sync_channel(REPORTS_MAX);
-        for &group in &groups {
-            let follower = Follower {
-                store: store.clone(),
-                group,
-                key: key.clone(),
-                reach,
-                known: self.after,
-                recoveries: None,
-                reports: reports.clone(),
-            };
-            std::thread::spawn(move || follower.run());
+        let key = self.key.bytes()?;
+        let mut store = Store::open(console, globals, &self.key.keyspace)?;
+        let (mut options, groups) = match self.prefix {
+            true => (WatchOptions::prefix(&key), store.groups()),
+            false => (WatchOptions::key(&key), vec![store.group_of(&key)]),
+        };
+        if let Some(version) = self.after {
+            options = options.after_version(version);
         }
-        let printed = self.print_all(console, &reported, groups.len());
-        // A session that is not closed ends by its timeout.
-        let _ = store.client().within(LOOK).end();
-        printed.map(|()| Exit::Done)
+        if let Some(level) = self.source.level() {
+            options = options.level(level);
+        }
+        self.source.direct(&mut store, &groups)?;
+        let mut watcher = match store.keyspace().watch(options) {
+            Err(why @ WatchError::SeveralGroups) => {
+                return Ok(console.misused(&format!("{why}: use --after 0")));
+            }
+            begun => begun.map_err(|error| failure(&store, error))?,
+        };
+        console.note(&match groups[..] {
+            [group] => format!(
+                "watching after version {}",
+                watcher.position().version(group)
+            ),
+            _ => format!("watching {} groups", groups.len()),
+        });
+        self.print_all(console, &store, &mut watcher)?;
+        Ok(Exit::Done)
     }
 
     fn print_all(
         &self,
         console: &Console,
-        reports: &Receiver<Report>,
-        groups: usize,
+        store: &Store,
+        watcher: &mut Watcher,
     ) -> Result<(), Failure> {
-        let (mut left, mut begun) = (self.count.unwrap_or(u64::MAX), 0);
+        let (mut left, mut is_interrupted) = (self.count.unwrap_or(u64::MAX), false);
         while left > 0 && has_reader() {
-            match reports.recv_timeout(LOOK) {
-                Ok(Report::Changed(change)) => {
-                    self.print(console, &change);
-                    console.demand_printed()?;
-                    left -= 1;
+            let next = watcher.next_within(LOOK);
+            let (version, key, value) = match next.map_err(|error| failure(store, error))? {
+                Some(Update::Put {
+                    key,
+                    version,
+                    value,
+                }) => (version, key, Some(value)),
+                Some(Update::Deleted { key, version }) => (version, key, None),
+                Some(Update::Reset(why)) => return Err(cannot_go_on(why)),
+                Some(news) => {
+                    self.tell(console, &news, &mut is_interrupted);
+                    continue;
                 }
-                Ok(Report::Watching(version)) if groups == 1 => {
-                    console.note(&format!("watching after version {version}"))
-                }
-                Ok(Report::Watching(_)) => {
-                    begun += 1;
-                    if begun == groups {
-                        console.note(&format!("watching {groups} groups"));
-                    }
-                }
-                Ok(Report::Interrupted(why)) => {
-                    console.note(&format!("interrupted, and will catch up: {why}"))
-                }
-                Ok(Report::Failed(failure)) => return Err(failure),
-                Err(_) => {}
-            }
+                None => continue,
+            };
+            self.print(console, version, &key, value.as_deref());
+            console.demand_printed()?;
+            left -= 1;
         }
         Ok(())
     }
 
-    fn print(&self, console: &Console, change: &Change) {
-        let (version, writing) = (change.version(), self.key.writing);
-        let (change, key, value) = match change {
-            Change::Put { key, value, .. } => ("put", key, value.as_deref()),
-            Change::Deleted { key, .. } => ("delete", key, None),
-            Change::Untold { .. } => return,
-        };
+    /// Prints news that have no line among the results.
+    fn tell(&self, console: &Console, news: &Update, is_interrupted: &mut bool) {
+        let writing = self.key.writing;
+        if let Update::Interrupted(why) = news {
+            *is_interrupted = true;
+            console.note(&format!("interrupted, and will catch up: {why}"));
+        } else if *news == Update::CaughtUp && std::mem::take(is_interrupted) {
+            console.note("caught up");
+        } else if let Update::Superseded { key, version } = news {
+            let key = writing.line(key);
+            console.warn(&format!(
+                "left out: version {version} of {key}, a large value that is gone already"
+            ));
+        } else if let Update::DeletedLongKey { beginning, version } = news {
+            let key = writing.line(beginning);
+            console.warn(&format!(
+                "left out: version {version} deleted a very long key that began with {key}"
+            ));
+        }
+    }
+
+    fn print(&self, console: &Console, version: u64, key: &[u8], value: Option<&[u8]>) {
+        let writing = self.key.writing;
+        let change = if value.is_some() { "put" } else { "delete" };
         let (told_key, told) = (writing.told(key), value.map(|it| writing.told(it)));
         let (text, value_hex) = told.map_or((None, None), |told| (told.text, told.hex));
         let line = Line {
@@ -145,6 +163,20 @@ impl Watch {
                 value.unwrap_or_default()
             )
         });
+    }
+}
+
+/// A reader of the lines cannot be told to discard what it has.
+fn cannot_go_on(why: ResetReason) -> Failure {
+    Failure::new(Code::Refused)
+        .with("reason", why)
+        .remedy("begin again with all present values: --after 0")
+}
+
+fn failure(store: &Store, error: WatchError) -> Failure {
+    match error {
+        WatchError::Call(error) => store.failure(error),
+        error => Failure::new(Code::Refused).with("reason", error),
     }
 }
 

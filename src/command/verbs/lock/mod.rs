@@ -120,6 +120,7 @@ impl Lock {
             options,
             deadline,
         );
+        let found = found.map(|(client, slots)| (client.driver().clone(), slots));
         let (mut client, slots) =
             found.map_err(|failure| match failure.exit() == Exit::Refused {
                 true => {

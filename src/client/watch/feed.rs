@@ -1,0 +1,387 @@
+//! Carries updates from the followers of a watch to its program, and keeps the position of what the program has taken.
+//!
+//! A reset concerns all groups, because a program cannot tell the keys of one group from those of another. It begins a
+//! new *round*. Whatever a follower still sends for the round before is refused, and the follower begins again.
+
+use super::line::History;
+use super::options::{Start, WatchOptions};
+use super::position::{Mark, Position};
+use super::update::{Interruption, ResetReason, Update, WatchError};
+use crate::error::ClientError;
+use core::task::{Context, Poll, Waker};
+use margay_types::GroupId;
+use margay_wire::Refusal;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Bytes of the updates that wait for the program. At the limit followers wait, and catch up if they lose events.
+/// Test: `a_follower_waits_for_a_program_that_does_not_read`.
+const QUEUED_BYTES_MAX: usize = 1 << 20;
+
+/// What an item counts in addition to its key and value.
+const OVERHEAD_BYTES: usize = 256;
+
+/// What a follower sends.
+#[derive(Debug)]
+pub(super) enum Item {
+    /// The changes up to the mark are delivered with this one.
+    Change(Update, Mark),
+    /// The follower is in touch, and there is no other change up to the mark.
+    Reached(Mark),
+    Interrupted(Interruption),
+    Reset(ResetReason),
+    Failed(WatchError),
+}
+
+/// The round of a follower is over, because of a reset or because the watch has ended.
+#[derive(Debug)]
+pub(super) struct RoundOver;
+
+#[derive(Debug)]
+struct State {
+    /// The fingerprint of the keys.
+    keys: u64,
+    groups: Vec<GroupId>,
+    items: VecDeque<(GroupId, Item)>,
+    bytes: usize,
+    /// `None` once the watch has ended.
+    round: Option<u64>,
+    /// The groups whose watch was never set.
+    unset: BTreeSet<GroupId>,
+    /// These three are as of the last item that the program has taken.
+    position: Position,
+    behind: BTreeSet<GroupId>,
+    interruption: Option<Interruption>,
+    program: Option<Waker>,
+    followers: BTreeMap<GroupId, Waker>,
+}
+
+/// The side of the program. Dropping it ends the followers.
+#[derive(Debug)]
+pub(crate) struct Feed(Arc<Mutex<State>>);
+
+/// The side of one follower.
+#[derive(Debug)]
+pub(super) struct Sender {
+    state: Arc<Mutex<State>>,
+    group: GroupId,
+    round: u64,
+}
+
+/// No code that can panic runs while the lock is held.
+fn look(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Feed {
+    pub(crate) fn new(options: &WatchOptions, groups: &[GroupId]) -> Result<Self, WatchError> {
+        let (keys, marks) = (options.fingerprint(), BTreeMap::new());
+        let position = match &options.start {
+            Start::AfterVersion(1..) if groups.len() > 1 => return Err(WatchError::SeveralGroups),
+            Start::After(position) => position.clone(),
+            Start::Now | Start::AfterVersion(_) => Position { keys, marks },
+        };
+        let all: BTreeSet<GroupId> = groups.iter().copied().collect();
+        let fits = position.keys == keys && position.marks.keys().all(|it| all.contains(it));
+        let mut state = State {
+            keys,
+            groups: groups.to_vec(),
+            items: VecDeque::new(),
+            bytes: 0,
+            round: Some(0),
+            unset: all.clone(),
+            position,
+            behind: all,
+            interruption: None,
+            program: None,
+            followers: BTreeMap::new(),
+        };
+        if let Some(&group) = groups.first().filter(|_| !fits) {
+            state.push(group, Item::Reset(ResetReason::OtherPosition));
+        }
+        Ok(Self(Arc::new(Mutex::new(state))))
+    }
+
+    pub(super) fn sender(&self, group: GroupId) -> Sender {
+        Sender {
+            state: Arc::clone(&self.0),
+            group,
+            round: 0,
+        }
+    }
+
+    /// Ready when the watch is set in all groups, or cannot be.
+    pub(crate) fn poll_begun(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
+        let mut state = look(&self.0);
+        if state.unset.is_empty() {
+            return Poll::Ready(Ok(()));
+        }
+        if let Some((_, Item::Failed(error))) = state.items.back() {
+            return Poll::Ready(Err(error.clone()));
+        }
+        state.program = Some(context.waker().clone());
+        Poll::Pending
+    }
+
+    /// The next update. An error comes once, and then there is `None`.
+    pub(crate) fn poll_next(
+        &self,
+        context: &Context<'_>,
+    ) -> Poll<Option<Result<Update, WatchError>>> {
+        let mut state = look(&self.0);
+        while let Some((group, item)) = state.pop() {
+            if let Some(next) = state.take(group, item) {
+                return Poll::Ready(Some(next));
+            }
+        }
+        if state.round.is_none() {
+            return Poll::Ready(None);
+        }
+        state.program = Some(context.waker().clone());
+        Poll::Pending
+    }
+
+    pub(crate) fn position(&self) -> Position {
+        look(&self.0).position.clone()
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        let mut state = look(&self.0);
+        state.round = None;
+        state.wake_followers();
+    }
+}
+
+impl State {
+    fn push(&mut self, group: GroupId, item: Item) {
+        if matches!(item, Item::Reset(_) | Item::Failed(_)) {
+            let goes_on = matches!(item, Item::Reset(_));
+            self.round = self.round.filter(|_| goes_on).map(|round| round + 1);
+            self.wake_followers();
+        }
+        self.bytes += item.bytes();
+        self.items.push_back((group, item));
+        self.program.take().into_iter().for_each(Waker::wake);
+    }
+
+    fn pop(&mut self) -> Option<(GroupId, Item)> {
+        let (group, item) = self.items.pop_front()?;
+        let before = self.bytes;
+        self.bytes -= item.bytes();
+        // Followers that wait for room are woken once for many items.
+        if (self.bytes + 1..=before).contains(&(QUEUED_BYTES_MAX / 2)) {
+            self.wake_followers();
+        }
+        Some((group, item))
+    }
+
+    /// Accounts for an item. Returns what the program is told of it.
+    fn take(&mut self, group: GroupId, item: Item) -> Option<Result<Update, WatchError>> {
+        let update = match item {
+            Item::Change(update, mark) => {
+                self.position.marks.insert(group, mark);
+                update
+            }
+            Item::Reached(mark) => {
+                self.position.marks.insert(group, mark);
+                (self.behind.remove(&group) && self.behind.is_empty()).then_some(())?;
+                self.interruption = None;
+                Update::CaughtUp
+            }
+            Item::Interrupted(why) => {
+                self.behind.insert(group);
+                let before = self.interruption.replace(why.clone());
+                (before.as_ref() != Some(&why)).then_some(Update::Interrupted(why))?
+            }
+            Item::Reset(why) => {
+                self.position = Position {
+                    keys: self.keys,
+                    marks: BTreeMap::new(),
+                };
+                self.behind.extend(&self.groups);
+                Update::Reset(why)
+            }
+            Item::Failed(error) => return Some(Err(error)),
+        };
+        Some(Ok(update))
+    }
+
+    fn wake_followers(&mut self) {
+        core::mem::take(&mut self.followers)
+            .into_values()
+            .for_each(Waker::wake);
+    }
+}
+
+impl Item {
+    fn bytes(&self) -> usize {
+        let Self::Change(update, _) = self else {
+            return OVERHEAD_BYTES;
+        };
+        let payload = match update {
+            Update::Put { key, value, .. } => key.len() + value.len(),
+            Update::Deleted { key, .. }
+            | Update::Superseded { key, .. }
+            | Update::DeletedLongKey { beginning: key, .. } => key.len(),
+            Update::CaughtUp | Update::Interrupted(_) | Update::Reset(_) => 0,
+        };
+        OVERHEAD_BYTES + payload
+    }
+}
+
+impl Sender {
+    /// The watch of this group is set for the first time. `version` is where it begins, unless a position says so.
+    pub(super) fn begin(&self, history: History, version: Option<u64>) {
+        let mut state = look(&self.state);
+        let mark = version.map(|version| (self.group, Mark { history, version }));
+        state.position.marks.extend(mark);
+        state.unset.remove(&self.group);
+        state.program.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// Ready when there is room for an item.
+    pub(super) fn poll_room(&self, context: &Context<'_>) -> Poll<Result<(), RoundOver>> {
+        if look(&self.state).bytes < QUEUED_BYTES_MAX {
+            return Poll::Ready(Ok(()));
+        }
+        let over = self.poll_over(context).map(Err);
+        // The program may have made room before the waker was stored.
+        match look(&self.state).bytes < QUEUED_BYTES_MAX {
+            true => Poll::Ready(Ok(())),
+            false => over,
+        }
+    }
+
+    /// Ready when the round of this follower is over.
+    pub(super) fn poll_over(&self, context: &Context<'_>) -> Poll<RoundOver> {
+        let mut state = look(&self.state);
+        if state.round != Some(self.round) {
+            return Poll::Ready(RoundOver);
+        }
+        state.followers.insert(self.group, context.waker().clone());
+        Poll::Pending
+    }
+
+    pub(super) fn send(&self, item: Item) -> Result<(), RoundOver> {
+        let mut state = look(&self.state);
+        if state.round != Some(self.round) {
+            return Err(RoundOver);
+        }
+        state.push(self.group, item);
+        Ok(())
+    }
+
+    /// Ends the watch, in whichever round it is.
+    pub(super) fn fail(&self, error: WatchError) {
+        let mut state = look(&self.state);
+        if state.round.is_some() {
+            state.push(self.group, Item::Failed(error));
+        }
+    }
+
+    /// Joins the present round. Returns whether that is a new one; `None` if the watch has ended.
+    pub(super) fn join(&mut self) -> Option<bool> {
+        let round = look(&self.state).round?;
+        Some(core::mem::replace(&mut self.round, round) != round)
+    }
+}
+
+impl Drop for Sender {
+    /// A follower ends only after its watch, unless its runtime has gone. Then the program must not wait for ever.
+    fn drop(&mut self) {
+        self.fail(ClientError::Refused(Refusal::SessionClosed).into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::{ClusterId, Stamp};
+
+    const GROUPS: [GroupId; 2] = [GroupId::new(1), GroupId::new(2)];
+
+    fn mark(version: u64) -> Mark {
+        let history = History {
+            cluster: ClusterId::new([7; 16]),
+            stamp: Stamp::new(5),
+            recovery: 1,
+        };
+        Mark { history, version }
+    }
+
+    fn put(version: u64, bytes: usize) -> Item {
+        let (key, value) = (Vec::new(), vec![0; bytes]);
+        Item::Change(
+            Update::Put {
+                key,
+                version,
+                value,
+            },
+            mark(version),
+        )
+    }
+
+    fn feed(options: &WatchOptions) -> (Feed, [Sender; 2]) {
+        let feed = Feed::new(options, &GROUPS).expect("it begins at no version");
+        let senders = GROUPS.map(|group| feed.sender(group));
+        (feed, senders)
+    }
+
+    fn next(feed: &Feed) -> Option<Update> {
+        match feed.poll_next(&Context::from_waker(Waker::noop())) {
+            Poll::Ready(next) => next?.ok(),
+            Poll::Pending => None,
+        }
+    }
+
+    #[test]
+    fn a_position_covers_only_what_the_program_has_taken() {
+        let (feed, [one, other]) = feed(&WatchOptions::prefix("a"));
+        one.send(put(3, 0)).unwrap();
+        one.send(Item::Reached(mark(9))).unwrap();
+        assert_eq!(feed.position().version(GROUPS[0]), 0);
+        assert!(next(&feed).is_some());
+        assert_eq!(feed.position().version(GROUPS[0]), 3);
+        assert_eq!(next(&feed), None, "the other group is behind");
+        other.send(Item::Reached(mark(4))).unwrap();
+        assert_eq!(next(&feed), Some(Update::CaughtUp));
+        let (position, text) = (feed.position(), feed.position().to_string());
+        assert_eq!(GROUPS.map(|group| position.version(group)), [9, 4]);
+        assert_eq!(text.parse(), Ok(position));
+        for cut in 1..text.len() {
+            assert!(
+                text[..cut].parse::<Position>().is_err()
+                    && text[cut..].parse::<Position>().is_err()
+            );
+        }
+    }
+
+    #[test]
+    fn nothing_from_before_a_reset_follows_it() {
+        let (feed, [one, mut other]) = feed(&WatchOptions::prefix("a"));
+        other.send(put(3, 0)).unwrap();
+        let why = ResetReason::Forgotten { version: 1 };
+        one.send(Item::Reset(why)).unwrap();
+        assert!(other.send(put(4, 0)).is_err());
+        assert_eq!(other.join(), Some(true));
+        assert!(next(&feed).is_some());
+        assert_eq!((next(&feed), next(&feed)), (Some(Update::Reset(why)), None));
+        assert_eq!(feed.position().version(GROUPS[1]), 0);
+        drop(feed);
+        assert_eq!(other.join(), None);
+    }
+
+    #[test]
+    fn a_follower_waits_for_a_program_that_does_not_read() {
+        let (feed, [one, _other]) = feed(&WatchOptions::prefix("a"));
+        let has_room = || {
+            one.poll_room(&Context::from_waker(Waker::noop()))
+                .is_ready()
+        };
+        one.send(put(3, QUEUED_BYTES_MAX)).unwrap();
+        assert!(!has_room());
+        assert!(next(&feed).is_some() && has_room());
+    }
+}

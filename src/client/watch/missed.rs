@@ -1,0 +1,180 @@
+//! Fetches what has changed after a version: the deletions, and the last value of each key.
+//!
+//! Nodes with an older binary lack the queries for this. They are asked the older ones, which fetch more.
+
+use super::line::Line;
+use super::options::WatchOptions;
+use super::update::Update;
+use crate::error::ClientError;
+use margay_resources::map::{ChangedAfter, DeletedAfter, DeletionsAfter, Get, List, Listed, Reach};
+use margay_wire::Refusal;
+use std::collections::BTreeMap;
+
+const UNKNOWN_QUERY: ClientError = ClientError::Refused(Refusal::BadOperation);
+
+/// The changes after a version.
+#[derive(Debug)]
+pub(super) struct Missed {
+    known: u64,
+    /// By version: an entry changes one key at most.
+    updates: BTreeMap<u64, Update>,
+    read_at: u64,
+}
+
+impl Missed {
+    /// Fetches the changes after the version `known`. `None` if the map has forgotten deletions that matter.
+    pub(super) async fn fetch<L: Line>(
+        session: &L::Session,
+        options: &WatchOptions,
+        known: u64,
+    ) -> Result<Option<Self>, ClientError> {
+        let mut missed = Self {
+            known,
+            updates: BTreeMap::new(),
+            read_at: 0,
+        };
+        // Whoever knows nothing needs no deletions.
+        let is_complete = known == 0 || missed.add_deletions::<L>(session, options).await?;
+        match options.keys().reach {
+            // A key that has a value needs none either: that value is all there is to know.
+            Reach::Key => {
+                let has_value = missed.add_value::<L>(session, options).await?;
+                Ok((is_complete || has_value).then_some(missed))
+            }
+            Reach::Prefix if is_complete => {
+                missed.add_values::<L>(session, options).await?;
+                Ok(Some(missed))
+            }
+            Reach::Prefix => Ok(None),
+        }
+    }
+
+    /// The version of the newest state that was read. Changes up to it may have hidden earlier ones.
+    pub(super) const fn read_at(&self) -> u64 {
+        self.read_at
+    }
+
+    /// The changes before a version, oldest first.
+    pub(super) fn before(self, end: u64) -> impl Iterator<Item = (u64, Update)> {
+        self.updates
+            .into_iter()
+            .take_while(move |(version, _)| *version < end)
+    }
+
+    /// Returns whether the map remembers them all.
+    async fn add_deletions<L: Line>(
+        &mut self,
+        session: &L::Session,
+        options: &WatchOptions,
+    ) -> Result<bool, ClientError> {
+        let (keys, version) = (options.keys(), self.known);
+        let asked = DeletedAfter { keys, version };
+        let answer = L::ask(session, &DeletionsAfter(asked), options.level).await;
+        if answer.as_ref().err() == Some(&UNKNOWN_QUERY) {
+            let answer = L::ask(session, &asked, options.level).await?;
+            let deleted = answer.value()?;
+            for &(version, key) in deleted.iter().flatten() {
+                let key = key.to_vec();
+                self.updates
+                    .insert(version, Update::Deleted { key, version });
+            }
+            return Ok(deleted.is_some());
+        }
+        let answer = answer?;
+        let deletions = answer.value()?;
+        for deletion in deletions.iter().flatten() {
+            let (key, version) = (deletion.key.to_vec(), deletion.version);
+            let update = match deletion.is_cut {
+                true => Update::DeletedLongKey {
+                    beginning: key,
+                    version,
+                },
+                false => Update::Deleted { key, version },
+            };
+            self.updates.insert(version, update);
+        }
+        Ok(deletions.is_some())
+    }
+
+    /// Returns whether the key has a value.
+    async fn add_value<L: Line>(
+        &mut self,
+        session: &L::Session,
+        options: &WatchOptions,
+    ) -> Result<bool, ClientError> {
+        let key = options.keys().key;
+        let answer = L::ask(session, &Get { key }, options.level).await?;
+        self.read_at = answer.index().number();
+        let found = answer.value()?;
+        found.inspect(|found| self.add(key, found.version, found.value));
+        Ok(found.is_some())
+    }
+
+    async fn add_values<L: Line>(
+        &mut self,
+        session: &L::Session,
+        options: &WatchOptions,
+    ) -> Result<(), ClientError> {
+        let (prefix, version) = (options.keys().key, self.known);
+        let mut next: Option<Vec<u8>> = None;
+        loop {
+            let last = next.take();
+            let after = last.as_deref();
+            let answer = L::ask(
+                session,
+                &ChangedAfter {
+                    prefix,
+                    after,
+                    version,
+                },
+                options.level,
+            )
+            .await;
+            if answer.as_ref().err() == Some(&UNKNOWN_QUERY) {
+                let list = List {
+                    prefix,
+                    after,
+                    keys_max: u32::MAX,
+                    value_bytes_max: u32::MAX,
+                };
+                let answer = L::ask(session, &list, options.level).await?;
+                let page = answer.value()?;
+                self.add_page(&page.entries, answer.index().number());
+                next = page
+                    .entries
+                    .last()
+                    .filter(|_| page.has_more)
+                    .map(|it| it.key.to_vec());
+            } else {
+                let answer = answer?;
+                let page = answer.value()?;
+                self.add_page(&page.entries, answer.index().number());
+                next = page.next_after().map(<[u8]>::to_vec);
+            }
+            if next.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn add_page(&mut self, entries: &[Listed<'_>], read_at: u64) {
+        self.read_at = self.read_at.max(read_at);
+        for entry in entries {
+            self.add(entry.key, entry.version, entry.value);
+        }
+    }
+
+    fn add(&mut self, key: &[u8], version: u64, value: &[u8]) {
+        if version > self.known {
+            let (key, value) = (key.to_vec(), value.to_vec());
+            self.updates.insert(
+                version,
+                Update::Put {
+                    key,
+                    version,
+                    value,
+                },
+            );
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! Follows keys of a `map`, through lost events, lost sessions and outages.
+//!
+//! `Keyspace::watch` of either client begins a watch. It yields [`Update`]s. A program that applies them in order has a
+//! true copy of its keys at each [`Update::CaughtUp`], and stays up to date from then on.
+//!
+//! ```text
+//!   follower of group 1 ──┐
+//!   follower of group 2 ──┼──> feed ──> Watcher::next         the feed knows the position of what was taken
+//!   (a task or a thread,  │
+//!    with its own session)┘
+//! ```
+
+mod feed;
+mod follower;
+mod line;
+mod missed;
+mod options;
+mod position;
+mod update;
+
+pub(crate) use feed::Feed;
+pub(crate) use follower::Follower;
+pub(crate) use line::{History, Line, until_suspension};
+pub use options::WatchOptions;
+pub use position::{MalformedPosition, Position};
+pub use update::{Interruption, ResetReason, Update, WatchError};

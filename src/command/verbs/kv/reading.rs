@@ -1,0 +1,148 @@
+//! The options of the verbs that read: at which replica, and how fresh the answer must be.
+
+use super::store::Store;
+use crate::codes::{Code, Failure};
+use crate::command::cluster::{NamedNode, node_name, node_names};
+use crate::command::terminal::argument_value;
+use clap::{Args, ValueEnum};
+use margay_client::{GroupId, MalformedToken, QueryLevel, ReadAt, Token, TokenError};
+use std::time::Duration;
+
+/// Where to read.
+#[derive(Args, Debug)]
+pub(super) struct Source {
+    /// The level of queries: causal, sequential, bounded or linearizable
+    #[arg(long, value_enum, hide_possible_values = true)]
+    level: Option<Level>,
+
+    /// Where to read: leader, follower, nearest, or a node's number or address
+    #[arg(long, value_name = "REPLICA", value_parser = replica)]
+    from: Option<Replica>,
+}
+
+/// Where to read, and how fresh the answer must be.
+#[derive(Args, Debug)]
+pub(super) struct Reading {
+    #[command(flatten)]
+    pub(super) source: Source,
+
+    /// See at least what the token of a `put` or `delete` stands for; can be repeated
+    #[arg(long, value_name = "TOKEN")]
+    at_least: Vec<String>,
+
+    /// See all that was written this long ago; makes `sequential` the default level
+    #[arg(long, value_name = "DURATION", value_parser = argument_value::time)]
+    max_staleness: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Level {
+    Causal,
+    Sequential,
+    Bounded,
+    Linearizable,
+}
+
+#[derive(Clone, Debug)]
+enum Replica {
+    Chosen(ReadAt),
+    Named(NamedNode),
+}
+
+fn replica(text: &str) -> Result<Replica, String> {
+    match text {
+        "leader" => Ok(Replica::Chosen(ReadAt::Leader)),
+        "follower" => Ok(Replica::Chosen(ReadAt::Follower)),
+        "nearest" => Ok(Replica::Chosen(ReadAt::Nearest)),
+        node => node.parse().map(Replica::Named),
+    }
+}
+
+impl Source {
+    /// Why the options exclude each other, if they do.
+    pub(super) fn conflict(&self) -> Option<&'static str> {
+        let is_at_leader = matches!(self.from, None | Some(Replica::Chosen(ReadAt::Leader)));
+        (self.level == Some(Level::Bounded) && !is_at_leader)
+            .then_some("only the leader has a lease: with `--level bounded`, leave out `--from`")
+    }
+
+    /// The level, if the user has named one.
+    pub(super) fn level(&self) -> Option<QueryLevel> {
+        self.level.map(|level| match level {
+            Level::Causal => QueryLevel::Causal,
+            Level::Sequential => QueryLevel::Sequential,
+            Level::Bounded => QueryLevel::BoundedLinearizable,
+            Level::Linearizable => QueryLevel::Linearizable,
+        })
+    }
+
+    /// Makes the store read these groups at the replica that the user has named.
+    ///
+    /// # Errors
+    /// The cluster has no such node, or it lacks a replica of one of the groups.
+    pub(super) fn direct(&self, store: &mut Store, groups: &[GroupId]) -> Result<(), Failure> {
+        let map = store.map();
+        let read_at = match &self.from {
+            None => return Ok(()),
+            Some(Replica::Chosen(read_at)) => *read_at,
+            Some(Replica::Named(named)) => {
+                let node = named.resolve(map)?.node;
+                let mut groups = groups.iter().filter_map(|group| map.group(*group));
+                if let Some(lacking) = groups.find(|it| !it.members.contains(&node)) {
+                    return Err(Failure::new(Code::NoReplica)
+                        .with("node", node_name(map, node))
+                        .with("group", lacking.group)
+                        .with("replicas", node_names(map, lacking.members.iter().copied()))
+                        .remedy("name one of these with --from, or `follower` or `nearest`"));
+                }
+                ReadAt::Node(node)
+            }
+        };
+        store.change_client(|client| client.read_at(read_at))
+    }
+}
+
+impl Reading {
+    /// The tokens. They are read before the cluster is asked.
+    ///
+    /// # Errors
+    /// One is not whole.
+    pub(super) fn tokens(&self) -> Result<Vec<Token>, Failure> {
+        let tokens: Result<_, MalformedToken> = self.at_least.iter().map(|it| it.parse()).collect();
+        tokens.map_err(|error| {
+            token_failure(&error.into()).remedy("pass all that --print-token has printed")
+        })
+    }
+
+    /// Makes the store read these groups as the options say. Returns the level for its queries.
+    ///
+    /// # Errors
+    /// See [`Source::direct`]. Also if the cluster refuses a token.
+    pub(super) fn direct(
+        &self,
+        store: &mut Store,
+        groups: &[GroupId],
+        tokens: &[Token],
+    ) -> Result<QueryLevel, Failure> {
+        self.source.direct(store, groups)?;
+        for token in tokens {
+            store
+                .client()
+                .at_least(token)
+                .map_err(|error| match error {
+                    TokenError::Call(error) => store.failure(error),
+                    error => token_failure(&error)
+                        .remedy("check --endpoints, or get a new token with --print-token"),
+                })?;
+        }
+        let Some(age) = self.max_staleness else {
+            return Ok(self.source.level().unwrap_or(QueryLevel::Linearizable));
+        };
+        store.change_client(|client| client.no_staler_than(age))?;
+        Ok(self.source.level().unwrap_or(QueryLevel::Sequential))
+    }
+}
+
+fn token_failure(error: &TokenError) -> Failure {
+    Failure::new(Code::TokenRefused).with("reason", error)
+}

@@ -208,8 +208,10 @@ pub const REPLICAS_DEFAULT: u16 = 3;
 
 /// Length of a tick of the shard's clock. The core counts its timeouts in ticks.
 pub const TICK_NS: u64 = 10_000_000;
-/// Heartbeat interval of a leader: 6 ticks.
+/// Heartbeat interval of a leader with the default election timeout: 6 ticks.
 pub const HEARTBEAT_NS: u64 = 6 * TICK_NS;
+/// A lease lasts this share of what followers promise. The rest allows for a leader's clock that is slower than theirs.
+pub const LEASE_PERCENT: u64 = 90;
 /// Ticks between two visits to the groups with regular work, such as reads that wait.
 pub const HOUSE_TICKS: u64 = 10;
 const _: () = assert!(
@@ -218,8 +220,6 @@ const _: () = assert!(
 );
 /// A group may rest when nothing was appended for this many ticks. Its leader then sends no heartbeats.
 pub const REST_AFTER_TICKS: u64 = 100;
-/// When a shard was silent for this many ticks, three beats, the groups that rely on it wake.
-pub const REST_SILENCE_TICKS: u64 = 18;
 
 // What a leader accepts from clients.
 
@@ -266,6 +266,8 @@ pub const READER_LAG_ENTRIES_MAX: u64 = 65_536;
 pub const WAITING_RENEWALS_MAX: usize = 4;
 /// How long a node waits for group 0 to confirm the map. Then it answers with the map that it has.
 pub const MAP_CONFIRMATION_MS: u64 = 300;
+/// A longer election timeout adds to that, up to this time. Soon after it, a client asks another node.
+pub const MAP_CONFIRMATION_MS_MAX: u64 = 600;
 
 // When a refused client should retry.
 
@@ -430,9 +432,8 @@ pub const DROPPED_AT_ONCE_BYTES_MAX: u64 = 1 << 20;
 
 /// Ticks that a stopping shard waits until other nodes lead its groups.
 pub const STOP_TICKS: u64 = 50;
-/// Leadership is never handed to a member that has been silent for this many ticks, because it would probably not take
-/// it.
-pub const TRANSFER_SILENCE_TICKS: u32 = 30;
+/// A longer election timeout adds to that, up to this many ticks.
+pub const STOP_TICKS_MAX: u64 = 500;
 /// Ticks that a leader away from its group's home keeps leading before it hands over: half a minute.
 pub const HOMING_TICKS: u64 = 3_000;
 /// When leadership returns soon after it was handed over, the wait doubles, but at most this many times: up to a
@@ -446,12 +447,6 @@ pub const HOMING_LOOKS: usize = 64;
 /// machine.
 /// Test: `a_node_that_is_away_is_invited_when_it_is_back`.
 pub const INVITATION_PAUSE_NS: u64 = 1_000_000_000;
-/// If the home was silent for this many ticks, two heartbeats, the wait starts again.
-pub const HOMING_SILENCE_TICKS: u32 = 12;
-const _: () = assert!(
-    HOMING_SILENCE_TICKS <= TRANSFER_SILENCE_TICKS,
-    "who goes home without need is more careful than who must go"
-);
 
 // Requests that arrive at a shard of the node that does not have their group.
 

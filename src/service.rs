@@ -17,7 +17,7 @@ use crate::runtime::{
     CoreSeams, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, RuntimeError, ShardCore,
     Shards,
 };
-use crate::shard::{BootError, BootPlace, NodeFacts, Process, Shard, boot, prepare};
+use crate::shard::{BootError, BootPlace, NodeFacts, Process, Shard, boot, prepare, timeout_ticks};
 use crate::storage::manifest::ManifestError;
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::recovery::RecoveryError;
@@ -322,6 +322,8 @@ fn facts(
             },
             ..Options::default()
         },
+        election_timeout_min: timeout_ticks(config.election_timeout_min_ms),
+        is_bare_metal: disk_probe::is_bare_metal(),
         homing_ticks: limits::HOMING_TICKS,
         seed,
         shard: ShardId::FIRST,

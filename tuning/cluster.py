@@ -96,12 +96,13 @@ class Node:
         self.log = directory / f"{name}.log"
         self.settings = list(settings)
         self.address = f"127.0.0.1:{free_port()}"
-        self.process = None
+        self.process = self.profile = None
         run_to_end([margay, "format", "--data", self.data])
 
     def start(self):
         command = [self.margay, "run", "--cores", "anywhere:1", "--data", str(self.data)]
         command += ["--set", f"listen={self.address}"]
+        command += ["--profile", self.profile] if self.profile else []
         for setting in self.settings:
             command += ["--set", setting]
         with open(self.log, "ab") as log:

@@ -360,6 +360,8 @@ impl Node {
                 device: "none".to_owned(),
             },
             raft: margay_raft::Options::default(),
+            election_timeout_min: margay_types::Ticks::new(0),
+            is_bare_metal: false,
             homing_ticks: SETTLED_TICKS / 5,
             seed: place as u64 + 1,
             shard: ShardId::FIRST,

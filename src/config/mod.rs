@@ -54,6 +54,8 @@ pub struct Config {
     pub cores: Cores,
     /// `log.*`.
     pub log: LogConfig,
+    /// `election.least_ms`: the least election timeout.
+    pub election_timeout_min_ms: u64,
 }
 
 /// Settings of the log of each shard.
@@ -97,7 +99,9 @@ impl Config {
         let in_flight_writes = layers.value(&setting::IN_FLIGHT_WRITES, value::number, problems);
         let segment_bytes = layers.value(&setting::SEGMENT_BYTES, value::blocks, problems);
         let spares = layers.value(&setting::SPARES, value::number, problems);
+        let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
         Some(Self {
+            election_timeout_min_ms: timeout_ms?,
             data: data?,
             listen: listen?,
             cores: cores?,

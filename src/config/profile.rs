@@ -24,7 +24,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Name and text of each profile in the binary.
-const PROFILES: [(&str, &str); 7] = [
+const PROFILES: [(&str, &str); 8] = [
     (
         Profile::BASE,
         include_str!("../../tuning/profiles/base.toml"),
@@ -41,6 +41,7 @@ const PROFILES: [(&str, &str); 7] = [
         include_str!("../../tuning/profiles/low-latency.toml"),
     ),
     ("dense", include_str!("../../tuning/profiles/dense.toml")),
+    ("wan", include_str!("../../tuning/profiles/wan.toml")),
 ];
 
 /// The key that names another profile.

@@ -172,14 +172,25 @@ pub(super) const SPARES: Setting = Setting {
     restart: Restart::Needed,
 };
 
+pub(super) const ELECTION_TIMEOUT_MIN: Setting = Setting {
+    key: "election.least_ms",
+    default: Some("50"),
+    range: Some(Range::Count(50, 60_000)),
+    unit: "milliseconds",
+    consequence: "the least election timeout of this node, whatever `election_timeout` of the cluster says; nodes \
+                  that are far apart need it to elect their first leader; give all nodes the same",
+    restart: Restart::Needed,
+};
+
 /// All settings, in the order of the reference.
-pub const SETTINGS: [&Setting; 6] = [
+pub const SETTINGS: [&Setting; 7] = [
     &DATA,
     &LISTEN,
     &CORES,
     &IN_FLIGHT_WRITES,
     &SEGMENT_BYTES,
     &SPARES,
+    &ELECTION_TIMEOUT_MIN,
 ];
 
 /// An operator should be able to know all settings.

@@ -32,9 +32,9 @@
 //! * It calls `on_new_life` before the first message from a new process of a peer, and drops messages from the old one.
 //! * It takes a commit index only from its own disk.
 //!
-//! Not done here: leases, for which the messages already carry the data; sending a checkpoint to a member whose next
-//! entry was deleted from the log, which the host does for members with [`Way::Stream`], and whose receiver tells the
-//! core with [`Replica::install`]; and the decision when a learner may vote, which the host makes from its progress.
+//! Not done here: the clock of a lease, see [`Replica::lease_end`]; sending a checkpoint to a member whose next entry
+//! was deleted from the log, which the host does for members with [`Way::Stream`], and whose receiver tells the core
+//! with [`Replica::install`]; and the decision when a learner may vote, which the host makes from its progress.
 
 #![no_std]
 

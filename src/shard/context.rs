@@ -21,8 +21,10 @@ use crate::shard::requests::responses::Responses;
 use crate::shard::schedule::alarms::Alarms;
 use crate::shard::schedule::cold::{ColdInbox, Loads};
 use crate::shard::schedule::log_clock::Observed;
+use crate::shard::timing::Timing;
 use crate::shard::upkeep::Upkeep;
 use crate::shard::versions::{Format, Versions};
+use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Log, StorageError};
 use margay_machine::{Answers, Registry};
 use margay_raft::Effect;
@@ -45,6 +47,8 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) now_ns: u64,
     /// The time that log time is derived from.
     pub(crate) observed: Observed,
+    /// The timeouts in force.
+    pub(crate) timing: Timing,
     /// The tick at which each group is due.
     pub(crate) alarms: Alarms,
     /// The number of ticks for which a leader other than the preferred one leads before it hands over.
@@ -95,20 +99,22 @@ impl<S: Seams> ShardContext<S> {
     /// Creates the shared parts when the shard starts.
     pub(crate) fn new(
         facts: &NodeFacts,
-        (node, log): (NodeId, Log<S::Disk>),
+        (manifest, log): (&NodeManifest, Log<S::Disk>),
         outbox: S::Outbox,
         clock: S::Clock,
         registry: Registry,
     ) -> Self {
         let now_ns = clock.now_ns();
+        let timing = Timing::new(facts, manifest.honoured_election);
         Self {
-            node,
+            node: manifest.node,
             log,
             outbox: Exit::new(outbox, facts.shard),
             clock,
             now_ns,
             observed: Observed::new(now_ns),
-            alarms: Alarms::new(u64::from(facts.raft.heartbeat_ticks.number())),
+            alarms: Alarms::new(u64::from(timing.options().heartbeat_ticks.number())),
+            timing,
             homing_ticks: facts.homing_ticks,
             upkeep: Upkeep::default(),
             steps: Steps::default(),

@@ -1,7 +1,7 @@
 //! What a node knows about itself before it belongs to a cluster.
 
 use margay_raft::Options;
-use margay_types::{Incarnation, ProcessLife, ShardId};
+use margay_types::{Incarnation, ProcessLife, ShardId, Ticks};
 use margay_wire::admin::{Durability, IoSettings, is_elsewhere};
 
 /// What a node knows about itself before it belongs to a cluster.
@@ -19,8 +19,12 @@ pub struct NodeFacts {
     pub durability: Durability,
     /// How it writes to the disk.
     pub io: IoSettings,
-    /// Timeouts and windows of its replicas.
+    /// The windows of its replicas, and their election timeout unless the cluster sets one.
     pub raft: Options,
+    /// Its election timeout is never shorter, whatever the cluster sets.
+    pub election_timeout_min: Ticks,
+    /// Whether it is known that no hypervisor can stop its clock.
+    pub is_bare_metal: bool,
     /// How many ticks a leader other than the preferred one leads before it hands over.
     pub homing_ticks: u64,
     /// Seeds election timeouts. Differs between all lives of all nodes.

@@ -14,10 +14,7 @@
 //! while members change, or if the preferred leader is behind, silent, full, draining, leaving or does not apply.
 //! A leader that an operator has chosen stays for its term.
 
-use crate::limits::{
-    HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, HOMING_SILENCE_TICKS,
-    NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS,
-};
+use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, NOT_READY_RETRY_MS};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
@@ -119,7 +116,7 @@ impl Group {
             context.peers.has_room(node, self.id()) == Some(false)
                 || context.nodes.is_shedding(node)
         });
-        if member.silent.number() >= HOMING_SILENCE_TICKS
+        if member.silent.number() >= self.replica.election_timeout().number() * 2 / 5
             || !member.applies
             || member.is_fenced
             || is_unfit
@@ -172,7 +169,7 @@ impl<S: Seams> Shard<S> {
         else {
             return Ok(Transferred::NoVoter);
         };
-        if member.silent.number() >= TRANSFER_SILENCE_TICKS {
+        if member.silent >= leader.replica.election_timeout() {
             return Ok(Transferred::Silent);
         }
         if member.is_fenced || (member.honoured.is_some() && !member.applies) {

@@ -20,6 +20,7 @@
 //! | `quiescence` | when an idle group stops its heartbeats |
 //! | `leader_balance` | which member should lead |
 //! | `space` | what groups do when a log is full |
+//! | `timing` | how long replicas wait for each other, and whether leaders use leases |
 //! | `versions` | which rules and machine versions are in force |
 //! | `keyspaces`, `cluster_map` | what operators and clients ask of group 0, by way of `system_group` |
 //!
@@ -30,8 +31,6 @@
 //!
 //! The end of a turn sends appends to followers, then submits the open batch, then sends answers. Nothing here blocks,
 //! and the time comes only from `links::clock`.
-//!
-//! Not done: adding and removing nodes; reads by lease.
 
 mod catch_up;
 mod changes;
@@ -63,6 +62,7 @@ mod schedule;
 mod shard;
 mod space;
 mod system_group;
+mod timing;
 mod upkeep;
 mod versions;
 
@@ -83,3 +83,4 @@ pub use links::{clock, message as siblings, outbox};
 pub use membership::NodeCopy;
 pub use membership::refusal_of;
 pub use shard::{Shard, ShardError};
+pub(crate) use timing::timeout_ticks;

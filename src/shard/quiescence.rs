@@ -10,14 +10,14 @@
 //! `src/raft/leadership/rest.rs`. So a lost or crossing message costs at most the time after which beats count as
 //! missed.
 
-use crate::limits::{REST_AFTER_TICKS, REST_SILENCE_TICKS};
+use crate::limits::REST_AFTER_TICKS;
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use margay_raft::Member;
-use margay_types::{Index, NodeId, ReplicaNumber, Rules};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::peer::{RestSays, RestWord, rest};
 
 /// Whether a replica is quiescent, and since when it has been idle.
@@ -31,6 +31,15 @@ pub(crate) struct Quiescence {
 impl Quiescence {
     pub(crate) fn is_quiescent(&self) -> bool {
         self.is_quiescent
+    }
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// Relies on the beats of these nodes for a group, if all were heard recently. Returns whether it does.
+    fn rely_on(&mut self, nodes: &[NodeId], group: GroupId) -> bool {
+        let silence_ticks = self.timing.rest_silence_ticks();
+        let since_tick = (self.alarms.tick() + 1).saturating_sub(silence_ticks);
+        self.peers.rely_on(nodes, group, since_tick)
     }
 }
 
@@ -53,7 +62,7 @@ impl Group {
         let is_due = self.is_settled()
             && !self.is_busy(context)
             && !self.replica.configuration().members().any(is_missed);
-        if !is_due || !context.peers.rely_on(&nodes, group, tick) {
+        if !is_due || !context.rely_on(&nodes, group) {
             return false;
         }
         self.send_quiescence(context, RestSays::Rest);
@@ -115,7 +124,6 @@ impl Group {
         word: RestWord,
         node: NodeId,
     ) {
-        let (tick, group) = (context.alarms.tick(), self.id());
         if word.says == RestSays::Wake {
             return self.advance_ticks(context);
         }
@@ -125,7 +133,7 @@ impl Group {
         self.advance_ticks(context);
         let from = word.envelope.from;
         let is_same_here = self.replica.may_rest_under(from, word.term, word.last);
-        if is_same_here && !self.is_busy(context) && context.peers.rely_on(&[node], group, tick) {
+        if is_same_here && !self.is_busy(context) && context.rely_on(&[node], self.id()) {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();
         } else {
@@ -147,7 +155,7 @@ impl<S: Seams> Shard<S> {
         let tick = context.alarms.tick();
         for peer in context
             .peers
-            .take_silent(tick.saturating_sub(REST_SILENCE_TICKS))
+            .take_silent(tick.saturating_sub(context.timing.rest_silence_ticks()))
         {
             self.wake_groups_with(peer);
         }

@@ -10,7 +10,7 @@
 //!                4 steps 1 and 2 again, for what step 3 made possible; the collected messages for peers are sent
 //! ```
 
-use crate::limits::{GROUPS_AT_ONCE, STOP_TICKS};
+use crate::limits::{GROUPS_AT_ONCE, STOP_TICKS, STOP_TICKS_MAX};
 use crate::shard::changes::Changes;
 use crate::shard::context::ShardContext;
 use crate::shard::disk::boot::RecoveredShard;
@@ -29,12 +29,10 @@ use crate::shard::schedule::cold::ColdDone;
 use crate::shard::space::Space;
 use crate::storage::{GroupTable, StorageError, WriteToken};
 use margay_machine::Registry;
-use margay_raft::Options;
 use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::NodeEnd;
 use margay_wire::refusal::Refusal;
 use std::io;
-use std::sync::Arc;
 
 /// Why a shard cannot continue. The process ends.
 #[derive(Debug, thiserror::Error)]
@@ -64,8 +62,6 @@ pub enum ShardError {
 // A field whose type belongs to a subject is that subject's state, and only it can look inside.
 pub struct Shard<S: Seams> {
     pub(crate) facts: NodeFacts,
-    /// Timeouts and windows, shared by all replicas.
-    pub(crate) raft_options: Arc<Options>,
     /// Boxed, so that a lookup among thousands of groups touches few cache lines.
     pub(crate) groups: GroupTable<Box<Group>>,
     pub(crate) context: ShardContext<S>,
@@ -99,13 +95,12 @@ impl<S: Seams> Shard<S> {
     ) -> Self {
         let context = ShardContext::new(
             &facts,
-            (recovered.manifest.node, recovered.log),
+            (&recovered.manifest, recovered.log),
             outbox,
             clock,
             registry,
         );
         let mut shard = Self {
-            raft_options: Arc::new(facts.raft),
             facts,
             groups: GroupTable::default(),
             membership: Membership::new(
@@ -376,7 +371,8 @@ impl<S: Seams> Shard<S> {
 
     /// The process should end. The shard hands over its leaderships and accepts no new ones.
     pub fn request_stop(&mut self) {
-        let until = self.context.alarms.tick() + STOP_TICKS;
+        let ticks = STOP_TICKS + self.context.timing.extra_ticks();
+        let until = self.context.alarms.tick() + ticks.min(STOP_TICKS_MAX);
         self.stop_by_ticks.get_or_insert(until);
         self.hand_over_all();
     }

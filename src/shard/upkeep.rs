@@ -87,6 +87,7 @@ impl<S: Seams> Shard<S> {
         self.request_replacements();
         self.ask_about_removals();
         self.persist_peers();
+        self.follow_timing();
         self.follow_own_row();
         self.drive_changes();
         self.scrub_if_due();

@@ -106,6 +106,15 @@ mutants! {
     /// A read is confirmed by a round that started before it.
     /// Test: `a_read_is_confirmed_by_a_round_that_started_after_it`.
     ReadByEarlierRound = "read-by-earlier-round",
+    /// A lease is counted from the end of its round.
+    /// Test: `a_lease_counts_from_the_start_of_its_round`.
+    LeaseFromEndOfRound = "lease-from-end-of-round",
+    /// A leader that has told a member to campaign still has a lease.
+    /// Test: `a_leader_that_has_asked_for_a_successor_has_no_lease`.
+    LeaseAfterTimeoutNow = "lease-after-timeout-now",
+    /// A lease is judged by the time at which the turn began.
+    /// Test: `a_leader_that_is_stopped_within_a_turn_gives_no_stale_answer`.
+    LeaseByOldClock = "lease-by-old-clock",
     /// A new leader confirms reads before an entry of its own term is committed.
     /// Test: `no_read_before_the_first_entry_of_the_term_is_committed`.
     ReadBeforeOwnTerm = "read-before-own-term",

@@ -198,6 +198,8 @@ kinds! {
         ChangeList = 0x0419, Operator;
         /// Reads and sets the settings of the cluster (`admin::SettingsRequest`). Since protocol 6.
         Settings = 0x041A, Operator;
+        /// The timeouts that a node goes by (`admin::TimingRequest`). Since protocol 7.
+        Timing = 0x041B, Operator;
         /// The terms of a replica's log (`peer`). Since rules version 6.
         PeerLineage = 0x011A, Peer;
         /// Acknowledges what a replica may have lost (`admin::GroupAcknowledge`). Since rules version 6.

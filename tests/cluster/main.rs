@@ -86,6 +86,7 @@ mod starts;
 mod strangers;
 mod streams;
 mod studies;
+mod timeouts;
 mod tokens_in_shell;
 mod unread_output;
 mod watches;

@@ -37,6 +37,7 @@ fn every_profile_of_the_binary_is_valid_and_checks_what_a_node_needs() {
         "nvme-consumer",
         "low-latency",
         "dense",
+        "wan",
     ] {
         let run = margay(&["check", "host", "--profile", name, "-o", "json"]);
         assert_eq!(row(&run, "io_uring")["severity"], "critical");

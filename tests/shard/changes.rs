@@ -20,7 +20,7 @@ fn node(place: usize) -> NodeId {
 }
 
 /// Asks whoever leads group 0, until there is an answer.
-fn ask<R: Request>(world: &mut World, asked: &R) -> R::Answer {
+pub(crate) fn ask<R: Request>(world: &mut World, asked: &R) -> R::Answer {
     for _ in 0..400 {
         let leads = |place: &usize| {
             let node = &world.nodes[*place];

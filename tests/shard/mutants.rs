@@ -16,6 +16,18 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         "reads::a_follower_answers_once_it_has_what_the_asker_has_seen",
     ),
     (
+        Mutant::LeaseFromEndOfRound,
+        "leases::a_lease_counts_from_the_start_of_its_round",
+    ),
+    (
+        Mutant::LeaseAfterTimeoutNow,
+        "leases::a_leader_that_has_asked_for_a_successor_has_no_lease",
+    ),
+    (
+        Mutant::LeaseByOldClock,
+        "leases::a_leader_that_is_stopped_within_a_turn_gives_no_stale_answer",
+    ),
+    (
         Mutant::NextFromTableAlone,
         "exactly_once::a_leader_whose_tail_is_on_disk_counts_it_before_it_takes_commands",
     ),

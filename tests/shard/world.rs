@@ -138,6 +138,8 @@ pub(crate) struct Node {
     pub(crate) has_counter: bool,
     /// How far its clock is ahead of the world's, in nanoseconds.
     pub(crate) ahead_ns: u64,
+    /// Its process was stopped just after it read the clock: its next turn begins at the time of its last one.
+    pub(crate) is_stopped_in_turn: bool,
     /// The state after each of its turns, while a test records them.
     pub(crate) watched: Option<Vec<Turn>>,
     pub(crate) incarnation: Incarnation,
@@ -431,6 +433,7 @@ impl Node {
             is_paused: false,
             has_counter: true,
             ahead_ns: 0,
+            is_stopped_in_turn: false,
             watched: None,
             incarnation,
             address: format!("node-{place}:7400"),
@@ -653,6 +656,8 @@ impl Node {
                 device: "virtual".to_owned(),
             },
             raft: margay_raft::Options::default(),
+            election_timeout_min: margay_types::Ticks::new(0),
+            is_bare_metal: false,
             homing_ticks: margay::limits::HOMING_TICKS,
             seed: life.number() * 7919,
             shard: ShardId::FIRST,
@@ -683,7 +688,9 @@ impl Node {
                 *waiting = waiting.saturating_sub(line_bytes);
             }
         }
-        self.clock.0.set(now_ns + self.ahead_ns);
+        if !std::mem::take(&mut self.is_stopped_in_turn) {
+            self.clock.0.set(now_ns + self.ahead_ns);
+        }
         self.disk
             .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
         let mut is_first = true;
@@ -698,6 +705,7 @@ impl Node {
                 break;
             }
             shard.begin_turn();
+            self.clock.0.set(now_ns + self.ahead_ns);
             for completion in returned {
                 shard.on_written(completion.token, completion.result);
             }

@@ -60,7 +60,7 @@ const ROOMS: [Room; 54] = [
         &["links", "disk", "checkpoint", "catch_up"],
     ),
     room("shard", "requests", &["links"]),
-    room("shard", "links", &["membership", "versions"]),
+    room("shard", "links", &["membership", "timing", "versions"]),
     room("shard", "disk", &["membership", "checkpoint"]),
     room("shard", "facts", &[]),
     room(

@@ -6,7 +6,7 @@ use margay_wire::admin::{
     GroupAcknowledge, GroupSkip, GroupTransfer, KeyspaceCreate, KeyspaceCreateSpread,
     KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest, KnownNodesRequest, MapRequest,
     NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover, ReplicaReplace, Request,
-    SettingsRequest, SlotMapRequest, StatusRequest, UpgradeRequest,
+    SettingsRequest, SlotMapRequest, StatusRequest, TimingRequest, UpgradeRequest,
 };
 use margay_wire::admin::{GroupsCountOn, RecoveryPromise, RecoveryRestart, RecoveryStep};
 
@@ -122,6 +122,11 @@ impl Question for ChangeListRequest {
 impl Question for SettingsRequest {
     const EFFECT: Effect = Effect::Changes;
     const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for TimingRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::READERS;
 }
 
 impl Question for KeyspaceDelete {

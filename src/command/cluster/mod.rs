@@ -23,6 +23,7 @@ mod rivals;
 #[cfg(test)]
 pub(crate) mod samples;
 mod survey;
+mod timing;
 
 pub(crate) use choice::{choose, demand_named, with_members};
 pub(crate) use client_failure::{call_failure, client_failure};
@@ -37,3 +38,4 @@ pub(crate) use parallel::at_once;
 pub(crate) use reason::{Reason, reasons, rows};
 pub(crate) use replacing::{Patience, ReplicaPlace};
 pub(crate) use survey::Survey;
+pub(crate) use timing::TimingOverview;

@@ -12,7 +12,7 @@ pub(crate) struct SettingOptions {
     #[arg(long, value_name = "DIR")]
     data: Option<String>,
 
-    /// laptop, vm, nvme, nvme-consumer, low-latency, dense, or a file
+    /// laptop, vm, nvme, nvme-consumer, low-latency, dense, wan, or a file
     #[arg(long, value_name = "NAME|FILE")]
     profile: Option<String>,
 

@@ -6,14 +6,23 @@
 //! To add a new fact, change `shard/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
 use crate::codes::Exit;
-use crate::command::cluster::{NodeOverview, Overview, Survey, rows};
+use crate::command::cluster::{NodeOverview, Overview, Survey, TimingOverview, rows};
 use crate::command::terminal::{Console, Globals, Outcome, columns, table};
 use clap::Args;
 use margay_client::operator::Deadline;
+use serde::Serialize;
 
 /// Show the state of all nodes, and all problems
 #[derive(Args, Debug)]
 pub(crate) struct Status {}
+
+/// The state of the cluster, for programs.
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    overview: Overview,
+    timing: Vec<TimingOverview>,
+}
 
 impl Status {
     #[expect(
@@ -21,14 +30,19 @@ impl Status {
         reason = "a verb without options is a verb all the same"
     )]
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
-        console.result(&Overview::new(&survey), text);
+        let deadline = Deadline::after(globals.timeout());
+        let survey = Survey::of(&globals.addresses(), deadline)?;
+        let report = Report {
+            overview: Overview::new(&survey),
+            timing: TimingOverview::all(&survey, deadline.share(2)),
+        };
+        console.result(&report, text);
         Ok(Exit::Done)
     }
 }
 
-/// The table, one line about the groups, and one line for each problem.
-fn text(overview: &Overview) -> String {
+/// The table, a line about the groups, one about the timeouts, and one for each problem.
+fn text(Report { overview, timing }: &Report) -> String {
     let header = [
         "NODE", "ADDRESS", "STATE", "ROLE", "SHARDS", "REPLICAS", "LEADS", "LAG", "SESSIONS",
         "HOPPED", "SPACE", "VERSION",
@@ -37,6 +51,7 @@ fn text(overview: &Overview) -> String {
         table(&header, overview.nodes.iter().map(node_row)),
         groups_line(overview),
     ];
+    lines.extend(TimingOverview::lines(timing));
     if !overview.is_healthy() {
         lines.push(columns(rows(&overview.health).into_iter()));
     }

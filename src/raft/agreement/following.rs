@@ -31,6 +31,10 @@ use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Ticks};
 
+/// The round in an answer to a request of an earlier term. Its sender may lead the present term, too, and must not take
+/// the answer for one to a round of this term.
+const NO_ROUND: Round = Round(0);
+
 /// How the entries of an append relate to this log.
 enum Meeting {
     /// Entries before this place in the list are here already; the rest continues the log.
@@ -86,7 +90,8 @@ impl Replica {
         self.learn_term(append.term, effects);
         if append.term < self.hard_state.term {
             // The sender's reign is over; it learns so from the term.
-            self.refuse_append(from, append, effects);
+            let round = NO_ROUND;
+            self.refuse_append(from, &AppendEntries { round, ..*append }, effects);
         } else if self.follow(from, effects) {
             self.receive(from, append, (entries, intake), effects);
         }
@@ -111,7 +116,7 @@ impl Replica {
         );
         if term < known {
             // The sender's reign is over; it learns so from the term.
-            self.answer_heartbeat(from, heartbeat.round, Index::ZERO, effects);
+            self.answer_heartbeat(from, NO_ROUND, Index::ZERO, effects);
         } else if self.follow(from, effects) {
             self.commit_up_to(heartbeat.commit_index, effects);
             self.note_stable(heartbeat.stable_index);
@@ -425,7 +430,8 @@ impl Replica {
 
     /// How long this replica elects no other leader after it heard from one.
     fn honoured(&self) -> Ticks {
-        self.options.election_ticks_min
+        let options = &self.options;
+        options.election_ticks_min.min(options.promised_ticks_max)
     }
 }
 

@@ -171,7 +171,11 @@ fn a_leader_of_the_past_is_told_the_term() {
     let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 4]);
     stage.on_append(2, append(3, position(1, 1), 2, 0), &[command(3, 2)]);
     assert_eq!(stage.replica.last_position(), position(4, 2));
-    assert_eq!(stage.take_sent(), [refused(4, 1, position(1, 1))]);
+    let mut told = refused(4, 1, position(1, 1));
+    if let (_, Message::AppendResponse(response)) = &mut told {
+        response.round = NO_ROUND;
+    }
+    assert_eq!(stage.take_sent(), [told]);
     stage.step(2, heartbeat(3, 9));
     let sent = stage.take_sent();
     assert!(

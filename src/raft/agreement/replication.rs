@@ -228,7 +228,7 @@ impl Replica {
             honoured,
             applies,
         };
-        let patience_ticks = self.options.heartbeat_ticks.number() * LOSS_HEARTBEATS;
+        let patience_ticks = self.options.round_trip_ticks() * LOSS_HEARTBEATS;
         if self.asked(from, term, round).is_none() || !self.see_standing(from, fenced, effects) {
             return;
         }

@@ -24,6 +24,9 @@ pub struct Options {
     pub election_slot_ticks: Ticks,
     /// A leader that has nothing to send is heard from this often.
     pub heartbeat_ticks: Ticks,
+    /// The longest election timeout that a leader is told to rely on. The host promises that no later options, also
+    /// after a restart, have a shorter `election_ticks_min` while a leader may still rely on it.
+    pub promised_ticks_max: Ticks,
     /// Bound of what is under way to one follower.
     pub window: Window,
     /// Bytes of records in one append; one entry may be larger.
@@ -34,6 +37,13 @@ pub struct Options {
     pub remember_ticks: Ticks,
 }
 
+impl Options {
+    /// How long an answer may take, in ticks. Heartbeats may come more often, because they do not wait for each other.
+    pub(crate) fn round_trip_ticks(&self) -> u32 {
+        (self.election_ticks_min.number() / 5).max(self.heartbeat_ticks.number())
+    }
+}
+
 impl Default for Options {
     /// The product's defaults, with a tick of 10 ms.
     fn default() -> Self {
@@ -42,6 +52,7 @@ impl Default for Options {
             election_ticks_max: Ticks::new(60),
             election_slot_ticks: Ticks::new(2),
             heartbeat_ticks: Ticks::new(6),
+            promised_ticks_max: Ticks::new(u32::MAX),
             window: Window {
                 messages_max: 256,
                 bytes_max: 1 << 20,

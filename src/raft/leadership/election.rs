@@ -360,7 +360,7 @@ impl Replica {
     fn timeout_ticks(&self) -> (u32, u32) {
         let min = self.options.election_ticks_min.number();
         let max = self.options.election_ticks_max.number();
-        let retry = self.options.heartbeat_ticks.number();
+        let retry = self.options.round_trip_ticks();
         match self.preferred {
             Some(preferred) if self.hard_state.term == Term::ZERO => {
                 if preferred == self.number {

@@ -3,12 +3,14 @@
 //! ```text
 //!   ticking ──> election ──> transitions <── transfer       rest: groups with nothing to send
 //!                                                           taking_over: one replica leads alone, for an operator
+//!                                                           lease: until when nobody else can be elected
 //! ```
 
 pub(crate) mod transfer;
 pub(crate) mod transitions;
 
 mod election;
+mod lease;
 mod rest;
 mod taking_over;
 mod ticking;

@@ -17,11 +17,13 @@
 //!   forward while `is_due_later_by_inputs` says so.
 
 use crate::interface::effects::Effect;
+use crate::interface::options::Options;
 use crate::replica::Replica;
 use crate::state::quorum;
 use crate::state::role::{Leader, RoleState};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
-use margay_types::ReplicaNumber;
+use margay_types::{ReplicaNumber, Ticks};
 
 impl Replica {
     /// One tick of the shard's clock passed.
@@ -91,6 +93,21 @@ impl Replica {
         }
     }
 
+    /// Goes on with other timeouts. Ticks that have passed must be counted first, and it may be due earlier afterwards.
+    pub fn set_options(&mut self, options: Arc<Options>) {
+        let is_drawn_anew = options.election_ticks_min != self.options.election_ticks_min;
+        self.options = options;
+        if is_drawn_anew {
+            self.restart_election_timer();
+        }
+    }
+
+    /// The shortest election timeout.
+    #[must_use]
+    pub fn election_timeout(&self) -> Ticks {
+        self.options.election_ticks_min
+    }
+
     /// Everything that counts ticks, and nothing else.
     fn count_ticks(&mut self, ticks: u32) {
         debug_assert!(
@@ -102,9 +119,9 @@ impl Replica {
         self.heard_ticks = self.heard_ticks.saturating_add(ticks);
         self.memory.ticks = self.memory.ticks.saturating_add(ticks);
         self.durability.count_ticks(ticks);
-        let repeat_ticks = self.options.heartbeat_ticks.number();
         match &mut self.role {
             RoleState::Leader(leader) => {
+                let repeat_ticks = self.options.round_trip_ticks();
                 for (_, progress) in &mut leader.members {
                     progress.count_ticks(ticks, repeat_ticks);
                 }

@@ -8,7 +8,7 @@
 //!     │ <───────────── greater term ──────────│ <────────── votes ───────────│
 //! ```
 //!
-//! If the transfer takes longer than an election timeout, the leader continues as before.
+//! If the transfer takes longer than an election timeout, the leader continues, but without a lease.
 
 use crate::interface::effects::Effect;
 use crate::interface::message::{Message, TimeoutNow};
@@ -124,6 +124,7 @@ impl Replica {
                 "a transfer to {from} goes on that was given up"
             );
             transfer.is_asked = true;
+            leader.has_sent_timeout_now = true;
             self.send(from, message, effects);
         }
     }

@@ -125,6 +125,7 @@ impl Replica {
             heartbeat_ticks: 0,
             reads: LeaderReads::default(),
             transfer: None,
+            has_sent_timeout_now: false,
             elected_by,
         };
         leader.follow_configuration(self.configuration(), self.number, last_index);

@@ -98,7 +98,7 @@ pub(crate) struct Progress {
     state: State,
     confirmed: Round,
     silent_ticks: u32,
-    honoured: Option<Ticks>,
+    pub(crate) honoured: Option<Ticks>,
     applies: bool,
     /// Did it forget earlier promises? Then it is sent entries, and counts for nothing.
     is_fenced: bool,

@@ -47,6 +47,8 @@ pub(crate) struct Leader {
     pub(crate) heartbeat_ticks: u32,
     pub(crate) reads: LeaderReads,
     pub(crate) transfer: Option<Transfer>,
+    /// Was a member told to campaign in this term? It may do so at any later time, and stickiness does not bind then.
+    pub(crate) has_sent_timeout_now: bool,
     /// Who voted for it.
     pub(crate) elected_by: Vec<ReplicaNumber>,
 }

@@ -117,7 +117,7 @@ pub fn probe(directory: &Path) -> Result<DiskFacts, RuntimeError> {
         write_unit_bytes: unit,
         write_cache: device.write_cache(),
         has_forced_unit_access: device.says("queue/fua", "1"),
-        is_virtual: device.is_virtual() || is_virtual_machine(),
+        is_virtual: device.is_virtual() || has_hypervisor() == Some(true),
         device: device.name,
         write_ns,
         synchronous_write_ns,
@@ -267,11 +267,17 @@ impl Device {
     }
 }
 
-/// Does the processor say that a hypervisor runs below?
-fn is_virtual_machine() -> bool {
-    let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let flags = text.lines().find(|line| line.starts_with("flags"));
-    flags.is_some_and(|flags| flags.split_whitespace().any(|flag| flag == "hypervisor"))
+/// Does the processor say that a hypervisor runs below? `None` if it has no such flag: only x86 has.
+fn has_hypervisor() -> Option<bool> {
+    let text = fs::read_to_string("/proc/cpuinfo").ok()?;
+    let flags = text.lines().find(|line| line.starts_with("flags"))?;
+    Some(flags.split_whitespace().any(|flag| flag == "hypervisor"))
+}
+
+/// Does the processor say that no hypervisor runs below?
+#[must_use]
+pub fn is_bare_metal() -> bool {
+    has_hypervisor() == Some(false)
 }
 
 fn median(mut samples: Vec<u64>) -> u64 {

@@ -203,8 +203,9 @@ impl<S: Seams> Shard<S> {
     fn is_live(&self, node: NodeId) -> bool {
         let (peers, tick) = (&self.context.peers, self.context.alarms.tick());
         let beat = peers.beat_of(node, GroupId::SYSTEM);
+        let down_ticks = DOWN_TICKS + self.context.timing.extra_ticks();
         node == self.context.node
-            || (peers.is_up(node, GroupId::SYSTEM) && beat.is_none_or(|it| tick - it < DOWN_TICKS))
+            || (peers.is_up(node, GroupId::SYSTEM) && beat.is_none_or(|it| tick - it < down_ticks))
     }
 
     /// A leader that is cut off takes all nodes for dead, and must not refuse anything for that reason.

@@ -163,6 +163,9 @@ impl<S: Seams> Shard<S> {
                 let text = "the cluster has no such setting".to_owned();
                 return Ok(Err(ChangeRefusal::Invalid(text)));
             };
+            if shard.rules() < setting.since {
+                return Ok(Err(ChangeRefusal::RulesNeeded));
+            }
             if setting.among(&set) == value || setting.check(value).is_err() {
                 return Ok(setting.check(value).map(|()| set));
             }

@@ -23,10 +23,16 @@ use margay_types::{OperationId, SessionId};
 use margay_wire::refusal::Refusal;
 
 /// Are there too many bytes under way, or is the oldest command too old, to accept a command of `payload_bytes`?
-fn is_behind(under_way: &Waiters, payload_bytes: usize, now_ns: u64) -> bool {
-    let oldest_ns = under_way.oldest_ns().unwrap_or(now_ns);
+/// `age_ns_max` is asked only when the usual limit is passed.
+fn is_behind(
+    under_way: &Waiters,
+    payload_bytes: usize,
+    now_ns: u64,
+    age_ns_max: impl Fn() -> u64,
+) -> bool {
+    let age_ns = now_ns.saturating_sub(under_way.oldest_ns().unwrap_or(now_ns));
     under_way.bytes() + payload_bytes > PROPOSAL_BYTES_MAX
-        || now_ns.saturating_sub(oldest_ns) > PROPOSAL_MS_MAX * 1_000_000
+        || (age_ns > PROPOSAL_MS_MAX * 1_000_000 && age_ns > age_ns_max())
 }
 
 /// A session counts as small if it uses at most 1/64 of its cache limit.
@@ -45,7 +51,13 @@ impl Leader<'_> {
                 retry_after_ms: NO_SPACE_RETRY_MS,
             });
         }
-        if is_behind(&self.state.waiters, payload_bytes, context.now_ns) {
+        let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
+        if is_behind(
+            &self.state.waiters,
+            payload_bytes,
+            context.now_ns,
+            age_ns_max,
+        ) {
             return Err(self.overloaded(context.now_ns));
         }
         self.admit_upkeep(context, payload_bytes)
@@ -171,12 +183,12 @@ mod tests {
             purpose: Purpose::Output,
         };
         let mut taken = 0;
-        while !is_behind(&under_way, COMMAND_BYTES, 5) {
+        while !is_behind(&under_way, COMMAND_BYTES, 5, || 0) {
             taken += 1;
             under_way.push(Index::new(taken), requester, COMMAND_BYTES, 5);
         }
         assert_eq!(taken, (PROPOSAL_BYTES_MAX / COMMAND_BYTES) as u64);
         under_way.take_appended(Index::new(1), |_| {});
-        assert!(!is_behind(&under_way, COMMAND_BYTES, 5));
+        assert!(!is_behind(&under_way, COMMAND_BYTES, 5, || 0));
     }
 }

@@ -101,6 +101,7 @@ impl Group {
         if context.alarms.is_beat() && self.try_quiesce(context) {
             return;
         }
+        self.prepare_lease(context);
         self.advance_ticks(context);
         if context.alarms.is_beat() {
             self.step(context, Replica::beat);
@@ -202,6 +203,8 @@ impl Group {
         from: ReplicaNumber,
         message: Message,
     ) {
+        #[cfg(feature = "mutants")]
+        self.restart_round(&message, context.now_ns);
         let wants_checkpoint =
             matches!(&message, Message::HeartbeatResponse(answer) if answer.wants_checkpoint);
         let is_heard = matches!(&message, Message::HeartbeatResponse(_));

@@ -9,13 +9,14 @@
 //! Code that a follower must not reach is a method of [`Leader`]. The view has no way to step the core, so a replica
 //! cannot lose its leadership while one exists. After a step, ask again.
 
-use crate::limits::{NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS};
+use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::catch_up::CatchUps;
 use crate::shard::checkpoint::{Checkpoints, Streams};
 use crate::shard::context::ShardContext;
 use crate::shard::divergence::ChainReports;
 use crate::shard::group::agenda::OnAgenda;
 use crate::shard::group::events::listeners::{Listeners, Way};
+use crate::shard::group::lease::RoundStarts;
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::members::{Members, Routing};
 use crate::shard::group::renewals::Renewals;
@@ -111,6 +112,7 @@ pub(crate) struct LeaderState {
     pub(crate) chains: ChainReports,
     pub(crate) skips: AppendedSkips,
     pub(crate) reconfiguration: Reconfiguration,
+    pub(super) round_starts: RoundStarts,
 }
 
 impl Group {
@@ -269,7 +271,7 @@ impl Group {
             .progress()
             .filter(|member| configuration.is_voter(member.number))
             .filter(|member| member.number != self.replica.number() && !member.is_fenced)
-            .filter(|member| member.silent.number() < TRANSFER_SILENCE_TICKS && is_fit(member))
+            .filter(|member| member.silent < self.replica.election_timeout() && is_fit(member))
             .max_by_key(|member| {
                 let node = self.routing().node_of(member.number);
                 let stays = node.is_some_and(|node| !context.nodes.is_shedding(node));
@@ -390,6 +392,7 @@ impl LeaderState {
             streams: Streams::default(),
             chains: ChainReports::default(),
             skips: AppendedSkips::default(),
+            round_starts: RoundStarts::default(),
             reconfiguration: Reconfiguration::default(),
         }
     }

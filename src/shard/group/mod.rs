@@ -4,7 +4,7 @@
 //! ```text
 //!   command ── proposals ─ admission ──> driver ──> log, followers
 //!   entry   ── driver (effects of raft) ──> applying ──> machine, answers, events
-//!   query   ── queries ─ reads             readers: sessions at followers
+//!   query   ── queries ─ lease ─ reads     readers: sessions at followers
 //!   session ── sessions ─ renewals
 //! ```
 //!
@@ -19,6 +19,7 @@ pub(crate) mod driver;
 pub(crate) mod events;
 pub(crate) mod invariants;
 pub(crate) mod leader;
+mod lease;
 pub(crate) mod machine;
 pub(crate) mod members;
 pub(crate) mod proposals;

@@ -12,7 +12,9 @@
 //! A query is answered from the current state as soon as its index is applied. A query that waits too long is refused,
 //! so that the client can try another node.
 
-use crate::limits::{MAP_CONFIRMATION_MS, OVERLOADED_RETRY_MS, WAITING_READ_MS};
+use crate::limits::{
+    MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS, WAITING_READ_MS,
+};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::reads::Question;
@@ -74,16 +76,21 @@ impl Group {
                 | QueryLevel::Linearizable => query.issued,
             },
             arrived_ns: context.now_ns,
-            deadline_ns: context.now_ns + WAITING_READ_MS * 1_000_000,
+            deadline_ns: context.now_ns + context.timing.wait_ms(WAITING_READ_MS) * 1_000_000,
         };
         self.reads.bytes += question.payload.len();
         match query.level {
             QueryLevel::Causal | QueryLevel::Sequential => {
                 self.answer_locally(context, question, age_ms_max);
             }
-            QueryLevel::BoundedLinearizable | QueryLevel::Linearizable => {
-                self.ask_index(context, question);
-            }
+            QueryLevel::BoundedLinearizable => match self.index_by_lease(context) {
+                Some(index) => {
+                    let index = index.max(question.index);
+                    self.answer_locally(context, Question { index, ..question }, None);
+                }
+                None => self.ask_index(context, question),
+            },
+            QueryLevel::Linearizable => self.ask_index(context, question),
         }
     }
 
@@ -143,7 +150,7 @@ impl Group {
         self.reads.bytes += payload.len();
         let purpose = Purpose::Identity;
         let to = Requester { purpose, ..to };
-        let question = Question::plain(to, context.now_ns, WAITING_READ_MS);
+        let question = Question::plain(to, context.now_ns, context.timing.wait_ms(WAITING_READ_MS));
         self.ask_index(
             context,
             Question {
@@ -161,7 +168,8 @@ impl Group {
             context.deferred.maps.push(to);
             return;
         }
-        let question = Question::plain(to, context.now_ns, MAP_CONFIRMATION_MS);
+        let wait_ms = context.timing.wait_ms(MAP_CONFIRMATION_MS);
+        let question = Question::plain(to, context.now_ns, wait_ms.min(MAP_CONFIRMATION_MS_MAX));
         self.ask_index(context, question);
     }
 

@@ -56,7 +56,7 @@ impl<S: Seams> Shard<S> {
             .health
             .disk_watch
             .look(log.durable(), log.is_writing(), tick);
-        if silent < self.raft_options.election_ticks_max {
+        if silent < self.context.timing.options().election_ticks_max {
             return;
         }
         for group in self.groups.values_mut() {

@@ -39,6 +39,9 @@ impl<S: Seams> Shard<S> {
             OperatorRequest::ChangeOrder(asked) => self.answer_with(to, asked, Self::order_change),
             OperatorRequest::ChangeList(asked) => self.answer_with(to, asked, Self::list_changes),
             OperatorRequest::Settings(asked) => self.answer_with(to, asked, Self::cluster_settings),
+            OperatorRequest::Timing(asked) => {
+                self.answer_with(to, asked, |shard, _| Ok(shard.context.timing.report()))
+            }
             OperatorRequest::KeyspaceDelete(asked) => self.on_keyspace_delete(to, asked),
             OperatorRequest::Map(fields) => self.on_map(to, fields),
             OperatorRequest::Upgrade(asked) => self.on_upgrade(to, &asked),

@@ -88,6 +88,8 @@ impl<S: Seams> Shard<S> {
             Word::Membership { manifest, nodes } => self.on_membership(*manifest, nodes),
             Word::Held { revision, count } => self.on_held(from, revision, count),
             Word::Versions(versions) => self.follow_versions(versions),
+            Word::Timing(order) => self.on_timing_order(order),
+            Word::TimingChanged(change) => self.context.timing.on_changed(from, change),
             Word::RaiseFormat(wanted) => self.on_format_wanted(wanted),
             Word::FormatRaised(written) => {
                 self.context.format.on_written(written);

@@ -4,6 +4,7 @@ use crate::limits::HOP_ANSWER_BYTES_TOLD;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::question::{Part, Question};
 use crate::shard::membership::{NewReplica, NodeStates};
+use crate::shard::timing::TimingOrder;
 use crate::shard::versions::Versions;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::{GroupId, NodeId, Revision};
@@ -56,6 +57,10 @@ pub(crate) enum Word {
     },
     /// From shard 0: the versions that groups should have.
     Versions(Versions),
+    /// From shard 0: the timeouts of the node.
+    Timing(TimingOrder),
+    /// To shard 0: the change of the election timeout with this number has ended here.
+    TimingChanged(u64),
     /// To shard 0: a record waits until the manifest is in this format.
     RaiseFormat(u16),
     /// From shard 0: the manifest is in this format.

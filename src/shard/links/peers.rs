@@ -5,7 +5,7 @@
 //! frames of their own, and their records are sent directly from the batch. Messages for a peer that is not connected
 //! are dropped: the cores repeat everything that matters.
 
-use crate::limits::{FOLLOWER_WINDOW_BYTES, PEER_BACKLOG_BYTES_MAX, REST_SILENCE_TICKS};
+use crate::limits::{FOLLOWER_WINDOW_BYTES, PEER_BACKLOG_BYTES_MAX};
 use crate::shard::links::address::{PeerAddress, PeerId};
 use crate::shard::links::outbox::Outbox;
 use crate::storage::{Entries, Loaded};
@@ -215,12 +215,12 @@ impl Peers {
         ticks.max()
     }
 
-    /// A group wants to rest and to rely on the beats of these nodes. Returns whether all of them were heard recently;
-    /// only then are they relied on.
+    /// A group wants to rest and to rely on the beats of these nodes. Returns whether all of them were heard since
+    /// `tick`; only then are they relied on.
     pub(crate) fn rely_on(&mut self, nodes: &[NodeId], group: GroupId, tick: u64) -> bool {
         let is_heard = |node: &NodeId| {
             let beat = self.beat_of(*node, group);
-            beat.is_some_and(|beat| tick - beat < REST_SILENCE_TICKS)
+            beat.is_some_and(|beat| beat >= tick)
         };
         let are_heard = nodes.iter().all(is_heard);
         for node in nodes.iter().filter(|_| are_heard) {

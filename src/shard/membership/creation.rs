@@ -213,7 +213,7 @@ impl<S: Seams> Shard<S> {
         };
         let mut replica = Replica::new(
             new_replica.created.replica,
-            Arc::clone(&self.raft_options),
+            Arc::clone(self.context.timing.options()),
             recovered,
             self.seed_of(id),
         );

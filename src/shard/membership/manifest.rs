@@ -9,7 +9,7 @@ use crate::shard::shard::Shard;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::{self, NodeManifest};
 use crate::storage::{Disk, StorageError};
-use margay_types::{ClusterId, GroupId, NodeId, Revision, Rules, ShardId};
+use margay_types::{ClusterId, GroupId, NodeId, Revision, Rules, ShardId, Ticks};
 use margay_wire::admin::system::Directory;
 use margay_wire::admin::{MapNode, NodeRow, NodeTable};
 use margay_wire::genesis::Genesis;
@@ -67,6 +67,21 @@ impl<S: Seams> Shard<S> {
             && let Some(files) = self.membership.manifest_files.take()
         {
             self.write_manifest(files, self.membership.manifest.clone());
+        }
+    }
+
+    /// The election timeout in the manifest. `None` on other shards than the first, and during a write.
+    pub(crate) fn kept_timeout(&self) -> Option<Ticks> {
+        let files = self.membership.manifest_files.as_ref();
+        files.map(|_| self.membership.manifest.honoured_election)
+    }
+
+    /// Begins to write another election timeout into the manifest, unless a write is under way.
+    pub(crate) fn write_timeout(&mut self, timeout: Ticks) {
+        if let Some(files) = self.membership.manifest_files.take() {
+            let mut manifest = self.membership.manifest.clone();
+            manifest.honoured_election = timeout;
+            self.write_manifest(files, manifest);
         }
     }
 

@@ -141,8 +141,9 @@ impl<S: Seams> Shard<S> {
         let row = table.members().find(|row| row.incarnation == incarnation);
         row.is_some_and(|row| {
             let heard_tick = self.context.peers.heard_tick(row.node);
+            let dead_ticks = DEAD_TICKS + self.context.timing.extra_ticks();
             row.node == self.context.node
-                || heard_tick.is_some_and(|it| self.context.alarms.tick() < it + DEAD_TICKS)
+                || heard_tick.is_some_and(|it| self.context.alarms.tick() < it + dead_ticks)
         })
     }
 }

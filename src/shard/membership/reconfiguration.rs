@@ -8,7 +8,7 @@
 //! The wishes end with the term; group 0 repeats them. The configuration keeps only their version, so that older ones
 //! are refused for good.
 
-use crate::limits::{INVITATION_PAUSE_NS, TICK_NS, TRANSFER_SILENCE_TICKS};
+use crate::limits::{INVITATION_PAUSE_NS, TICK_NS};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
@@ -353,7 +353,7 @@ impl Leader<'_> {
                 && member.match_index >= self.replica.configuration_index();
         match is_fit {
             true => Fitness::UpToDate,
-            false if member.silent.number() >= TRANSFER_SILENCE_TICKS => Fitness::Silent,
+            false if member.silent >= self.replica.election_timeout() => Fitness::Silent,
             false => Fitness::Behind,
         }
     }

@@ -13,7 +13,7 @@
 //! A new replica gets the next number of the configuration. No node creates a replica before the entry that names it
 //! is committed. A learner is replaced at once, and its successor has its intent.
 
-use crate::limits::{NOT_READY_RETRY_MS, TRANSFER_SILENCE_TICKS};
+use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
@@ -212,7 +212,7 @@ impl Leader<'_> {
     fn is_silent_at(&self, node: NodeId) -> bool {
         self.replica.progress().any(|member| {
             let is_there = self.routing().node_of(member.number) == Some(node);
-            is_there && member.silent.number() >= TRANSFER_SILENCE_TICKS
+            is_there && member.silent >= self.replica.election_timeout()
         })
     }
 
@@ -245,7 +245,7 @@ impl Leader<'_> {
         // A leader that has just been elected does not know yet who answers.
         let is_unheard = |member: MemberProgress| {
             member.honoured.is_none()
-                && member.silent.number() < TRANSFER_SILENCE_TICKS
+                && member.silent < self.replica.election_timeout()
                 && configuration.intent_of(member.number).is_none()
         };
         if self.replica.progress().any(is_unheard) {
@@ -264,7 +264,7 @@ impl Leader<'_> {
         let heard = voters.filter(|voter| {
             let mut progress = self.replica.progress();
             let found = progress.find(|it| it.number == voter.number);
-            found.is_none_or(|it| !it.is_fenced && it.silent.number() < TRANSFER_SILENCE_TICKS)
+            found.is_none_or(|it| !it.is_fenced && it.silent < self.replica.election_timeout())
         });
         match heard.count() >= usize::from(needed) {
             true => Err(NOT_READY),
@@ -299,7 +299,7 @@ impl Leader<'_> {
     /// Does this member answer, and has it everything but the newest entries?
     pub(super) fn is_up_to_date(&self, member: &MemberProgress) -> bool {
         member.honoured.is_some()
-            && member.silent.number() < TRANSFER_SILENCE_TICKS
+            && member.silent < self.replica.election_timeout()
             && member.way == Way::Replicate
             && !self.state.is_behind(member.match_index)
     }
@@ -340,7 +340,7 @@ impl Leader<'_> {
         let mut progress = self.replica.progress();
         let found = progress.find(|member| member.number == exchange.new.number);
         let is_there = |member: &MemberProgress| {
-            member.honoured.is_some() && member.silent.number() < TRANSFER_SILENCE_TICKS
+            member.honoured.is_some() && member.silent < self.replica.election_timeout()
         };
         let has_entry =
             |member: &MemberProgress| member.match_index >= self.replica.configuration_index();

@@ -52,7 +52,7 @@ impl<S: Seams> Shard<S> {
             .cloned()
             .unwrap_or_default();
         let number = found.created.replica;
-        let options = Arc::clone(&self.raft_options);
+        let options = Arc::clone(self.context.timing.options());
         let replica = Replica::new(number, options, found.raft, self.seed_of(id));
         let identity = Identity {
             group: id,

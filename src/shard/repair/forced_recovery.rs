@@ -157,6 +157,7 @@ impl<S: Seams> Shard<S> {
                 ReplicaRecovered::Done
             }
             _ if remains.leader.is_some() => ReplicaRecovered::Led,
+            _ if self.may_back_lease(id) => return Err(NOT_READY),
             RecoverStep::StandAside { kept } => return self.stand_aside_durably(id, kept),
             RecoverStep::TakeOver { last, .. } if last != remains.last => {
                 ReplicaRecovered::Changed(remains.clone())
@@ -174,6 +175,16 @@ impl<S: Seams> Shard<S> {
             }
         };
         Ok(RecoveryAnswer::Step(answer))
+    }
+
+    /// May a leader that the operator takes for lost still have a lease that rests on the replica here?
+    fn may_back_lease(&self, id: GroupId) -> bool {
+        match self.groups.get(&id).filter(|group| !group.is_set_aside()) {
+            // Ticks that it has not counted yet only make the wait longer.
+            Some(group) => group.replica.may_back_lease(),
+            // A damaged replica may have been whole before the start.
+            None => self.context.alarms.tick() < self.context.timing.election_ticks(),
+        }
     }
 
     /// The kept replica takes over after this answer. No crash may bring the vote back then.

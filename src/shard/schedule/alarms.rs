@@ -39,6 +39,12 @@ impl Alarms {
         }
     }
 
+    /// Heartbeats have another interval from now on.
+    pub(crate) fn set_beat(&mut self, beat_ticks: u64) {
+        assert!(beat_ticks > 0, "heartbeats have an interval");
+        self.beat_ticks = beat_ticks;
+    }
+
     /// Ticks since the shard started.
     pub(crate) fn tick(&self) -> u64 {
         self.tick

@@ -7,6 +7,7 @@
 //! ```
 
 pub mod booting;
+mod facts;
 pub mod input;
 pub(crate) mod mailboxes;
 #[expect(

@@ -18,13 +18,10 @@ use crate::node::input::{Input, tell};
 use crate::node::mailboxes::Mailboxes;
 use crate::node::seams::{Outgoing, VirtualClock, VirtualOutbox, VirtualSeams};
 use crate::node::sockets::Sockets;
-use margay::shard::{
-    BootError, NodeFacts, PeerId, Process, RecoveredShard, ReplicaView, Shard, ShardError,
-};
+use margay::shard::{BootError, PeerId, Process, RecoveredShard, ReplicaView, Shard, ShardError};
 use margay::storage::{Disk, LogOptions, Room};
 use margay_machine::Registry;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
-use margay_wire::admin::{Durability, IoSettings};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -90,6 +87,10 @@ pub struct Node {
     pub clock_ahead_ns: u64,
     /// How much too fast its clock runs, in parts per million.
     pub clock_fast_ppm: u64,
+    /// How much too slowly its clock runs and its ticks come, in parts per million.
+    pub clock_slow_ppm: u64,
+    /// Whether it uses leases without being told to.
+    pub is_bare_metal: bool,
     /// Whether its disk had an injected fault in this life.
     pub is_disk_faulty: bool,
     /// Bits of its disk have flipped, so its replicas may be damaged.
@@ -107,7 +108,7 @@ pub struct Node {
     next_tick_ns: u64,
     early: Vec<Completion>,
     mailboxes: Mailboxes,
-    seed: u64,
+    pub(super) seed: u64,
 }
 
 /// Log options with small segments, so that logs advance and are reclaimed during a run. A batch has room for a chunk
@@ -172,6 +173,8 @@ impl Node {
             inputs: Vec::new(),
             clock_ahead_ns: 0,
             clock_fast_ppm: 0,
+            clock_slow_ppm: 0,
+            is_bare_metal: false,
             is_disk_faulty: false,
             is_flipped: false,
             is_put_back: false,
@@ -319,7 +322,9 @@ impl Node {
         self.disk
             .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
         let fast_ns = now_ns / 1_000_000 * self.clock_fast_ppm;
-        self.clock.set(now_ns + fast_ns + self.clock_ahead_ns);
+        let slow_ns = now_ns / 1_000 * self.clock_slow_ppm / 1_000;
+        self.clock
+            .set(now_ns + fast_ns - slow_ns + self.clock_ahead_ns);
         self.disk.turn();
         self.finish_boot(registry)?;
         if self.disk.is_crashed() {
@@ -335,7 +340,8 @@ impl Node {
                 return Ok(gathered);
             }
             if is_tick {
-                self.next_tick_ns = (self.next_tick_ns + TICK_NS).max(now_ns);
+                let tick_ns = TICK_NS * 1_000_000 / (1_000_000 - self.clock_slow_ppm);
+                self.next_tick_ns = (self.next_tick_ns + tick_ns).max(now_ns);
             }
             let returned = std::mem::take(&mut completions);
             let has_more = self.turn_of_each(now_ns, is_tick, returned, &mut gathered)?;
@@ -441,38 +447,6 @@ impl Node {
         }
         self.phase = Phase::Running(cores);
         Ok(())
-    }
-
-    fn facts(&self, shard: ShardId) -> NodeFacts {
-        NodeFacts {
-            incarnation: self.incarnation,
-            life: self.process_life(),
-            address: self.address.clone(),
-            version: "simulated".to_owned(),
-            durability: Durability::Memory,
-            io: IoSettings {
-                write_unit_bytes: 4096,
-                in_flight_writes_max: 1,
-                registered_buffers: false,
-                sync: "virtual".to_owned(),
-                device: "virtual".to_owned(),
-            },
-            raft: margay_raft::Options::default(),
-            // A third of all lives move leadership very often.
-            homing_ticks: match self.process_life().number() % 3 {
-                0 => 30,
-                1 => 300,
-                _ => margay::limits::HOMING_TICKS,
-            },
-            seed: self.seed
-                ^ self
-                    .process_life()
-                    .number()
-                    .wrapping_mul(0xD134_2543_DE82_EF95),
-            shard,
-            shard_count: self.shard_count,
-            shard_ports: Vec::new(),
-        }
     }
 
     /// Sets how many bytes wait on the way from a shard to a peer.

@@ -7,3 +7,4 @@ pub mod options;
 pub(crate) mod passing;
 pub(crate) mod replacements;
 pub mod rulebook;
+pub(crate) mod timing;

@@ -15,6 +15,7 @@ use crate::plan::options::RunOptions;
 use crate::plan::passing::plan_passing;
 use crate::plan::replacements::plan_replacements;
 use crate::plan::rulebook::Rulebook;
+use crate::plan::timing::plan_timing;
 use crate::trace::Trace;
 use crate::users::client::Client;
 use crate::users::operator::Operator;
@@ -68,6 +69,10 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     others.plan(&mut operator);
     plan_changes(&mut operator, options, rulebook, node_count);
     plan_nodes(&mut operator, options, &described(&nodes));
+    let slow_ppm = plan_timing(&mut operator, options, all_count);
+    for (node, slow_ppm) in nodes.iter_mut().zip(slow_ppm) {
+        (node.is_bare_metal, node.clock_slow_ppm) = (true, slow_ppm);
+    }
     let schedule = draw_schedule(&mut random, options, node_count);
     let (seed, kinds) = (options.seed, schedule.kinds());
     let nodes_and_faults = format!("seed {seed}: {node_count} nodes, {peer_order:?}, {kinds:?}");

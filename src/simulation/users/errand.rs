@@ -11,9 +11,10 @@ use crate::users::reshaping::Reshaping;
 use margay_types::{GroupId, Index};
 use margay_wire::WireError;
 use margay_wire::admin::{
-    Bootstrap, BootstrapAnswer, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
-    KeyspaceListRequest, KeyspaceRefusal, Raise, ReplaceRefusal, Replacement, ReplicaReplace,
-    Request, Upgrade, UpgradeRequest, read_answer, write_request,
+    Bootstrap, BootstrapAnswer, ChangeRefusal, ClusterSetting, KeyspaceCreate, KeyspaceCreated,
+    KeyspaceDelete, KeyspaceDeleted, KeyspaceListRequest, KeyspaceRefusal, Raise, ReplaceRefusal,
+    Replacement, ReplicaReplace, Request, SettingsRequest, Upgrade, UpgradeRequest, read_answer,
+    write_request,
 };
 
 /// Under older rules, a keyspace is refused while some of its groups would have no quorum.
@@ -39,6 +40,8 @@ pub enum Errand {
     Reshaping(Reshaping),
     /// Create this keyspace and delete it again.
     Passing(Passing),
+    /// Give a setting of the cluster this value, or its default.
+    Set(ClusterSetting, Option<u64>),
 }
 
 /// A keyspace that exists only for a while.
@@ -87,6 +90,7 @@ impl Errand {
             | Self::Raise(_)
             | Self::Replace(_)
             | Self::Moving(_)
+            | Self::Set(..)
             | Self::Passing(_) => None,
         }
     }
@@ -104,6 +108,7 @@ impl Errand {
             }
             Self::Moving(moving) => moving.pause_ns(),
             Self::Reshaping(_) => 13_000_000,
+            Self::Set(..) => 37_000_000,
             Self::Passing(passing) => (20 + 70 * u64::from(passing.left)) * 1_000_000,
         }
     }
@@ -124,6 +129,11 @@ impl Errand {
                 Some(delete) => write_request(out, 1, &delete),
                 None => write_request(out, 1, &passing.create),
             },
+            Self::Set(setting, value) => {
+                let mut request = SettingsRequest::default();
+                request.put = Some((setting.name.to_owned(), *value));
+                write_request(out, 1, &request)
+            }
             Self::Raise(raise) => {
                 let raise = Some(raise.clone());
                 write_request(out, 1, &UpgradeRequest { raise })
@@ -137,6 +147,11 @@ impl Errand {
             Self::Bootstrap(node) => match answer_of::<Bootstrap>(output) {
                 Some(BootstrapAnswer::Formed | BootstrapAnswer::SameAttempt) => Verdict::Done,
                 other => Verdict::Wrong(format!("node {node} answers the genesis with {other:?}")),
+            },
+            Self::Set(..) => match answer_of::<SettingsRequest>(output) {
+                Some(Ok(_)) => Verdict::Done,
+                Some(Err(ChangeRefusal::RulesNeeded)) => Verdict::Again,
+                other => Verdict::Wrong(format!("{self:?} is answered with {other:?}")),
             },
             Self::Keyspace(create) => match answer_of::<KeyspaceCreate>(output) {
                 Some(KeyspaceCreated::Created(keyspace) | KeyspaceCreated::Existed(keyspace)) => {

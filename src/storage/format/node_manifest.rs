@@ -3,7 +3,7 @@
 //! ```text
 //!   0 cluster id, 16 bytes                   16 node incarnation, 16 bytes
 //!  32 process life u64                       40 placement epoch u64
-//!  48 greatest election timeout ever reported, in ticks, u32    52 node id u16   54 shard count u16
+//!  48 election timeout at the start, in ticks, u32    52 node id u16   54 shard count u16
 //!  56 index of group 0 up to which creations are done, u64
 //!  64 log count u16   66 nodes at formation u16   68 name length u16   70 length of the places u16
 //!  72 name of the cluster, 64 bytes
@@ -87,7 +87,8 @@ pub struct NodeManifest {
     pub placement_epoch: u64,
     /// Number of shards that the groups are distributed over.
     pub shard_count: u16,
-    /// The greatest election timeout that this node ever reported to others. They may still rely on it.
+    /// The election timeout with which this node starts: no shorter than any that others may still rely on. 0 stands
+    /// for the default.
     pub honoured_election: Ticks,
     /// Creations in group 0 up to this index are done. They must never create anything again.
     pub created_up_to: Index,

@@ -297,67 +297,6 @@ impl Change {
     }
 }
 
-/// A setting of the cluster. Its value is a time in milliseconds, or [`Self::NEVER`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ClusterSetting {
-    /// Its name.
-    pub name: &'static str,
-    /// Its value if none is set.
-    pub default_ms: u64,
-    /// Its least value.
-    pub least_ms: u64,
-    /// What it means.
-    pub meaning: &'static str,
-}
-
-impl ClusterSetting {
-    /// The time that never passes.
-    pub const NEVER: u64 = u64::MAX;
-    /// How long a node may be silent before its replicas move to other nodes.
-    pub const DEAD_AFTER: Self = Self {
-        name: "dead_after",
-        default_ms: 15 * 60_000,
-        least_ms: 5_000,
-        meaning: "a node that is silent for this long loses its replicas to other nodes",
-    };
-    /// All settings.
-    pub const ALL: &'static [Self] = &[Self::DEAD_AFTER];
-
-    /// The setting with this name.
-    #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.iter().find(|it| it.name == name).copied()
-    }
-
-    /// Checks a value for it. `None` stands for the default.
-    ///
-    /// # Errors
-    /// If the value is too small.
-    pub fn check(&self, value: Option<u64>) -> Result<(), ChangeRefusal> {
-        if value.is_none_or(|value| value >= self.least_ms) {
-            return Ok(());
-        }
-        let text = format!("{} is at least {}s", self.name, self.least_ms / 1_000);
-        Err(ChangeRefusal::Invalid(text))
-    }
-
-    /// Its value among those that are set, if it is one of them.
-    #[must_use]
-    pub fn among(&self, set: &[(String, u64)]) -> Option<u64> {
-        let found = set.iter().find(|(name, _)| name == self.name);
-        found.map(|(_, value)| *value)
-    }
-}
-
-/// Asks for the settings of the cluster that are set, by name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct SettingsRequest {
-    /// A setting to change first. Without a value, it gets its default.
-    pub put: Option<(String, Option<u64>)>,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

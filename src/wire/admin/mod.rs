@@ -28,6 +28,7 @@ pub mod placement;
 mod places;
 mod recovery;
 mod requests;
+mod settings;
 mod skip;
 mod slots;
 mod status;
@@ -43,8 +44,7 @@ pub use ballots::{
 pub use census::{Census, CensusRequest, Origin, Standing};
 pub use chain::{CHAIN_SAMPLE_STEP, CHAIN_SAMPLES_MAX, Chain, ChainLink, ChainRequest};
 pub use changes::{
-    Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, ClusterSetting, Members, Move,
-    Obstacle, Order, SettingsRequest,
+    Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, Members, Move, Obstacle, Order,
 };
 pub use claim::{Claim, Claimed};
 pub use cluster_map::{ClusterMap, MapFields};
@@ -69,6 +69,7 @@ pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, R
 #[cfg(test)]
 pub use requests::Example;
 pub use requests::{OperatorRequest, Request};
+pub use settings::{ClusterSetting, Leases, NodeTiming, SettingsRequest, TimingRequest};
 pub use skip::{GroupSkip, SkipState};
 pub use slots::{
     KeyspaceCreateSpread, KeyspaceSlots, SLOT_COUNT, Slot, SlotMap, SlotMapRequest, Slots, Spread,

@@ -7,9 +7,7 @@ use super::ballots::{
     GroupsCountOn, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
 use super::chain::{Chain, ChainRequest};
-use super::changes::{
-    Change, ChangeListRequest, ChangeRefusal, ChangeRequest, Move, SettingsRequest,
-};
+use super::changes::{Change, ChangeListRequest, ChangeRefusal, ChangeRequest, Move};
 use super::claim::{Claim, Claimed};
 use super::cluster_map::MapFields;
 use super::encoding::decode;
@@ -27,6 +25,7 @@ use super::node_requests::{
 use super::node_table::NodeRefusal;
 use super::places::{NodeReplace, NodeReplaced};
 use super::recovery::{ReplicaRecover, ReplicaRecovered};
+use super::settings::{NodeTiming, SettingsRequest, TimingRequest};
 use super::skip::{GroupSkip, SkipState};
 use super::slots::{KeyspaceCreateSpread, SlotMap, SlotMapRequest, SpreadCreated};
 use super::status::{Status, StatusRequest};
@@ -148,6 +147,7 @@ requests! {
     ChangeOrder(ChangeRequest) = ChangeOrder -> Result<Vec<Move>, ChangeRefusal>, for Cluster;
     ChangeList(ChangeListRequest) = ChangeList -> Result<Vec<Change>, ChangeRefusal>, for Cluster;
     Settings(SettingsRequest) = Settings -> Result<Vec<(String, u64)>, ChangeRefusal>, for Cluster;
+    Timing(TimingRequest) = Timing -> NodeTiming, for Cluster;
     Chain(ChainRequest) = Chain -> Chain, for Group;
     GroupTransfer(GroupTransfer) = GroupTransfer -> Transferred, for Group;
     ReplicaReplace(ReplicaReplace) = GroupMembers -> Replacement, for Group;

@@ -82,7 +82,9 @@ pub enum QueryLevel {
     Causal = 0,
     /// Sees the session's commands issued before it; never goes back.
     Sequential = 1,
-    /// Linearizable, and free to rest on the leader's lease. There are no leases yet: it is answered as `Linearizable`.
+    /// Linearizable as long as no node's clock stands still, or runs over a tenth slower than another's. A leader with
+    /// a lease answers without a round trip to its followers. Otherwise it is answered as `Linearizable`: at a
+    /// follower, and where the cluster's setting `leases` turns them off, as its default does on virtual machines.
     BoundedLinearizable = 2,
     /// Linearizable.
     #[default]

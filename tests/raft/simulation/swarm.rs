@@ -75,6 +75,7 @@ impl Swarm {
                 election_ticks_min: Ticks::new(10),
                 election_ticks_max: Ticks::new(20),
                 election_slot_ticks: Ticks::new(random.pick(&[0, 1, 2]).unwrap_or(0)),
+                promised_ticks_max: Ticks::new(u32::MAX),
                 heartbeat_ticks: Ticks::new(2),
                 window: Window {
                     messages_max: random.pick(&[1, 2, 16, 256]).unwrap_or(16),

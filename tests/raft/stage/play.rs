@@ -58,6 +58,7 @@ impl Stage {
             election_ticks_min: Ticks::new(ELECTION_TICKS_MIN),
             election_ticks_max: Ticks::new(ELECTION_TICKS_MAX),
             election_slot_ticks: Ticks::new(0),
+            promised_ticks_max: Ticks::new(u32::MAX),
             heartbeat_ticks: Ticks::new(HEARTBEAT_TICKS),
             window: Window {
                 messages_max: arguments.number("window")?.unwrap_or(16),

@@ -23,9 +23,16 @@ pub(super) struct Set {
     #[command(flatten)]
     named: Unset,
 
-    /// A time such as 30m, or `never`
+    /// A time such as 30m, or `never`; for `leases`: auto, on or off
     #[arg(value_name = "VALUE", value_parser = value)]
-    value_ms: u64,
+    value: Value,
+}
+
+/// A value of any setting.
+#[derive(Clone, Debug)]
+enum Value {
+    TimeMs(u64),
+    Word(String),
 }
 
 /// Give a setting of the cluster its default
@@ -50,12 +57,19 @@ fn setting(name: &str) -> Result<ClusterSetting, String> {
     })
 }
 
-fn value(text: &str) -> Result<u64, String> {
+fn value(text: &str) -> Result<Value, String> {
     if text == NEVER {
-        return Ok(ClusterSetting::NEVER);
+        return Ok(Value::TimeMs(ClusterSetting::NEVER));
     }
-    let time = argument_value::time(text).map_err(|reason| format!("{reason}; or `{NEVER}`"))?;
-    Ok(u64::try_from(time.as_millis()).unwrap_or(ClusterSetting::NEVER))
+    if ClusterSetting::ALL
+        .iter()
+        .any(|it| it.words.contains(&text))
+    {
+        return Ok(Value::Word(text.to_owned()));
+    }
+    let others = |reason| format!("{reason}; or `{NEVER}`; for `leases`: auto, on or off");
+    let time_ms = u64::try_from(argument_value::time(text).map_err(others)?.as_millis());
+    Ok(Value::TimeMs(time_ms.unwrap_or(ClusterSetting::NEVER)))
 }
 
 /// The settings, for programs.
@@ -72,7 +86,7 @@ struct Report {
 struct Row {
     key: &'static str,
     value: String,
-    /// Null for `never`.
+    /// Null for `never`, and for a value that is no time.
     value_ms: Option<u64>,
     is_default: bool,
     meaning: &'static str,
@@ -80,11 +94,12 @@ struct Row {
 
 impl Row {
     fn new(setting: ClusterSetting, set: Option<u64>) -> Self {
-        let value_ms = Some(set.unwrap_or(setting.default_ms));
-        let value_ms = value_ms.filter(|it| *it != ClusterSetting::NEVER);
+        let value = set.unwrap_or(setting.default_ms);
+        let word = setting.word(value);
+        let value_ms = Some(value).filter(|it| *it != ClusterSetting::NEVER && word.is_none());
         Self {
             key: setting.name,
-            value: value_ms.map_or(NEVER.to_owned(), time),
+            value: value_ms.map_or_else(|| word.unwrap_or(NEVER).to_owned(), time),
             value_ms,
             is_default: set.is_none(),
             meaning: setting.meaning,
@@ -135,7 +150,13 @@ impl Get {
 
 impl Set {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Result<(), Failure> {
-        self.named.put(console, globals, Some(self.value_ms))
+        let setting = self.named.setting;
+        let value = match &self.value {
+            Value::TimeMs(time_ms) => setting.words.is_empty().then_some(*time_ms),
+            Value::Word(word) => setting.value_of(word),
+        };
+        let value = value.ok_or_else(|| changes::refused(&setting.out_of_range(), None))?;
+        self.named.put(console, globals, Some(value))
     }
 }
 

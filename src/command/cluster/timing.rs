@@ -1,0 +1,61 @@
+//! The timeouts that the nodes go by, and whether they use leases, as `status` shows them.
+
+use super::parallel::at_once;
+use super::survey::Survey;
+use crate::command::terminal::time;
+use margay_client::operator::{Deadline, ask};
+use margay_wire::admin::{Leases, MapNode, TimingRequest};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// The timeouts of a node, for programs.
+#[derive(Debug, Serialize)]
+pub(crate) struct TimingOverview {
+    node: u16,
+    election_timeout_ms: u64,
+    heartbeat_ms: u64,
+    leases: bool,
+    /// Why it uses no leases; null if it does.
+    leases_off_because: Option<&'static str>,
+}
+
+impl TimingOverview {
+    /// Asks the nodes that are up. Those of older versions are left out.
+    pub(crate) fn all(survey: &Survey, deadline: Deadline) -> Vec<Self> {
+        let nodes: Vec<&MapNode> = survey.up().map(|(node, _)| node).collect();
+        let answers = at_once(&nodes, |node| {
+            let timing = ask(survey.reach(node), &TimingRequest::default(), deadline).ok()?;
+            Some(Self {
+                node: node.node.number(),
+                election_timeout_ms: timing.election_timeout_ms,
+                heartbeat_ms: timing.heartbeat_ms,
+                leases: timing.leases == Leases::On,
+                leases_off_because: match timing.leases {
+                    Leases::On => None,
+                    Leases::Off => Some("the setting is off"),
+                    Leases::Virtual => Some("auto, and this may be a virtual machine"),
+                    Leases::NotYet | _ => Some("the setting is not in force yet"),
+                },
+            })
+        });
+        answers.into_iter().flatten().collect()
+    }
+
+    /// One line if all nodes agree. Otherwise each line names its nodes.
+    pub(crate) fn lines(all: &[Self]) -> Vec<String> {
+        let mut nodes: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for it in all {
+            let because = it.leases_off_because;
+            let leases = because.map_or("on".to_owned(), |why| format!("off ({why})"));
+            let timeout = time(it.election_timeout_ms);
+            let line = format!("election timeout {timeout}, leases {leases}");
+            nodes.entry(line).or_default().push(it.node.to_string());
+        }
+        if nodes.len() == 1 {
+            return nodes.into_keys().collect();
+        }
+        let named =
+            |(line, nodes): (String, Vec<String>)| format!("{line}: node {}", nodes.join(" "));
+        nodes.into_iter().map(named).collect()
+    }
+}

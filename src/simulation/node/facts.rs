@@ -1,0 +1,42 @@
+//! What the process of a simulated node knows about itself.
+
+use crate::node::node::Node;
+use margay::shard::NodeFacts;
+use margay_types::ShardId;
+use margay_wire::admin::{Durability, IoSettings};
+
+impl Node {
+    pub(super) fn facts(&self, shard: ShardId) -> NodeFacts {
+        NodeFacts {
+            incarnation: self.incarnation,
+            life: self.process_life(),
+            address: self.address.clone(),
+            version: "simulated".to_owned(),
+            durability: Durability::Memory,
+            io: IoSettings {
+                write_unit_bytes: 4096,
+                in_flight_writes_max: 1,
+                registered_buffers: false,
+                sync: "virtual".to_owned(),
+                device: "virtual".to_owned(),
+            },
+            raft: margay_raft::Options::default(),
+            election_timeout_min: margay_types::Ticks::new(0),
+            is_bare_metal: self.is_bare_metal,
+            // A third of all lives move leadership very often.
+            homing_ticks: match self.process_life().number() % 3 {
+                0 => 30,
+                1 => 300,
+                _ => margay::limits::HOMING_TICKS,
+            },
+            seed: self.seed
+                ^ self
+                    .process_life()
+                    .number()
+                    .wrapping_mul(0xD134_2543_DE82_EF95),
+            shard,
+            shard_count: self.shard_count,
+            shard_ports: Vec::new(),
+        }
+    }
+}

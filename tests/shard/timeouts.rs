@@ -1,0 +1,107 @@
+//! The election timeout is a setting of the cluster. No node breaks a promise while it changes.
+
+use crate::changes::ask;
+use crate::client::{GROUP, formed, formed_by, leader_of};
+use crate::world::World;
+use margay_raft::Replica;
+use margay_types::{GroupId, Rules, Ticks};
+use margay_wire::admin::{ChangeRefusal, ClusterSetting, SettingsRequest, TimingRequest};
+
+const TIMEOUT: ClusterSetting = ClusterSetting::ELECTION_TIMEOUT;
+
+pub(crate) fn set(
+    world: &mut World,
+    setting: ClusterSetting,
+    value: Option<u64>,
+) -> Result<(), ChangeRefusal> {
+    let mut request = SettingsRequest::default();
+    request.put = Some((setting.name.to_owned(), value));
+    ask(world, &request).map(drop)
+}
+
+/// The replica of the first group on a node. Looking takes no time.
+pub(crate) fn core(world: &mut World, place: usize) -> &Replica {
+    let mut replicas = world.shard(place).replicas();
+    replicas.find(|it| it.group == GROUP).unwrap().replica
+}
+
+fn timeout(world: &mut World, place: usize) -> u32 {
+    core(world, place).election_timeout().number()
+}
+
+/// Waits until the leader is promised this timeout by both followers. Returns the place of one.
+fn await_promise(world: &mut World, leader: usize, ticks: u32) -> usize {
+    world.until("the promise", |world| {
+        let mut members = core(world, leader).progress();
+        let promised = members.all(|it| it.honoured == Some(Ticks::new(ticks)));
+        promised.then_some((leader + 1) % 3)
+    })
+}
+
+/// The timeout with which a node starts after a power cut.
+fn restart(world: &mut World, place: usize) -> u32 {
+    world.crash(place);
+    world.start(place);
+    timeout(world, place)
+}
+
+#[test]
+fn a_timeout_is_durable_before_it_is_promised_and_kept_after_it_is_lowered() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    set(&mut world, TIMEOUT, Some(2_000)).unwrap();
+    let follower = await_promise(&mut world, leader, 200);
+    assert_eq!(restart(&mut world, follower), 200);
+    for _ in 0..250 {
+        world.step();
+        assert_eq!(timeout(&mut world, follower), 200);
+    }
+    set(&mut world, TIMEOUT, None).unwrap();
+    await_promise(&mut world, leader, 30);
+    world.steps(120);
+    assert_eq!([0, 1, 2].map(|it| timeout(&mut world, it)), [200; 3]);
+    assert_eq!(restart(&mut world, follower), 200);
+    world.steps(300);
+    assert_eq!([0, 1, 2].map(|it| timeout(&mut world, it)), [30; 3]);
+    assert_eq!(restart(&mut world, follower), 30);
+}
+
+#[test]
+fn a_change_causes_no_election_and_heartbeats_and_failover_follow_it() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let terms = |world: &mut World| {
+        let replicas = world.shard(leader).replicas();
+        let terms = replicas.map(|it| (it.group, it.replica.term()));
+        terms.collect::<Vec<(GroupId, _)>>()
+    };
+    let before = terms(&mut world);
+    for (timeout_ms, heartbeat_ms) in [(50, 10), (3_000, 500), (95, 20), (1_000, 200)] {
+        set(&mut world, TIMEOUT, Some(timeout_ms)).unwrap();
+        world.steps(380);
+        let timing = ask(&mut world, &TimingRequest::default());
+        assert_eq!(timing.election_timeout_ms, timeout_ms.next_multiple_of(10));
+        assert_eq!(timing.heartbeat_ms, heartbeat_ms);
+    }
+    assert_eq!(terms(&mut world), before);
+    world.crash(leader);
+    let crashed_ns = world.now_ns;
+    world.until("another leader", |world| leader_of(world, GROUP));
+    let took_ms = (world.now_ns - crashed_ns) / 1_000_000;
+    assert!((800..2_200).contains(&took_ms), "{took_ms} ms");
+}
+
+#[test]
+fn values_out_of_range_and_older_rules_are_refused() {
+    let mut world = formed(1, 1);
+    let leases = ClusterSetting::LEASES;
+    for (setting, value) in [(TIMEOUT, 49), (TIMEOUT, 60_001), (leases, 3)] {
+        let refused = set(&mut world, setting, Some(value));
+        assert_eq!(refused, Err(setting.out_of_range()));
+    }
+    let mut world = formed_by(Rules::MEMBERS, 1, 1);
+    for (setting, value) in [(TIMEOUT, 500), (leases, 1)] {
+        let refused = set(&mut world, setting, Some(value));
+        assert_eq!(refused, Err(ChangeRefusal::RulesNeeded));
+    }
+}

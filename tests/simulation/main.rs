@@ -6,6 +6,7 @@ mod seeds;
 mod successions;
 mod trials;
 
+use margay_simulation::users::history::Readings;
 use seeds::demand_kept;
 
 const FAULTY_MS: u64 = 2_000;
@@ -18,6 +19,19 @@ fn a_hundred_seeds_keep_every_promise() {
     assert!(
         commands > 5_000,
         "only {commands} commands were done: the seeds prove little"
+    );
+    let counts: [fn(&Readings) -> u64; 6] = [
+        |it| it.follower_reads,
+        |it| it.linearizable_follower_reads,
+        |it| it.follower_events,
+        |it| it.moves,
+        |it| it.suspensions,
+        |it| it.tokens,
+    ];
+    let seeds = counts.map(|count| reports.iter().filter(|it| count(&it.readings) > 0).count());
+    assert!(
+        seeds.iter().all(|count| *count >= 3),
+        "too few seeds read at followers, move, are suspended or pass tokens: {seeds:?}"
     );
 }
 

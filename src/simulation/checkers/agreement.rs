@@ -41,6 +41,8 @@ pub struct Agreed {
     pub committed: BTreeMap<Index, Term>,
     /// How long no leader had heard a session when its end was proposed, in nanoseconds.
     pub silences: BTreeMap<(Index, Term, SessionId), u64>,
+    /// When each entry that ends sessions was first seen: virtual time, plus all jumps of the nodes' clocks by then.
+    pub proposed_ns: BTreeMap<(Index, Term), u64>,
     chains: BTreeMap<Index, [u8; 16]>,
     /// The node of each replica that a committed configuration has named.
     homes: BTreeMap<ReplicaNumber, NodeId>,
@@ -192,13 +194,13 @@ impl Agreement {
             .map_err(|what| format!("group {group} on node {place}: {what}"))
     }
 
-    /// Notes how long no leader had heard the session when this end was proposed.
-    pub fn note_silence(&mut self, end: End, silence_ns: Option<u64>) {
-        if let (Some(agreed), Some(silence_ns)) = (self.groups.get_mut(&end.group), silence_ns) {
+    /// Notes when an end was proposed, and how long no leader had heard the session then.
+    pub fn note_end(&mut self, end: End, at_ns: u64, silence_ns: Option<u64>) {
+        if let Some(agreed) = self.groups.get_mut(&end.group) {
             let (index, term) = end.entry;
-            agreed
-                .silences
-                .insert((index, term, end.session), silence_ns);
+            agreed.proposed_ns.insert(end.entry, at_ns);
+            let silence = silence_ns.map(|it| ((index, term, end.session), it));
+            agreed.silences.extend(silence);
         }
     }
 

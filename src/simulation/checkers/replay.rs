@@ -17,7 +17,7 @@ use margay_machine::CommandView;
 use margay_raft::EntryKind;
 use margay_resources::bench;
 use margay_resources::map::{CompareAndSet, Compared, Delete, Found, Full, Put, Written};
-use margay_types::{Index, LogTime, SequenceNumber, SessionId};
+use margay_types::{Index, LogTime, SequenceNumber, SessionId, Term};
 use std::collections::BTreeMap;
 
 /// Allowance for clocks that jump: log time jumps with them, by a few heartbeats each time.
@@ -87,18 +87,11 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
         };
         let before = ends_of(entry, &model);
         let effect = model.apply(*index, entry)?;
-        for (session, timeout_ns) in before {
-            let silence_ns = agreed.silences.get(&(*index, *term, session)).copied();
-            let silence_ns = silence_ns.unwrap_or(u64::MAX);
-            let is_over = !model.sessions.contains_key(&session);
-            if is_over && silence_ns.saturating_add(CLOCKS_NS) < timeout_ns {
-                return Err(format!(
-                    "session {session} expired at {index}; a leader had heard it {} ms before, \
-                     and its timeout is {} ms",
-                    silence_ns / 1_000_000,
-                    timeout_ns / 1_000_000
-                ));
-            }
+        for ended in before
+            .iter()
+            .filter(|it| !model.sessions.contains_key(&it.0))
+        {
+            judge_expiry((*index, *term), *ended, agreed, history)?;
         }
         if let Some((_, done)) = commands.next_if(|(at, _)| *at == index) {
             judge(*index, done, effect.as_ref())?;
@@ -116,6 +109,33 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
             query.index
         )),
         None => model.events.judge(&history.ears),
+    }
+}
+
+/// A session must not expire while a leader hears it, nor while its client counts it as open. No replica applies an
+/// entry before it is proposed, so that is the time to compare.
+fn judge_expiry(
+    (index, term): (Index, Term),
+    (session, timeout_ns): (SessionId, u64),
+    agreed: &Agreed,
+    history: &GroupHistory,
+) -> Result<(), String> {
+    if let Some(silence_ns) = agreed.silences.get(&(index, term, session))
+        && silence_ns + CLOCKS_NS < timeout_ns
+    {
+        return Err(format!(
+            "session {session} expired at {index}; a leader had heard it {} ms before, and its timeout is {} ms",
+            silence_ns / 1_000_000,
+            timeout_ns / 1_000_000
+        ));
+    }
+    let proposed_ns = agreed.proposed_ns.get(&(index, term));
+    match proposed_ns.zip(history.open_until_ns.get(&session)) {
+        Some((proposed_ns, until_ns)) if proposed_ns < until_ns => Err(format!(
+            "session {session} expired at {index}, {} ms before its client counted it as suspended",
+            (until_ns - proposed_ns) / 1_000_000
+        )),
+        Some(_) | None => Ok(()),
     }
 }
 

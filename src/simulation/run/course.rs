@@ -7,6 +7,7 @@ use crate::plan::options::RunOptions;
 use crate::run::disaster;
 use crate::run::making::make_world;
 use crate::trace::Trace;
+use crate::users::history::Readings;
 use crate::world::world::World;
 use margay_raft::EntryKind;
 use std::any::Any;
@@ -25,6 +26,8 @@ pub struct Report {
     pub events: u64,
     /// How many sessions were lost, not closed.
     pub lost_sessions: u64,
+    /// What clients did at followers and with tokens, and how often their sessions were suspended.
+    pub readings: Readings,
     /// How many entries were committed.
     pub entries: u64,
     /// How many of these entries are checkpoints.
@@ -81,6 +84,7 @@ fn report_of(world: &World, fences: u64) -> Report {
         queries: world.history.answered_count,
         events: world.history.event_count,
         lost_sessions: world.history.lost_count,
+        readings: world.history.readings,
         entries: world
             .agreement
             .groups

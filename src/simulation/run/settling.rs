@@ -5,7 +5,9 @@ use crate::faults::mistaken::Mistake;
 use crate::network::{Order, Place};
 use crate::users::client::{Client, Offered};
 use crate::users::history::GroupHistory;
+use crate::users::workload::OwnSession;
 use crate::world::world::World;
+use margay_client::ReadAt;
 use margay_raft::Configuration;
 use margay_types::{GroupId, ReplicaNumber, Rules};
 
@@ -135,6 +137,10 @@ impl World {
             }
         }
         left.extend(self.events_under_way());
+        for client in &self.clients {
+            let sessions = client.sessions().iter();
+            left.extend(sessions.filter_map(|it| self.unsettled(client, it)));
+        }
         let differing = self.agreement.groups.keys();
         left.extend(differing.filter_map(|group| self.serves_though_it_differs(*group)));
         // The likely cause, if there is work left.
@@ -143,6 +149,38 @@ impl World {
             left.extend(full.map(|place| format!("a log of node {place} is short of room")));
         }
         left
+    }
+
+    /// Reports a session that is suspended, or does not read where its strategy wants, though nothing is broken.
+    fn unsettled(&self, client: &Client, session: &OwnSession) -> Option<String> {
+        let (group, id) = (session.group, session.id.filter(|_| session.is_renewed())?);
+        if self.is_given_up(group) {
+            return None;
+        }
+        if session.is_suspended {
+            return Some(format!("session {group}.{id} is suspended"));
+        }
+        let chart = self.agreement.charts.get(&group);
+        let may_stop = chart.is_some_and(|it| it.mistake.is_some());
+        if !self.limping.is_empty() || may_stop || client.meets_older_nodes() {
+            return None;
+        }
+        let is_follower = |place: &Place| {
+            let view = self.replica(*place, group);
+            !self.is_full_for_good(*place) && view.is_some_and(|it| !it.replica.is_leader())
+        };
+        let followers = self.member_places(group).into_iter().filter(is_follower);
+        let mut wanted: Vec<_> = followers
+            .filter_map(|place| Some(self.nodes[place].membership()?.1))
+            .collect();
+        match session.strategy.read_at {
+            ReadAt::Follower => {}
+            ReadAt::Node(named) => wanted.retain(|it| *it == named),
+            _ => return None,
+        }
+        let at = session.reads_at;
+        (!wanted.is_empty() && at.is_none_or(|it| !wanted.contains(&it)))
+            .then(|| format!("session {group}.{id} reads at {at:?}, not at one of {wanted:?}"))
     }
 
     /// Timers that have not fired, and events that the application of an open session has not got.

@@ -3,33 +3,26 @@
 
 use crate::network::{ConnectionNumber, Keep, Network, Order, Parcel, Place, between};
 use crate::trace::Trace;
-use crate::users::dialing::{forget_shard, node_at};
+use crate::users::dialing::{age_hello, forget_shard, node_at};
 use crate::users::ears::Heard;
-use crate::users::history::{AnsweredQuery, Asked, DoneCommand, History, Question};
+use crate::users::habits::{Clock, draw_strategy};
+use crate::users::history::{Asked, DoneCommand, History};
 use crate::users::news::News;
+use crate::users::questions::{Questions, give_token};
+use crate::users::standing;
 use crate::users::workload::{
-    MachineKind, OwnSession, Submitted, WorkloadOptions, draw_command, draw_query, unknown_command,
+    MachineKind, OwnSession, Submitted, WorkloadOptions, draw_command, unknown_command,
 };
 use margay_client::connection::ConnectionId;
-use margay_client::protocol::Question as Asking;
-use margay_client::{Options, Protocol, QueryKey, ReadFrom, SessionKey};
+use margay_client::{Options, Protocol, ReadFrom, SessionKey};
 use margay_types::{ClientId, GroupId, Index, Random, SequenceNumber, SessionId};
-use margay_wire::client::QueryLevel;
 use std::collections::BTreeMap;
 
 /// A group that clients may use, and its machine.
 pub type Offered = (GroupId, MachineKind);
 
-/// A query that has no answer yet.
-struct PendingQuery {
-    session: Option<(SessionKey, SessionId)>,
-    group: GroupId,
-    question: Question,
-    level: QueryLevel,
-    at_least: Index,
-    /// The newest command of the session. The query must see its effect.
-    issued: SequenceNumber,
-}
+/// Most queries that a client asks at once.
+const QUERIES_AT_ONCE_MAX: u64 = 3;
 
 /// A client: the real protocol, and the application that uses it.
 pub struct Client {
@@ -38,13 +31,20 @@ pub struct Client {
     /// Its place in the network.
     pub place: Place,
     protocol: Protocol,
+    /// The protocol knows no other time.
+    clock: Clock,
+    node_count: usize,
+    /// The nodes that seem to be of an older version, as during an upgrade.
+    older: Vec<Place>,
+    /// The connections to them whose hello is not whole yet.
+    heads: BTreeMap<ConnectionNumber, Vec<u8>>,
     options: WorkloadOptions,
     random: Random,
     trace: Trace,
     sockets: BTreeMap<ConnectionNumber, ConnectionId>,
     numbers: BTreeMap<ConnectionId, ConnectionNumber>,
     sessions: Vec<OwnSession>,
-    queries: BTreeMap<QueryKey, PendingQuery>,
+    questions: Questions,
     next_action_ns: u64,
     next_number: u64,
     /// Set at the end of a run: the client starts nothing new, and completes what is under way.
@@ -80,18 +80,26 @@ impl Client {
             connections_per_shard: options.connections_per_node,
             ..Options::default()
         };
+        let node_count = endpoints.len();
+        let meets_older = random.chance(1, 6);
+        let older = (0..node_count).filter(|_| meets_older && random.chance(2, 3));
+        let older = older.collect();
         let protocol = Protocol::new(settings, endpoints, ClientId::new(id), random.next_number());
         Self {
             names_shards,
             place,
             protocol,
+            clock: Clock::draw(&mut random),
+            node_count,
+            older,
+            heads: BTreeMap::new(),
+            questions: Questions::new(Random::new(random.next_number()), options),
             options,
             random,
             trace,
             sockets: BTreeMap::new(),
             numbers: BTreeMap::new(),
             sessions: Vec::new(),
-            queries: BTreeMap::new(),
             next_action_ns: 0,
             next_number: u64::try_from(place).unwrap_or(0) << 32,
             is_finishing: false,
@@ -108,7 +116,7 @@ impl Client {
             self.next_action_ns
         };
         action_ns
-            .min(self.protocol.due_ns())
+            .min(self.clock.when(self.protocol.due_ns()))
             .max(self.paused_until_ns)
     }
 
@@ -117,9 +125,20 @@ impl Client {
         let Some(connection) = self.sockets.get(&number).copied() else {
             return;
         };
+        let now_ns = self.clock.at(now_ns);
         match parcel {
             Parcel::Connected => self.protocol.on_connected(connection, now_ns),
-            Parcel::Bytes(bytes) => self.protocol.on_received(connection, bytes, now_ns),
+            Parcel::Bytes(bytes) => {
+                let aged = self
+                    .heads
+                    .get_mut(&number)
+                    .map(|head| age_hello(head, bytes));
+                if aged.as_ref().is_some_and(|it| !it.is_empty()) {
+                    self.heads.remove(&number);
+                }
+                self.protocol
+                    .on_received(connection, aged.as_ref().unwrap_or(bytes), now_ns);
+            }
             Parcel::End => {
                 self.sockets.remove(&number);
                 self.numbers.remove(&connection);
@@ -143,7 +162,7 @@ impl Client {
         if now_ns < self.paused_until_ns {
             return Ok(Vec::new());
         }
-        self.protocol.on_time(now_ns);
+        self.protocol.on_time(self.clock.at(now_ns));
         if now_ns >= self.next_action_ns && !self.is_finishing {
             self.act(now_ns, history, offered);
             let pause_ns = between(
@@ -166,6 +185,8 @@ impl Client {
             let news = News::of(completion);
             self.on_news(now_ns, news, history)?;
         }
+        let time = (now_ns, self.clock);
+        standing::follow(&mut self.protocol, &mut self.sessions, time, history)?;
         Ok(self.exchange(now_ns, network))
     }
 
@@ -184,6 +205,9 @@ impl Client {
             let number = network.open(Order::Stream, self.place, node);
             self.sockets.insert(number, dial.connection);
             self.numbers.insert(dial.connection, number);
+            if self.older.contains(&node) {
+                self.heads.insert(number, Vec::new());
+            }
             dialed.push((number, node));
         }
         while let Some(connection) = self.protocol.next_unsent() {
@@ -199,7 +223,7 @@ impl Client {
         dialed
     }
 
-    fn act(&mut self, now_ns: u64, history: &History, offered: &[Offered]) {
+    fn act(&mut self, now_ns: u64, history: &mut History, offered: &[Offered]) {
         if offered.is_empty() {
             return;
         }
@@ -209,10 +233,7 @@ impl Client {
             let herald = offered
                 .iter()
                 .find(|it| it.1 == MachineKind::Herald && self.random.chance(1, 2));
-            let (group, machine) =
-                *herald.unwrap_or(&offered[usize::try_from(choice).unwrap_or(0)]);
-            let key = self.protocol.open_session(group);
-            self.sessions.push(OwnSession::new(key, group, machine));
+            self.open_one(*herald.unwrap_or(&offered[usize::try_from(choice).unwrap_or(0)]));
             return;
         }
         let choice = self.random.below(self.sessions.len() as u64);
@@ -224,7 +245,7 @@ impl Client {
         } else if self.random.chance(self.options.repeat_permille, 1000) {
             self.protocol.repeat_in_flight(self.sessions[at].key);
         } else if self.random.chance(self.options.query_permille, 1000) {
-            self.ask(at, history);
+            self.ask(now_ns, at, history);
         } else {
             let count = 1 + self.random.below(self.options.in_flight_max as u64);
             for _ in 0..count {
@@ -252,7 +273,7 @@ impl Client {
             Asked::Append(bytes) | Asked::Map(_, bytes) => bytes,
         };
         let deadline_ns = match self.random.below(4) {
-            0 => now_ns + self.random.below(500_000_000),
+            0 => self.clock.at(now_ns) + self.random.below(500_000_000),
             _ => u64::MAX,
         };
         let encode = |out: &mut Vec<u8>| out.extend_from_slice(bytes);
@@ -278,52 +299,24 @@ impl Client {
         }
     }
 
-    fn ask(&mut self, at: usize, history: &History) {
-        let session = &self.sessions[at];
-        let Some(id) = session.id else { return };
-        let (operation, bytes, question, level) =
-            draw_query(&mut self.random, session.machine, &self.options);
-        let needs_session = question == Question::Mine
-            || matches!(level, QueryLevel::Causal | QueryLevel::Sequential);
-        let has_session = needs_session || self.random.chance(1, 2);
-        if has_session && session.is_closing {
-            return;
-        }
-        let asking = Asking {
-            session: has_session.then_some(session.key),
-            group: session.group,
-            operation,
-            level,
-            deadline_ns: u64::MAX,
-        };
-        let at_least = match level {
-            QueryLevel::Linearizable | QueryLevel::BoundedLinearizable => {
-                history.floor(session.group)
+    fn ask(&mut self, now_ns: u64, at: usize, history: &mut History) {
+        let (session, protocol) = (&self.sessions[at], &mut self.protocol);
+        for _ in 0..=self.random.below(QUERIES_AT_ONCE_MAX) {
+            let strategy = draw_strategy(&mut self.random, self.node_count);
+            if self.random.chance(1, 4) {
+                let wanted = (session.group, strategy.read_at);
+                self.questions.take_token(protocol, wanted, history);
             }
-            QueryLevel::Causal | QueryLevel::Sequential => session.seen,
-        };
-        let issued = session
-            .submitted
-            .back()
-            .map_or(SequenceNumber::new(0), |last| last.sequence);
-        let key = self
-            .protocol
-            .ask(asking, |out| out.extend_from_slice(&bytes));
-        let asked = PendingQuery {
-            session: has_session.then_some((session.key, id)),
-            group: session.group,
-            question,
-            level,
-            at_least,
-            issued,
-        };
-        self.queries.insert(key, asked);
+            self.questions
+                .ask(protocol, (session, strategy), (now_ns, history));
+        }
     }
 
-    /// Opens one more session in a group of a healed world. [`Self::submit_last`] submits its commands.
-    pub fn open_one(&mut self, (group, machine): Offered) {
-        let key = self.protocol.open_session(group);
-        self.sessions.push(OwnSession::new(key, group, machine));
+    /// Opens one more session. In a healed world, [`Self::submit_last`] submits its commands.
+    pub fn open_one(&mut self, offered: Offered) {
+        let strategy = draw_strategy(&mut self.random, self.node_count);
+        let key = self.protocol.open_session_as(offered.0, strategy);
+        self.sessions.push(OwnSession::new(key, offered, strategy));
     }
 
     /// Submits a command in each of the `count` sessions that were opened last.
@@ -338,11 +331,11 @@ impl Client {
             News::Opened(key, id) => {
                 if let Some(session) = self.session_mut(key) {
                     session.id = Some(id);
-                    let (place, group) = (self.place, self.session_mut(key).map(|it| it.group));
-                    self.trace.note(
-                        now_ns,
-                        &format!("client {place} opened session {id} in {group:?}"),
-                    );
+                    let (group, strategy) = (session.group, session.strategy);
+                    let (place, at, renewal) = (self.place, strategy.read_at, strategy.renewal);
+                    let text =
+                        format!("client {place} opened session {group}.{id}: {at:?}, {renewal:?}");
+                    self.trace.note(now_ns, &text);
                 }
                 Ok(())
             }
@@ -359,20 +352,26 @@ impl Client {
             News::Command(key, sequence, index, outcome) => {
                 self.on_command(now_ns, (key, sequence, index), outcome, history)
             }
-            News::Query(key, index, outcome) => self.on_query(key, index, outcome, history),
+            News::Query(key, index, outcome) => {
+                self.questions
+                    .on_answer((key, index, outcome), &mut self.sessions, history)
+            }
             News::NoOutput(key, sequence, why) => self
                 .session_mut(key)
                 .ok_or(&why)?
                 .on_no_output(sequence, why),
             News::Event(key, event) => {
                 history.event_count += 1;
-                self.session_mut(key)
-                    .ok_or("an event of no session")?
-                    .hear(history, event);
+                let session = self.session_mut(key).ok_or("an event of no session")?;
+                history.readings.follower_events += u64::from(session.reads_at.is_some());
+                if let Heard::Event(_, index, _) = event {
+                    session.seen = session.seen.max(index);
+                }
+                session.hear(history, event);
                 Ok(())
             }
             News::TimedOut(key) => {
-                self.queries.remove(&key);
+                self.questions.on_timed_out(key);
                 Ok(())
             }
             News::Broken(what) => Err(format!("client {}: {what}", self.place)),
@@ -389,7 +388,7 @@ impl Client {
     ) -> Result<(), String> {
         let (place, trace) = (self.place, self.trace.clone());
         let is_unreceived = self.protocol.take_unreceived(key, sequence);
-        let Some(session) = self.session_mut(key) else {
+        let Some(session) = self.sessions.iter_mut().find(|it| it.key == key) else {
             return Err(format!("command {sequence} of no session completes"));
         };
         let submitted = session.take_submitted(sequence)?;
@@ -409,6 +408,10 @@ impl Client {
         if submitted.is_linearizable && !is_unreceived {
             history.ears(session.group).note_receipt(index);
         }
+        // The protocol has forgotten a session that ends with this command, and maybe its group.
+        if session.submitted.is_empty() && self.protocol.seen(key).is_some() {
+            give_token(&self.protocol, session, history)?;
+        }
         let done = DoneCommand {
             session: session.id.unwrap_or(SessionId::new(0)),
             sequence,
@@ -418,34 +421,14 @@ impl Client {
         history.on_command(session.group, (index, submitted.floor), done)
     }
 
-    fn on_query(
-        &mut self,
-        key: QueryKey,
-        index: Index,
-        outcome: Result<Vec<u8>, String>,
-        history: &mut History,
-    ) -> Result<(), String> {
-        let Some(asked) = self.queries.remove(&key) else {
-            return Err("a query completes that was not asked".to_owned());
-        };
-        let Ok(output) = outcome else { return Ok(()) };
-        if let Some((key, id)) = asked.session
-            && let Some(session) = self.session_mut(key)
-        {
-            session.seen = session.seen.max(index);
-            session.hear(history, Heard::QueryAnswer(index));
-            if asked.level == QueryLevel::Sequential {
-                session.promised.push((asked.issued, index));
-                history.demand_seen(asked.group, (id, asked.issued), index)?;
-            }
-        }
-        let answered = AnsweredQuery {
-            index,
-            session: asked.session.map(|(_, id)| id),
-            question: asked.question,
-            output,
-        };
-        history.on_query(asked.group, (asked.level, asked.at_least), answered)
+    /// Whether it takes some nodes for older ones, at which no session can read.
+    pub(crate) const fn meets_older_nodes(&self) -> bool {
+        !self.older.is_empty()
+    }
+
+    /// Its sessions, open or not.
+    pub(crate) fn sessions(&self) -> &[OwnSession] {
+        &self.sessions
     }
 
     /// Its sessions that get events.
@@ -487,11 +470,8 @@ impl Client {
                 ));
             }
         }
-        for asked in self.queries.values().filter(|it| !is_given_up(it.group)) {
-            left.push(format!(
-                "client {}: {:?} {:?} is unanswered",
-                self.place, asked.level, asked.question
-            ));
+        for (_, asked) in self.questions.unanswered().filter(|it| !is_given_up(it.0)) {
+            left.push(format!("client {}: {asked}", self.place));
         }
         left
     }

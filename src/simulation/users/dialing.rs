@@ -1,7 +1,7 @@
-//! How a simulated client finds a node, and what it says first.
+//! How a simulated client finds a node, and what the two say first.
 
 use crate::network::Place;
-use margay_types::ShardId;
+use margay_types::{Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello};
 
 /// The place of the node with this address, or with an earlier one; `None` if it is not the address of a node.
@@ -20,4 +20,22 @@ pub(crate) fn forget_shard(bytes: &mut [u8]) {
         };
         bytes[..HELLO_BYTES].copy_from_slice(&any.encode());
     }
+}
+
+/// Changes the hello at the start of a node's bytes, so that the client takes it for one that has no renewals and no
+/// readers. `head` keeps the first bytes until the hello is whole. Returns what the client gets now.
+pub(crate) fn age_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
+    head.extend_from_slice(bytes);
+    let Some(hello) = head.first_chunk_mut::<HELLO_BYTES>() else {
+        return Vec::new();
+    };
+    if let Ok(own) = Hello::decode(hello) {
+        let protocol_max = Rules::READERS.number() - 1;
+        *hello = Hello {
+            protocol_max,
+            ..own
+        }
+        .encode();
+    }
+    std::mem::take(head)
 }

@@ -6,8 +6,8 @@
 
 use crate::users::ears::Ears;
 use margay_types::{GroupId, Index, SequenceNumber, SessionId};
-use margay_wire::client::QueryLevel;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The command that a client submitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,8 +58,11 @@ pub struct AnsweredQuery {
 /// The answers of one group.
 #[derive(Debug, Default)]
 pub struct GroupHistory {
-    /// The highest index that an answer has shown so far.
-    pub floor: Index,
+    /// The highest index that an answer has shown, with each virtual time at which it rose.
+    floors: Vec<(u64, Index)>,
+    /// Until when the client of each renewed session counted it as open: virtual time, plus all jumps of the nodes'
+    /// clocks before the confirmed request was sent.
+    pub open_until_ns: BTreeMap<SessionId, u64>,
     /// The commands that were answered, by index.
     pub commands: BTreeMap<Index, DoneCommand>,
     /// The queries that were answered, in the order of their answers.
@@ -68,9 +71,33 @@ pub struct GroupHistory {
     pub ears: Ears,
 }
 
+/// How often clients did what needs a strategy or a token.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Readings {
+    /// Queries of sessions that read at a follower when they asked, and when the answer came.
+    pub follower_reads: u64,
+    /// Those of them with the level `Linearizable`.
+    pub linearizable_follower_reads: u64,
+    /// Events of sessions that listened at a follower.
+    pub follower_events: u64,
+    /// How often a session left the follower at which it read.
+    pub moves: u64,
+    /// How often a session was suspended.
+    pub suspensions: u64,
+    /// How many tokens were taken.
+    pub tokens: u64,
+}
+
 /// The answers of all groups.
 #[derive(Debug, Default)]
 pub struct History {
+    now_ns: u64,
+    /// How far the clocks of the nodes have jumped in all, with each virtual time at which that rose.
+    jumps: Vec<(u64, u64)>,
+    /// The newest position in each group that a client has left for the others.
+    pub(crate) tokens: BTreeMap<GroupId, (u32, Index)>,
+    /// Counts for the report.
+    pub readings: Readings,
     /// The answers of each group.
     pub groups: BTreeMap<GroupId, GroupHistory>,
     /// Answers may be undone by a recovery, so one that contradicts another is no mistake.
@@ -91,12 +118,33 @@ impl History {
         &mut self.groups.entry(group).or_default().ears
     }
 
+    /// Sets the virtual time of what is noted next, and how far the clocks of the nodes have jumped by then.
+    pub(crate) fn advance(&mut self, now_ns: u64, jumped_ns: u64) {
+        self.now_ns = now_ns;
+        raise(&mut self.jumps, now_ns, jumped_ns);
+    }
+
     /// The lowest index that an operation which starts now may see.
     #[must_use]
     pub fn floor(&self, group: GroupId) -> Index {
-        self.groups
-            .get(&group)
-            .map_or(Index::ZERO, |group| group.floor)
+        self.floor_at(group, u64::MAX)
+    }
+
+    /// The highest index that an answer had shown at a virtual time.
+    pub(crate) fn floor_at(&self, group: GroupId, at_ns: u64) -> Index {
+        let known = self.groups.get(&group);
+        known.map_or(Index::ZERO, |it| value_at(&it.floors, at_ns))
+    }
+
+    /// A client counts a session as open, from the sending of a request until it is suspended, in virtual time.
+    pub(crate) fn on_confirmed(
+        &mut self,
+        (group, session): (GroupId, SessionId),
+        open: Range<u64>,
+    ) {
+        let until_ns = open.end + value_at(&self.jumps, open.start);
+        let known = self.groups.entry(group).or_default();
+        known.open_until_ns.insert(session, until_ns);
     }
 
     /// Notes that a command was done, and checks its index.
@@ -118,7 +166,7 @@ impl History {
                 done.sequence, done.session
             ));
         }
-        known.floor = known.floor.max(index);
+        raise(&mut known.floors, self.now_ns, index);
         if let Some(other) = known.commands.insert(index, done.clone()) {
             return Err(format!(
                 "two commands at index {index} of group {group}: {other:?}, {done:?}"
@@ -148,29 +196,23 @@ impl History {
         }
     }
 
-    /// Notes that a query was answered, and checks its index.
-    ///
-    /// # Errors
-    /// The query saw an older state than its level allows.
-    pub fn on_query(
-        &mut self,
-        group: GroupId,
-        (level, at_least): (QueryLevel, Index),
-        answered: AnsweredQuery,
-    ) -> Result<(), String> {
+    /// Notes that a query was answered. At any level, what it saw is committed.
+    pub(crate) fn on_query(&mut self, group: GroupId, answered: AnsweredQuery) {
         self.answered_count += 1;
         let known = self.groups.entry(group).or_default();
-        let index = answered.index;
-        if index < at_least {
-            return Err(format!(
-                "{level:?} query {:?} of group {group} saw index {index}, but had to see {at_least}",
-                answered.question
-            ));
-        }
-        if level == QueryLevel::Linearizable || level == QueryLevel::BoundedLinearizable {
-            known.floor = known.floor.max(index);
-        }
+        raise(&mut known.floors, self.now_ns, answered.index);
         known.queries.push(answered);
-        Ok(())
     }
+}
+
+/// Extends the course of a value that never falls.
+fn raise<T: Copy + Default + Ord>(course: &mut Vec<(u64, T)>, now_ns: u64, value: T) {
+    if value > course.last().map_or_else(T::default, |it| it.1) {
+        course.push((now_ns, value));
+    }
+}
+
+fn value_at<T: Copy + Default>(course: &[(u64, T)], at_ns: u64) -> T {
+    let count = course.partition_point(|it| it.0 <= at_ns);
+    course[..count].last().map_or_else(T::default, |it| it.1)
 }

@@ -3,11 +3,11 @@
 use crate::users::ears::Heard;
 use crate::users::history::History;
 use crate::users::history::{Asked, Question};
-use margay_client::SessionKey;
+use margay_client::{ReadAt, SessionKey, Strategy};
 use margay_machine::{Encode, OperationId};
 use margay_resources::bench;
 use margay_resources::map::{CompareAndSet, Delete, Get, Put};
-use margay_types::{GroupId, Index, Random, SequenceNumber, SessionId};
+use margay_types::{GroupId, Index, NodeId, Random, SequenceNumber, SessionId};
 use margay_wire::client::QueryLevel;
 use std::collections::VecDeque;
 
@@ -79,17 +79,27 @@ pub struct OwnSession {
     pub group: GroupId,
     /// The machine of that group.
     pub machine: MachineKind,
+    /// Where it wants to read, and how it is renewed.
+    pub strategy: Strategy,
+    /// The node at which it reads now, if that is not the leader's.
+    pub reads_at: Option<NodeId>,
+    /// When it is suspended unless it is confirmed again, by the clock of its client.
+    pub suspension_ns: u64,
+    /// Whether the application was told that it is suspended.
+    pub is_suspended: bool,
     /// The id from the server; `None` until the session is open.
     pub id: Option<SessionId>,
     /// Whether the client has asked to close it.
     pub is_closing: bool,
     /// The commands under way, in the order of their numbers.
     pub submitted: VecDeque<Submitted>,
-    /// The highest index in any answer of this session.
+    /// The highest index in any answer or event of this session.
     pub seen: Index,
+    /// The index of its last query that was answered.
+    pub last_query: Index,
     /// The index of its last command that was done.
     pub last_command: Index,
-    /// For each sequential query that was answered: the newest command that it had to see, and the index that it saw.
+    /// For each query above `Causal` that was answered: the newest command that it had to see, and the index it saw.
     pub promised: Vec<(SequenceNumber, Index)>,
     /// For `bench`: how many commands were done.
     pub count: u64,
@@ -98,6 +108,11 @@ pub struct OwnSession {
 }
 
 impl OwnSession {
+    /// Whether its client can tell how it stands.
+    pub(crate) fn is_renewed(&self) -> bool {
+        self.strategy.renewal.is_some() || self.strategy.read_at != ReadAt::Leader
+    }
+
     /// Notes what the application has got, if its machine has events.
     pub(crate) fn hear(&self, history: &mut History, heard: Heard) {
         if let (MachineKind::Herald, Some(id)) = (self.machine, self.id) {
@@ -126,11 +141,20 @@ impl OwnSession {
 
     /// A session that is not open yet.
     #[must_use]
-    pub fn new(key: SessionKey, group: GroupId, machine: MachineKind) -> Self {
+    pub fn new(
+        key: SessionKey,
+        (group, machine): (GroupId, MachineKind),
+        strategy: Strategy,
+    ) -> Self {
         Self {
             key,
             group,
             machine,
+            strategy,
+            reads_at: None,
+            suspension_ns: 0,
+            is_suspended: false,
+            last_query: Index::ZERO,
             id: None,
             is_closing: false,
             submitted: VecDeque::new(),

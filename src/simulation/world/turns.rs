@@ -104,7 +104,8 @@ impl World {
             let silence_ns = self
                 .hearing
                 .silence_ns(self.now_ns, (end.group, end.session));
-            self.agreement.note_silence(end, silence_ns);
+            let at_ns = self.now_ns + self.jumped_ns();
+            self.agreement.note_end(end, at_ns, silence_ns);
         }
         for view in self.nodes[place].replicas() {
             let replica = view.replica;

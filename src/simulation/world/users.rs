@@ -39,8 +39,14 @@ impl World {
         }
     }
 
+    /// How far the clocks of the nodes have jumped in all. Log time may be ahead of virtual time by that much.
+    pub(crate) fn jumped_ns(&self) -> u64 {
+        self.nodes.iter().map(|node| node.clock_ahead_ns).sum()
+    }
+
     /// Lets each client act, and connects those that dialed.
     pub(crate) fn drive_clients(&mut self) -> Result<(), String> {
+        self.history.advance(self.now_ns, self.jumped_ns());
         for (group, _) in self.offered.iter().filter(|it| it.1 == MachineKind::Herald) {
             if let Some(agreed) = self.agreement.groups.get(group) {
                 self.history.ears(*group).committed = agreed.commit_index();

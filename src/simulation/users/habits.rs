@@ -1,0 +1,75 @@
+//! What differs from client to client: the pace of its clock, and the strategies of its sessions and queries.
+
+use margay_client::{ReadAt, Renewal, Strategy};
+use margay_types::{NodeId, Random};
+use std::time::Duration;
+
+const MILLION: u64 = 1_000_000;
+/// How much too fast or too slowly the clock of a client may run, in parts per million.
+const DRIFT_PPM_MAX: u64 = 30_000;
+/// Bounds on staleness, from less than a round trip to more than an election takes.
+const STALENESS_MS: [u64; 5] = [0, 3, 20, 100, 700];
+
+/// The clock of a client.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Clock {
+    /// How far it advances in a million nanoseconds of virtual time.
+    pace: u64,
+}
+
+impl Clock {
+    pub(crate) fn draw(random: &mut Random) -> Self {
+        let pace = MILLION - DRIFT_PPM_MAX + DRIFT_PPM_MAX * random.below(3);
+        Self { pace }
+    }
+
+    /// What it shows at a virtual time.
+    pub(crate) const fn at(self, now_ns: u64) -> u64 {
+        now_ns * self.pace / MILLION
+    }
+
+    /// The first virtual time at which it shows this much; `u64::MAX` for never.
+    pub(crate) fn when(self, shown_ns: u64) -> u64 {
+        let scaled = shown_ns.checked_mul(MILLION);
+        scaled.map_or(u64::MAX, |it| it.div_ceil(self.pace))
+    }
+}
+
+/// Draws a strategy for a session or a query. A named node may have no replica of the group, or not exist yet.
+pub(crate) fn draw_strategy(random: &mut Random, node_count: usize) -> Strategy {
+    let node = 1 + random.below(node_count as u64);
+    let named = ReadAt::Node(NodeId::new(node.try_into().expect("nodes are few")));
+    let mut strategy = Strategy::default();
+    strategy.read_at = match random.below(8) {
+        0 | 1 => ReadAt::Follower,
+        2 => ReadAt::Nearest,
+        3 => named,
+        _ => ReadAt::Leader,
+    };
+    strategy.renewal = match random.below(8) {
+        0 => Some(Renewal::Eager),
+        1 | 2 => Some(Renewal::Steady),
+        _ => None,
+    };
+    let staleness = Duration::from_millis(*random.pick(&STALENESS_MS));
+    strategy.staleness_max = random.chance(1, 3).then_some(staleness);
+    strategy
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise a client would be woken before its timer is due, again and again.
+    #[test]
+    fn a_clock_shows_a_time_when_it_says_that_it_will() {
+        for pace in [MILLION - DRIFT_PPM_MAX, MILLION, MILLION + DRIFT_PPM_MAX] {
+            let clock = Clock { pace };
+            for shown_ns in (1..100).chain([600_000_000_007]) {
+                assert!(clock.at(clock.when(shown_ns)) >= shown_ns);
+                assert!(clock.at(clock.when(shown_ns) - 1) < shown_ns);
+            }
+            assert_eq!(clock.when(u64::MAX), u64::MAX);
+        }
+    }
+}

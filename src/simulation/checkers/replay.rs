@@ -73,6 +73,10 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
     let mut queries: Vec<&AnsweredQuery> = history.queries.iter().collect();
     queries.sort_by_key(|query| query.index);
     let mut queries = queries.into_iter().peekable();
+    // A replica that has applied nothing may answer weak queries without a session.
+    while let Some(query) = queries.next_if(|query| query.index == Index::ZERO) {
+        model.judge_query(query)?;
+    }
     let mut commands = history.commands.iter().peekable();
     let mut expected = Index::ZERO.next();
     for (index, term) in &agreed.committed {
@@ -103,7 +107,7 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
     if let Some((index, _)) = commands.next() {
         return Err(format!("the command answered at {index} is not in the log"));
     }
-    match queries.find(|query| query.index > Index::ZERO) {
+    match queries.next() {
         Some(query) => Err(format!(
             "a query saw index {}, which was never committed",
             query.index

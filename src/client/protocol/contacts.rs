@@ -23,7 +23,8 @@ pub(super) const CHECK_NS: u64 = 1_000_000_000;
 /// A map is read again at this age.
 const MAP_AGE_NS_MAX: u64 = 30_000_000_000;
 
-/// The same while the client depends on a single node, or group 0 has not confirmed the map.
+/// The same while the client depends on a single node, group 0 has not confirmed the map, or a session finds no replica
+/// to read at.
 const DOUBTED_MAP_AGE_NS_MAX: u64 = 3_000_000_000;
 
 impl Protocol {
@@ -85,6 +86,13 @@ impl Protocol {
             false => MAP_AGE_NS_MAX,
         };
         if self.now_ns - self.maps.received_ns >= age_ns_max {
+            self.want_map();
+        }
+    }
+
+    /// The map names no member that a session could read at. Nothing else tells a client that a group has a new one.
+    pub(super) fn doubt_members(&mut self) {
+        if self.now_ns - self.maps.received_ns >= DOUBTED_MAP_AGE_NS_MAX {
             self.want_map();
         }
     }

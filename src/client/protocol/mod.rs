@@ -124,7 +124,7 @@ pub struct Protocol {
     changed: BTreeSet<SessionKey>,
     /// What the tokens demand that this client was given.
     floors: BTreeMap<GroupId, (u32, Index)>,
-    /// What sessions had seen that have ended.
+    /// What sessions had seen that have ended, and requests without a session.
     seen_by_ended: BTreeMap<GroupId, (u32, Index)>,
 }
 

@@ -53,6 +53,12 @@ impl Protocol {
         note_seen(&mut self.seen_by_ended, ended);
     }
 
+    /// A request without a session was answered. Such an answer names no history, so that of the map counts.
+    pub(super) fn keep_answered(&mut self, group: GroupId, index: Index) {
+        let recovery = self.recovery_in_map(group);
+        raise(&mut self.seen_by_ended, group, (recovery, index));
+    }
+
     /// The index that answers from a group must reflect. `recovery` is that of the asking session, if there is one.
     pub(super) fn floor(&self, group: GroupId, recovery: Option<u32>) -> Index {
         #[cfg(feature = "mutants")]

@@ -120,6 +120,9 @@ impl Protocol {
             true => self.choose(at, (group, key.slot), turn, passed),
             false => Choice::None,
         };
+        if matches!(choice, Choice::None) && self.speaks(leader, Rules::READERS) {
+            self.doubt_members();
+        }
         match choice {
             Choice::Node(node, connection)
                 if Some(node) != own && self.speaks(connection, Rules::READERS) =>

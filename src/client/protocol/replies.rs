@@ -34,7 +34,13 @@ impl Protocol {
                 let behind = query.behind;
                 self.on_session_answer((key, owner, behind), response.head, output);
             }
-            (Answer::Done(output), None) => self.finish_query(key, response.head.index, output),
+            (Answer::Done(output), None) => {
+                if !matches!(query.form, Form::Identify(_)) {
+                    let group = query.group;
+                    self.keep_answered(group, response.head.index);
+                }
+                self.finish_query(key, response.head.index, output);
+            }
             (Answer::Refused(refusal), _) => self.on_query_refused(key, refusal),
         }
     }

@@ -279,3 +279,20 @@ fn without_a_quorum_of_group_0_callers_get_an_unconfirmed_map_and_the_search_goe
     scene.pass(15_000);
     scene.demand_present_map();
 }
+
+/// The leader stays and no connection is lost, so nothing else makes the client read the map again.
+#[test]
+fn a_session_soon_finds_a_new_member_at_which_it_wants_to_read() {
+    let mut scene = Scene::new(&["n1", "n2"]);
+    scene.join(4);
+    let strategy = Strategy {
+        read_at: ReadAt::Node(node(4)),
+        ..Strategy::default()
+    };
+    scene.protocol.open_session_as(GROUP, strategy);
+    scene.pass(5_000);
+    scene.move_group(&[1, 2, 4]);
+    scene.pass(5_000);
+    scene.demand_present_map();
+    assert!(scene.connections_to("n4") > 0);
+}

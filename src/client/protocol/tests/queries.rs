@@ -307,3 +307,16 @@ fn a_repeated_query_does_not_wait_for_commands_that_came_after_it() {
     let issued = wire::query(&again.body).expect("a query").issued;
     assert_eq!(issued, SequenceNumber::new(1));
 }
+
+#[test]
+fn a_token_covers_what_a_query_without_a_session_has_seen() {
+    let mut world = asking(ReadFrom::Leader);
+    world.accept("n1:1");
+    let request = world.only("n1:1", FrameKind::Query).request;
+    let head = ResponseHead {
+        index: Index::new(140),
+        ..ResponseHead::default()
+    };
+    world.answer("n1:1", |out| write_done(out, request, head, b"x"));
+    assert_eq!(world.protocol.positions()[&GROUP], (0, head.index));
+}

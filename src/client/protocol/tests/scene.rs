@@ -183,8 +183,26 @@ impl Scene {
         }
         let (host, mut out) = (self.hosts[address].clone(), Vec::new());
         if std::mem::replace(is_greeted, true) {
-            for frame in Splitter::default().split(&bytes) {
-                self.answer(&host, &frame.expect("whole frames"), &mut out);
+            for frame in Splitter::default().split_any(&bytes) {
+                let Frame {
+                    kind,
+                    flags,
+                    request,
+                    body,
+                } = frame.expect("whole frames");
+                // Renewals and readers get no answer here.
+                if let Some(kind) = FrameKind::from_number(kind.number()) {
+                    self.answer(
+                        &host,
+                        &Frame {
+                            kind,
+                            flags,
+                            request,
+                            body,
+                        },
+                        &mut out,
+                    );
+                }
             }
         } else {
             let hello = Hello::decode(bytes.first_chunk().expect("a hello")).expect("a good one");

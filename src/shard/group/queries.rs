@@ -28,6 +28,9 @@ use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Identity, Query, QueryLevel};
 use margay_wire::refusal::Refusal;
 
+/// What this node's clock may show for each millisecond of a bound on staleness. The rest allows for a slow clock.
+const AGE_NS_PER_MS: u64 = 900_000;
+
 impl Group {
     /// A query. If it has a session, that was checked when the session was attached.
     pub(crate) fn on_query<S: Seams>(
@@ -104,7 +107,7 @@ impl Group {
         if let Some(age_ms) = age_ms_max {
             // The turn's time will not do: the process may have been stopped since.
             let now_ns = context.clock.now_ns();
-            let since_ns = now_ns.saturating_sub(u64::from(age_ms) * 1_000_000);
+            let since_ns = now_ns.saturating_sub(u64::from(age_ms) * AGE_NS_PER_MS);
             match self.reads.index_at(since_ns) {
                 Some(index) => question.index = question.index.max(index),
                 None => return self.ask_index(context, question),

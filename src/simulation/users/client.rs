@@ -352,10 +352,11 @@ impl Client {
             News::Command(key, sequence, index, outcome) => {
                 self.on_command(now_ns, (key, sequence, index), outcome, history)
             }
-            News::Query(key, index, outcome) => {
-                self.questions
-                    .on_answer((key, index, outcome), &mut self.sessions, history)
-            }
+            News::Query(key, index, outcome) => self.questions.on_answer(
+                (key, index, outcome),
+                (&self.protocol, &mut self.sessions),
+                history,
+            ),
             News::NoOutput(key, sequence, why) => self
                 .session_mut(key)
                 .ok_or(&why)?
@@ -408,9 +409,8 @@ impl Client {
         if submitted.is_linearizable && !is_unreceived {
             history.ears(session.group).note_receipt(index);
         }
-        // The protocol has forgotten a session that ends with this command, and maybe its group.
-        if session.submitted.is_empty() && self.protocol.seen(key).is_some() {
-            give_token(&self.protocol, session, history)?;
+        if session.submitted.is_empty() {
+            give_token(&self.protocol, (session.group, session.seen), history)?;
         }
         let done = DoneCommand {
             session: session.id.unwrap_or(SessionId::new(0)),

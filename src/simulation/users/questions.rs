@@ -134,7 +134,7 @@ impl Questions {
     pub(crate) fn on_answer(
         &mut self,
         (key, index, outcome): (QueryKey, Index, Result<Vec<u8>, String>),
-        sessions: &mut [OwnSession],
+        (protocol, sessions): (&Protocol, &mut [OwnSession]),
         history: &mut History,
     ) -> Result<(), String> {
         let asked = self.pending.remove(&key);
@@ -168,6 +168,9 @@ impl Questions {
             }
         }
         if let Some(question) = asked.question {
+            if asked.session.is_none() {
+                give_token(protocol, (asked.group, index), history)?;
+            }
             let answered = AnsweredQuery {
                 index,
                 session: asked.session.map(|(_, id)| id),
@@ -190,23 +193,22 @@ impl Questions {
     }
 }
 
-/// Leaves a client's position in the group of a session for the others.
+/// Leaves a client's position in a group for the others.
 ///
 /// # Errors
-/// The position is behind what that session has seen.
+/// The position is behind an index that the client has seen.
 pub(crate) fn give_token(
     protocol: &Protocol,
-    session: &OwnSession,
+    (group, seen): (GroupId, Index),
     history: &mut History,
 ) -> Result<(), String> {
-    match protocol.positions().get(&session.group) {
-        Some(position) if position.1 >= session.seen => {
-            history.tokens.insert(session.group, *position);
+    match protocol.positions().get(&group) {
+        Some(position) if position.1 >= seen => {
+            history.tokens.insert(group, *position);
             Ok(())
         }
         other => Err(format!(
-            "a token names {other:?}, but session {:?} has seen {}",
-            session.id, session.seen
+            "a token names {other:?} for group {group}, but its client has seen {seen}"
         )),
     }
 }

@@ -54,15 +54,13 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(owner) else {
             return;
         };
-        if let Some(reading) = &mut session.reading {
-            let goes_back = index < reading.answered;
-            #[cfg(feature = "mutants")]
-            let goes_back = goes_back && !mutant::is(Mutant::ReadGoesBack);
-            if goes_back {
-                return self.repeat_query_later(key, 0);
-            }
-            reading.answered = index;
+        let goes_back = index < session.answered;
+        #[cfg(feature = "mutants")]
+        let goes_back = goes_back && !mutant::is(Mutant::ReadGoesBack);
+        if goes_back {
+            return self.repeat_query_later(key, 0);
         }
+        session.answered = index;
         session.seen = session.seen.max(index);
         let is_early =
             events > session.events_passed() || behind >= session.sequencer.acknowledged_below();

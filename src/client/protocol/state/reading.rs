@@ -8,7 +8,7 @@
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::backoff::Backoff;
 use crate::strategy::ReadAt;
-use margay_types::{Index, NodeId};
+use margay_types::NodeId;
 use margay_wire::client::Attachment;
 
 /// How far the binding is.
@@ -47,8 +47,6 @@ pub(crate) struct Reading {
     pub(crate) holds_until_ns: u64,
     /// The number of events received when an answer named later ones, if no event has come since.
     pub(crate) stalled_at: Option<u64>,
-    /// The greatest index of an answer to a query. Two replicas answer in any order.
-    pub(crate) answered: Index,
 }
 
 impl Reading {
@@ -63,7 +61,6 @@ impl Reading {
             check_at_ns: 0,
             holds_until_ns: u64::MAX,
             stalled_at: None,
-            answered: Index::ZERO,
         }
     }
 

@@ -84,6 +84,8 @@ pub(crate) struct Session {
     pub(crate) window: u32,
     /// Highest index that the session has seen.
     pub(crate) seen: Index,
+    /// The greatest index of an answer to a query. Two replicas answer in any order, also an old leader and a new one.
+    pub(crate) answered: Index,
     /// Number of events received, without gaps.
     pub(crate) events_received: u64,
     /// The last event whose receipt a command has carried into the log.
@@ -122,6 +124,7 @@ impl Session {
             moves: 0,
             window: 1,
             seen: Index::ZERO,
+            answered: Index::ZERO,
             events_received: 0,
             events_logged: 0,
             bindings: 0,

@@ -320,3 +320,34 @@ fn a_token_covers_what_a_query_without_a_session_has_seen() {
     world.answer("n1:1", |out| write_done(out, request, head, b"x"));
     assert_eq!(world.protocol.positions()[&GROUP], (0, head.index));
 }
+
+#[test]
+fn a_late_answer_of_the_last_leader_does_not_take_a_session_back() {
+    let (mut world, key) = World::with_session();
+    let question = Question {
+        session: Some(key),
+        level: QueryLevel::Sequential,
+        ..QUESTION
+    };
+    let [late, refused] = [(); 2].map(|()| {
+        world.protocol.ask(question, |out| out.push(b'q'));
+        world.only("n1:1", FrameKind::Query)
+    });
+    let (leader, term) = (Some(node(2)), Term::new(3));
+    world.refuse("n1:1", &refused, Refusal::NotLeader { leader, term });
+    world.accept("n2:1");
+    let attach = world.only("n2:1", FrameKind::Attach);
+    world.attach("n2:1", &attach, 1);
+    let repeated = world.only("n2:1", FrameKind::Query);
+    for (address, asked, index) in [("n2:1", repeated, 140), ("n1:1", late, 120)] {
+        let head = ResponseHead {
+            index: Index::new(index),
+            ..ResponseHead::default()
+        };
+        world.answer(address, |out| write_done(out, asked.request, head, b"x"));
+    }
+    assert_eq!(world.news(), ["answer x"]);
+    let again = world.only("n2:1", FrameKind::Query);
+    let again = wire::query(&again.body).expect("a query");
+    assert_eq!(again.seen, Index::new(140));
+}

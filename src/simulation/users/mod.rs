@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   workload ──> client ──news──> history     the real protocol, and the answers
+//!     habits ────┘└──> questions, standing    strategies; what queries may see; suspension
 //!     errand ──> operator                     forms the cluster, creates keyspaces, raises versions
 //! ```
 

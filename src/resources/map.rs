@@ -324,6 +324,7 @@ impl Machine for Map {
     /// only the beginning of a very long key that is deleted.
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
+    const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[4];
 
     fn new(limits: Limits) -> Self {
         Self::restore(limits, State::default())

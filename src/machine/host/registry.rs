@@ -96,6 +96,7 @@ pub(crate) struct MachineType {
     pub(crate) name: Option<&'static str>,
     pub(crate) version: u32,
     version_oldest: u32,
+    versions_without_commands: &'static [u32],
     pub(crate) event_wait_ms_max: u32,
     pub(crate) takes_loose_commands: bool,
     /// Of a version's options.
@@ -136,6 +137,7 @@ impl MachineType {
             name: M::NAME,
             version: M::VERSION,
             version_oldest: M::VERSION_OLDEST,
+            versions_without_commands: M::VERSIONS_WITHOUT_COMMANDS,
             event_wait_ms_max: M::EVENT_WAIT_MS_MAX,
             takes_loose_commands: M::TAKES_LOOSE_COMMANDS,
             new: |version, bytes| Ok(Box::new(M::new(options::<M>(version, bytes)?))),
@@ -164,6 +166,7 @@ impl MachineType {
             name: None,
             version: 0,
             version_oldest: 0,
+            versions_without_commands: &[],
             event_wait_ms_max: 0,
             takes_loose_commands: false,
             new: |_, _| Err(DecodeError),
@@ -244,7 +247,10 @@ impl MachineType {
     fn can_begin_with(&self, version: u32) -> bool {
         let outputs = self.declared_outputs();
         let came_with = |output: &OutputLimit| (self.since)(output.operation());
-        (version + 1..=self.version).all(|later| outputs.iter().any(|it| came_with(it) == later))
+        (version + 1..=self.version).all(|later| {
+            self.versions_without_commands.contains(&later)
+                || outputs.iter().any(|it| came_with(it) == later)
+        })
     }
 
     /// Does this binary do what that version does?

@@ -89,6 +89,9 @@ pub trait Machine: Sized + 'static {
     /// The oldest version that this type still behaves like: see [`Context::version`]. If it is below
     /// [`Self::VERSION`], the nodes of a cluster can get the new binary one by one.
     const VERSION_OLDEST: u32 = Self::VERSION;
+    /// The versions that brought no new command. New groups can begin with an older version, as they must during an
+    /// upgrade, only if each later one is in this list or is the [`Apply::SINCE`] of a command.
+    const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[];
     /// How long a command of level `Linearizable` waits at most until its events are received.
     const EVENT_WAIT_MS_MAX: u32 = 5_000;
     /// Whether clients may send commands of level `None`. Their [`Commit::session`] is `None`, so set this only if no

@@ -108,7 +108,9 @@ impl Errand {
             }
             Self::Moving(moving) => moving.pause_ns(),
             Self::Reshaping(_) => 13_000_000,
-            Self::Set(..) => 37_000_000,
+            // At an equal pace, two values would replace each other before either is confirmed.
+            Self::Set(_, Some(_)) => 37_000_000,
+            Self::Set(_, None) => 410_000_000,
             Self::Passing(passing) => (20 + 70 * u64::from(passing.left)) * 1_000_000,
         }
     }

@@ -176,7 +176,7 @@ impl World {
         match session.strategy.read_at {
             ReadAt::Follower => {}
             ReadAt::Node(named) => wanted.retain(|it| *it == named),
-            _ => return None,
+            ReadAt::Leader | ReadAt::Nearest | _ => return None,
         }
         let at = session.reads_at;
         (!wanted.is_empty() && at.is_none_or(|it| !wanted.contains(&it)))

@@ -105,7 +105,11 @@ impl Questions {
         };
         let then_ns = now_ns.saturating_sub(staleness_ns);
         let given = self.given.get(&group).copied().unwrap_or_default();
-        let seen = has_session.then_some(session.seen).unwrap_or_default();
+        let seen = if has_session {
+            session.seen
+        } else {
+            Index::ZERO
+        };
         let at_least = (history.floor_at(group, then_ns), "the answers to all")
             .max((given, "a token"))
             .max((seen, "its session"));

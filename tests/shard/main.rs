@@ -10,6 +10,7 @@
 
 mod askers;
 mod births;
+mod caller;
 mod changes;
 mod checking;
 mod client;
@@ -34,10 +35,13 @@ mod mutants;
 mod nodes;
 mod overload;
 mod pace;
+mod program;
 mod programs;
+mod readers;
 mod reads;
 mod reasons;
 mod recovering;
+mod renewals;
 mod replacing;
 mod restarts;
 mod resting;

@@ -12,6 +12,18 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         "histories::of_two_runs_only_the_one_with_the_greater_ballot_takes_over",
     ),
     (
+        Mutant::ReadGoesBack,
+        "readers::a_session_that_changes_its_replica_never_reads_an_older_state",
+    ),
+    (
+        Mutant::TokenIgnored,
+        "readers::a_read_with_a_token_waits_for_its_index",
+    ),
+    (
+        Mutant::SuspendedLate,
+        "renewals::a_session_that_is_cut_off_is_suspended_before_it_expires",
+    ),
+    (
         Mutant::QuerySeesLess,
         "reads::a_follower_answers_once_it_has_what_the_asker_has_seen",
     ),

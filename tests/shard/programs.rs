@@ -2,123 +2,14 @@
 
 use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::machine::{CACHES, Count, LENGTHY, Lengthy};
+use crate::program::Program;
 use crate::world::World;
-use margay::shard::ConnectionId;
-use margay_client::{Completion, Options, Outcome, Protocol, Question, ReadFrom, SessionKey};
-use margay_types::{ClientId, OperationId, SequenceNumber, ShardId};
+use margay_client::{Completion, Outcome, Question, SessionKey};
+use margay_types::{OperationId, SequenceNumber};
 use margay_wire::client::QueryLevel;
-use margay_wire::hello::{HELLO_BYTES, Hello};
 use margay_wire::refusal::Refusal;
-use std::collections::BTreeMap;
-
-/// One connection: its id at the node, and how many bytes of the answers the program has read.
-struct Line {
-    place: usize,
-    there: ConnectionId,
-    taken: usize,
-}
-
-/// A program that uses the client library.
-struct Program {
-    protocol: Protocol,
-    lines: BTreeMap<margay_client::ConnectionId, Line>,
-    dialed: u64,
-    is_cut: bool,
-}
 
 impl Program {
-    fn new(session_timeout_ms: u32) -> Self {
-        let options = Options {
-            session_timeout_ms,
-            read_from: ReadFrom::Any,
-            ..Options::default()
-        };
-        let addresses = vec!["node-0:7400".to_owned()];
-        Self {
-            protocol: Protocol::new(options, addresses, ClientId::new([3; 16]), 1),
-            lines: BTreeMap::new(),
-            dialed: 500,
-            is_cut: false,
-        }
-    }
-
-    /// Runs one tick. Bytes travel in both directions, unless the network is cut.
-    fn step(&mut self, world: &mut World) {
-        let now_ns = world.now_ns;
-        self.protocol.on_time(now_ns);
-        while let Some(here) = self.protocol.next_hangup() {
-            self.hang_up(world, here);
-        }
-        while let Some(dial) = self.protocol.next_dial() {
-            if self.is_cut {
-                self.protocol
-                    .on_closed(dial.connection, now_ns, "no network");
-                continue;
-            }
-            let place = dial.address["node-".len()..].split(':').next().unwrap();
-            let place: usize = place.parse().unwrap();
-            self.dialed += 1;
-            let there = ConnectionId {
-                shard: ShardId::FIRST,
-                number: self.dialed,
-            };
-            world.shard(place).on_client_open(there);
-            self.protocol.on_connected(dial.connection, now_ns);
-            let hello = self.protocol.unsent(dial.connection).to_vec();
-            self.protocol.on_sent(dial.connection, hello.len());
-            let hello = Hello::decode(hello.first_chunk::<HELLO_BYTES>().unwrap()).unwrap();
-            let answer = hello.answer(hello, None).encode();
-            let line = Line {
-                place,
-                there,
-                taken: 0,
-            };
-            self.lines.insert(dial.connection, line);
-            self.protocol.on_received(dial.connection, &answer, now_ns);
-        }
-        for (here, line) in &mut self.lines {
-            let bytes = self.protocol.unsent(*here).to_vec();
-            self.protocol.on_sent(*here, bytes.len());
-            if !bytes.is_empty() {
-                world.tell(line.place, line.there, bytes);
-            }
-            let came = world.answers.get(&(line.place, line.there));
-            if let Some(came) = came.filter(|came| came.len() > line.taken) {
-                let taken = std::mem::replace(&mut line.taken, came.len());
-                self.protocol.on_received(*here, &came[taken..], now_ns);
-            }
-        }
-        world.step();
-    }
-
-    fn hang_up(&mut self, world: &mut World, here: margay_client::ConnectionId) {
-        if let Some(line) = self.lines.remove(&here)
-            && let Some(shard) = &mut world.nodes[line.place].shard
-        {
-            shard.on_client_closed(line.there);
-        }
-    }
-
-    fn cut(&mut self, world: &mut World) {
-        self.is_cut = true;
-        let lines: Vec<_> = self.lines.keys().copied().collect();
-        for here in lines {
-            self.protocol.on_closed(here, world.now_ns, "no network");
-            self.hang_up(world, here);
-        }
-    }
-
-    fn open(&mut self, world: &mut World) -> SessionKey {
-        let key = self.protocol.open_session(GROUP);
-        for _ in 0..500 {
-            self.step(world);
-            if let Some(Completion::Opened { .. }) = self.protocol.next_completion() {
-                return key;
-            }
-        }
-        panic!("no session: {:?}", self.protocol.last_failure());
-    }
-
     fn pay(&mut self, key: SessionKey) -> SequenceNumber {
         let count = Count {
             answer_bytes: 2_000,

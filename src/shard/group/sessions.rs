@@ -117,6 +117,9 @@ impl Group {
         if view.client != attach.client {
             return Err(Refusal::UnknownSession);
         }
+        if self.has_fatal_gap(session, attach.events_received) {
+            return Err(Refusal::SessionExpired);
+        }
         let attachment = Attachment {
             group: self.id(),
             session,

@@ -19,6 +19,8 @@ operations! { Visits { command 1 Visit; query 1 Count; residual } }
 impl Machine for Visits {
     type Options = ();
     type Event = Never;
+    // Clients then refuse a keyspace of another machine.
+    const NAME: Option<&'static str> = Some("visits");
 
     fn new(_: ()) -> Self {
         Self(0)

@@ -8,9 +8,10 @@ use crate::shard::group::events::listeners::Way;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
+use margay_machine::Host;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, SessionId};
+use margay_types::{Index, Overflow, SessionId};
 use margay_wire::client::{Event, Listen, OUTPUT_BYTES_MAX, Receipt};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeSet;
@@ -20,6 +21,18 @@ const SPARE_BYTES: usize = OUTPUT_BYTES_MAX + (64 << 10);
 
 /// Events that a session has not acknowledged. Only this holds events back if another shard has the connection.
 const UNDER_WAY_BYTES: u64 = 8 << 20;
+
+/// How sending has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sent {
+    AsFarAsPossible,
+    /// The next event is gone, and the session wants to end rather than lose one.
+    NotPastGap,
+}
+
+fn ends_at_gap(host: &Host, session: SessionId) -> bool {
+    host.overflow(session) == Some(Overflow::EndSession)
+}
 
 impl Group {
     /// A client says where it listens, and what it has received.
@@ -97,29 +110,52 @@ impl Group {
         context: &mut ShardContext<S>,
         session: SessionId,
     ) {
+        if self.try_send_events(context, session) == Sent::NotPastGap {
+            // Its client attaches again, and says what it really has.
+            self.end_binding(context, session, &Refusal::UnknownAttachment);
+        }
+    }
+
+    /// Whether a session that must not lose events lacks some that are gone. No replica serves it any more, so it
+    /// expires, and its client is told that now. The log cannot decide this: it learns of receipts too late.
+    pub(crate) fn has_fatal_gap(&self, session: SessionId, received: u64) -> bool {
+        let next = self.machine.host.events_after(session, received).next();
+        next.is_some_and(|(number, _)| number - 1 > received)
+            && ends_at_gap(&self.machine.host, session)
+    }
+
+    fn try_send_events<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        session: SessionId,
+    ) -> Sent {
         let group = self.id();
         let Some(listener) = self.listeners.sessions.get_mut(&session) else {
-            return;
+            return Sent::AsFarAsPossible;
         };
         if matches!(listener.way, Way::Elsewhere(_)) {
-            return;
+            return Sent::AsFarAsPossible;
         }
         // A host that stopped within an entry has events of that entry, which may never count.
         if self.machine.stopped.is_some() || !context.attachments.is_open(listener.to.connection) {
-            return;
+            return Sent::AsFarAsPossible;
         }
         for (number, event) in self.machine.host.events_after(session, listener.sent) {
             if listener.under_way_bytes >= UNDER_WAY_BYTES {
-                return;
+                break;
             }
             if !context
                 .outbox
                 .has_room(listener.to.connection, event.bytes.len() + SPARE_BYTES)
             {
                 self.listeners.behind.insert(session);
-                return context.upkeep.add(group);
+                context.upkeep.add(group);
+                break;
             }
             let lost = number - 1 - listener.sent;
+            if lost > 0 && ends_at_gap(&self.machine.host, session) {
+                return Sent::NotPastGap;
+            }
             #[cfg(feature = "mutants")]
             let lost = match mutant::is(Mutant::LossMiscounted) {
                 true => lost.saturating_sub(1),
@@ -142,6 +178,7 @@ impl Group {
             listener.sent = number;
             listener.under_way_bytes += (size_of_val(&event) + event.payload.len()) as u64;
         }
+        Sent::AsFarAsPossible
     }
 
     /// Goes on with the sessions whose connections were full. Their own receipts usually do that sooner.

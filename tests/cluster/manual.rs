@@ -5,6 +5,7 @@ use margay_client::QueryLevel;
 use margay_client::resources::lock::{Acquire, Acquired, Holder, Locks, Release};
 use margay_client::resources::map::{Get, Map, Put, Reach, Watch};
 use margay_client::sync::Client;
+use margay_client::{EventError, ReadAt};
 use std::error::Error;
 use std::time::Duration;
 
@@ -30,20 +31,44 @@ fn greet(addresses: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn announce(writer: &Client, reader: &Client) -> Result<(), Box<dyn Error>> {
-    let (key, value, reach) = (b"mode", b"read-only", Reach::Key);
-    let listening = reader.keyspace::<Map>("kv")?.of(key);
-    let mut events = listening.events()?;
-    listening.call(&Watch { key, reach })??;
+fn cache(client: &Client) -> Result<(), Box<dyn Error>> {
+    let (key, reach) = (b"mode", Reach::Key);
+    let session = client.keyspace::<Map>("kv")?.of(key).open()?;
+    let mut events = session.events()?;
+    session.call(&Watch { key, reach })??;
 
-    let writing = writer.keyspace::<Map>("kv")?.of(key);
-    let delivered = writing.call_linearizable(&Put { key, value })?;
+    let value = b"read-only";
+    let delivered = client
+        .keyspace::<Map>("kv")?
+        .of(key)
+        .call_linearizable(&Put { key, value })?;
     if !delivered.is_received_by_all {
         eprintln!("the mode is set, but a reader may not know it yet");
     }
 
-    let change = events.next_within(Duration::from_secs(30))?;
-    assert_eq!(change.version(), delivered.output?.version);
+    loop {
+        match events.next_within(Duration::from_secs(30)) {
+            Ok(change) if change.version() == delivered.output?.version => return Ok(()),
+            Ok(_) | Err(EventError::Resumed) => eprintln!("what is cached may be used"),
+            Err(EventError::Suspended) => eprintln!("what is cached may be old"),
+            Err(other) => return Err(other.into()),
+        }
+    }
+}
+
+fn pass_on(writer: &Client, reader: &Client) -> Result<(), Box<dyn Error>> {
+    let (key, value) = (b"order/7", b"paid");
+    let writing = writer.keyspace::<Map>("kv")?.of(key);
+    writing.call(&Put { key, value })??;
+    let text = writing.token()?.to_string(); // for a header, a message or a file
+
+    let reader = reader.read_at(ReadAt::Nearest);
+    reader.at_least(&text.parse()?)?;
+    let answer = reader
+        .keyspace::<Map>("kv")?
+        .of(key)
+        .read(&Get { key }, QueryLevel::Causal)?;
+    assert_eq!(answer.value()?.ok_or("no such key")?.value, value);
     Ok(())
 }
 
@@ -106,7 +131,8 @@ fn the_programs_of_the_manual_run() -> Result<(), Box<dyn Error>> {
     greet(&addresses)?;
     let one = Client::connect(&addresses)?.within(PATIENCE);
     let other = Client::connect(&addresses)?.within(PATIENCE);
-    announce(&one, &other)?;
+    cache(&one)?;
+    pass_on(&one, &other)?;
     let mut saved = Saved::default();
     for (old, new) in [("jobs/0", "jobs/1"), ("jobs/1", "jobs/2")] {
         cluster.succeeds(&["kv", "delete", "kv", old]);

@@ -109,7 +109,9 @@ fn a_follower_that_is_cut_off_sends_its_readers_away_and_gets_them_back() {
     let [_, follower, _] = roles(&mut world);
     let mut caller = Caller::at(&mut world, 1, follower);
     world.isolate(follower);
-    assert!(caller.until(&mut world, |it| it.reads_at().is_none()) <= 70);
+    let ticks = caller.until(&mut world, |it| it.reads_at().is_none());
+    // Its first election timeout is the longest.
+    assert!(ticks <= 150, "{ticks}");
     caller.call(&mut world, TELL, &Tell(2, None));
     caller.until(&mut world, |it| it.events == [1, 2]);
     world.cuts.clear();

@@ -20,7 +20,7 @@ impl Machine for Visits {
     type Options = ();
     type Event = Never;
     // Clients then refuse a keyspace of another machine.
-    const NAME: Option<&'static str> = Some("visits");
+    const NAME: Option<&str> = Some("visits");
 
     fn new(_: ()) -> Self {
         Self(0)

@@ -36,6 +36,7 @@
 //! | --- | --- |
 //! | other timeouts and limits | [`Options::builder`], `connect_with` |
 //! | making sure that it is the right cluster | `connect_to` |
+//! | locks | [`Keyspace::lock`], [`LockGuard`] |
 //! | your own machines | the crate `margay-machine`; their operations are called in the same way |
 //! | creating keyspaces, the state of a cluster | [`operator`] |
 //! | a session that says how it stands, many commands at once, cancelling one | [`Session::open`], [`OwnSession`] |
@@ -76,6 +77,7 @@ pub mod clock;
 mod drivers;
 pub mod error;
 pub mod input;
+mod lock_state;
 mod look_up;
 pub mod operator;
 mod option_builder;
@@ -86,9 +88,7 @@ pub mod sync;
 pub mod watch;
 
 #[cfg(feature = "tokio")]
-pub use asynchronous::Watcher;
-#[cfg(feature = "tokio")]
-pub use asynchronous::{Client, Keyspace, OwnSession, Session};
+pub use asynchronous::{Client, Keyspace, LockGuard, LockRequest, OwnSession, Session, Watcher};
 pub use calls::answered::Answered;
 pub use calls::fate::{Delivered, Fate, Reply};
 pub use calls::standing::{ClientState, SessionState};
@@ -96,6 +96,7 @@ pub use drivers::{blocking, blocking::typed, epoll, epoll::Driver};
 #[cfg(feature = "tokio")]
 pub use drivers::{tokio, tokio::Events};
 pub use error::{ClientError, Conclusion, EventError, EventsLost, SubmitError, TokenError};
+pub use lock_state::{LockError, LockLoss, LockState};
 pub use option_builder::{OptionError, OptionsBuilder};
 pub use options::{Options, ReadFrom};
 pub use protocol::{

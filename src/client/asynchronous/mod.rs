@@ -11,6 +11,10 @@ mod client;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
+mod lock;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/lock_guard.rs"]
+mod lock_guard;
 mod own;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/own_session.rs"]
@@ -20,9 +24,11 @@ mod own_session;
 mod session;
 mod sessions;
 mod watcher;
+mod waits;
 
 pub use client::Client;
 pub use keyspace::Keyspace;
+pub use lock_guard::{LockGuard, LockRequest};
 pub use own_session::OwnSession;
 pub use session::Session;
 pub use watcher::Watcher;

@@ -23,6 +23,9 @@ mod calls;
 mod client;
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
+mod lock;
+#[path = "../handles/lock_guard.rs"]
+mod lock_guard;
 mod own;
 #[path = "../handles/own_session.rs"]
 mod own_session;
@@ -31,10 +34,12 @@ mod session;
 mod sessions;
 mod turns;
 mod watcher;
+mod waits;
 
 pub use crate::drivers::blocking::Events;
 pub use client::Client;
 pub use keyspace::Keyspace;
+pub use lock_guard::{LockGuard, LockRequest};
 pub use own_session::OwnSession;
 pub use session::Session;
 pub use watcher::Watcher;

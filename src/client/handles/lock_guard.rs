@@ -1,0 +1,209 @@
+//! A lock that is asked for, and one that is held.
+//!
+//! Each request has a session of its own. So whatever ends the request closes the session, and that takes it out of the
+//! queue or releases the lock, even if its fence never arrived.
+//!
+//! `sync` and `asynchronous` both compile this file, each with its own `waits`. Their `lock.rs` add the public calls.
+
+use super::own_session::OwnSession;
+use super::session::Session;
+use super::waits::{self, Events};
+use crate::clock::now_ns;
+use crate::error::{ClientError, EventError};
+use crate::lock_state::{LockError, LockLoss, LockState, judge};
+use crate::strategy::{ReadAt, Renewal};
+use margay_resources::lock::{Acquire, Acquired, Locks, Outcome, Refused};
+use margay_types::Overflow;
+use margay_wire::Refusal;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+/// The longest wait between two looks at the clock. Timers stand still while the machine is suspended.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// A request for a lock that has its place in the queue. Dropping it withdraws it.
+#[derive(Debug)]
+#[must_use = "dropping it withdraws the request"]
+pub struct LockRequest {
+    session: OwnSession<Locks>,
+    fence: u64,
+    /// Where the grant will come from; `None` if it has come with the answer.
+    events: Option<Events<Outcome>>,
+    /// When the wait ends.
+    until_ns: u64,
+    /// When the time for the cluster's answer ends.
+    answer_ns: u64,
+}
+
+/// A lock that was granted. Dropping it releases the lock, also in a panic.
+///
+/// Nothing can stop a holder that has lost its lock. Ask [`Self::check`] before each step of the work, or wait for
+/// [`Self::lost`] beside it, and pass the [fence](Self::fence) to whatever the lock protects.
+///
+/// The client renews the lock ten times per session timeout. It counts as lost before the group can give it to another.
+/// Only the deletion of its keyspace and the closing of its client end it without that warning.
+#[derive(Debug)]
+#[must_use = "dropping it releases the lock"]
+pub struct LockGuard {
+    session: OwnSession<Locks>,
+    fence: u64,
+    /// A loss that the holder was told of. A late confirmation does not take it back.
+    loss: OnceLock<LockLoss>,
+}
+
+impl LockRequest {
+    /// `shared` is the session of the group that has the name.
+    pub(super) async fn send(
+        shared: Session<Locks>,
+        name: &str,
+        wait: Option<Duration>,
+    ) -> Result<Self, LockError> {
+        let until_ns = after(wait.unwrap_or(Duration::MAX));
+        let answer_ns = shared.client.driver().deadline_ns();
+        let client = shared.client.read_at(ReadAt::Leader);
+        let client = client.renewing(Renewal::Eager);
+        let client = client.on_overflow(Overflow::LoseOldest);
+        let session = waits::open(&Session::new(client, shared.group)).await?;
+        // The group keeps the time, too: a process that is stopped must not get a lock that it no longer wants.
+        let wait = wait.map(|_| left(until_ns));
+        let asking = session.within(left(answer_ns));
+        let (acquired, events) = waits::call_and_listen(&asking, &Acquire { name, wait }).await?;
+        let (fence, events) = match acquired {
+            Acquired::Granted { fence } => (fence, None),
+            Acquired::Queued { fence } => (fence, Some(events)),
+            Acquired::Refused(Refused::Taken) => return Err(LockError::Taken),
+            Acquired::Refused(why) => return Err(LockError::Refused(why)),
+        };
+        Ok(Self {
+            session,
+            fence,
+            events,
+            until_ns,
+            answer_ns,
+        })
+    }
+
+    /// Whether the lock was taken when the request arrived.
+    #[must_use]
+    pub const fn is_queued(&self) -> bool {
+        self.events.is_some()
+    }
+
+    pub(super) async fn into_guard(mut self) -> Result<LockGuard, LockError> {
+        while let Some(events) = &mut self.events {
+            match waits::next_event(events, left(self.until_ns)).await {
+                Ok(outcome) if outcome.is_granted => break,
+                Ok(_) | Err(EventError::TimedOut) => return Err(LockError::Taken),
+                Err(EventError::SessionEnded(why)) => return Err(ended(why)),
+                // The session gets only one event, and the newest one is never lost.
+                Err(EventError::Suspended | EventError::Resumed | EventError::Lost(_)) => {}
+                Err(error @ (EventError::Undecodable(_) | EventError::Call(_))) => {
+                    return Err(ClientError::BadAnswer(error.to_string()).into());
+                }
+            }
+        }
+        // The grant may have waited in a stopped process. It counts once the session is known to live.
+        let standing = &self.session.own.standing;
+        let known = standing.until(|it| match (judge(it, now_ns()).0, it.end) {
+            (_, Some(why)) => Some(Err(ended(why))),
+            (state, None) => (state == LockState::Held).then_some(Ok(())),
+        });
+        let known = waits::within(left(self.until_ns.max(self.answer_ns)), known).await;
+        known.unwrap_or(Err(LockLoss::Unconfirmed.into()))?;
+        Ok(LockGuard {
+            session: self.session,
+            fence: self.fence,
+            loss: OnceLock::new(),
+        })
+    }
+}
+
+impl LockGuard {
+    /// A number that is greater than that of all earlier grants of this lock.
+    #[must_use]
+    pub const fn fence(&self) -> u64 {
+        self.fence
+    }
+
+    /// The state at this moment, by the clock: it is right even in the first instant after a pause of the process.
+    #[must_use]
+    pub fn state(&self) -> LockState {
+        self.judge().0
+    }
+
+    /// Checks that the lock is not lost at this moment. It asks no server.
+    ///
+    /// # Errors
+    /// Why it is lost.
+    pub fn check(&self) -> Result<(), LockLoss> {
+        loss_of(self.state()).map_or(Ok(()), Err)
+    }
+
+    /// The group cannot expire the lock before this time of [`crate::clock::now_ns`]. Each renewal moves it on.
+    #[must_use]
+    pub fn expiry_ns(&self) -> u64 {
+        self.session.confirmed_ns() + nanoseconds(self.session.timeout())
+    }
+
+    /// Waits until the lock is in doubt or lost.
+    pub(super) async fn until_doubt(&self, timeout: Duration) -> Option<LockState> {
+        let doubt = |state| (state != LockState::Held).then_some(state);
+        self.until(timeout, doubt).await
+    }
+
+    pub(super) async fn until_loss(&self, timeout: Duration) -> Option<LockLoss> {
+        self.until(timeout, loss_of).await
+    }
+
+    pub(super) async fn close(self) -> Result<(), LockError> {
+        self.check()?;
+        let closed = waits::close(self.session.clone()).await;
+        match self.session.own.standing.value().end {
+            None | Some(Refusal::SessionClosed) => Ok(closed?),
+            Some(why) => Err(ended(why)),
+        }
+    }
+
+    async fn until<T>(&self, timeout: Duration, find: fn(LockState) -> Option<T>) -> Option<T> {
+        let until_ns = after(timeout);
+        loop {
+            let (state, lasts_ns) = self.judge();
+            if find(state).is_some() || now_ns() >= until_ns {
+                return find(state);
+            }
+            let time = left(lasts_ns.min(until_ns)).min(LOOK);
+            waits::within(time, self.session.own.standing.ended()).await;
+        }
+    }
+
+    fn judge(&self) -> (LockState, u64) {
+        let (state, lasts_ns) = judge(self.session.own.standing.value(), now_ns());
+        match loss_of(state).or(self.loss.get().copied()) {
+            Some(loss) => (LockState::Lost(*self.loss.get_or_init(|| loss)), u64::MAX),
+            None => (state, lasts_ns),
+        }
+    }
+}
+
+const fn loss_of(state: LockState) -> Option<LockLoss> {
+    match state {
+        LockState::Lost(loss) => Some(loss),
+        LockState::Held | LockState::Doubtful => None,
+    }
+}
+
+const fn ended(why: Refusal) -> LockError {
+    LockError::Lost(LockLoss::SessionEnded(why))
+}
+
+fn nanoseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+fn after(time: Duration) -> u64 {
+    now_ns().saturating_add(nanoseconds(time))
+}
+
+fn left(until_ns: u64) -> Duration {
+    Duration::from_nanos(until_ns.saturating_sub(now_ns()))
+}

@@ -1,0 +1,36 @@
+//! The calls that wait, for code that both clients compile. Here they block, and their futures are ready at once.
+
+use super::own_session::OwnSession;
+use super::session::Session;
+use crate::calls::answer::wait_within;
+use crate::error::{ClientError, EventError};
+use margay_machine::{Command, DecodeOwned, Machine};
+use std::time::Duration;
+
+pub(super) use crate::drivers::blocking::Events;
+
+pub(super) async fn open<M: Machine>(shared: &Session<M>) -> Result<OwnSession<M>, ClientError> {
+    shared.open()
+}
+
+pub(super) async fn call_and_listen<M: Machine, C: Command<M>>(
+    session: &Session<M>,
+    command: &C,
+) -> Result<(C::Output, Events<M::Event>), ClientError> {
+    session.call_and_listen(command)
+}
+
+pub(super) async fn next_event<E: DecodeOwned>(
+    events: &mut Events<E>,
+    timeout: Duration,
+) -> Result<E, EventError> {
+    events.until(timeout, |_| true)
+}
+
+pub(super) async fn close<M: Machine>(session: OwnSession<M>) -> Result<(), ClientError> {
+    session.close()
+}
+
+pub(super) async fn within<F: Future>(timeout: Duration, future: F) -> Option<F::Output> {
+    wait_within(timeout, future)
+}

@@ -2,15 +2,17 @@
 //! sees mounted.
 
 use crate::harness::{
-    Cluster, Load, Node, Shape, after, bytes_below, eventually, is_root, name_spaces, replica,
-    skip, take_turn_alone, text,
+    Cluster, Load, Node, Shape, Verb, after, bytes_below, eventually, is_root, name_spaces, pass,
+    replica, skip, take_turn_alone, text,
 };
 use margay_types::GroupId;
 use margay_wire::admin::SpaceMark;
+use rustix::process::Signal;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 /// Commands that fill segments quickly, though not before a mark is seen.
 const LARGE: Shape = Shape {
@@ -171,4 +173,33 @@ fn a_node_on_a_full_disk_restarts_and_makes_room_by_itself() {
         SpaceMark::Soft | SpaceMark::Hard => Err("not yet".to_owned()),
     });
     cluster.finish();
+}
+
+#[test]
+fn a_command_keeps_its_lock_while_the_disk_is_full() {
+    let mut cluster = Cluster::one_with_locks();
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    assert!(cluster.nodes[0].stop().success());
+    let Some(disk) = SmallDisk::under(&mut cluster.nodes[0]) else {
+        return;
+    };
+    cluster.nodes[0].start();
+    let job = "trap 'exit 42' USR1; echo held; sleep 300 & wait";
+    let mut holder = Verb::start(
+        &cluster,
+        &["lock", "a", "--ttl", "5s", "--", "sh", "-c", job],
+    );
+    holder.says("held");
+    disk.fill(&cluster.nodes[0]);
+    let value = cluster.directory().join("value");
+    fs::write(&value, vec![7; 900_000]).expect("the directory is ours");
+    let is_refused = |key: u32| {
+        let put = ["kv", "put", "kv", &key.to_string(), "--file", text(&value)];
+        !cluster.operator_within(&put, "1s").status.success()
+            && space(&cluster.nodes[0]) != Ok(SpaceMark::Free)
+    };
+    assert!((0..200).any(is_refused), "the disk has room");
+    pass(Duration::from_secs(5));
+    holder.signal(Signal::USR1);
+    holder.demand_exit(42);
 }

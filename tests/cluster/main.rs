@@ -11,6 +11,7 @@
 //! * `half_open` — machines that vanish without a word.
 //! * `events` — thousands of sessions that listen, while nodes and connections fail.
 //! * `locks`, `lock_histories` — commands under `margay lock`, and histories that Porcupine judges.
+//! * `lock_wrapper`, `lock_guards` — `margay lock` among terminals and other wrappers, and the lock of the library.
 //! * `manual` — the client programs of the manual.
 //! * `keyed` — a program that writes by key into several groups.
 //! * `many_groups` — a thousand groups, and restarts.
@@ -61,7 +62,9 @@ mod health;
 mod hostile_peers;
 mod inspect;
 mod keyed;
+mod lock_guards;
 mod lock_histories;
+mod lock_wrapper;
 mod locks;
 mod manual;
 mod many_groups;

@@ -2,7 +2,7 @@
 
 use crate::harness::{Cluster, PATIENCE};
 use margay_client::QueryLevel;
-use margay_client::resources::lock::{Acquire, Acquired, Holder, Locks, Release};
+use margay_client::resources::lock::{Acquired, Holder, Locks, Release};
 use margay_client::resources::map::{Get, Map, Put, Reach, Watch};
 use margay_client::sync::Client;
 use margay_client::{EventError, ReadAt};
@@ -97,21 +97,14 @@ fn mirror(client: &Client, saved: &mut Saved) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn with_lock(client: &Client, work: impl FnOnce(u64)) -> Result<(), Box<dyn Error>> {
-    let (name, wait) = ("nightly", None);
-    let session = client.keyspace::<Locks>("locks")?.of(name);
-    let (acquired, mut events) = session.call_and_listen(&Acquire { name, wait })?;
-    let (Acquired::Granted { fence } | Acquired::Queued { fence }) = acquired else {
-        return Err("the request was refused".into());
-    };
-    if let Err(error) = events.until(Duration::from_secs(20), |it| it.fence == fence) {
-        session.call(&Release { fence })?;
-        return Err(error.into());
+fn with_lock(client: &Client, mut step: impl FnMut(u64)) -> Result<(), Box<dyn Error>> {
+    let locks = client.keyspace::<Locks>("locks")?;
+    let guard = locks.lock_within("nightly", Duration::from_secs(20))?;
+    for _ in 0..3 {
+        guard.check()?;
+        step(guard.fence());
     }
-    work(fence);
-    if !session.call(&Release { fence })? {
-        return Err("the lock was lost during the work".into());
-    }
+    guard.release()?;
     Ok(())
 }
 
@@ -143,7 +136,7 @@ fn the_programs_of_the_manual_run() -> Result<(), Box<dyn Error>> {
     let mut fences = Vec::new();
     with_lock(&one, |fence| fences.push(fence))?;
     with_lock(&other, |fence| fences.push(fence))?;
-    assert!(fences[0] < fences[1], "{fences:?}");
+    assert!(fences[2] < fences[3], "{fences:?}");
     one.close()?;
     other.close()?;
     cluster.finish();

@@ -114,6 +114,7 @@ const CONFINED: [Confined; 13] = [
             "src/doors/",
             "tests/authors.rs",
             "tests/cluster/watches.rs",
+            "tests/cluster/lock_guards.rs",
             "tests/released/0c491be/",
             "tests/template/",
         ],

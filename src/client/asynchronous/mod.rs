@@ -23,8 +23,8 @@ mod own_session;
 #[path = "../handles/session.rs"]
 mod session;
 mod sessions;
-mod watcher;
 mod waits;
+mod watcher;
 
 pub use client::Client;
 pub use keyspace::Keyspace;

@@ -37,14 +37,6 @@ pub(super) struct Shared {
     stamps: Stamps,
 }
 
-/// A client that uses the connections and the settings of this driver.
-impl From<blocking::Client> for Client {
-    fn from(driver: blocking::Client) -> Self {
-        let shared = Arc::default();
-        Self { driver, shared }
-    }
-}
-
 impl Client {
     /// Connects to a cluster. `addresses` are the addresses of its nodes, with commas between them: `n1:7400,n2:7400`.
     /// One that answers is enough: the client finds the other nodes by itself.

@@ -33,8 +33,8 @@ mod own_session;
 mod session;
 mod sessions;
 mod turns;
-mod watcher;
 mod waits;
+mod watcher;
 
 pub use crate::drivers::blocking::Events;
 pub use client::Client;

@@ -121,9 +121,9 @@ impl Verb {
     pub(crate) const fn asks_cluster(&self) -> bool {
         match self {
             Self::Node(node) => node.asks_endpoints(),
+            Self::Lock(lock) => lock.asks_cluster(),
             Self::Keyspace(_)
             | Self::Kv(_)
-            | Self::Lock(_)
             | Self::Status(_)
             | Self::Health(_)
             | Self::Upgrade(_)

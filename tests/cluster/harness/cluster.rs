@@ -61,6 +61,15 @@ impl Cluster {
         cluster
     }
 
+    /// One node, formed, with the keyspace `locks`.
+    pub(crate) fn one_with_locks() -> Self {
+        let cluster = Self::blank(1);
+        let node = cluster.nodes[0].address();
+        cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &node]);
+        cluster.succeeds(&["keyspace", "create", "locks", "--machine", "lock"]);
+        cluster
+    }
+
     /// The same as [`Self::with_groups`], on nodes with so many shards each.
     pub(crate) fn with_groups_on(groups: u32, shards: &[usize]) -> Self {
         let cluster = Self::blank_with_shards(shards);

@@ -4,20 +4,26 @@ use super::cluster::Cluster;
 use super::node::margay;
 use super::waiting::eventually;
 use margay::testing::Process;
-use rustix::process::Signal;
-use std::process::Stdio;
+use rustix::process::{Pid, Signal};
+use std::process::{Command, ExitStatus, Stdio};
 
 /// A process that is killed when this is dropped.
 pub(crate) struct Verb(Process);
 
 impl Verb {
     pub(crate) fn start(cluster: &Cluster, words: &[&str]) -> Self {
+        let mut command = margay(&["-e", &cluster.endpoints().join(","), "--timeout", "30s"]);
+        command.args(words).stdin(Stdio::null());
+        Self::of(cluster, command)
+    }
+
+    /// Starts any program, such as a shell that runs `margay`.
+    pub(crate) fn of(cluster: &Cluster, mut command: Command) -> Self {
         let printed = tempfile::Builder::new()
             .append(true)
             .tempfile_in(cluster.directory());
         let (output, log) = printed.expect("it is ours").keep().expect("it is ours");
-        let mut command = margay(&["-e", &cluster.endpoints().join(","), "--timeout", "30s"]);
-        command.args(words).stdin(Stdio::null()).stdout(output);
+        command.stdout(output);
         Self(Process::start(command, log))
     }
 
@@ -35,6 +41,14 @@ impl Verb {
                 .and_then(|(_, rest)| rest.split_once('\n'));
             rest.map(|(rest, _)| rest.to_owned()).ok_or(printed)
         })
+    }
+
+    pub(crate) fn id(&self) -> Pid {
+        Pid::from_raw(self.0.id().cast_signed()).expect("it is positive")
+    }
+
+    pub(crate) fn wait(&self) -> ExitStatus {
+        self.0.wait()
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

@@ -1,79 +1,157 @@
-//! A second process that kills the command if `margay lock` cannot, because it was killed or stopped itself.
+//! The parent of the command. It kills the command if `margay lock` cannot, because it was killed or stopped itself.
 //!
-//! It reads deadlines from a pipe. It kills when the last one has passed, or when the pipe is closed.
+//! It adopts the orphans of the command, so nothing that the command starts gets away. It ends when all of that has.
+//!
+//! ```text
+//!   margay lock                        guard
+//!               <── READY ──────────
+//!               ─── ALLOW, stdin ───>  starts the command, and leaves the session of the terminal
+//!               <── STARTED, FAILED ─
+//!               ─── ALLOW .. ───────>
+//!               <── EXPIRED ────────   the last deadline has passed: kills, as it does when the line is closed
+//!               <── ENDED ──────────
+//! ```
 
+use super::family::{self, Family, Process};
+use super::helper::{Heard, Line};
+use super::signals::Signals;
 use margay_client::clock::now_ns;
-use rustix::process::{Pid, Signal, kill_process_group};
-use std::io::{self, Read, Write};
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{RecvTimeoutError, channel};
+use rustix::io::Errno;
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait,
+};
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::os::fd::OwnedFd;
+use std::process::Command;
 use std::time::Duration;
 
-/// The pause between two looks at the clock, which also runs while the machine is suspended.
+/// The command may run until this time. The first one brings its standard input.
+pub(super) const ALLOW: u8 = 1;
+/// With the id of the guard in `/proc`.
+pub(super) const READY: u8 = 2;
+/// With the id of the command.
+pub(super) const STARTED: u8 = 3;
+/// With the number of the error.
+pub(super) const FAILED: u8 = 4;
+/// It comes before the end of a command that may have outlived its deadline.
+pub(super) const EXPIRED: u8 = 5;
+/// With the wait status of the command.
+pub(super) const ENDED: u8 = 6;
+
+/// The longest pause between two looks at the clock, which also runs while the machine is suspended.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// The guard of a process group. Dropping it ends the guard, and leaves the group alone.
-pub(super) struct Guard {
-    process: Child,
-    until_ns: u64,
+/// The pause between two attempts to kill processes that are out of reach.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// What the guard's process does.
+pub(super) fn run(words: &[OsString]) -> io::Result<()> {
+    // Signals are for the command. The end of a child cuts a pause short.
+    let signals = Signals::catch();
+    set_child_subreaper(Some(getpid()))?;
+    let (line, id) = (Line::inherited()?, Process::this()?.id);
+    line.say(READY, id, None);
+    let (until_ns, input) = loop {
+        match line.hear(Duration::MAX) {
+            Heard::Message { number, file, .. } => break (number, file),
+            Heard::Nothing => {}
+            Heard::Closed => return Ok(()),
+        }
+    };
+    let input = input.ok_or(Errno::BADF)?;
+    if now_ns() >= until_ns {
+        line.say(EXPIRED, 0, None);
+        return Ok(());
+    }
+    // The witness has seen these, so `margay lock` believes that the command has got them.
+    let missed = signals.take_all();
+    let command = match spawn(words, input) {
+        Ok(command) => command,
+        Err(error) => {
+            let number = Errno::from_io_error(&error).unwrap_or(Errno::INVAL);
+            line.say(FAILED, number.raw_os_error().unsigned_abs().into(), None);
+            return Ok(());
+        }
+    };
+    // What stops or kills the process group must not reach its guard. Only the leader of a group is refused.
+    let _ = setsid();
+    for signal in missed {
+        let _ = kill_process(command, signal);
+    }
+    let number = command.as_raw_nonzero().get().unsigned_abs();
+    line.say(STARTED, number.into(), None);
+    let guard = Guard { line, command };
+    if guard.outlives(until_ns) {
+        guard.line.say(EXPIRED, 0, None);
+        guard.kill(&Family::below(id));
+    }
+    Ok(())
+}
+
+fn spawn(words: &[OsString], input: OwnedFd) -> io::Result<Pid> {
+    let mut command = Command::new(&words[0]);
+    let child = match command.args(&words[1..]).stdin(input.try_clone()?).spawn() {
+        // A shell runs a script that has no `#!` line.
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
+            let mut shell = Command::new("/bin/sh");
+            shell.args(["-c", r#"exec "$0" "$@""#]).args(words);
+            shell.stdin(input).spawn()?
+        }
+        child => child?,
+    };
+    Ok(Pid::from_child(&child))
+}
+
+struct Guard {
+    line: Line,
+    command: Pid,
 }
 
 impl Guard {
-    pub(super) fn start(group: Pid) -> io::Result<Self> {
-        let mut command = Command::new("/proc/self/exe");
-        let group = group.as_raw_nonzero().to_string();
-        command
-            .arg0("guard")
-            .args(["lock", "-", "--guard", &group, "--", "-"]);
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .process_group(0);
-        Ok(Self {
-            process: command.spawn()?,
-            until_ns: 0,
-        })
-    }
-
-    /// The group may run until this time.
-    pub(super) fn allow(&mut self, until_ns: u64) {
-        if let Some(pipe) = self
-            .process
-            .stdin
-            .as_mut()
-            .filter(|_| until_ns > self.until_ns)
-        {
-            self.until_ns = until_ns;
-            // Without its guard, the command is still watched by this process.
-            let _ = pipe.write_all(&until_ns.to_le_bytes());
+    /// Waits until the command and all that it has started have ended, or must end. Returns whether they must.
+    fn outlives(&self, mut until_ns: u64) -> bool {
+        loop {
+            let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
+            match self.line.hear(left.min(LOOK)) {
+                Heard::Message { number, .. } => until_ns = number,
+                Heard::Nothing if now_ns() < until_ns => {
+                    if !self.reap() {
+                        return false;
+                    }
+                }
+                Heard::Nothing | Heard::Closed => return true,
+            }
         }
     }
-}
 
-impl Drop for Guard {
-    fn drop(&mut self) {
-        let _ = self.process.kill().and_then(|()| self.process.wait());
-    }
-}
-
-/// What the guard's process does.
-pub(super) fn run(group: Pid) {
-    let (sender, deadlines) = channel();
-    std::thread::spawn(move || {
-        let mut bytes = [0; 8];
-        while io::stdin().read_exact(&mut bytes).is_ok()
-            && sender.send(u64::from_le_bytes(bytes)).is_ok()
-        {}
-    });
-    let mut until_ns = u64::MAX;
-    loop {
-        match deadlines.recv_timeout(LOOK) {
-            Ok(later_ns) => until_ns = later_ns,
-            Err(RecvTimeoutError::Timeout) if now_ns() < until_ns => {}
-            Err(_) => break,
+    fn kill(&self, family: &Family) {
+        let mut has_warned = false;
+        while self.reap() {
+            let members = family.members();
+            let refusing = family::send(Signal::KILL, &members);
+            let is_stuck = refusing.len() == members.len() && !refusing.is_empty();
+            if is_stuck && !std::mem::replace(&mut has_warned, true) {
+                let why = family::out_of_reach(&refusing);
+                let text = format!("the command of `margay lock` runs on without its lock: {why}");
+                let _ = writeln!(io::stderr(), "{text}");
+            }
+            std::thread::sleep(if is_stuck { RETRY } else { LOOK });
         }
     }
-    // It may have ended already.
-    let _ = kill_process_group(group, Signal::KILL);
+
+    /// Collects the children that have ended. Returns whether others are left.
+    fn reap(&self) -> bool {
+        loop {
+            match wait(WaitOptions::NOHANG) {
+                Ok(Some((child, status))) if child == self.command => {
+                    self.line
+                        .say(ENDED, status.as_raw().unsigned_abs().into(), None);
+                }
+                Ok(Some(_)) => {}
+                Ok(None) => return true,
+                Err(error) => return error != Errno::CHILD,
+            }
+        }
+    }
 }

@@ -1,109 +1,224 @@
-//! The command that runs under a lock.
+//! The command that runs under a lock, with all that it starts.
 //!
-//! It gets a process group of its own, so that a signal reaches everything that it starts. The kernel stops such a
-//! group when it reads from the terminal. Then it is lent the terminal.
+//! It stays in the process group of `margay lock`, so the terminal, the shell and the other programs of a pipeline
+//! treat it as if nothing stood between. Its processes are found by their descent instead.
+//!
+//! ```text
+//!   margay lock ──┬── guard ──── command ──── what it starts
+//!                 └── witness
+//! ```
 
-use super::guard::Guard;
-use nix::sys::signal::{SIGTTOU, SigSet};
-use rustix::io::Errno;
+use super::family::{self, Family, Process};
+use super::guard::{ALLOW, ENDED, EXPIRED, FAILED, READY, STARTED};
+use super::helper::{Heard, Helper, Role};
+use super::witness::{Witness, is_witness};
+use margay_client::clock::now_ns;
+use margay_client::operator::Deadline;
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, getpgrp, kill_process_group, test_kill_process_group,
-    waitid,
+    Pid, Signal, WaitId, WaitIdOptions, getpid, kill_process, set_child_subreaper, waitid,
 };
-use rustix::termios::{tcgetpgrp, tcsetpgrp};
 use std::ffi::OsString;
-use std::fs::File;
 use std::io;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, Command};
+use std::os::fd::AsFd;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::time::Duration;
 
-/// Shells report the end by a signal as this number plus that of the signal.
-pub(super) const BY_SIGNAL: i32 = 128;
+/// The pause between two looks at the command, the signals and the lock.
+pub(super) const LOOK: Duration = Duration::from_millis(10);
 
-/// A command that was started.
+/// How long a process may take to die of SIGKILL. One that waits for a disk takes longer.
+const DYING_TIME: Duration = Duration::from_secs(5);
+
+/// A command and its guard. Dropping it ends the guard, and leaves the command alone.
 pub(super) struct Job {
-    child: Child,
-    group: Pid,
-    pub(super) guard: Guard,
-    terminal: Option<File>,
+    guard: Helper,
+    guarding: Guarding,
+    witness: Witness,
+    this: Process,
+    /// The descendants of the guard; `None` before it is ready.
+    guarded: Option<Family>,
+    /// Where they are if the guard is killed.
+    adopted: Family,
+    until_ns: u64,
+    stage: Stage,
+}
+
+/// How far the command has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    NotStarted,
+    /// It cannot be started, by the error of this number.
+    Failed(i32),
+    Running,
+    Ended {
+        status: ExitStatus,
+        /// Whether its deadline had not passed.
+        is_in_time: bool,
+    },
+}
+
+/// What has become of the guard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Guarding {
+    /// It has seen the deadline pass, and kills.
+    pub(super) has_expired: bool,
+    /// How it has ended. It ends well when no process of the command is left.
+    pub(super) end: Option<ExitStatus>,
+    command: Option<u64>,
 }
 
 impl Job {
-    pub(super) fn start(words: &[OsString], variables: [(&str, &str); 2]) -> io::Result<Self> {
-        let spawn = |command: &mut Command| command.envs(variables).process_group(0).spawn();
-        let child = match spawn(Command::new(&words[0]).args(&words[1..])) {
-            // A shell runs a script that has no `#!` line.
-            Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => spawn(
-                Command::new("/bin/sh")
-                    .args(["-c", r#"exec "$0" "$@""#])
-                    .args(words),
-            )?,
-            child => child?,
-        };
-        let group = Pid::from_child(&child);
-        let guard = Guard::start(group).map_err(|error| {
-            let _ = kill_process_group(group, Signal::KILL);
-            io::Error::other(format!("its guard cannot be started: {error}"))
-        })?;
+    /// Starts the guard, which starts the command after the first [`Self::allow`].
+    pub(super) fn prepare(words: &[OsString], variables: &[(&str, &str)]) -> io::Result<Self> {
+        set_child_subreaper(Some(getpid()))?;
+        let (this, witness) = (Process::this()?, Witness::start()?);
+        let adopted = Family::below(this.id).without_present();
         Ok(Self {
-            child,
-            group,
-            guard,
-            terminal: File::open("/dev/tty").ok(),
+            guard: Helper::start(Role::Guard, words, variables)?,
+            guarding: Guarding::default(),
+            witness,
+            this,
+            guarded: None,
+            adopted,
+            until_ns: 0,
+            stage: Stage::NotStarted,
         })
     }
 
-    /// Sends a signal to all its processes, and wakes those that are stopped.
-    pub(super) fn signal(&self, signal: Signal) {
-        // They may have ended already.
-        let _ = kill_process_group(self.group, signal)
-            .and_then(|()| kill_process_group(self.group, Signal::CONT));
+    pub(super) const fn stage(&self) -> Stage {
+        self.stage
     }
 
-    /// Lets it go on if the terminal has stopped it, unless this process is in the background itself.
-    pub(super) fn lend_terminal(&self) {
-        let Some(terminal) = &self.terminal else {
-            return;
-        };
-        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        let stopped = waitid(WaitId::Pid(self.group), options).ok().flatten();
-        if stopped.is_none_or(|it| it.stopping_signal() == Some(Signal::STOP.as_raw())) {
-            return;
-        }
-        let owner = tcgetpgrp(terminal);
-        if owner == Ok(self.group)
-            || (owner == Ok(getpgrp()) && tcsetpgrp(terminal, self.group).is_ok())
-        {
-            self.signal(Signal::CONT);
+    pub(super) const fn guarding(&self) -> Guarding {
+        self.guarding
+    }
+
+    /// Whether the command may have been started.
+    pub(super) const fn was_allowed(&self) -> bool {
+        self.until_ns > 0
+    }
+
+    /// The command may run until this time. Does nothing before the guard is ready.
+    pub(super) fn allow(&mut self, until_ns: u64) {
+        if self.guarded.is_some() && until_ns > self.until_ns.max(now_ns()) {
+            let input = io::stdin();
+            let input = (!self.was_allowed()).then(|| input.as_fd());
+            self.guard.line.say(ALLOW, until_ns, input);
+            self.until_ns = until_ns;
         }
     }
 
-    /// Its exit code as a shell reports it, once it has ended.
-    pub(super) fn try_end(&mut self) -> Option<i32> {
-        let status = self.child.try_wait().ok()??;
-        status
-            .code()
-            .or(status.signal().map(|signal| BY_SIGNAL + signal))
+    /// Waits a moment for the guard, and takes in all that it has said.
+    pub(super) fn look(&mut self) {
+        if self.guarding.end.is_some() {
+            return std::thread::sleep(LOOK);
+        }
+        let mut patience = LOOK;
+        loop {
+            match self.guard.line.hear(std::mem::take(&mut patience)) {
+                Heard::Message { kind, number, .. } => self.on_report(kind, number),
+                Heard::Nothing => return self.wake_guard(),
+                Heard::Closed => {
+                    self.guarding.end = self.guard.process.wait().ok();
+                    return;
+                }
+            }
+        }
     }
 
-    /// Whether processes that it has started are left.
-    pub(super) fn has_processes(&self) -> bool {
-        test_kill_process_group(self.group).is_ok()
+    /// Passes on signals that this process has got, to those that have not got them. Returns who is out of reach.
+    pub(super) fn pass_on(&mut self, signals: &[Signal]) -> Vec<u64> {
+        let (seen, mut attached) = (self.witness.take_seen(), self.attached());
+        // A nested `margay lock` asks its witness as soon as it has a signal.
+        attached.sort_by_cached_key(|it| !is_witness(it));
+        let mut refusing = Vec::new();
+        for &signal in signals {
+            let mut lacking = attached.clone();
+            lacking.retain(|it| !seen.has(signal) || it.group != self.this.group);
+            refusing = wake_with(signal, &lacking);
+        }
+        refusing
+    }
+
+    /// Asks all its processes to end. Returns who is out of reach.
+    pub(super) fn terminate(&self) -> Vec<u64> {
+        wake_with(Signal::TERM, &self.members())
+    }
+
+    /// Its processes, except daemons: those that it has put into sessions of their own.
+    pub(super) fn attached(&self) -> Vec<Process> {
+        let sessions = [Some(self.this.session), self.guarding.command];
+        let mut members = self.members();
+        members.retain(|it| sessions.contains(&Some(it.session)));
+        members
+    }
+
+    /// Kills all its processes, and waits until they are gone.
+    ///
+    /// # Errors
+    /// Why some are left.
+    pub(super) fn kill(&mut self) -> Result<(), String> {
+        let deadline = Deadline::after(DYING_TIME);
+        loop {
+            let (end, members) = (self.guarding.end, self.members());
+            // The guard knows for certain, also of processes that `/proc` hides.
+            if end.is_some_and(|it| it.success() || members.is_empty()) {
+                return Ok(());
+            }
+            let refusing = family::send(Signal::KILL, &members);
+            if refusing.len() == members.len() && !refusing.is_empty() {
+                return Err(family::out_of_reach(&refusing));
+            }
+            if deadline.left().is_none() {
+                return Err("SIGKILL has not ended it".to_owned());
+            }
+            self.look();
+        }
+    }
+
+    /// All its processes.
+    pub(super) fn members(&self) -> Vec<Process> {
+        match (self.guarding.end, &self.guarded) {
+            (None, Some(guarded)) => guarded.members(),
+            (Some(end), _) if !end.success() => self.adopted.members(),
+            (None | Some(_), _) => Vec::new(),
+        }
+    }
+
+    fn on_report(&mut self, kind: u8, number: u64) {
+        let small = i32::try_from(number).unwrap_or_default();
+        match kind {
+            READY => self.guarded = Some(Family::below(number)),
+            STARTED => (self.stage, self.guarding.command) = (Stage::Running, Some(number)),
+            FAILED => self.stage = Stage::Failed(small),
+            EXPIRED => self.guarding.has_expired = true,
+            ENDED => {
+                self.stage = Stage::Ended {
+                    status: ExitStatus::from_raw(small),
+                    is_in_time: !self.guarding.has_expired,
+                };
+            }
+            _ => {}
+        }
+    }
+
+    /// A guard that is stopped guards nothing.
+    fn wake_guard(&self) {
+        let guard = Pid::from_child(&self.guard.process);
+        let stopped = waitid(
+            WaitId::Pid(guard),
+            WaitIdOptions::STOPPED | WaitIdOptions::NOHANG,
+        );
+        if matches!(stopped, Ok(Some(_))) {
+            let _ = kill_process(guard, Signal::CONT);
+        }
     }
 }
 
-impl Drop for Job {
-    fn drop(&mut self) {
-        if let Some(terminal) = self
-            .terminal
-            .as_ref()
-            .filter(|it| tcgetpgrp(it) == Ok(self.group))
-        {
-            // This signal would stop a process in the background that takes the terminal.
-            let mut signals = SigSet::empty();
-            signals.add(SIGTTOU);
-            let _ = signals.thread_block();
-            let _ = tcsetpgrp(terminal, getpgrp());
-        }
-    }
+/// Sends a signal, and wakes those that are stopped. Returns who is out of reach.
+fn wake_with(signal: Signal, processes: &[Process]) -> Vec<u64> {
+    let refusing = family::send(signal, processes);
+    family::send(Signal::CONT, processes);
+    refusing
 }

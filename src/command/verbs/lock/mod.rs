@@ -1,41 +1,46 @@
 //! `margay lock`: runs a command while it holds a lock.
 //!
 //! ```text
-//!   acquire ──> wait ──> job runs, lease is kept ──> job ends ──> hold ──> session closes: the lock is free
-//!                             └── lease in doubt: SIGTERM ── lost: SIGKILL
+//!   acquire ──> wait ──> job runs: `holding` ──> job ends ──> hold ──> session closes: the lock is free
 //! ```
 
+mod family;
 mod guard;
+mod helper;
+mod holding;
 mod job;
-mod lease;
 mod signals;
+mod witness;
 
 use crate::codes::{Code, Exit, Failure};
 use crate::command::cluster::{call_failure, client_failure, keyspaces};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value};
 use clap::Args;
-use job::{BY_SIGNAL, Job};
-use lease::{Lease, Standing, UNCONFIRMED};
-use margay_client::blocking::Client;
+use helper::Role;
+use holding::{End, Holding, NOT_STARTED};
+use job::{Job, LOOK};
 use margay_client::operator::Deadline;
-use margay_client::typed::Session;
-use margay_client::{EventError, Options};
+use margay_client::sync::{Client, Keyspace, LockGuard};
+use margay_client::{LockError, Options};
 use margay_machine::{SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
-use margay_resources::lock::{Acquire, Acquired, Locks, NAME_BYTES_MAX, Refused};
-use rustix::process::{Pid, Signal};
-use signals::{ENDING, Signals};
+use margay_resources::lock::Locks;
+use rustix::process::{Signal, getpid};
+use signals::Signals;
 use std::ffi::OsString;
+use std::io::ErrorKind;
 use std::ops::ControlFlow::{self, Break, Continue};
+use std::os::unix::process::ExitStatusExt;
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-/// The pause between two looks at the command, the signals and the lease.
-const LOOK: Duration = Duration::from_millis(10);
-
 /// How long to wait until the lock is released. After that, it ends with its session's timeout.
-const CLOSE_TIME: Duration = Duration::from_secs(2);
+const RELEASE_TIME: Duration = Duration::from_secs(2);
 
-/// How long the processes of an interrupted command may outlive it. Then they are killed.
-const GRACE: Duration = Duration::from_secs(10);
+/// The same for a lock that is not held. It is short, because it adds to the time of `--wait`.
+const WITHDRAWAL_TIME: Duration = Duration::from_millis(500);
+
+/// Shells report the end by a signal as this number plus that of the signal.
+const BY_SIGNAL: i32 = 128;
 
 /// What shells end with if a command is not found, or cannot be run.
 const NOT_FOUND: i32 = 127;
@@ -81,9 +86,9 @@ pub(crate) struct Lock {
     #[arg(long = "ttl", value_name = "TIME", value_parser = ttl_ms, default_value = "10s")]
     ttl_ms: u32,
 
-    /// Be the guard of this process group
-    #[arg(long, hide = true, value_parser = clap::value_parser!(i32).range(2..))]
-    guard: Option<i32>,
+    /// Be a helper of another `margay lock`
+    #[arg(long, hide = true, value_enum)]
+    helper: Option<Role>,
 }
 
 fn ttl_ms(text: &str) -> Result<u32, String> {
@@ -98,207 +103,211 @@ struct Run<'a> {
     console: &'a Console,
     globals: &'a Globals,
     client: Client,
-    session: Session<Locks>,
     signals: Signals,
 }
 
 impl Lock {
+    /// A helper must start whatever the environment says about the cluster.
+    pub(crate) const fn asks_cluster(&self) -> bool {
+        self.helper.is_none()
+    }
+
     pub(crate) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        if let Some(group) = self.guard.and_then(Pid::from_raw) {
-            guard::run(group);
-            return Ok(Exit::Done);
+        if let Some(role) = self.helper {
+            return self.help(role);
         }
-        let options = Options {
-            session_timeout_ms: self.ttl_ms,
-            ..Options::default()
-        };
         let deadline = Deadline::after(globals.timeout());
-        let found = keyspaces::connect(
-            console,
-            globals,
-            (&self.keyspace, "lock"),
-            options,
-            deadline,
-        );
-        let found = found.map(|(client, slots)| (client.driver().clone(), slots));
-        let (mut client, slots) =
-            found.map_err(|failure| match failure.exit() == Exit::Refused {
-                true => {
-                    failure.remedy("to create one: margay keyspace create locks --machine lock")
-                }
-                false => failure,
-            })?;
-        let session = Session::open_in(&mut client, slots.group_of(self.name.as_bytes()));
-        let session =
-            session.map_err(|error| call_failure(&client, &globals.addresses(), error))?;
-        let mut run = Run {
+        let (client, locks) = self.connect(console, globals, deadline)?;
+        let run = Run {
             lock: self,
             console,
             globals,
             client,
-            session,
             signals: Signals::catch(),
         };
-        let ended = run.acquire().and_then(|acquired| match acquired {
-            Continue(fence) => run.hold(fence),
-            Break(code) => Ok(code),
-        });
-        let _ = run.client.within(CLOSE_TIME).end();
-        let code = ended?;
-        if code == BY_SIGNAL + Signal::INT.as_raw() {
-            // A shell ends its script or loop only if its child has died of this signal.
-            let _ = signal_hook::low_level::emulate_default_handler(Signal::INT.as_raw());
+        let acquired = run.acquire(locks, deadline);
+        if !matches!(acquired, Ok(Continue(_))) {
+            run.close(WITHDRAWAL_TIME);
+        }
+        let (end, interruption) = match acquired? {
+            Continue(lock) => run.hold(lock),
+            Break(Some(signal)) => (End::Interrupted(signal), Some(signal)),
+            Break(None) => {
+                let name = &self.name;
+                console.note(&format!(
+                    "the lock {name} is taken; the command was not started"
+                ));
+                return Ok(Exit::ConditionFalse);
+            }
+        };
+        self.exit(console, end, interruption)
+    }
+
+    fn help(&self, role: Role) -> Outcome {
+        let done = match role {
+            Role::Guard => guard::run(&self.command),
+            Role::Witness => witness::run(),
+        };
+        done.map(|()| Exit::Done).map_err(|error| {
+            Failure::new(Code::KernelRefused)
+                .with("call", "watch over a command")
+                .with("reason", error)
+        })
+    }
+
+    fn connect(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        deadline: Deadline,
+    ) -> Result<(Client, Keyspace<Locks>), Failure> {
+        let options = Options {
+            session_timeout_ms: self.ttl_ms,
+            ..Options::default()
+        };
+        let wanted = (&*self.keyspace, "lock");
+        let found = keyspaces::connect(console, globals, wanted, options, deadline);
+        let (client, _) = found.map_err(|failure| match failure.exit() == Exit::Refused {
+            true => failure.remedy("to create one: margay keyspace create locks --machine lock"),
+            false => failure,
+        })?;
+        let locks = client.keyspace(&self.keyspace);
+        let locks = locks.map_err(|error| client_failure(&globals.addresses(), error))?;
+        Ok((client, locks))
+    }
+
+    /// Ends this process as the command has ended.
+    fn exit(&self, console: &Console, end: End, interruption: Option<Signal>) -> Outcome {
+        let (code, signal) = match end {
+            End::Ran(status) => (status.code(), status.signal()),
+            End::Interrupted(signal) => (None, Some(signal.as_raw())),
+            End::NotRunnable(error) => {
+                let failure = Failure::new(Code::NotStarted);
+                let failure = failure.with("command", self.command[0].display());
+                console.fail(&failure.with("reason", &error));
+                let is_missing = error.kind() == ErrorKind::NotFound;
+                (
+                    Some(if is_missing { NOT_FOUND } else { NOT_RUNNABLE }),
+                    None,
+                )
+            }
+            End::Lost { why, command } | End::Escaped { why, command } => {
+                return Err(self.lost(&why, &command));
+            }
+        };
+        let code = code.unwrap_or(BY_SIGNAL + signal.unwrap_or_default());
+        let interrupt = Signal::INT.as_raw();
+        let was_interrupted = signal == Some(interrupt) || interruption == Some(Signal::INT);
+        // A shell ends its script or loop only if its child has died of this signal. Process 1 cannot.
+        if code == BY_SIGNAL + interrupt && was_interrupted && !getpid().is_init() {
+            let _ = signal_hook::low_level::emulate_default_handler(interrupt);
         }
         // The code is the command's, and none of ours.
         std::process::exit(code)
     }
-}
-
-impl Run<'_> {
-    /// Waits for the lock. Returns its fence, or the code to end with.
-    fn acquire(&mut self) -> Result<ControlFlow<i32, u64>, Failure> {
-        let (name, wait) = (
-            &self.lock.name,
-            self.lock
-                .no_wait
-                .then_some(Duration::ZERO)
-                .or(self.lock.wait),
-        );
-        let failed = |error| client_failure(&self.globals.addresses(), error);
-        let mut events = self.session.events(&self.client).map_err(failed)?;
-        let refused = |why: &str| Err(Failure::new(Code::Refused).with("reason", why));
-        match self
-            .session
-            .call(&mut self.client, &Acquire { name, wait })
-            .map_err(failed)?
-        {
-            Acquired::Granted { fence } => return Ok(Continue(fence)),
-            Acquired::Refused(Refused::Taken) => return Ok(self.give_up()),
-            Acquired::Queued { .. } => self.console.note(&format!("waiting for the lock {name}")),
-            Acquired::Refused(Refused::NameTooLong) => {
-                return refused(&format!("a name has at most {NAME_BYTES_MAX} bytes"));
-            }
-            Acquired::Refused(Refused::TooMany) => {
-                return refused("the group has too many holders and waiters");
-            }
-            Acquired::Refused(Refused::NotInForce) => {
-                return refused("there are no locks before `margay upgrade finalize`");
-            }
-        }
-        // The cluster keeps the time of the wait, unless it stands still.
-        let patience = Deadline::after(
-            wait.unwrap_or(Duration::MAX)
-                .saturating_add(self.globals.timeout()),
-        );
-        loop {
-            if let Some(signal) = self.signals.take() {
-                return Ok(Break(BY_SIGNAL + signal.as_raw()));
-            }
-            match events.next_within(LOOK) {
-                Ok(outcome) if outcome.is_granted => return Ok(Continue(outcome.fence)),
-                Err(EventError::TimedOut) if patience.left().is_some() => {}
-                Ok(_) => return Ok(self.give_up()),
-                Err(error) => return Err(self.lost(&error.to_string(), "was not started")),
-            }
-        }
-    }
-
-    fn give_up(&self) -> ControlFlow<i32, u64> {
-        let name = &self.lock.name;
-        self.console.note(&format!(
-            "the lock {name} is taken; the command was not started"
-        ));
-        Break(Exit::ConditionFalse.number().into())
-    }
-
-    /// Runs the command, and returns its exit code.
-    fn hold(&self, fence: u64) -> Result<i32, Failure> {
-        let held = Deadline::after(self.lock.hold.unwrap_or_default());
-        let mut lease = Lease::new(&self.client, &self.session, fence, self.lock.ttl_ms);
-        if lease.standing() != Standing::Held {
-            return Err(self.lost(UNCONFIRMED, "was not started"));
-        }
-        if let Some(signal) = self.signals.take().filter(|it| ENDING.contains(it)) {
-            return Ok(BY_SIGNAL + signal.as_raw());
-        }
-        let variables = [
-            ("MARGAY_LOCK", &*self.lock.name),
-            ("MARGAY_FENCE", &fence.to_string()),
-        ];
-        let job = match Job::start(&self.lock.command, variables) {
-            Ok(job) => job,
-            Err(error) => {
-                let command = self.lock.command[0].display();
-                self.console.fail(
-                    &Failure::new(Code::NotStarted)
-                        .with("command", command)
-                        .with("reason", &error),
-                );
-                return Ok(if error.kind() == std::io::ErrorKind::NotFound {
-                    NOT_FOUND
-                } else {
-                    NOT_RUNNABLE
-                });
-            }
-        };
-        let (code, is_interrupted) = self.watch(job, &mut lease)?;
-        // Whoever ends the command by a signal does not want to wait.
-        while !is_interrupted
-            && held.left().is_some()
-            && lease.standing() == Standing::Held
-            && self.signals.take().is_none()
-        {
-            lease.keep(LOOK);
-        }
-        Ok(code)
-    }
-
-    /// Waits for the end of the command, and ends it if the lock is in doubt. Returns its exit code, and whether a
-    /// signal has asked for its end.
-    fn watch(&self, mut job: Job, lease: &mut Lease<'_>) -> Result<(i32, bool), Failure> {
-        let (mut lost, mut is_interrupted, mut grace) = (None, false, None);
-        let code = loop {
-            job.guard.allow(lease.end_ns());
-            let ended = job.try_end();
-            match lease.standing() {
-                Standing::Doubtful if lost.is_none() => {
-                    job.signal(Signal::TERM);
-                    lost = Some(UNCONFIRMED.to_owned());
-                }
-                Standing::Lost(why) => {
-                    job.signal(Signal::KILL);
-                    lost = Some(why);
-                }
-                Standing::Held | Standing::Doubtful => {}
-            }
-            if let Some(code) = ended {
-                // A shell dies of a signal at once, while what it has started still cleans up.
-                let grace = grace.get_or_insert_with(|| Deadline::after(GRACE));
-                let was_signalled = is_interrupted || lost.is_some();
-                if !was_signalled || !job.has_processes() || grace.left().is_none() {
-                    break code;
-                }
-            }
-            if let Some(signal) = self.signals.take() {
-                is_interrupted |= ENDING.contains(&signal);
-                job.signal(signal);
-            }
-            job.lend_terminal();
-            lease.keep(LOOK);
-        };
-        if is_interrupted || lost.is_some() {
-            job.signal(Signal::KILL);
-        }
-        match lost {
-            Some(why) => Err(self.lost(&why, "was ended, and may have done a part of its work")),
-            None => Ok((code, is_interrupted)),
-        }
-    }
 
     fn lost(&self, why: &str, command: &str) -> Failure {
         Failure::new(Code::LockLost)
-            .with("lock", &self.lock.name)
+            .with("lock", &self.name)
             .with("reason", why)
             .with("command", command)
+    }
+}
+
+impl Run<'_> {
+    /// Waits for the lock. Breaks with the signal that has ended the wait, or without one if the lock is taken.
+    /// `deadline` is that for the cluster's first answer.
+    fn acquire(
+        &self,
+        locks: Keyspace<Locks>,
+        deadline: Deadline,
+    ) -> Result<ControlFlow<Option<Signal>, LockGuard>, Failure> {
+        let wait = self
+            .lock
+            .no_wait
+            .then_some(Duration::ZERO)
+            .or(self.lock.wait);
+        let wait = wait.map(|wait| wait.saturating_sub(deadline.elapsed()));
+        let (name, (sender, news)) = (self.lock.name.clone(), channel());
+        // A call of the client does not end for a signal.
+        std::thread::spawn(move || {
+            let locks = locks.within(deadline.left().unwrap_or_default());
+            let granted = locks.request_lock(&name, wait).and_then(|request| {
+                if request.is_queued() {
+                    let _ = sender.send(None);
+                }
+                request.granted()
+            });
+            let _ = sender.send(Some(granted));
+        });
+        let error = loop {
+            if let Some(signal) = self.signals.take() {
+                return Ok(Break(Some(signal)));
+            }
+            match news.recv_timeout(LOOK) {
+                Ok(Some(Ok(lock))) => return Ok(Continue(lock)),
+                Ok(Some(Err(error))) => break error,
+                Ok(None) => {
+                    let text = format!("waiting for the lock {}", self.lock.name);
+                    self.console.note_in_passing(text);
+                }
+                Err(error) => assert_eq!(error, RecvTimeoutError::Timeout, "the thread answers"),
+            }
+        };
+        match error {
+            LockError::Taken => Ok(Break(None)),
+            LockError::Lost(loss) => Err(self.lock.lost(&holding::reason(loss), NOT_STARTED)),
+            LockError::Call(error) => Err(call_failure(
+                self.client.driver(),
+                &self.globals.addresses(),
+                error,
+            )),
+            LockError::Refused(_) | _ => Err(Failure::new(Code::Refused).with("reason", error)),
+        }
+    }
+
+    /// Runs the command, and releases the lock. Returns also the signal that has asked for the command's end.
+    fn hold(&self, lock: LockGuard) -> (End, Option<Signal>) {
+        let held = Deadline::after(self.lock.hold.unwrap_or_default());
+        let variables = [
+            ("MARGAY_LOCK", &*self.lock.name),
+            ("MARGAY_FENCE", &lock.fence().to_string()),
+        ];
+        let (end, interruption) = match Job::prepare(&self.lock.command, &variables) {
+            Ok(job) => Holding::new(self.console, &lock, job, self.lock.ttl_ms).run(&self.signals),
+            Err(error) => {
+                let why = format!("its guard cannot be started: {error}");
+                (End::NotRunnable(std::io::Error::other(why)), None)
+            }
+        };
+        match end {
+            // Whoever ends the command by a signal does not want to wait.
+            End::Ran(_) if interruption.is_none() => {
+                self.linger(&lock, held);
+                self.close(RELEASE_TIME);
+            }
+            End::Ran(_) | End::Interrupted(_) | End::NotRunnable(_) => self.close(RELEASE_TIME),
+            End::Lost { .. } => self.close(WITHDRAWAL_TIME),
+            // What is left of the lock keeps the next command away a little longer.
+            End::Escaped { .. } => std::mem::forget(lock),
+        }
+        (end, interruption)
+    }
+
+    /// Keeps the lock until this time, or until a signal comes.
+    fn linger(&self, lock: &LockGuard, held: Deadline) {
+        while let Some(left) = held.left().filter(|_| self.signals.take().is_none()) {
+            if let Some(loss) = lock.lost(left.min(LOOK)) {
+                let why = holding::reason(loss);
+                let text =
+                    format!("the command is done, but the lock was lost during --hold: {why}");
+                return self.console.note_in_passing(text);
+            }
+        }
+    }
+
+    fn close(&self, time: Duration) {
+        // Without an answer, the session ends by its timeout.
+        let _ = self.client.within(time).close();
     }
 }

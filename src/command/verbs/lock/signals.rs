@@ -35,6 +35,14 @@ impl Signals {
             .find(|(_, has_come)| has_come.swap(false, Ordering::Relaxed));
         come.map(|(signal, _)| *signal)
     }
+
+    pub(super) fn take_all(&self) -> Vec<Signal> {
+        let come = self
+            .0
+            .iter()
+            .filter(|(_, has_come)| has_come.swap(false, Ordering::Relaxed));
+        come.map(|(signal, _)| *signal).collect()
+    }
 }
 
 /// One bit for each signal that this process ignores.

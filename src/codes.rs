@@ -207,7 +207,7 @@ codes! {
     /// The machine of a group cannot apply an entry. The replica applies no more entries.
     StoppedMachine = 211, Done, "the machine of a group stopped";
     /// The disk of the log is almost full, or the log cannot free its oldest segment.
-    LittleSpace = 212, Done, "little space for the log";
+    LittleSpace = 212, NotReached, "little space for the log";
     /// Group 0 has a replica on this node that none of its logs contains.
     LostReplica = 213, Done, "a replica is lost";
     /// This binary cannot run a new group. Start one that has its machine.

@@ -346,9 +346,14 @@ impl<'a> Worker<'a> {
         }
     }
 
+    /// Why operations are not answered: what keeps a session back, such as full disks, or a failed connection.
     pub(crate) fn last_failure(&self) -> String {
-        let failure = self.driver.protocol.last_failure();
-        failure.unwrap_or("no answer came").to_owned()
+        let protocol = &self.driver.protocol;
+        let failure = protocol.last_failure();
+        let clients = self.accounts.clients.iter();
+        let mut obstacles = clients.filter_map(|client| protocol.obstacle(client.key));
+        let refusal = obstacles.find(|it| Some(it.as_str()) != failure);
+        refusal.unwrap_or_else(|| failure.unwrap_or("no answer came").to_owned())
     }
 }
 

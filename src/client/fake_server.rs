@@ -44,6 +44,8 @@ pub(crate) enum Manner {
     Mute,
     /// Answers each command with `the session has expired`.
     Forgetful,
+    /// Refuses commands for lack of space, but accepts skips.
+    Full,
     /// The address now belongs to another cluster: the server ends all connections and refuses hellos.
     Renewed,
 }
@@ -153,7 +155,8 @@ fn talk(mut stream: TcpStream, memory: &Mutex<Memory>) -> std::io::Result<()> {
         for frame in splitter.split(&buffer[..count]) {
             answer(frame.expect("clients send frames"), &mut memory, &mut out);
         }
-        has_lost_some |= memory.manner != Manner::Kind && memory.received > received;
+        has_lost_some |=
+            !matches!(memory.manner, Manner::Kind | Manner::Full) && memory.received > received;
         if memory
             .cut_after
             .is_some_and(|after| memory.applied >= after)
@@ -207,7 +210,7 @@ fn answer(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>) {
         if memory.manner == Manner::Forgetful {
             write_refusal(out, request, head, &Refusal::SessionExpired);
         }
-        if memory.manner != Manner::Kind {
+        if !matches!(memory.manner, Manner::Kind | Manner::Full) {
             return;
         }
         apply(frame, memory, out, head);
@@ -283,6 +286,9 @@ fn apply(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>, head: Respons
     let view = margay_machine::CommandView::decode(command.payload).expect("a payload");
     assert_eq!(command.payload.len() - view.bytes.len(), COMMAND_HEADER);
     let refusal = match view.operation.number() {
+        1 if memory.manner == Manner::Full => Some(Refusal::NoSpace {
+            retry_after_ms: 500,
+        }),
         1 => None,
         // The machine does not have this operation. The server accepts the command that skips its number.
         2 => Some(Refusal::BadOperation),

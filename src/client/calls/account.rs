@@ -18,7 +18,7 @@
 
 use super::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
 use super::request::{Command, Hold, Release, Result};
-use crate::calls::answer::{Answer, Ticket};
+use crate::calls::answer::{Answer, Ticket, pair};
 use crate::calls::audience::Audience;
 use crate::calls::fate::{Fate, LOST};
 use crate::calls::request::Wish;
@@ -244,12 +244,24 @@ impl Account {
         }
     }
 
-    /// The deadline of a command has passed. The command stays in flight.
-    pub(super) fn on_pending(&mut self, sequence: SequenceNumber, why: String) {
-        let mut in_flight = self.in_flight.iter();
-        if let Some(late) = in_flight.find(|command| command.sequence == sequence) {
-            let fate = Fate::UnderWay(ClientError::OutcomeUnknown(why));
-            late.answer.tell(fate);
+    /// The deadline of a command has passed. It stays in flight. With a `refusal` only its number does, and its call
+    /// ends.
+    pub(super) fn on_pending(
+        &mut self,
+        sequence: SequenceNumber,
+        why: String,
+        refusal: Option<Refusal>,
+    ) {
+        let mut in_flight = self.in_flight.iter_mut();
+        let Some(late) = in_flight.find(|command| command.sequence == sequence) else {
+            return;
+        };
+        match refusal {
+            Some(refusal) => core::mem::replace(&mut late.answer, pair().0)
+                .send(Fate::NotSent(ClientError::Refused(refusal))),
+            None => late
+                .answer
+                .tell(Fate::UnderWay(ClientError::OutcomeUnknown(why))),
         }
     }
 

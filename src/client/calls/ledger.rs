@@ -328,7 +328,8 @@ impl Ledger {
                 let why = protocol.obstacle(session);
                 let why = why.unwrap_or_else(|| "not answered in time".to_owned());
                 if let Some(account) = self.sessions.get_mut(&session) {
-                    account.on_pending(sequence, why);
+                    let refusal = protocol.give_up_for_space(session, sequence);
+                    account.on_pending(sequence, why, refusal);
                 }
             }
             Completion::Query {

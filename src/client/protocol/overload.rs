@@ -4,9 +4,26 @@ use super::Protocol;
 use crate::protocol::keys::SessionKey;
 use crate::protocol::state::timer::Timer;
 use crate::protocol::state::waiting_room::{TOP_UP_NS, WaitingRoom};
-use margay_types::GroupId;
+use margay_types::{GroupId, SequenceNumber};
+use margay_wire::{Code, Refusal};
 
 impl Protocol {
+    /// Gives a command up if the disks of its group are full and no leader can have it. It is then never applied, so
+    /// the refusal that is returned is its outcome. Its number is skipped when the session next sends.
+    pub(crate) fn give_up_for_space(
+        &mut self,
+        key: SessionKey,
+        sequence: SequenceNumber,
+    ) -> Option<Refusal> {
+        let session = self.sessions.get_mut(key)?;
+        let refusal = session.obstacle.filter(|it| it.code() == Code::NoSpace)?;
+        let id = session.identity?.session;
+        session.sequencer.is_untaken(sequence).then(|| {
+            session.sequencer.skip(id, sequence, refusal);
+            refusal
+        })
+    }
+
     /// The leader of a group has refused a request because it has too many.
     pub(super) fn on_overloaded(&mut self, group: GroupId) {
         let room = self.waiting_rooms.entry(group).or_insert_with(|| {

@@ -108,8 +108,8 @@ pub(super) const LITTLE_SPACE: Explanation = Explanation {
     meaning: "The log is running out of space. It cannot create new segments because the disk is full or the limit of \
               open files is reached, or it cannot free its oldest segment. The text says how bad it is, and which \
               group, member or damaged replica still needs the oldest segment.",
-    danger: "First, leaders refuse ordinary commands. Next, followers refuse new entries, so that groups may lose \
-             their majority. Then only the reserve is left, for elections and checkpoints.",
+    danger: "First, leaders refuse commands that can grow the state. Next, followers refuse new entries, so that \
+             groups may lose their majority. Then only the reserve is left, for elections and checkpoints.",
     done: "Asked the groups that need the oldest segment for a checkpoint. Refuses commands and tells clients when to \
            retry. Accepts commands again as soon as there is room.",
     remedy: "Free space on the disk or enlarge it. If LimitNOFILE= is low, raise it. If the text names a member that \

@@ -86,6 +86,11 @@ pub(super) fn refused(address: &str, refusal: &Refusal) -> Failure {
         reason(Code::NotFormed)
             .remedy("if there is a cluster already, ask one of its nodes: margay health --endpoints NODE")
             .remedy("else form one: margay bootstrap --name NAME --nodes LIST")
+    } else if matches!(refusal, Refusal::NoSpace { .. }) {
+        reason(Code::LittleSpace)
+            .with("changed", "nothing")
+            .remedy("free space on the disks of the nodes, and repeat the command;")
+            .remedy("margay health   shows which disks are full")
     } else if refusal.is_transient() && !refusal.is_known_not_applied() {
         reason(Code::OutcomeUnknown)
             .remedy("repeat exactly the same command: what was already done is not done again")
@@ -108,6 +113,13 @@ mod tests {
         address: "n1:7400".to_owned(),
         refusal,
     };
+
+    #[test]
+    fn full_disks_are_named() {
+        let failure = refused("n1:7400", &Refusal::NoSpace { retry_after_ms: 5 });
+        assert!(failure.to_string().contains("M212"), "{failure}");
+        assert_eq!(failure.exit().number(), 4);
+    }
 
     #[test]
     fn each_error_has_the_exit_code_of_what_it_lets_conclude() {

@@ -142,6 +142,32 @@ fn what_waits_behind_others_until_its_time_is_over_is_not_sent() {
     assert_eq!(fate, Fate::NotSent(ClientError::TimedOut));
 }
 
+/// The disks have room again before the command would be sent again.
+#[test]
+fn what_full_disks_refuse_until_its_time_is_over_is_never_applied() {
+    let full = Fate::NotSent(ClientError::Refused(Refusal::NoSpace {
+        retry_after_ms: 500,
+    }));
+    let attempt = |timeout| {
+        let (address, memory) = serve_from(Memory::default());
+        let client = blocking::Client::connect(&[address], OPTIONS, TIMEOUT);
+        let mut client = client.expect("a client");
+        let session = client.open(GROUP).expect("a session");
+        change(&memory, Manner::Full);
+        let fate = client.within(timeout).fate(session, ADD, SMALL);
+        change(&memory, Manner::Kind);
+        assert!(matches!(client.fate(session, ADD, &[4]), Fate::Done(_)));
+        let added = memory
+            .lock()
+            .expect("no server thread panics")
+            .added
+            .clone();
+        (fate, added)
+    };
+    let ended = patiently(attempt, |(fate, _)| *fate != full);
+    assert_eq!(ended, (full, vec![2]));
+}
+
 #[test]
 fn what_the_cluster_never_takes_is_refused() {
     let (fate, _) = both(Way {

@@ -311,6 +311,12 @@ impl Sequencer {
         }
     }
 
+    /// Whether a command waits, and every sending of it was refused.
+    pub(crate) fn is_untaken(&mut self, sequence: SequenceNumber) -> bool {
+        self.find(sequence)
+            .is_some_and(|it| matches!(it.fate, Fate::Waiting) && it.open_sendings == 0)
+    }
+
     /// A command was decided without an output.
     pub(crate) fn on_decided(&mut self, sequence: SequenceNumber, refusal: Refusal) {
         let Some(command) = self.find(sequence) else {

@@ -204,6 +204,23 @@ fn what_keeps_a_session_back_is_told_as_long_as_it_does() {
     assert_eq!(world.protocol.obstacle(key), None, "it is of yesterday");
 }
 
+/// A leader may have a command of which one sending is not answered.
+#[test]
+fn a_command_is_given_up_for_space_only_if_each_sending_was_refused() {
+    let full = Refusal::NoSpace { retry_after_ms: 5 };
+    for (is_sent_twice, outcome) in [(false, Some(full)), (true, None)] {
+        let (mut world, key) = World::with_session();
+        let sequence = SequenceNumber::new(world.submit(key, b"a"));
+        if is_sent_twice {
+            world.protocol.repeat_in_flight(key);
+        }
+        let asked = world.asked("n1:1");
+        world.refuse("n1:1", asked.last().expect("it was sent"), full);
+        assert_eq!(world.protocol.obstacle(key), Some(full.to_string()));
+        assert_eq!(world.protocol.give_up_for_space(key, sequence), outcome);
+    }
+}
+
 /// A process slept for longer than its session lived. Everything that it sent afterwards was refused before it could
 /// have an effect.
 #[test]

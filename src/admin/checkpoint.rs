@@ -3,6 +3,7 @@
 
 use super::creation::Founded;
 use super::deletions::Deletions;
+use super::eras::Eras;
 use super::nodes::Table;
 use super::placements::Placements;
 use super::system::{Founding, System};
@@ -12,9 +13,16 @@ use margay_wire::admin::system::{Creation, Placed};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
-/// The format of version 6, the newest.
+/// The format of version 7, the newest.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
+    first: FrozenSystem6,
+    eras: Eras,
+}
+
+/// The format of version 6.
+#[derive(Clone, Serialize, Deserialize)]
+struct FrozenSystem6 {
     first: FrozenSystem4,
     table: Option<Table>,
     placements: Placements,
@@ -57,26 +65,32 @@ struct FrozenSystem1 {
 
 impl Residual for System {
     type Frozen = FrozenSystem;
-    const FROZEN_SINCE: u32 = 6;
 
     fn freeze(&self) -> FrozenSystem {
-        FrozenSystem {
+        let first = FrozenSystem6 {
             first: self.freeze_4(),
             table: self.table.clone(),
             placements: self.placements.clone(),
-        }
+        };
+        let eras = self.eras.clone();
+        FrozenSystem { first, eras }
     }
 
-    fn restore(options: Founding, frozen: FrozenSystem) -> Self {
-        let mut system = Self::restore_4(options, frozen.first);
-        system.placements = frozen.placements;
-        if let Some(table) = frozen.table {
+    fn restore(options: Founding, FrozenSystem { first, eras }: FrozenSystem) -> Self {
+        let mut system = Self::restore_4(options, first.first);
+        system.placements = first.placements;
+        system.eras = eras;
+        if let Some(table) = first.table {
             system.put_table(table);
         }
         system
     }
 
     fn restore_old(version: u32, options: Founding, bytes: &[u8]) -> Result<Self, DecodeError> {
+        if version > 5 {
+            let (first, eras) = (FrozenSystem6::decode(bytes)?, Eras::default());
+            return Ok(Self::restore(options, FrozenSystem { first, eras }));
+        }
         if version > 3 {
             return Ok(Self::restore_4(options, FrozenSystem4::decode(bytes)?));
         }
@@ -104,6 +118,10 @@ impl Residual for System {
     }
 
     fn write_old(version: u32, frozen: &FrozenSystem, sink: &mut dyn Sink) {
+        let frozen = &frozen.first;
+        if version > 5 {
+            return frozen.encode_to(sink);
+        }
         if version > 3 {
             return frozen.first.encode_to(sink);
         }

@@ -196,6 +196,8 @@ impl System {
             return KeyspaceCreated::Refused(refusal);
         }
         let machine_version = in_force.machine_version;
+        let later = self.eras.settings_of(&asked.name, &in_force);
+        let settings = later.unwrap_or(settings);
         let mut wanted = KeyspaceCreate {
             machine_version,
             ..asked

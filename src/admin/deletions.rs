@@ -3,6 +3,7 @@
 //! The number of a group is never given again. If group 0 itself loses entries, however, it may give a number to
 //! another group. So every group also has a stamp, computed from the entry that created it.
 
+use super::eras;
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View, shared};
 use margay_types::{GroupId, Index, LogTime, Stamp};
@@ -98,7 +99,11 @@ impl Apply<KeyspaceDelete> for System {
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
     const SINCE: u32 = VERSION;
 
-    fn apply(&mut self, commit: Commit<KeyspaceDelete>, _: &mut Context<Self>) -> KeyspaceDeleted {
+    fn apply(
+        &mut self,
+        commit: Commit<KeyspaceDelete>,
+        context: &mut Context<Self>,
+    ) -> KeyspaceDeleted {
         let KeyspaceDelete { name, created } = commit.command;
         let known = self.keyspaces.get(&name);
         let Some(keyspace) = known.filter(|known| known.created == created).cloned() else {
@@ -106,6 +111,11 @@ impl Apply<KeyspaceDelete> for System {
         };
         if let Some(origin) = self.origin_of(&keyspace) {
             self.deletions.add(commit.index, origin);
+        }
+        if context.version() >= eras::VERSION {
+            let recoveries = self.recoveries_of(&keyspace);
+            let settings = self.founded.get(&name).map(|it| &it.settings[..]);
+            self.eras.on_deleted(&name, settings, recoveries);
         }
         for group in &keyspace.groups {
             self.groups.remove(&group.number());
@@ -123,7 +133,10 @@ impl Apply<GroupsCountOn> for System {
     type Output = ();
     const SINCE: u32 = 6;
 
-    fn apply(&mut self, commit: Commit<GroupsCountOn>, _: &mut Context<Self>) {
+    fn apply(&mut self, commit: Commit<GroupsCountOn>, context: &mut Context<Self>) {
+        if context.version() >= eras::VERSION {
+            self.eras.on_recovered();
+        }
         // Whatever is asked, there must be numbers left.
         let last = commit.command.1.number().min(u32::MAX / 2);
         self.deletions.last_group = self.deletions.last_group.max(last);

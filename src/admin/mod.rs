@@ -5,6 +5,7 @@
 mod checkpoint;
 mod creation;
 mod deletions;
+mod eras;
 mod founding;
 mod nodes;
 mod placements;

@@ -65,6 +65,14 @@ impl System {
         known.or_else(first).or_else(system)
     }
 
+    /// The most forced recoveries that a group of this keyspace has reported.
+    pub(super) fn recoveries_of(&self, keyspace: &Keyspace) -> usize {
+        let groups = keyspace.groups.iter();
+        let known = groups.filter_map(|group| self.placements.groups.get(&group.number()));
+        let counts = known.map(|(_, actual)| actual.revision.history.recoveries().len());
+        counts.max().unwrap_or(0)
+    }
+
     fn all_groups(&self) -> impl Iterator<Item = GroupId> {
         let others = self.groups.iter().map(|(_, creation)| creation.group);
         std::iter::once(GroupId::SYSTEM).chain(others)

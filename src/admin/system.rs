@@ -19,6 +19,7 @@
 
 use super::creation::Founded;
 use super::deletions::Deletions;
+use super::eras::Eras;
 use super::nodes::Table;
 use super::placements::Placements;
 use margay_machine::{Answer, Apply, Commit, Context, Machine, Never, View, operations, shared};
@@ -59,6 +60,7 @@ pub struct System {
     /// The stamp of each keyspace's groups, by name. Keyspaces that older versions created are missing.
     pub(super) stamps: shared::Map<String, Stamp>,
     pub(super) deletions: Deletions,
+    pub(super) eras: Eras,
     /// The nodes whose data directory is not that of the genesis, by number.
     pub(super) places: shared::Map<u16, Placed>,
     pub(super) placements: Placements,
@@ -120,6 +122,7 @@ impl Machine for System {
             slots: shared::Map::new(),
             stamps: shared::Map::new(),
             deletions: Deletions::default(),
+            eras: Eras::default(),
             places: shared::Map::new(),
             placements: Placements::new(options.rules()),
         }

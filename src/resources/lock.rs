@@ -8,7 +8,7 @@
 //!
 //! **Fences.** A holder may be stopped for so long that its session expires, and wake up without knowing it. So each
 //! grant has a fence, which is greater than that of all earlier grants of the lock. Pass it to whatever the lock
-//! protects, and let that refuse a smaller one than it has seen. The fence is the index of the request.
+//! protects, and let that refuse a smaller one than it has seen. The fence is the serial number of the request.
 
 use crate::shared_bytes::SharedBytes;
 use alloc::string::String;
@@ -16,8 +16,8 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::time::Duration;
 use margay_machine::{
-    Answer, Apply, Commit, Context, Machine, Residual, SessionChange, SessionId, TimerKey, View,
-    operations, shared,
+    Answer, Apply, Commit, Context, Machine, Residual, Rules, SessionChange, SessionId, TimerKey,
+    View, operations, shared,
 };
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,13 @@ const CLEAR: u64 = 2;
 
 /// Requests of an ended session that one callback removes, so that many sessions can end in one entry.
 const CLEARED_AT_ONCE: usize = 16;
+
+/// Requests of ended sessions that are passed over at the front of one lock. Behind more of them, the lock stays taken
+/// until timers have removed them. Test: `a_lock_behind_too_many_ended_requests_is_free_later`.
+const PASSED_MAX: usize = SESSION_REQUESTS_MAX;
+
+/// In the place of a fence: the session has ended, and some of its requests are not removed yet.
+const ENDED: u64 = 0;
 
 /// The requests of a session are counted one by one while they are fewer than this.
 const COUNTED_MAX: usize = 16;
@@ -127,7 +134,7 @@ pub struct Locks {
     queues: shared::Map<(SharedBytes, u64), u64>,
     /// The name of each request, by fence.
     names: shared::Map<u64, SharedBytes>,
-    /// Session and fence of each request.
+    /// Session and fence of each request, and the marks [`ENDED`].
     owned: shared::Map<(u64, u64), ()>,
     /// The number of requests of some sessions that have many. It only saves counting, so no checkpoint has it.
     #[serde(skip)]
@@ -149,8 +156,31 @@ impl Locks {
         (next == name).then_some((*fence, *session))
     }
 
+    fn has_ended(&self, session: u64) -> bool {
+        self.owned.contains_key(&(session, ENDED))
+    }
+
+    /// Removes the requests of ended sessions from the front of a lock, ahead of the timers. Returns the holder.
+    fn settle(&mut self, name: &SharedBytes, context: &mut Context<Self>) -> Option<(u64, u64)> {
+        for _ in 0..PASSED_MAX {
+            let (fence, session) = self.holder(name)?;
+            if !self.has_ended(session) {
+                return Some((fence, session));
+            }
+            self.leave(fence, context);
+        }
+        self.holder(name)
+    }
+
+    /// The session of this request, if that holds its lock.
+    fn holding(&mut self, fence: u64, context: &mut Context<Self>) -> Option<u64> {
+        let name = self.names.get(&fence)?.clone();
+        let (held, session) = self.settle(&name, context)?;
+        (held == fence).then_some(session)
+    }
+
     fn fences_of(&self, session: u64) -> impl Iterator<Item = u64> {
-        let owned = self.owned.range((session, 0)..=(session, u64::MAX));
+        let owned = self.owned.range((session, ENDED + 1)..=(session, u64::MAX));
         owned.map(|((_, fence), ())| *fence)
     }
 
@@ -175,10 +205,15 @@ impl Locks {
         for fence in fences {
             self.leave(fence, context);
         }
-        if self.fences_of(session).next().is_some() {
-            // This cannot fail: the limit of timers leaves room for these.
-            let _ = context.schedule((CLEAR, session), Duration::ZERO, None);
+        if self.fences_of(session).next().is_none() {
+            self.owned.remove(&(session, ENDED));
+            return;
         }
+        if context.rules() >= Rules::READERS {
+            self.owned.insert((session, ENDED), ());
+        }
+        // This cannot fail: the limit of timers leaves room for these.
+        let _ = context.schedule((CLEAR, session), Duration::ZERO, None);
     }
 
     /// Removes a request. If it held the lock, the next one does. Returns its name and its session.
@@ -241,7 +276,9 @@ impl Machine for Locks {
             return self.clear(number, context);
         }
         let fence = number;
-        if let Some((name, session)) = self.leave(fence, context) {
+        if self.holding(fence, context).is_none()
+            && let Some((name, session)) = self.leave(fence, context)
+        {
             tell(context, &name, (fence, session), false);
         }
     }
@@ -252,7 +289,7 @@ impl Apply<Acquire<'_>> for Locks {
     const OUTPUT_BYTES_MAX: usize = 16;
 
     fn apply(&mut self, commit: Commit<Acquire<'_>>, context: &mut Context<Self>) -> Acquired {
-        let (Acquire { name, wait }, fence) = (commit.command, commit.index.number());
+        let (Acquire { name, wait }, fence) = (commit.command, context.serial());
         if !context.has_events() {
             return Acquired::Refused(Refused::NotInForce);
         }
@@ -260,7 +297,7 @@ impl Apply<Acquire<'_>> for Locks {
             return Acquired::Refused(Refused::NameTooLong);
         }
         let (name, session) = (SharedBytes::from(name.as_bytes()), session_of(&commit));
-        let is_taken = self.holder(&name).is_some();
+        let is_taken = self.settle(&name, context).is_some();
         let count = self.count_of(session);
         let is_full = self.names.len() >= REQUESTS_MAX || count >= SESSION_REQUESTS_MAX;
         if is_full || (is_taken && wait == Some(Duration::ZERO)) {
@@ -304,10 +341,8 @@ impl Apply<Confirm> for Locks {
     const OUTPUT_BYTES_MAX: usize = 1;
     const GROWS_STATE: bool = false;
 
-    fn apply(&mut self, commit: Commit<Confirm>, _: &mut Context<Self>) -> bool {
-        let fence = commit.command.fence;
-        self.names.get(&fence).and_then(|name| self.holder(name))
-            == Some((fence, session_of(&commit)))
+    fn apply(&mut self, commit: Commit<Confirm>, context: &mut Context<Self>) -> bool {
+        self.holding(commit.command.fence, context) == Some(session_of(&commit))
     }
 }
 
@@ -315,8 +350,12 @@ impl Answer<Holder<'_>> for Locks {
     type Output<'a> = Option<u64>;
 
     fn answer(&self, query: Holder<'_>, _: &View) -> Option<u64> {
-        self.holder(&query.name.as_bytes().into())
-            .map(|(fence, _)| fence)
+        let name = SharedBytes::from(query.name.as_bytes());
+        let queue = self.queues.range((name.clone(), 0)..=(name, u64::MAX));
+        let mut queue = (0..).zip(queue);
+        let (_, ((_, fence), _)) = queue
+            .find(|(passed, (_, session))| *passed == PASSED_MAX || !self.has_ended(**session))?;
+        Some(*fence)
     }
 }
 

@@ -111,6 +111,60 @@ fn requests_beyond_the_limits_are_refused() {
     assert_eq!(outcomes(&mut host, next), [(fence, true)]);
 }
 
+/// One entry removes only some requests of the session. Each of its last locks is looked at in another way.
+#[test]
+fn no_lock_is_held_by_a_session_that_has_ended() {
+    let mut host = Host::<Locks>::new().rebuilding();
+    let [ended, next] = [(); 2].map(|()| host.open());
+    let ask =
+        |host: &mut Host<Locks>, session, name, wait| host.call(session, &Acquire { name, wait });
+    for _ in 0..5 * CLEARED_AT_ONCE {
+        acquire(&mut host, ended, None);
+    }
+    for name in ["free", "free", "awaited", "hurried"] {
+        ask(&mut host, ended, name, None);
+    }
+    let waits = [
+        ("awaited", None),
+        ("hurried", Some(Duration::from_nanos(1))),
+    ];
+    let [awaited, hurried] = waits.map(|(name, wait)| match ask(&mut host, next, name, wait) {
+        Acquired::Queued { fence } => fence,
+        other @ (Acquired::Granted { .. } | Acquired::Refused(_)) => panic!("{other:?}"),
+    });
+    host.close(ended);
+    let holders = ["free", "awaited"].map(|name| host.query(next, &Holder { name }, |it| it));
+    assert_eq!(holders, [None, Some(awaited)]);
+    host.advance(Duration::from_nanos(1));
+    assert!(host.call(next, &Confirm { fence: awaited }));
+    let Acquired::Granted { fence } = ask(&mut host, next, "free", Some(Duration::ZERO)) else {
+        panic!("it is taken");
+    };
+    host.pass(SECOND);
+    let granted = [hurried, awaited, fence].map(|fence| (fence, true));
+    assert_eq!(outcomes(&mut host, next), granted);
+    assert_eq!(host.timers(), []);
+}
+
+#[test]
+fn a_lock_behind_too_many_ended_requests_is_free_later() {
+    let mut host = Host::<Locks>::new();
+    let [one, other, next] = [(); 3].map(|()| host.open());
+    for session in [one, other] {
+        for _ in 0..PASSED_MAX * 2 / 3 {
+            acquire(&mut host, session, None);
+        }
+    }
+    host.close(one);
+    host.close(other);
+    let (name, wait) = ("job", Some(Duration::ZERO));
+    assert!(host.query(next, &Holder { name }, |it| it.is_some()));
+    let refused = host.call(next, &Acquire { name, wait });
+    assert_eq!(refused, Acquired::Refused(Refused::Taken));
+    host.pass(SECOND);
+    assert_eq!(host.query(next, &Holder { name }, |it| it), None);
+}
+
 /// The numbers of requests are remembered for speed, but not by a checkpoint.
 #[test]
 fn a_session_may_ask_again_for_each_request_that_has_ended() {

@@ -1,5 +1,5 @@
-//! A map from byte keys to byte values. The version of a value is the index of the entry that wrote it. So versions
-//! grow across all keys, and none is used twice.
+//! A map from byte keys to byte values. The version of a value is the serial number of the entry that wrote it. So
+//! versions grow across all keys, and none is used twice.
 //!
 //! **The size is limited.** The whole state is in memory, so the map counts the bytes of its keys and values. A command
 //! that would grow the state past [`Limits::state_bytes_max`] changes nothing and returns [`Full`]. Everything that
@@ -176,7 +176,7 @@ pub struct Get<'a> {
 /// A value and its version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Found<'a> {
-    /// The index of the entry that wrote it.
+    /// The serial number of the entry that wrote it.
     pub version: u64,
     /// The value that this entry wrote.
     #[serde(borrow, serialize_with = "whole")]
@@ -232,7 +232,7 @@ impl Map {
         value: &[u8],
         context: &mut Context<Self>,
     ) -> Result<Option<u64>, Full> {
-        let version = context.index().number();
+        let version = context.serial();
         let known = self.entries.get_mut(Key::of(key));
         let replaced = known.as_ref().map(|known| known.version);
         let before = known
@@ -272,7 +272,7 @@ impl Map {
 
     /// `None` under versions without them, whose checkpoints must stay as they were.
     fn watchers(&mut self, context: &Context<Self>) -> Option<&mut Watchers> {
-        let first = || Watchers::after(context.index().number() - 1);
+        let first = || Watchers::after(context.serial() - 1);
         (context.version() >= 3).then(|| self.watchers.get_or_insert_with(first))
     }
 
@@ -293,7 +293,7 @@ impl Map {
         let Some(watchers) = self.watchers(context) else {
             return;
         };
-        let version = context.index().number();
+        let version = context.serial();
         if value.is_none() {
             watchers.note_deleted(key, version, context.version());
         }
@@ -348,7 +348,7 @@ impl Apply<Put<'_>> for Map {
         commit: Commit<Put<'_>>,
         context: &mut Context<Self>,
     ) -> Result<Written, Full> {
-        let (Put { key, value }, version) = (commit.command, commit.index.number());
+        let (Put { key, value }, version) = (commit.command, context.serial());
         let replaced = self.set(key, value, context)?;
         Ok(Written { version, replaced })
     }
@@ -382,7 +382,7 @@ impl Apply<CompareAndSet<'_>> for Map {
         if version != expected {
             return Compared::Differs { version };
         }
-        let version = commit.index.number();
+        let version = context.serial();
         match self.set(key, value, context) {
             Ok(_) => Compared::Set { version },
             Err(full) => Compared::Full(full),
@@ -430,26 +430,19 @@ impl Residual for Map {
     fn freeze(&self) -> Self::Frozen {
         State {
             entries: self.entries.clone(),
+            state_bytes: self.state_bytes,
             watchers: self.watchers.clone(),
         }
     }
 
-    fn restore(limits: Limits, State { entries, watchers }: State) -> Self {
-        let counted = entries
-            .iter()
-            .map(|(key, known)| entry_bytes(key.borrow(), known.value.borrow()));
+    fn restore(limits: Limits, state: State) -> Self {
         Self {
-            state_bytes: counted.sum(),
-            entries,
+            state_bytes: state.state_bytes,
+            entries: state.entries,
             limits,
-            watchers,
+            watchers: state.watchers,
             spare: Spare::default(),
         }
-    }
-
-    /// The state stays as it is. Counting a large one again would hold up its shard.
-    fn raise(self, limits: Limits) -> Self {
-        Self { limits, ..self }
     }
 }
 

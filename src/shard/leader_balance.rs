@@ -130,6 +130,7 @@ impl Group {
             return false;
         }
         self.tenure.give(tick);
+        self.tick_before_hand_over(context);
         let begun = self.ask_core(context, |core, effects| core.transfer(preferred, effects));
         begun.is_ok()
     }

@@ -147,6 +147,9 @@ mutants! {
     /// The first entry of a term refreshes no session.
     /// Test: `the_first_entry_of_a_term_refreshes_all`.
     NewTermRefreshesNobody = "new-term-refreshes-nobody",
+    /// Each new term gives every session a whole timeout.
+    /// Test: `new_terms_extend_a_session_by_one_timeout_in_all`.
+    TermsExtendForEver = "terms-extend-for-ever",
     // The log on its disk.
     /// A write that goes on from one batch to the next is reported by the first.
     /// Test: `a_write_that_spans_batches_is_reported_by_the_last_of_them`.

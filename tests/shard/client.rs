@@ -295,7 +295,7 @@ impl Client {
         self.command(world, session, (1, 1), (4, &payload))
     }
 
-    fn command(
+    pub(crate) fn command(
         &mut self,
         world: &mut World,
         session: Session,

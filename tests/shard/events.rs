@@ -1,6 +1,7 @@
 //! Events leave through the binding that listens, commands wait for receipts, and leaders keep the time of timers.
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
+use crate::deadlines::{REIGNS, restart_leader};
 use crate::machine::Tell;
 use crate::world::World;
 use margay_machine::{CommandHeader, Encode};
@@ -209,4 +210,20 @@ fn a_timer_fires_without_traffic_and_survives_its_leader() {
     assert!(ear.heard(&world).is_empty());
     world.steps(100);
     assert_eq!(ear.heard(&world), [2]);
+}
+
+/// No leader lasts as long as the timer.
+#[test]
+fn a_timer_fires_although_leaders_keep_changing() {
+    for ((exit, ticks), reigns) in REIGNS.into_iter().zip([2, 4]) {
+        let (mut world, mut ear) = Ear::open();
+        ear.tell(&mut world, 1, &Tell(1, Some(3_000)));
+        for _ in 0..reigns {
+            world.steps(ticks);
+            restart_leader(&mut world, exit);
+        }
+        let mut ear = ear.again(&mut world, 2);
+        ear.listen(&mut world, 1, 0);
+        assert_eq!(ear.heard(&world), [1], "{exit:?}");
+    }
 }

@@ -104,6 +104,18 @@ impl Apply<Swarm> for Counter {
     }
 }
 
+/// Returns the serial number of its entry.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Serial;
+
+impl Apply<Serial> for Counter {
+    type Output = u64;
+
+    fn apply(&mut self, _: Commit<Serial>, context: &mut Context<Self>) -> u64 {
+        context.serial()
+    }
+}
+
 /// Makes the machine panic.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Panic;
@@ -143,6 +155,7 @@ operations! { Counter {
     command 2 Panic;
     command 3 Tell;
     command 4 Swarm;
+    command 9 Serial;
     query 1 Counted;
     query 2 Lengthy;
     residual

@@ -31,7 +31,7 @@ mod kind {
 /// refusing that kind with [`InputError::Kind`].
 #[derive(Clone, Copy, Debug)]
 pub enum Input<'a> {
-    /// First entry of a term: every session counts as heard from.
+    /// First entry of a term: every session gets more time.
     NoOp,
     /// The members changed; nothing to apply.
     Configuration,

@@ -9,6 +9,9 @@
 //! A binary has these values as constants, which another binary may change. So each group stores them: in the record of
 //! its creation, in every entry that changes them, and in every checkpoint. Groups with the first rules were created
 //! without them. They use the limits in their checkpoints, and the constants of the binary for the rest.
+//!
+//! A group whose keyspace had earlier ones of its name begins in a later *era* of serial numbers. The record of its
+//! creation then has one more output, under the first id of the host, with the era in the place of the size.
 
 use crate::entries::limits::{Limits, LimitsLayout};
 use alloc::vec::Vec;
@@ -19,6 +22,9 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// The most commands that a machine can have, because one entry lists them all. Registering a machine with more panics
 /// and names the limit.
 pub const OUTPUTS_MAX: usize = 4_096;
+
+/// The id of the output that holds the era. No command has it.
+const ERA: OperationId = OperationId::new(0xFF00);
 
 /// The settings of a group, lent from where they are written.
 #[derive(Clone, Copy, Debug)]
@@ -108,7 +114,41 @@ impl<'a> Settings<'a> {
             "a machine with {} commands",
             self.outputs.len()
         );
-        let outputs = u16::try_from(self.outputs.len()).expect("at most 4,096");
+        self.write()
+    }
+
+    /// The era of serial numbers in which a group with these settings begins.
+    #[must_use]
+    pub fn era(&self) -> u32 {
+        let last = self.outputs.last();
+        let era = last.filter(|it| it.operation() == ERA && self.rules >= Rules::READERS);
+        era.map_or(0, |era| era.bytes_max.get())
+    }
+
+    /// The bytes of the same settings for a group that begins in this era, and so with rules that have eras.
+    #[must_use]
+    pub fn encode_in_era(&self, era: u32) -> Vec<u8> {
+        let era = OutputLimit {
+            bytes_max: era.into(),
+            ..OutputLimit::new(ERA, 0)
+        };
+        let outputs = self.outputs_of_commands().iter().take(OUTPUTS_MAX);
+        let outputs: Vec<_> = outputs.copied().chain([era]).collect();
+        let later = Settings {
+            rules: self.rules.max(Rules::READERS),
+            outputs: &outputs,
+            ..*self
+        };
+        later.write()
+    }
+
+    /// The outputs without the era.
+    pub(crate) fn outputs_of_commands(&self) -> &'a [OutputLimit] {
+        &self.outputs[..self.outputs.partition_point(|it| it.operation() < ERA)]
+    }
+
+    fn write(&self) -> Vec<u8> {
+        let outputs = u16::try_from(self.outputs.len()).expect("at most 4,097");
         let head = Head {
             limits: self.limits.into(),
             rules: self.rules.number().into(),

@@ -77,6 +77,7 @@ impl Host {
             let (out, effects) = effects.parts_mut();
             let around = Surroundings {
                 index: entry.index,
+                serial_base: self.serial_base,
                 time: entry.time,
                 rules: self.rules,
                 version: self.version,
@@ -194,7 +195,7 @@ impl Host {
         // If it is still announced, its entry had no such callback.
         if skips.announced.remove(&callback) || skips.passed.contains(&callback) {
             skips.passed.insert(callback);
-            self.sessions.refresh_all(entry.time);
+            self.sessions.floors_mut().refresh_all(entry.time);
             return Ok(Code::Skipped);
         }
         skips.failed = Some(callback);

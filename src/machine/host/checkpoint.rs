@@ -7,7 +7,8 @@
 //!  | skipped: count u32, u64* | refresh floor u64
 //!  | ended: count u32, (session, client, attempt, how)*            the longest ended first
 //!  | open:  count u32, (session, client, .., outputs: count u32, ..)*   by ascending id
-//!  | format 3: timers and more, see `supplement.rs`
+//!  | formats 3 and 4: timers and more, see `supplement.rs`
+//!  | format 4: floor of extensions u64, base of serial numbers u64
 //!  | format 1: length of the residual u64 | residual, up to the end
 //! ```
 //!
@@ -37,6 +38,8 @@ pub(super) const FORMAT_1: u16 = 1;
 pub(super) const FORMAT_2: u16 = 2;
 /// Has events and timers.
 pub(super) const FORMAT_3: u16 = 3;
+/// Has the extension of sessions, and the base of serial numbers.
+pub(super) const FORMAT_4: u16 = 4;
 
 /// A host as it was at one index, to be encoded wherever there is time for it.
 pub struct FrozenHost {
@@ -49,6 +52,8 @@ pub struct FrozenHost {
     sessions: SessionTable,
     /// `None` under rules without events and timers.
     supplement: Option<Supplement>,
+    /// `None` under rules without eras.
+    serial_base: Option<u64>,
     residual: Box<dyn Frozen>,
 }
 
@@ -123,6 +128,7 @@ impl Host {
                 timers: self.timers.clone(),
                 skips: self.skips.clone(),
             }),
+            serial_base: (self.rules >= Rules::READERS).then_some(self.serial_base),
             residual: residual.expect("a guard calls what it is given"),
         })
     }
@@ -159,6 +165,7 @@ impl FrozenHost {
             }
             InForce::Settings(settings) => {
                 let format = self.supplement.as_ref().map_or(FORMAT_2, |_| FORMAT_3);
+                let format = self.serial_base.map_or(format, |_| FORMAT_4);
                 sink.put(&format.to_le_bytes());
                 put_bytes(sink, self.name.as_bytes());
                 put_bytes(sink, settings);
@@ -181,6 +188,10 @@ impl FrozenHost {
         encode_sessions(&self.sessions, events, sink);
         if let Some(supplement) = &self.supplement {
             supplement.write(sink);
+        }
+        if let Some(serial_base) = self.serial_base {
+            put_u64(sink, self.sessions.floors().extended.number());
+            put_u64(sink, serial_base);
         }
         if let InForce::First { .. } = self.in_force {
             let mut length = Count::default();
@@ -207,7 +218,7 @@ fn put_bytes(sink: &mut dyn Sink, bytes: &[u8]) {
 }
 
 fn encode_sessions(sessions: &SessionTable, mut events: Option<KnownEvents>, sink: &mut dyn Sink) {
-    put_u64(sink, sessions.refresh_floor().number());
+    put_u64(sink, sessions.floors().refreshed.number());
     put_count(sink, sessions.ended_count());
     for ended in sessions.ended() {
         put_u64(sink, ended.session.number());

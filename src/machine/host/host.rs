@@ -158,6 +158,8 @@ pub struct Host {
     pub(crate) timers: Option<Box<Timers>>,
     /// `None` until a callback fails.
     pub(crate) skips: Option<Box<Skips>>,
+    /// What [`Context::serial`](crate::Context::serial) adds to an index.
+    pub(crate) serial_base: u64,
     pub(crate) sessions: SessionTable,
     pub(crate) expiry: ExpiryQueue,
     pub(crate) skipped: shared::Map<u64, ()>,
@@ -287,6 +289,7 @@ impl Host {
             stopped: None,
             timers: None,
             skips: None,
+            serial_base: 0,
             sessions: SessionTable::default(),
             expiry: ExpiryQueue::default(),
             chain: EffectChain::new(),
@@ -388,10 +391,7 @@ impl Host {
         }
         let code = match input {
             Input::Command(command) => self.apply_command(entry, &command, answers)?,
-            Input::NoOp => {
-                self.sessions.refresh_all(entry.time);
-                Code::Output
-            }
+            Input::NoOp => self.apply_new_term(entry),
             Input::Open(_) | Input::Refresh(_) | Input::Settings(_) | Input::Raise(_)
                 if entry.mode == Mode::Skip =>
             {
@@ -424,9 +424,9 @@ impl Host {
         self.log_time = entry.time;
         self.term = entry.term;
         assert!(
-            self.sessions.refresh_floor() <= self.log_time,
+            self.sessions.floors().refreshed <= self.log_time,
             "all sessions were heard from at {}, and {} was applied at {}",
-            self.sessions.refresh_floor(),
+            self.sessions.floors().refreshed,
             entry.index,
             self.log_time
         );

@@ -23,9 +23,9 @@ impl Host {
             self.limits.sessions_max
         );
         assert!(
-            self.sessions.refresh_floor() <= self.log_time,
+            self.sessions.floors().latest() <= self.log_time,
             "all were heard from at {}, behind {}",
-            self.sessions.refresh_floor(),
+            self.sessions.floors().latest(),
             self.log_time
         );
         for session in self.sessions.iter() {

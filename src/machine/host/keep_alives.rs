@@ -2,8 +2,8 @@
 //!
 //! A keep-alive is not an entry: the leader gathers them and writes one refresh entry per quarter
 //! of the shortest timeout among those that said something. A session whose commands were committed
-//! meanwhile needs no place in it. A new leader starts with nothing, since its first entry
-//! refreshes all.
+//! meanwhile needs no place in it. A new leader starts with nothing. Its first entry extends
+//! sessions only so far, so it writes down at once what it hears of them first.
 
 use crate::entries::limits::{GROUP_EVENT_BYTES_MAX, PENDING_EVENT_BYTES_MAX, PENDING_EVENTS_MAX};
 use crate::entries::payload::Refresh;
@@ -44,7 +44,7 @@ impl KeepAlives {
         let Some(session) = host.session(refresh.session()) else {
             return;
         };
-        self.note(refresh, now, session.timeout_ns);
+        self.note(host, refresh, now, session.timeout_ns);
     }
 
     /// The client of a session said something else that leaves no entry. Says whether it was the first word since the
@@ -58,7 +58,7 @@ impl KeepAlives {
             return false;
         };
         let refresh = Refresh::new(session, view.acknowledged_below, view.events_received);
-        self.note(refresh, now, view.timeout_ns);
+        self.note(host, refresh, now, view.timeout_ns);
         true
     }
 
@@ -85,6 +85,7 @@ impl KeepAlives {
             return false;
         }
         self.note(
+            host,
             Refresh::new(session, known.acknowledged_below(), received),
             now,
             known.timeout_ns,
@@ -98,7 +99,7 @@ impl KeepAlives {
         is_urgent
     }
 
-    fn note(&mut self, refresh: Refresh, now: LogTime, timeout_ns: u64) {
+    fn note(&mut self, host: &Host, refresh: Refresh, now: LogTime, timeout_ns: u64) {
         let before = self
             .waiting
             .get(&refresh.session())
@@ -110,7 +111,11 @@ impl KeepAlives {
                 .max(before.acknowledged_below()),
             refresh.events_received().max(before.events_received()),
         );
-        let due_at = now.plus_ns(timeout_ns / REFRESH_PARTS);
+        let (sessions, slot) = (&host.sessions, host.sessions.find(refresh.session()));
+        let due_at = match slot.is_some_and(|it| sessions.floors().extends(sessions.at(it))) {
+            true => now,
+            false => now.plus_ns(timeout_ns / REFRESH_PARTS),
+        };
         self.due_at = Some(self.due_at.map_or(due_at, |earlier| earlier.min(due_at)));
         self.waiting
             .insert(refresh.session(), Heard { refresh, at: now });

@@ -7,6 +7,7 @@
 //! A version is raised only when the binaries of all replicas have it. If one does not, its replica stops at this entry
 //! and says so. With the right binary it continues from there.
 
+use crate::entries::limits::serial_base;
 use crate::entries::settings::{OutputLimit, Settings};
 use crate::host::host::{Entry, Host, HostError, StopReason, Stopped};
 use crate::host::registry::{AnyMachine, Registry, Wanted};
@@ -58,8 +59,9 @@ impl Host {
         self.limits = settings.limits;
         self.version = settings.machine_version;
         self.options = Arc::from(settings.options);
-        let are_declared = settings.outputs == self.kind.declared_outputs();
-        self.outputs = (!are_declared).then(|| settings.outputs.into());
+        self.serial_base = self.serial_base.max(serial_base(settings.era().into()));
+        let outputs = settings.outputs_of_commands();
+        self.outputs = (outputs != self.kind.declared_outputs()).then(|| outputs.into());
     }
 
     /// The rules in force.

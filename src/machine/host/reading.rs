@@ -398,6 +398,7 @@ impl Host {
         digest.number(self.applied_index.number());
         digest.number(self.log_time.number());
         digest.bytes(&self.chain.value());
+        digest.number(self.serial_base);
         self.sessions.digest(&mut digest);
         for timer in self.timers.iter().flat_map(|timers| timers.iter()) {
             timer

@@ -4,6 +4,7 @@
 //! another, the end comes first. The first rules listed the new one before that already, and took no
 //! second opening for a sign of life.
 
+use crate::entries::limits::{ERA_SERIALS, serial_base};
 use crate::entries::payload::{Open, Refresh, SessionNumber};
 use crate::host::callbacks::Cause;
 use crate::host::host::{Entry, Host, Mode, Stopped};
@@ -17,6 +18,27 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Rules, SequenceNumber, SessionId};
 
 impl Host {
+    /// The first entry of a term. Its time is that of the entry before, unless its leader knew of later entries that
+    /// were overwritten since. No real time has passed in such a leap, so it must not bring any expiry nearer.
+    pub(crate) fn apply_new_term(&mut self, entry: Entry) -> Code {
+        let floors = self.sessions.floors_mut();
+        match self.rules < Rules::READERS || entry.time > self.log_time {
+            true => floors.refresh_all(entry.time),
+            false => floors.extend_all(entry.time),
+        }
+        Code::Output
+    }
+
+    /// The entry that was just applied continues the group after so many more forced recoveries. Refreshes and commands
+    /// may be lost before it. So the old sessions get a whole timeout, in which their clients find out that they are
+    /// cut off, and serial numbers go on above all that were lost.
+    pub fn on_recovered(&mut self, recoveries: usize) {
+        if recoveries > 0 && self.rules >= Rules::READERS {
+            self.sessions.floors_mut().refresh_all(self.log_time);
+            self.serial_base = serial_base(self.serial_base / ERA_SERIALS + recoveries as u64);
+        }
+    }
+
     pub(crate) fn apply_open(
         &mut self,
         entry: Entry,

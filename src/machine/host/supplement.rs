@@ -1,4 +1,4 @@
-//! The parts that checkpoints of format 3 have in addition: events, timers, and skipped callbacks.
+//! The parts that checkpoints have in addition since format 3: events, timers, and skipped callbacks.
 //!
 //! ```text
 //!  behind each output     receivers: count u64, and if there are any: time u64, (session u64, number u64)*

@@ -7,9 +7,9 @@
 //! The state may be large, and comes in pieces. Making a machine of what was read is quick.
 
 use crate::encoding::pieces::{DecodeError, Stream};
-use crate::entries::limits::{ENDED_SESSIONS_MAX, LimitsLayout};
+use crate::entries::limits::{ENDED_SESSIONS_MAX, ERA_SERIALS, LimitsLayout, serial_base};
 use crate::entries::settings::Settings;
-use crate::host::checkpoint::{FORMAT_1, FORMAT_2, FORMAT_3, InForce, MAGIC, Position};
+use crate::host::checkpoint::{FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, InForce, MAGIC, Position};
 use crate::host::host::{Host, HostError};
 use crate::host::registry::{Made, Registry};
 use crate::host::supplement::{self, KnownEvents, Supplement};
@@ -128,6 +128,7 @@ impl ThawedHost {
         host.skipped = parts.skipped;
         host.timers = parts.supplement.timers;
         host.skips = parts.supplement.skips;
+        host.serial_base = parts.serial_base;
         host.applied_index = parts.position.index;
         host.log_time = parts.position.time;
         host.term = parts.position.term;
@@ -190,6 +191,7 @@ struct Parts {
     skipped: shared::Map<u64, ()>,
     sessions: SessionTable,
     supplement: Supplement,
+    serial_base: u64,
 }
 
 impl Parts {
@@ -223,27 +225,35 @@ impl Parts {
         for _ in 0..bytes.u32()? {
             skipped.insert(bytes.u64()?, ());
         }
+        let events = (format >= FORMAT_3).then(KnownEvents::default);
+        let mut sessions = decode_sessions(bytes, position, events)?;
+        let supplement = match format >= FORMAT_3 {
+            true => Supplement::read(bytes)?,
+            false => Supplement::default(),
+        };
+        let (extended, base) = match format >= FORMAT_4 {
+            true => (LogTime::new(bytes.u64()?), bytes.u64()?),
+            false => (LogTime::ZERO, 0),
+        };
+        if extended > position.time || base != serial_base(base / ERA_SERIALS) {
+            return Err(DecodeError);
+        }
+        sessions.floors_mut().extended = extended;
         Ok(Self {
             position,
             chain,
             history,
             skipped,
-            sessions: decode_sessions(
-                bytes,
-                position,
-                (format == FORMAT_3).then(KnownEvents::default),
-            )?,
-            supplement: match format {
-                FORMAT_3 => Supplement::read(bytes)?,
-                _ => Supplement::default(),
-            },
+            sessions,
+            supplement,
+            serial_base: base,
         })
     }
 }
 
 fn read_format(bytes: &mut Stream) -> Result<u16, DecodeError> {
     let (magic, format) = (bytes.array()?, bytes.u16()?);
-    if magic == MAGIC && (FORMAT_1..=FORMAT_3).contains(&format) {
+    if magic == MAGIC && (FORMAT_1..=FORMAT_4).contains(&format) {
         Ok(format)
     } else {
         Err(DecodeError)
@@ -268,7 +278,8 @@ fn decode_sessions(
     mut events: Option<KnownEvents>,
 ) -> Result<SessionTable, DecodeError> {
     let refresh_floor = LogTime::new(bytes.u64()?);
-    let mut table = SessionTable::starting_at(refresh_floor);
+    let mut table = SessionTable::default();
+    table.floors_mut().refreshed = refresh_floor;
     let ended_count = bytes.u32()?;
     if refresh_floor > position.time || ended_count as usize > ENDED_SESSIONS_MAX {
         return Err(DecodeError);

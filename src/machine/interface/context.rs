@@ -63,6 +63,20 @@ impl<'a, M> Context<'a, M> {
         self.around.index
     }
 
+    /// A number for the entry that is applied, to be used for versions and fences. It is the index, until the group is
+    /// recovered or its keyspace is deleted and created again. Indexes then repeat, and this number does not: it goes
+    /// on above all earlier ones, from a multiple of 10^13.
+    #[must_use]
+    pub fn serial(&self) -> u64 {
+        self.around.serial_base + self.around.index.number()
+    }
+
+    /// The rules in force in the group.
+    #[must_use]
+    pub fn rules(&self) -> Rules {
+        self.around.rules
+    }
+
     /// Log time of the entry that is being applied. Commands use it to decide what has expired. Queries cannot: see
     /// [`View::time`].
     #[must_use]

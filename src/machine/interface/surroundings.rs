@@ -45,6 +45,7 @@ pub enum TimerError {
 /// The surroundings of one callback.
 pub(crate) struct Surroundings<'a> {
     pub(crate) index: Index,
+    pub(crate) serial_base: u64,
     pub(crate) time: LogTime,
     pub(crate) rules: Rules,
     pub(crate) version: u32,

@@ -9,8 +9,8 @@
 //!
 //! * A client has at most one open session. The same attempt opens the same session, a lower one is
 //!   refused, a higher one replaces the session before.
-//! * The first entry of a term refreshes all sessions. That changes a single number, the lower limit of every session's
-//!   last refresh.
+//! * The first entry of a term extends all sessions, each by at most one timeout beyond its last refresh. A skip or a
+//!   recovery refreshes all. Either changes a single number: see `floors.rs`.
 //! * Ended sessions are remembered, so that a late client is told how its session ended and a late
 //!   repetition of its opening opens nothing. The longest ended are forgotten first.
 //! * The table is copied in (nearly) constant time, so a checkpoint can freeze it.
@@ -22,14 +22,13 @@ use crate::entries::limits::{
 use crate::entries::payload::{Open, Refresh};
 use crate::results::code::Code;
 use crate::results::event::Event;
+use crate::sessions::floors::Floors;
 use crate::sessions::pending_events::Bounds;
 use crate::sessions::session::{CachedOutput, Session};
 use crate::shared;
 use crate::shared::session_map::{SessionMap, Slot};
 use alloc::sync::Arc;
 use margay_types::Overflow;
-#[cfg(feature = "mutants")]
-use margay_types::mutant::{self, Mutant};
 use margay_types::{ClientId, LogTime, SequenceNumber, SessionId};
 
 /// How a session ended.
@@ -97,7 +96,7 @@ pub(crate) enum Opened {
 #[repr(C)]
 pub(crate) struct SessionTable {
     cached_bytes: u64,
-    refresh_floor: LogTime,
+    floors: Floors,
     /// The session that was heard last. Its events and its next command usually look for it again.
     last_heard: Option<(SessionId, Slot)>,
     open: SessionMap<Session>,
@@ -165,27 +164,17 @@ impl SessionTable {
             .map_or(Code::UnknownSession, |(_, ended)| ended.end.code())
     }
 
-    /// Log time of the last sign of a session's client.
+    /// The log time from which the timeout of a session counts.
     pub(crate) fn refreshed(&self, session: &Session) -> LogTime {
-        session.refreshed.max(self.refresh_floor)
+        self.floors.refreshed(session)
     }
 
-    pub(crate) fn refresh_floor(&self) -> LogTime {
-        self.refresh_floor
+    pub(crate) fn floors(&self) -> Floors {
+        self.floors
     }
 
-    /// The first entry of a term: all sessions count as heard from.
-    pub(crate) fn refresh_all(&mut self, now: LogTime) {
-        assert!(
-            self.refresh_floor <= now,
-            "all were refreshed at {} already",
-            self.refresh_floor
-        );
-        #[cfg(feature = "mutants")]
-        if mutant::is(Mutant::NewTermRefreshesNobody) {
-            return;
-        }
-        self.refresh_floor = now;
+    pub(crate) fn floors_mut(&mut self) -> &mut Floors {
+        &mut self.floors
     }
 
     /// Opens a session for a client. `id` is the index of the entry. `begin` starts a new session, after the client's
@@ -330,7 +319,7 @@ impl SessionTable {
                 false => PENDING_EVENT_BYTES_MAX,
             },
             // Receipts that are not logged are lost with their leader, so a new term resets the age of events.
-            since: if self.refresh_floor < since {
+            since: if self.floors.latest() < since {
                 since
             } else {
                 LogTime::ZERO
@@ -359,7 +348,8 @@ impl SessionTable {
 
     /// Adds what all of this says to a digest.
     pub(crate) fn digest(&self, digest: &mut Digest) {
-        digest.number(self.refresh_floor.number());
+        digest.number(self.floors.refreshed.number());
+        digest.number(self.floors.extended.number());
         digest.number(self.cached_bytes);
         for session in self.iter() {
             digest.number(session.id.number());
@@ -434,13 +424,6 @@ impl SessionTable {
 
 /// Restores a table from a checkpoint, in the order in which it was written.
 impl SessionTable {
-    pub(crate) fn starting_at(refresh_floor: LogTime) -> Self {
-        Self {
-            refresh_floor,
-            ..Self::default()
-        }
-    }
-
     /// Puts an ended session back; before the open ones, since those are their clients' latest.
     pub(crate) fn restore_ended(&mut self, ended: Ended) {
         let latest = Latest {

@@ -22,6 +22,7 @@ enum Do {
     Set(TimerKey, u64, Option<u64>),
     Cancel(TimerKey),
     Draw,
+    Serial,
     SayAndPanic,
     PanicAtEnds,
 }
@@ -76,6 +77,7 @@ impl Apply<Do> for Speaker {
             }
             Do::Cancel(key) => context.cancel(key).to_string(),
             Do::Draw => format!("{} {}", context.random(), context.random()),
+            Do::Serial => context.serial().to_string(),
             Do::SayAndPanic => panic!("{:?}", context.publish_all(&"never".to_owned())),
             Do::PanicAtEnds => core::mem::replace(&mut self.0, true).to_string(),
         }
@@ -193,6 +195,23 @@ impl Group {
         self.said()
     }
 
+    /// Whether `ONE` outlives a proposal to expire it at this time.
+    fn lives_at(&mut self, now_ms: u64) -> bool {
+        self.restart();
+        self.now_ms = now_ms;
+        self.apply(Input::Expire(&[SessionNumber::new(ONE)]))
+            .unwrap();
+        self.host.session(ONE).is_some()
+    }
+
+    /// New terms begin at these times.
+    fn elect_at(&mut self, times_ms: &[u64]) {
+        for now_ms in times_ms {
+            self.tick_at(*now_ms);
+            self.apply(Input::NoOp).unwrap();
+        }
+    }
+
     fn pending(&self, session: SessionId) -> Vec<u64> {
         self.host
             .events_after(session, 0)
@@ -307,6 +326,55 @@ fn events_that_are_older_than_the_timeout_overflow_unless_the_term_is_new() {
         group.receive(ONE, 0);
         group.receive(strict, 0);
         assert_eq!([ONE, strict].map(|it| group.pending(it).len()), left);
+    }
+}
+
+#[test]
+fn new_terms_extend_a_session_by_one_timeout_in_all() {
+    let cases: [(_, &[u64], _); 3] = [
+        (Rules::READERS, &[3_000], 8_000),
+        (Rules::READERS, &[3_000, 6_000, 9_000], 10_000),
+        (Rules::MEMBERS, &[3_000, 6_000, 9_000], 14_000),
+    ];
+    for (rules, terms_ms, end_ms) in cases {
+        let mut group = Group::by(rules);
+        group.elect_at(terms_ms);
+        let refreshed = group.host.session(ONE).unwrap().refreshed;
+        assert_eq!(refreshed, LogTime::new((end_ms - 5_000) * MS));
+        assert!(group.lives_at(end_ms - 1) && !group.lives_at(end_ms));
+    }
+}
+
+/// Its leader had stamped an entry a minute ahead, which was overwritten. The client was heard a moment ago.
+#[test]
+fn a_leap_of_log_time_at_a_new_term_expires_nobody() {
+    let mut group = Group::new();
+    group.now_ms = 60_000;
+    group.apply(Input::NoOp).unwrap();
+    assert!(group.lives_at(64_999) && !group.lives_at(65_000));
+}
+
+/// The refreshes of the last nine seconds may be among the lost entries.
+#[test]
+fn a_recovery_gives_old_sessions_a_whole_timeout() {
+    let mut group = Group::new();
+    group.elect_at(&[9_000]);
+    group.host.on_recovered(1);
+    assert!(group.lives_at(13_999) && !group.lives_at(14_000));
+}
+
+#[test]
+fn serial_numbers_grow_with_each_era() {
+    for (rules, recoveries, serial) in [
+        (Rules::MEMBERS, 2, 2_u64),
+        (Rules::READERS, 0, 2),
+        (Rules::READERS, 2, 20_000_000_000_002),
+        (Rules::READERS, 1 << 30, 18_446_730_000_000_000_002),
+    ] {
+        let mut group = Group::by(rules);
+        group.host.on_recovered(recoveries);
+        group.restart();
+        assert_eq!(group.call(&Do::Serial), serial.to_string());
     }
 }
 
@@ -477,6 +545,10 @@ fn a_host_that_has_carried_out_a_skipped_callback_stops() {
 fn a_broken_rule_of_events_or_timers_turns_its_schedule_red() {
     use margay_types::mutant::{self, Guard, Mutant};
     let guards = [
+        (
+            Mutant::TermsExtendForEver,
+            "new_terms_extend_a_session_by_one_timeout_in_all",
+        ),
         (
             Mutant::EventsNotRestored,
             "pending_events_share_their_bytes_through_a_checkpoint",

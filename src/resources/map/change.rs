@@ -31,7 +31,7 @@ pub enum Change {
         /// The key.
         #[serde(serialize_with = "whole")]
         key: Vec<u8>,
-        /// The index of the entry that removed it.
+        /// The serial number of the entry that removed it.
         version: u64,
     },
     /// A key has changed that does not fit into an event itself. Catch up as after lost events.

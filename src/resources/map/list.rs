@@ -52,7 +52,7 @@ pub struct Listed<'a> {
     /// The whole key, including the prefix.
     #[serde(serialize_with = "whole")]
     pub key: &'a [u8],
-    /// The index of the entry that wrote its value.
+    /// The serial number of the entry that wrote its value.
     pub version: u64,
     /// Full size of the value, in bytes.
     pub value_bytes: u64,

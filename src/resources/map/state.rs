@@ -3,8 +3,10 @@
 //! The watchers follow the entries, and only if there are any. So all versions read a state in the same way, piece by
 //! piece, however large it is.
 
+use super::entry_bytes;
 use super::watchers::Watchers;
 use crate::shared_bytes::SharedBytes;
+use core::borrow::Borrow;
 use core::fmt;
 use margay_machine::shared;
 use serde::de::{Error, SeqAccess, Visitor};
@@ -21,6 +23,8 @@ pub struct Versioned {
 #[derive(Debug, Default)]
 pub struct State {
     pub(super) entries: shared::Map<SharedBytes, Versioned>,
+    /// Not encoded. It is counted where the state is read, which is apart from the shard's thread.
+    pub(super) state_bytes: u64,
     pub(super) watchers: Option<Watchers>,
 }
 
@@ -46,14 +50,21 @@ impl<'de> Visitor<'de> for Parts {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<State, A::Error> {
-        let entries = parts.next_element()?.unwrap_or_default();
+        let entries: shared::Map<SharedBytes, Versioned> =
+            parts.next_element()?.unwrap_or_default();
         // Reading one byte fails only at the end.
         let watchers = match parts.next_element().ok().flatten() {
             Some(WATCHERS) => parts.next_element()?,
             Some(_) => return Err(A::Error::custom("an unknown part")),
             None => None,
         };
-        Ok(State { entries, watchers })
+        let counted = entries.iter();
+        let counted = counted.map(|(key, known)| entry_bytes(key.borrow(), known.value.borrow()));
+        Ok(State {
+            state_bytes: counted.sum(),
+            entries,
+            watchers,
+        })
     }
 }
 

@@ -108,7 +108,7 @@ impl Apply<Watch<'_>> for Map {
             return Err(NotWatched::TooMany);
         }
         watchers.add(session.number(), reach, key);
-        Ok(commit.index.number())
+        Ok(context.serial())
     }
 }
 

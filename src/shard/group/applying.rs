@@ -260,6 +260,10 @@ impl Group {
             EntryKind::Configuration => {
                 let configuration = Configuration::decode(payload);
                 let configuration = configuration.expect("the core took it into force");
+                let before = self.machine.applied_configuration.1.history.recoveries();
+                let recoveries = configuration.history.recoveries().len();
+                let recoveries = recoveries.saturating_sub(before.len());
+                self.machine.host.on_recovered(recoveries);
                 self.machine.applied_configuration = (at.index, configuration);
             }
             // A corrected binary would carry out the skipped callback, if it had to apply that entry again.

@@ -100,7 +100,7 @@ pub(crate) struct LeaderState {
     pub(super) tick: Index,
     /// The last refresh entry, for the same reason.
     pub(super) refresh: Index,
-    /// When this leader began to hear sessions, if that was long after its first entry. Their timeouts count from here.
+    /// When this leader began to hear sessions, if that was long after its first entry. The time before does not count.
     pub(super) hears_since: Option<LogTime>,
     pub(super) renewals: Renewals,
     /// The commit index that the replicas with readers were told.
@@ -280,6 +280,7 @@ impl Group {
         let Some(to) = best.map(|member| member.number) else {
             return;
         };
+        self.tick_before_hand_over(context);
         // The result does not matter: it fails only if a transfer is already under way or leadership is lost.
         let _ = self.ask_core(context, |core, effects| core.transfer(to, effects));
     }

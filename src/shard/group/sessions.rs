@@ -298,12 +298,15 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// The first entry of a term is applied, and has refreshed all sessions as of its own time. If its leader had a
+    /// The first entry of a term is applied, and has extended all sessions as of its own time. If its leader had a
     /// long log to apply before it, no client could attach meanwhile.
     pub(super) fn on_term_applied<S: Seams>(&mut self, context: &ShardContext<S>) {
         let now = self.state.clock.now(context.observed);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
         self.state.hears_since = is_late.then_some(now);
+        if self.machine.host.rules() >= Rules::READERS {
+            self.state.keep_alives.hasten(now);
+        }
     }
 
     fn keep_sessions<S: Seams>(&mut self, context: &mut ShardContext<S>) {
@@ -323,13 +326,14 @@ impl Leader<'_> {
             &mut due,
         );
         if let Some(since) = self.state.hears_since {
-            let timeout_ns = |session| {
-                self.machine
-                    .host
-                    .session(session)
-                    .map_or(0, |it| it.timeout_ns)
-            };
-            due.retain(|session| since.plus_ns(timeout_ns(*session)) <= now);
+            // Only the time in which nobody was heard is added, or slow elections could put an expiry off for ever.
+            let elected = self.state.clock.inherited();
+            due.retain(|session| {
+                self.machine.host.session(*session).is_some_and(|it| {
+                    let waited_ns = since.since_ns(elected) + it.timeout_ns;
+                    it.refreshed.min(elected).plus_ns(waited_ns) <= now
+                })
+            });
         }
         let expired: Vec<SessionNumber> = due.into_iter().map(SessionNumber::new).collect();
         if !expired.is_empty() {

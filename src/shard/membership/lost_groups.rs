@@ -7,6 +7,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::NewReplica;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
+use margay_machine::Settings;
 use margay_types::{GroupId, History, Index, Rules};
 use margay_wire::admin::placement::PlacementsRead;
 use margay_wire::admin::system::{BirthSettings, Creations};
@@ -40,10 +41,16 @@ impl<S: Seams> Shard<S> {
             return Err(Refusal::NotReady { retry_after_ms });
         }
         let own = (self.context.node, self.facts.incarnation);
+        let recoveries = u32::try_from(history.recoveries().len()).unwrap_or(u32::MAX);
         let mut new_replica = NewReplica::of_restart(&creation, own, history);
         new_replica.stamp(stamp);
         let keyspace = creation.keyspace;
-        new_replica.put_in_force(&self.ask_system(&BirthSettings { keyspace })?);
+        let settings = self.ask_system(&BirthSettings { keyspace })?;
+        // Its indexes begin again, and its serial numbers must not.
+        let first = settings.as_deref().and_then(Settings::decode);
+        let first = first.filter(|_| self.rules() >= Rules::READERS);
+        let later = first.map(|it| it.encode_in_era(it.era().saturating_add(recoveries)));
+        new_replica.put_in_force(&later.or(settings));
         match self.home_of(id) {
             home if home == self.facts.shard => self.create_empty(new_replica),
             home => {

@@ -71,6 +71,11 @@ impl LogClock {
         self.inherited.plus_ns(observed.passed_ns - self.since_ns)
     }
 
+    /// The log time at which this leader was elected.
+    pub(crate) fn inherited(self) -> LogTime {
+        self.inherited
+    }
+
     /// The observed time at which this log time is reached. Never earlier than the start of this clock.
     pub(crate) fn observed_at(self, log_time: LogTime) -> u64 {
         let ahead_ns = log_time.since_ns(self.inherited);

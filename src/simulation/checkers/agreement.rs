@@ -15,7 +15,7 @@ use margay::shard::{ReplicaView, Shard};
 use margay::storage::record;
 use margay_machine::{StopReason, Stopped};
 use margay_raft::{Configuration, EntryKind, Member};
-use margay_types::{GroupId, Index, LogTime, NodeId, ReplicaNumber, SessionId, Term};
+use margay_types::{GroupId, Index, LogTime, NodeId, ReplicaNumber, Rules, SessionId, Term};
 use std::collections::BTreeMap;
 
 /// Most requests that may wait for one group.
@@ -43,12 +43,20 @@ pub struct Agreed {
     pub silences: BTreeMap<(Index, Term, SessionId), u64>,
     /// When each entry that ends sessions was first seen: virtual time, plus all jumps of the nodes' clocks by then.
     pub proposed_ns: BTreeMap<(Index, Term), u64>,
+    /// The rules of a machine that had applied nothing yet.
+    pub first_rules: Option<Rules>,
     chains: BTreeMap<Index, [u8; 16]>,
     /// The node of each replica that a committed configuration has named.
     homes: BTreeMap<ReplicaNumber, NodeId>,
 }
 
 impl Agreed {
+    fn note_first_rules(&mut self, view: &ReplicaView<'_>) {
+        if view.host.applied_index() == Index::ZERO {
+            self.first_rules = self.first_rules.max(Some(view.host.rules()));
+        }
+    }
+
     /// Checks that no number of a committed configuration was another replica's before. A forced recovery cannot know
     /// all numbers.
     fn note_members(&mut self, configuration: &Configuration) -> Result<(), String> {
@@ -190,6 +198,7 @@ impl Agreement {
                 view.waiters_count
             ));
         }
+        self.groups.entry(group).or_default().note_first_rules(view);
         self.look_at(place, shard, view)
             .map_err(|what| format!("group {group} on node {place}: {what}"))
     }

@@ -13,11 +13,11 @@ use crate::checkers::agreement::{Agreed, KnownEntry};
 use crate::checkers::events::EventModel;
 use crate::users::history::{AnsweredQuery, DoneCommand, GroupHistory, Question};
 use crate::users::workload::{MachineKind, bench_output};
-use margay_machine::CommandView;
+use margay_machine::{CommandView, Settings};
 use margay_raft::EntryKind;
 use margay_resources::bench;
 use margay_resources::map::{CompareAndSet, Compared, Delete, Found, Full, Put, Written};
-use margay_types::{Index, LogTime, SequenceNumber, SessionId, Term};
+use margay_types::{Index, LogTime, Rules, SequenceNumber, SessionId, Term};
 use std::collections::BTreeMap;
 
 /// Allowance for clocks that jump: log time jumps with them, by a few heartbeats each time.
@@ -42,7 +42,13 @@ struct Model {
     kind: MachineKind,
     sessions: BTreeMap<SessionId, ModelSession>,
     attempts: BTreeMap<[u8; 16], u64>,
+    rules: Rules,
+    /// The time of the last entry.
+    time: LogTime,
+    /// All sessions count as heard at this time.
     floor: LogTime,
+    /// When the last term began.
+    elected: LogTime,
     total: u64,
     keys: BTreeMap<Vec<u8>, (u64, Vec<u8>)>,
     /// It is judged only for the machine `herald`.
@@ -65,7 +71,10 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
         kind,
         sessions: BTreeMap::new(),
         attempts: BTreeMap::new(),
+        rules: agreed.first_rules.unwrap_or(Rules::FIRST),
+        time: LogTime::ZERO,
         floor: LogTime::ZERO,
+        elected: LogTime::ZERO,
         total: 0,
         keys: BTreeMap::new(),
         events: EventModel::default(),
@@ -95,7 +104,8 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
             .iter()
             .filter(|it| !model.sessions.contains_key(&it.0))
         {
-            judge_expiry((*index, *term), *ended, agreed, history)?;
+            let led_ns = entry.log_time.since_ns(model.elected);
+            judge_expiry((*index, *term), *ended, led_ns, agreed, history)?;
         }
         if let Some((_, done)) = commands.next_if(|(at, _)| *at == index) {
             judge(*index, done, effect.as_ref())?;
@@ -121,10 +131,14 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
 fn judge_expiry(
     (index, term): (Index, Term),
     (session, timeout_ns): (SessionId, u64),
+    led_ns: u64,
     agreed: &Agreed,
     history: &GroupHistory,
 ) -> Result<(), String> {
+    // Early in a term only a session expires whose extension is used up. What an earlier leader heard of it, and could
+    // not write down, does not save it.
     if let Some(silence_ns) = agreed.silences.get(&(index, term, session))
+        && led_ns >= timeout_ns
         && silence_ns + CLOCKS_NS < timeout_ns
     {
         return Err(format!(
@@ -187,9 +201,13 @@ impl Model {
     fn apply(&mut self, index: Index, entry: &KnownEntry) -> Result<Option<Effect>, String> {
         let (now, payload) = (entry.log_time, entry.payload.as_slice());
         self.events.enter(index, now);
+        let before = std::mem::replace(&mut self.time, now);
         match entry.kind {
             EntryKind::NoOp => {
-                self.floor = now;
+                self.elected = now;
+                if self.rules < Rules::READERS || now > before {
+                    self.floor = now;
+                }
                 Ok(None)
             }
             EntryKind::CommandPlain => self.command(index, now, payload),
@@ -217,11 +235,11 @@ impl Model {
                 }
                 Ok(None)
             }
-            // Raising the versions changes nothing that these clients can see.
-            EntryKind::Configuration
-            | EntryKind::Tick
-            | EntryKind::Checkpoint
-            | EntryKind::Settings => Ok(None),
+            EntryKind::Settings => {
+                self.rules = Settings::decode(payload).map_or(self.rules, |it| it.rules);
+                Ok(None)
+            }
+            EntryKind::Configuration | EntryKind::Tick | EntryKind::Checkpoint => Ok(None),
             EntryKind::CommandKeeping | EntryKind::Skip => Err(format!(
                 "nobody in this world appends {:?} entries",
                 entry.kind
@@ -266,9 +284,11 @@ impl Model {
     }
 
     fn expire(&mut self, now: LogTime, id: SessionId) {
-        let floor = self.floor;
-        let is_over =
-            |session: &ModelSession| now.since_ns(session.heard.max(floor)) >= session.timeout_ns;
+        let is_over = |session: &ModelSession| {
+            let silence_ns = now.since_ns(session.heard.max(self.floor));
+            let is_term_old = now.since_ns(self.elected) >= session.timeout_ns;
+            silence_ns >= session.timeout_ns * if is_term_old { 1 } else { 2 }
+        };
         if self.sessions.get(&id).is_some_and(is_over) {
             self.end(id);
         }

@@ -1,0 +1,51 @@
+//! A keyspace that gets the name of a deleted one begins in a later era of serial numbers, so that its fences and
+//! versions are above all earlier ones. A group counts its forced recoveries on from there by itself.
+
+use margay_machine::{Settings, shared};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The first version that has eras.
+pub(super) const VERSION: u32 = 7;
+
+/// One era is left out, for a recovery that its group had not reported yet.
+const ERAS_BETWEEN: u32 = 2;
+
+/// The eras in which new keyspaces begin.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Eras {
+    /// By 16 bits of the name's hash, so it is bounded and forgets nothing. Names that share them skip some eras.
+    next: shared::Map<u16, u32>,
+    /// For all names.
+    least: u32,
+}
+
+fn hash_of(name: &str) -> u16 {
+    let [low, high, ..] = xxh3_64(name.as_bytes()).to_le_bytes();
+    u16::from_le_bytes([low, high])
+}
+
+impl Eras {
+    /// The settings with which the groups of a new keyspace begin, if they are not those that were asked for.
+    pub(super) fn settings_of(&self, name: &str, asked: &Settings<'_>) -> Option<Vec<u8>> {
+        let next = self.next.get(&hash_of(name)).copied().unwrap_or(0);
+        let era = next.max(self.least);
+        (era > 0).then(|| asked.encode_in_era(era))
+    }
+
+    /// A keyspace is deleted. It began with these settings, and no group of it is known to have more recoveries.
+    pub(super) fn on_deleted(&mut self, name: &str, settings: Option<&[u8]>, recoveries: usize) {
+        let first = settings.and_then(Settings::decode).map_or(0, |it| it.era());
+        let last = first.saturating_add(u32::try_from(recoveries).unwrap_or(u32::MAX));
+        let next = self.next.get_or_insert_with(&hash_of(name), || 0);
+        *next = last.saturating_add(ERAS_BETWEEN).max(*next);
+    }
+
+    /// Group 0 was recovered, and may have forgotten a keyspace of any name.
+    pub(super) fn on_recovered(&mut self) {
+        let known = self.next.iter().map(|(_, era)| *era);
+        self.least = known
+            .fold(self.least, u32::max)
+            .saturating_add(ERAS_BETWEEN);
+    }
+}

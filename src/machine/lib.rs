@@ -45,7 +45,7 @@ pub use entries::input::{Input, InputError};
 pub use entries::limits::{
     ENDED_SESSIONS_MAX, EVENT_BYTES_MAX, GROUP_EVENT_BYTES_MAX, Limits, LimitsLayout,
     OUTPUT_OVERHEAD_BYTES, PENDING_EVENT_BYTES_MAX, PENDING_EVENTS_MAX, TIMER_NS_MAX, TIMER_NS_MIN,
-    TIMERS_MAX, TIMERS_PER_ENTRY_MAX,
+    TIMERS_MAX, TIMERS_PER_ENTRY_MAX, serial_at,
 };
 pub use entries::payload::{
     Callback, EXPIRIES_PER_ENTRY_MAX, Open, REFRESHES_PER_ENTRY_MAX, Refresh,

@@ -124,6 +124,23 @@ fn a_watch_of_a_spread_keyspace_goes_on_from_each_of_its_positions() {
 }
 
 #[test]
+fn versions_of_a_keyspace_that_is_made_anew_are_higher_and_old_ones_reset_a_watch() {
+    let cluster = Cluster::with_ready_machines();
+    let old = put(&keyspace(&cluster, "kv", 60_000), b"a", b"old");
+    cluster.succeeds(&["keyspace", "delete", "kv", "--yes"]);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    cluster.demand_agreement(GroupId::SYSTEM);
+    let kv = keyspace(&cluster, "kv", 60_000);
+    assert!(put(&kv, b"a", b"new") > old + 1_000);
+    let mut watcher = kv.watch(WatchOptions::key("a").after_version(old)).unwrap();
+    let wanted = Keys::from([(b"a".to_vec(), b"new".to_vec())]);
+    assert_eq!(
+        follow(&mut watcher, &mut Keys::new(), &wanted),
+        [Update::Reset(ResetReason::OtherPosition), Update::CaughtUp]
+    );
+}
+
+#[test]
 fn a_watch_says_that_it_is_cut_off_and_what_it_cannot_deliver() {
     let cluster = Cluster::with_ready_machines();
     let kv = keyspace(&cluster, "kv", 60_000);

@@ -19,6 +19,7 @@ use crate::error::{ClientError, EventError, SubmitError};
 use core::convert::Infallible;
 use core::task::{Context, Poll};
 use core::time::Duration;
+use margay_machine::serial_at;
 use margay_resources::map::{Change, Get, List, NotWatched};
 use margay_wire::Refusal;
 use std::collections::BTreeMap;
@@ -163,7 +164,7 @@ impl<L: Line> Follower<L> {
             let missed = Missed::fetch::<L>(&session, &self.options, known).await?;
             let missed =
                 missed.ok_or_else(|| self.reset(ResetReason::Forgotten { version: known }))?;
-            reached = missed.read_at().max(now);
+            reached = serial_at(now, missed.read_at()).max(now);
             for (version, update) in missed.before(now) {
                 self.deliver(update, Mark { history, version }).await?;
             }
@@ -186,8 +187,11 @@ impl<L: Line> Follower<L> {
             Some(ResetReason::OtherPosition)
         } else if before.recovery != history.recovery {
             Some(ResetReason::Recovered { group })
+        } else if version > newest {
+            Some(ResetReason::Ahead { version, newest })
         } else {
-            (version > newest).then_some(ResetReason::Ahead { version, newest })
+            // A bare version has no history, but its era tells that it is from before a recovery or a deletion.
+            (version < serial_at(newest, 0)).then_some(ResetReason::OtherPosition)
         }
     }
 
@@ -273,7 +277,7 @@ impl<L: Line> Follower<L> {
             value_bytes_max: 0,
         };
         let answer = L::ask(&L::until_suspended(session), &probe, self.options.level).await?;
-        Ok(answer.index().number())
+        Ok(serial_at(self.known.unwrap_or(0), answer.index().number()))
     }
 
     /// Completes an event. A value that did not fit is fetched. If it is gone, the one that was found instead is kept

@@ -49,7 +49,7 @@ impl Missed {
         }
     }
 
-    /// The version of the newest state that was read. Changes up to it may have hidden earlier ones.
+    /// The index of the newest state that was read. Changes up to it may have hidden earlier ones.
     pub(super) const fn read_at(&self) -> u64 {
         self.read_at
     }

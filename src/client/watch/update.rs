@@ -90,7 +90,8 @@ pub enum ResetReason {
         /// The group.
         group: GroupId,
     },
-    /// The position is from a watch of other keys, from another cluster, or from an earlier keyspace of this name.
+    /// The position is from a watch of other keys, from another cluster, or from an earlier keyspace of this name. Or
+    /// the version after which the watch should begin is from such a keyspace, or from before a recovery.
     #[error("the position belongs to other keys, or to another keyspace")]
     OtherPosition,
     /// The group has not come as far as the version after which the watch should begin.

@@ -27,6 +27,12 @@ pub(crate) fn serial_base(era: u64) -> u64 {
     era.min(ERA_MAX) * ERA_SERIALS
 }
 
+/// The serial number of the entry at `index`, in the era of the serial number `near`.
+#[must_use]
+pub const fn serial_at(near: u64, index: u64) -> u64 {
+    (near - near % ERA_SERIALS).saturating_add(index % ERA_SERIALS)
+}
+
 /// The memory that a pending event needs in addition to its bytes.
 pub(crate) const EVENT_OVERHEAD_BYTES: u64 = 64;
 

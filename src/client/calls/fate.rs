@@ -3,7 +3,7 @@
 //! | fate | reason | applied |
 //! | --- | --- | --- |
 //! | `Done` | it was answered | once |
-//! | `NotSent` | no room, no space, no session, too large; or deadline, session or client ended before it arrived | never |
+//! | `NotSent` | no room or space, no session, too large; or deadline, session or client ended first | never |
 //! | `Refused` | the cluster refused it for good, or it was cancelled in time | never |
 //! | `OutputGone` | it was decided long ago, or its output is too large | once |
 //! | `UnderWay` | it was sent, and its deadline has passed | at most once, now or later |

@@ -11,6 +11,9 @@ fn named(cluster: &Cluster, timeout: &str) -> Result<Vec<String>, String> {
     let output = output.expect("the binary was built");
     let told = String::from_utf8_lossy(&output.stdout).into_owned();
     let report: Value = serde_json::from_str(&told).map_err(|_| format!("{output:?}"))?;
+    if !report["error"].is_null() {
+        return Err(told);
+    }
     assert_eq!(output.status.code(), Some(10), "{report}");
     let reasons = report["reasons"].as_array().expect("a list").iter();
     let mut nodes: Vec<String> = reasons

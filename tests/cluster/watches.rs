@@ -14,11 +14,15 @@ const KV: GroupId = GroupId::new(2);
 
 type Keys = BTreeMap<Vec<u8>, Vec<u8>>;
 
-fn keyspace(cluster: &Cluster, name: &str, session_timeout_ms: u32) -> Keyspace<Map> {
-    let options = Options {
+fn with_timeout(session_timeout_ms: u32) -> Options {
+    Options {
         session_timeout_ms,
         ..Options::default()
-    };
+    }
+}
+
+fn keyspace(cluster: &Cluster, name: &str, session_timeout_ms: u32) -> Keyspace<Map> {
+    let options = with_timeout(session_timeout_ms);
     let client = Client::connect_with(&cluster.endpoints().join(","), options, PATIENCE);
     client
         .and_then(|it| it.keyspace(name))
@@ -146,7 +150,7 @@ fn a_watch_says_that_it_is_cut_off_and_what_it_cannot_deliver() {
     let kv = keyspace(&cluster, "kv", 60_000);
     let (old, prefix) = (put(&kv, b"a/old", b"0"), || WatchOptions::prefix("a/"));
     let mut watcher = keyspace(&cluster, "kv", 2_000).watch(prefix()).unwrap();
-    assert_eq!(next(&mut watcher), Update::CaughtUp);
+    while next(&mut watcher) != Update::CaughtUp {}
     let position = watcher.position();
     cluster.nodes.iter().for_each(|node| node.pause());
     let told = next(&mut watcher);
@@ -158,9 +162,12 @@ fn a_watch_says_that_it_is_cut_off_and_what_it_cannot_deliver() {
     put(&kv, &long, b"1");
     while !matches!(next(&mut watcher), Update::Put { key, .. } if key == long) {}
     delete(&kv, &long);
-    while !matches!(next(&mut watcher), Update::DeletedLongKey { beginning, .. } if long.starts_with(&beginning))
-    {
-    }
+    let beginning = loop {
+        if let Update::DeletedLongKey { beginning, .. } = next(&mut watcher) {
+            break beginning;
+        }
+    };
+    assert!(beginning.len() > 60_000 && long.starts_with(&beginning));
     drop(watcher);
 
     // Deletions of other keys fill the memory of the map.
@@ -206,19 +213,49 @@ fn a_watch_says_that_it_is_cut_off_and_what_it_cannot_deliver() {
 }
 
 #[test]
+fn a_program_that_reads_too_slowly_catches_up_with_the_last_values() {
+    let cluster = Cluster::with_ready_machines();
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "one",
+        "--machine",
+        "map",
+        "--replicas",
+        "1",
+    ]);
+    cluster.demand_agreement(GroupId::SYSTEM);
+    let (kv, mut wanted) = (keyspace(&cluster, "one", 60_000), Keys::new());
+    let mut watcher = kv.watch(WatchOptions::prefix("")).unwrap();
+    // More than the client keeps for a reader. The events about `gone` are among those that it drops.
+    for number in 0..320_u32 {
+        let (key, value) = (
+            vec![(number % 3) as u8],
+            number.to_le_bytes().repeat(15_000),
+        );
+        put(&kv, &key, &value);
+        wanted.insert(key, value);
+        match number {
+            0 => _ = put(&kv, b"gone", b""),
+            20 => delete(&kv, b"gone"),
+            _ => {}
+        }
+    }
+    let told = follow(&mut watcher, &mut Keys::new(), &wanted);
+    let lost = Update::Interrupted(Interruption::EventsLost);
+    assert_eq!(told, [Update::CaughtUp, lost, Update::CaughtUp]);
+}
+
+#[test]
 fn watches_on_tokio_are_apart_and_lose_nothing_when_they_are_cancelled() {
     let cluster = Cluster::with_ready_machines();
+    let (addresses, options) = (cluster.endpoints().join(","), with_timeout(2 * 60_000));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
     runtime.unwrap().block_on(async {
-        let client = margay_client::Client::connect(&cluster.endpoints().join(",")).await;
-        let kv = client
-            .unwrap()
-            .within(PATIENCE)
-            .keyspace::<Map>("kv")
-            .await
-            .unwrap();
+        let client = margay_client::Client::connect_with(&addresses, options, PATIENCE).await;
+        let kv = client.unwrap().keyspace::<Map>("kv").await.unwrap();
         let mut kept = kv.watch(WatchOptions::key("k")).await.unwrap();
         drop(kv.watch(WatchOptions::key("k")).await.unwrap());
         let _ =

@@ -175,7 +175,7 @@ const WITHOUT_CIRCLES: [&str; 11] = [
 ];
 
 /// Files that are one idea, and may import each other: their names under `src`, and the idea.
-const ONE_IDEA: [(&str, &str, &str); 5] = [
+const ONE_IDEA: [(&str, &str, &str); 6] = [
     (
         "client/drivers/tokio/client",
         "client/drivers/tokio/session",
@@ -191,6 +191,11 @@ const ONE_IDEA: [(&str, &str, &str); 5] = [
         "client/sync",
         "client/sync/client",
         "a client finds keyspaces, and they call through it",
+    ),
+    (
+        "resources/map",
+        "resources/map/catch_up",
+        "a machine names its queries, and each reads its state",
     ),
     (
         "resources/map",

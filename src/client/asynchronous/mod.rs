@@ -25,6 +25,7 @@ mod session;
 mod sessions;
 mod waits;
 mod watcher;
+mod watching;
 
 pub use client::Client;
 pub use keyspace::Keyspace;

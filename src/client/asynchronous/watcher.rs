@@ -1,55 +1,19 @@
 //! The watch of a `map`, for tasks.
 
-use super::keyspace::Keyspace;
-use super::own_session::OwnSession;
-use super::session::Session;
-use crate::calls::answered::Answered;
-use crate::calls::mailbox::Reader;
-use crate::calls::standing::ClientState;
-use crate::error::ClientError;
-use crate::watch::{
-    Feed, Follower, History, Line, Position, Update, WatchError, WatchOptions, until_suspension,
-};
+use crate::watch::{Feed, Position, Update, WatchError};
 use core::future::poll_fn;
 use core::pin::Pin;
 use core::task::{Context, Poll};
-use core::time::Duration;
 use futures_core::Stream;
-use margay_machine::Query;
-use margay_resources::map::{Map, NotWatched, Watch};
-use margay_types::GroupId;
-use margay_wire::client::QueryLevel;
 use tokio::task::JoinSet;
 
 /// A running watch: see [`crate::watch`]. It is a [`Stream`], which ends after its first error. Dropping it ends the
 /// watch and closes its sessions.
 #[derive(Debug)]
 pub struct Watcher {
-    feed: Feed,
+    pub(super) feed: Feed,
     /// They are stopped when this is dropped.
-    _followers: JoinSet<()>,
-}
-
-impl Keyspace<Map> {
-    /// Begins a watch, and returns when it is set in all groups that have its keys. In each it has a session of its own,
-    /// and a task. Dropping the future ends both.
-    ///
-    /// # Errors
-    /// See [`WatchError`]. From then on the watch waits through outages.
-    pub async fn watch(&self, options: WatchOptions) -> Result<Watcher, WatchError> {
-        let groups = options.groups(&self.slots);
-        let feed = Feed::new(&options, &groups)?;
-        let mut followers = JoinSet::new();
-        for group in groups {
-            let line = Session::<Map>::new(self.client.clone(), group);
-            followers.spawn(Follower::new(line, &options, &feed).run());
-        }
-        poll_fn(|context| feed.poll_begun(context)).await?;
-        Ok(Watcher {
-            feed,
-            _followers: followers,
-        })
-    }
+    pub(super) _followers: JoinSet<()>,
 }
 
 impl Watcher {
@@ -70,62 +34,5 @@ impl Stream for Watcher {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.feed.poll_next(context)
-    }
-}
-
-impl Line for Session<Map> {
-    type Session = OwnSession<Map>;
-
-    fn group(&self) -> GroupId {
-        self.group
-    }
-
-    fn is_closed(&self) -> bool {
-        self.client.state() == ClientState::Closed
-    }
-
-    async fn open(&self) -> Result<(OwnSession<Map>, Reader), ClientError> {
-        let session = Session::open(self).await?;
-        let events = session.events().await?;
-        Ok((session, events.into_reader()))
-    }
-
-    async fn set(
-        session: &OwnSession<Map>,
-        keys: Watch<'_>,
-    ) -> Result<Result<u64, NotWatched>, ClientError> {
-        session.call(&keys).await
-    }
-
-    async fn history(&self, session: &OwnSession<Map>) -> Result<History, ClientError> {
-        History::of(self.client.driver(), self.group, session.recoveries()).await
-    }
-
-    fn until_suspended(session: &OwnSession<Map>) -> OwnSession<Map> {
-        session.within(until_suspension(session.confirmed_ns(), session.timeout()))
-    }
-
-    async fn ask<Q: Query<Map>>(
-        session: &OwnSession<Map>,
-        query: &Q,
-        level: QueryLevel,
-    ) -> Result<Answered<Map, Q>, ClientError> {
-        session.ask(query, level).await
-    }
-
-    async fn wait<T>(
-        timeout: Duration,
-        poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
-    ) -> Option<T> {
-        if timeout.is_zero() {
-            // A timer would take a millisecond.
-            let mut poll = poll;
-            return poll_fn(|context| match poll(context) {
-                Poll::Ready(ready) => Poll::Ready(Some(ready)),
-                Poll::Pending => Poll::Ready(None),
-            })
-            .await;
-        }
-        tokio::time::timeout(timeout, poll_fn(poll)).await.ok()
     }
 }

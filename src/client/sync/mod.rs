@@ -35,6 +35,7 @@ mod sessions;
 mod turns;
 mod waits;
 mod watcher;
+mod watching;
 
 pub use crate::drivers::blocking::Events;
 pub use client::Client;

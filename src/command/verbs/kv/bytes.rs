@@ -16,7 +16,7 @@ pub(super) struct Writing {
     #[arg(long)]
     hex: bool,
 
-    /// Read and print them with escapes such as \n and \xff, as `list` and `watch` do
+    /// Read and print them with the escapes of `list` and `watch`
     #[arg(long, conflicts_with = "hex")]
     escaped: bool,
 }

@@ -11,11 +11,11 @@ use std::time::Duration;
 /// Where to read.
 #[derive(Args, Debug)]
 pub(super) struct Source {
-    /// The level of queries: causal, sequential, bounded or linearizable
+    /// How fresh: causal, sequential, bounded or linearizable
     #[arg(long, value_enum, hide_possible_values = true)]
     level: Option<Level>,
 
-    /// Where to read: leader, follower, nearest, or a node's number or address
+    /// leader, follower, nearest, or a node's number or address
     #[arg(long, value_name = "REPLICA", value_parser = replica)]
     from: Option<Replica>,
 }
@@ -26,11 +26,11 @@ pub(super) struct Reading {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// See at least what the token of a `put` or `delete` stands for; can be repeated
+    /// See the write that has printed this token; can be repeated
     #[arg(long, value_name = "TOKEN")]
     at_least: Vec<String>,
 
-    /// See all that was written this long ago; makes `sequential` the default level
+    /// See all writes of this age [default level then: sequential]
     #[arg(long, value_name = "DURATION", value_parser = argument_value::time)]
     max_staleness: Option<Duration>,
 }

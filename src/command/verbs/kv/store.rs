@@ -194,7 +194,7 @@ impl Drop for Store {
 /// The option of the verbs that write.
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct PrintToken {
-    /// Print only a token, with which `get --at-least` sees this write at any replica
+    /// Print only a token of this write, for `get --at-least`
     #[arg(long)]
     pub(super) print_token: bool,
 }

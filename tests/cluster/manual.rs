@@ -78,13 +78,14 @@ struct Saved {
     position: Option<String>,
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "it is a short example")]
 fn mirror(client: &Client, saved: &mut Saved) -> Result<(), Box<dyn Error>> {
     let options = match &saved.position {
         Some(position) => WatchOptions::prefix("jobs/").after(position.parse()?),
         None => WatchOptions::prefix("jobs/").with_present_values(),
     };
     let mut watcher = client.keyspace::<Map>("kv")?.watch(options)?;
-    while let Some(update) = watcher.next() {
+    for update in &mut watcher {
         match update? {
             Update::Put { key, value, .. } => drop(saved.jobs.insert(key, value)),
             Update::Deleted { key, .. } => drop(saved.jobs.remove(&key)),

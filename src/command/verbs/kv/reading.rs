@@ -126,14 +126,14 @@ impl Reading {
     ) -> Result<QueryLevel, Failure> {
         self.source.direct(store, groups)?;
         for token in tokens {
-            store
-                .client()
-                .at_least(token)
-                .map_err(|error| match error {
-                    TokenError::Call(error) => store.failure(error),
-                    error => token_failure(&error)
-                        .remedy("check --endpoints, or get a new token with --print-token"),
-                })?;
+            match store.client().at_least(token) {
+                Ok(()) => {}
+                Err(TokenError::Call(error)) => return Err(store.failure(error)),
+                Err(error) => {
+                    let remedy = "check --endpoints, or get a new token with --print-token";
+                    return Err(token_failure(&error).remedy(remedy));
+                }
+            }
         }
         let Some(age) = self.max_staleness else {
             return Ok(self.source.level().unwrap_or(QueryLevel::Linearizable));

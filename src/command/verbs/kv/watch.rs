@@ -174,10 +174,10 @@ fn cannot_go_on(why: ResetReason) -> Failure {
 }
 
 fn failure(store: &Store, error: WatchError) -> Failure {
-    match error {
-        WatchError::Call(error) => store.failure(error),
-        error => Failure::new(Code::Refused).with("reason", error),
+    if let WatchError::Call(error) = error {
+        return store.failure(error);
     }
+    Failure::new(Code::Refused).with("reason", error)
 }
 
 /// Whether the other end of standard output is still there, so that `watch | head` ends.

@@ -1,0 +1,134 @@
+//! Measures one kind of read in the keyspace `kv`, at its leader or at followers. This is the load of
+//! `tuning/reads.py`.
+//!
+//! ```text
+//!   MARGAY_ENDPOINTS=127.0.0.1:7400,.. cargo run --release -p margay-client --example reads -- own follower 1000
+//! ```
+//!
+//! | kind | what is done so many times | what is printed, in nanoseconds |
+//! | --- | --- | --- |
+//! | `own` | a put, then a `Sequential` read | the median of the reads |
+//! | `event` | a put of a watched key | the median from its answer to its event |
+//! | `bounded`, `linearizable` | a read of that level | the median |
+//! | `many` | a `Sequential` read, in 16 sessions that have one outstanding each | the time for all |
+
+use margay_client::clock::now_ns;
+use margay_client::{Client, GroupId, QueryLevel, ReadAt, Session, operator};
+use margay_resources::map::{Get, Map, Put, Reach, Watch};
+use margay_wire::admin::{ReplicaRole, StatusRequest};
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const SESSIONS: u64 = 16;
+const KEY: &[u8] = b"measured";
+
+/// Returns the version.
+async fn put(session: &Session<Map>) -> Result<u64> {
+    let (key, value) = (KEY, &[7; 256]);
+    let written = session.call(&Put { key, value }).await?;
+    Ok(written.map_err(|full| full.to_string())?.version)
+}
+
+/// Returns how long it took.
+async fn read(session: &Session<Map>, level: QueryLevel, version: u64) -> Result<u64> {
+    let begun_ns = now_ns();
+    let answer = session.ask(&Get { key: KEY }, level).await?;
+    let took_ns = now_ns() - begun_ns;
+    match answer.value()?.map(|found| found.version) == Some(version) {
+        true => Ok(took_ns),
+        false => Err("a read has missed the last put".into()),
+    }
+}
+
+async fn median_ns(kv: &Session<Map>, kind: &str, count: u64) -> Result<u64> {
+    let session = kv.open().await?;
+    let (version, mut events) = (put(&session).await?, session.events().await?);
+    if kind == "event" {
+        let (key, reach) = (KEY, Reach::Key);
+        session.call(&Watch { key, reach }).await??;
+    }
+    let mut times_ns = Vec::new();
+    for _ in 0..count {
+        times_ns.push(match kind {
+            "own" => read(&session, QueryLevel::Sequential, put(&session).await?).await?,
+            "bounded" => read(&session, QueryLevel::BoundedLinearizable, version).await?,
+            "linearizable" => read(&session, QueryLevel::Linearizable, version).await?,
+            "event" => {
+                let (version, answered_ns) = (put(&session).await?, now_ns());
+                events.until(TIMEOUT, |it| it.version() == version).await?;
+                now_ns() - answered_ns
+            }
+            _ => return Err(format!("no such kind: {kind}").into()),
+        });
+    }
+    times_ns.sort_unstable();
+    Ok(*times_ns.get(times_ns.len() / 2).ok_or("nothing was done")?)
+}
+
+async fn many_ns(kv: &Session<Map>, count: u64) -> Result<u64> {
+    let (version, begun_ns) = (put(kv).await?, now_ns());
+    let mut readers = JoinSet::<Result<()>>::new();
+    for _ in 0..SESSIONS {
+        let kv = kv.clone();
+        readers.spawn(async move {
+            let session = kv.open().await?;
+            for _ in 0..count.div_ceil(SESSIONS) {
+                read(&session, QueryLevel::Sequential, version).await?;
+            }
+            Ok(())
+        });
+    }
+    while let Some(ended) = readers.join_next().await {
+        ended??;
+    }
+    Ok(now_ns() - begun_ns)
+}
+
+/// The requests that the nodes which do not lead the group have got so far.
+fn requests_at_followers(endpoints: &str, group: GroupId) -> Result<u64> {
+    let request = StatusRequest {
+        from_group: group,
+        groups_max: 1,
+    };
+    let mut requests = 0;
+    for endpoint in endpoints.split(',') {
+        let status = operator::status(endpoint, &request, TIMEOUT)?;
+        let mut replicas = status.groups.iter();
+        if !replicas.any(|it| it.group == group && it.role == ReplicaRole::Leader) {
+            requests += status.shards.iter().map(|it| it.requests).sum::<u64>();
+        }
+    }
+    Ok(requests)
+}
+
+#[tokio::main(flavor = "current_thread")]
+#[expect(clippy::print_stdout, reason = "a program for people")]
+async fn main() -> Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [kind, place, count] = &arguments[..] else {
+        return Err("usage: reads KIND leader|follower COUNT".into());
+    };
+    let read_at = match place.as_str() {
+        "leader" => ReadAt::Leader,
+        "follower" => ReadAt::Follower,
+        _ => return Err(format!("no such place: {place}").into()),
+    };
+    let (count, endpoints) = (count.parse()?, std::env::var("MARGAY_ENDPOINTS")?);
+    let client = Client::connect(&endpoints).await?.within(TIMEOUT);
+    let kv = client.read_at(read_at).session::<Map>("kv").await?;
+    let before = requests_at_followers(&endpoints, kv.group())?;
+    let time_ns = match kind.as_str() {
+        "many" => many_ns(&kv, count).await?,
+        kind => median_ns(&kv, kind, count).await?,
+    };
+    // A session falls back to its leader without a word, which would make a follower look as fast.
+    let after = requests_at_followers(&endpoints, kv.group())?;
+    if read_at == ReadAt::Follower && kind != "event" && after < before + count {
+        return Err("not all reads have gone to followers".into());
+    }
+    println!("{time_ns}");
+    Ok(client.close().await?)
+}

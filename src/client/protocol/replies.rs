@@ -7,6 +7,7 @@ use crate::protocol::events::Stream;
 use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
 use crate::protocol::state::inbox::HeldAnswer;
 use crate::protocol::state::query::Form;
+use crate::strategy::ReadAt;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, SequenceNumber};
@@ -35,9 +36,14 @@ impl Protocol {
                 self.on_session_answer((key, owner, behind), response.head, output);
             }
             (Answer::Done(output), None) => {
-                if !matches!(query.form, Form::Identify(_)) {
-                    let group = query.group;
+                let (group, form, read_at) = (query.group, query.form, query.read_at);
+                if !matches!(form, Form::Identify(_)) {
                     self.keep_answered(group, response.head.index);
+                }
+                // Any member answers, so nothing else tells such a client which one to spare.
+                if read_at == ReadAt::Follower && self.router.take_doubt(group, response.head.term)
+                {
+                    self.want_map();
                 }
                 self.finish_query(key, response.head.index, output);
             }

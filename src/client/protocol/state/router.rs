@@ -19,6 +19,8 @@ struct Route {
     leader: Option<NodeId>,
     term: Term,
     cursor: usize,
+    /// The last term whose leader a map was asked for.
+    sought: Term,
 }
 
 /// The map, and the hints from later answers.
@@ -144,6 +146,17 @@ impl Router {
             route.term = term;
             route.leader = Some(node);
         }
+    }
+
+    /// Whether a map should be asked for the leader of this term. True once in a term, because it may not tell.
+    pub(crate) fn take_doubt(&mut self, group: GroupId, term: Term) -> bool {
+        let route = self.routes.entry(group).or_default();
+        let is_known = term < route.term || (term == route.term && route.leader.is_some());
+        let is_new = !is_known && term > route.sought;
+        if is_new {
+            route.sought = term;
+        }
+        is_new
     }
 
     /// A node cannot be reached. The groups that it led will soon have another leader.

@@ -36,7 +36,10 @@ impl<M: Machine> OwnSession<M> {
     /// Submits a command without waiting. It has its place in the session's order when this returns. After
     /// `Fate::UnderWay` the call can be awaited on, for as long as the session lives.
     pub fn submit<C: Command<M>>(&self, command: &C) -> Call<C::Output> {
-        self.typed().call(command)
+        match self.state() {
+            SessionState::Ended(why) => Call::refused(ClientError::Refused(why)),
+            SessionState::Open | SessionState::Suspended => self.typed().call(command),
+        }
     }
 
     /// Cancels a command. Its call then ends with `Refused` and `Skipped`, or with its output if it was too late.

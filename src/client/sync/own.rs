@@ -40,8 +40,11 @@ impl<M: Machine> OwnSession<M> {
     /// `Fate::UnderWay` the call can be awaited on, for as long as the session lives.
     ///
     /// # Errors
-    /// When the client has ended or its queue is full. The command was not accepted.
+    /// When the session or the client has ended, or the queue is full. The command was not accepted.
     pub fn submit<C: Command<M>>(&self, command: &C) -> Result<Call<C::Output>, ClientError> {
+        if let SessionState::Ended(why) = self.state() {
+            return Err(ClientError::Refused(why));
+        }
         self.typed()
             .submit(&mut self.client.driver().clone(), command)
     }

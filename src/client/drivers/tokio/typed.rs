@@ -138,6 +138,14 @@ impl<M: Machine> Session<M> {
 }
 
 impl<O: DecodeOwned> Call<O> {
+    /// A command that was not accepted.
+    pub(crate) fn refused(error: ClientError) -> Self {
+        Self {
+            call: super::Call::refused(error),
+            output: PhantomData,
+        }
+    }
+
     /// Waits for the output. Without one, the result says what is known, so that the caller can decide whether to
     /// repeat the call.
     pub async fn fate(mut self) -> Fate<O> {

@@ -198,6 +198,9 @@ pub enum TokenError {
     /// The keyspace of this group was deleted since.
     #[error("the token belongs to group {0}, which was deleted")]
     Deleted(GroupId),
+    /// The cluster has no such group, and this client cannot tell whether it ever had.
+    #[error("the token belongs to group {0}, which was deleted or never existed")]
+    NoGroup(GroupId),
     /// This group has never got as far as the token says.
     #[error("the token is from the future: group {0} has not got that far")]
     Future(GroupId),

@@ -141,6 +141,7 @@ impl Desk {
                 let cluster = protocol.map().map_or(ClusterId::ZERO, |map| map.cluster);
                 answer.send((cluster, protocol.positions()));
             }
+            Request::Unmapped(groups, answer) => answer.send(protocol.unmapped(groups)),
             Request::AtLeast(positions) => {
                 for it in positions {
                     protocol.at_least(it.group, it.recovery, it.index);

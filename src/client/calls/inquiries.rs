@@ -74,6 +74,21 @@ async fn identify(post: &impl Post, groups: &[(GroupId, Index)]) -> Result<Vec<R
     Ok(replies)
 }
 
+/// A group that not even a new map knows of. A question to it would wait for its birth until the deadline.
+async fn unmapped(post: &impl Post, places: &[(GroupId, Index)]) -> Result<Option<GroupId>> {
+    let ask = |answer| Request::Unmapped(places.iter().map(|it| it.0).collect(), answer);
+    if places.is_empty() || request(post, ask).await?.is_empty() {
+        return Ok(None);
+    }
+    let newer = |answer| Request::Map {
+        keyspace: None,
+        deadline_ns: post.wishes().1,
+        answer,
+    };
+    request(post, newer).await??;
+    Ok(request(post, ask).await?.pop())
+}
+
 fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
     Identity::decode(&reply.bytes).map_err(|error| ClientError::BadAnswer(error.to_string()))
 }
@@ -150,6 +165,9 @@ impl Stamps {
             .filter(|it| !is_known(it))
             .collect();
         let places: Vec<(GroupId, Index)> = new.iter().map(|it| (it.group, it.index)).collect();
+        if let Some(group) = unmapped(post, &places).await? {
+            return Err(TokenError::NoGroup(group));
+        }
         for (position, reply) in new.into_iter().zip(identify(post, &places).await?) {
             check(position, reply)?;
             self.look().insert(position.group, position.stamp);
@@ -164,7 +182,6 @@ fn check(position: &Position, reply: Result<Reply>) -> core::result::Result<(), 
     let group = position.group;
     let reply = match reply {
         Err(ClientError::Refused(Refusal::NotFound)) => return Err(TokenError::Deleted(group)),
-        Err(ClientError::NoGroup(_)) => return Err(TokenError::Future(group)),
         reply => reply?,
     };
     let identity = identity_of(&reply)?;

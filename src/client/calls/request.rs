@@ -100,6 +100,8 @@ pub(crate) enum Request {
     },
     /// Asks for the cluster, and the recovery number and index that the client has seen of each group.
     Positions(Answer<(ClusterId, BTreeMap<GroupId, (u32, Index)>)>),
+    /// Asks which of these groups are later than all that the present map knows of.
+    Unmapped(Vec<GroupId>, Answer<Vec<GroupId>>),
     /// Later queries must reflect these positions.
     AtLeast(Vec<Position>),
     /// A command of level `None`.

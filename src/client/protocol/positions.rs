@@ -48,6 +48,17 @@ impl Protocol {
         positions
     }
 
+    /// Those of these groups that are later than all that the map knows of.
+    pub(crate) fn unmapped(&self, mut groups: Vec<GroupId>) -> Vec<GroupId> {
+        let is_in_map = |group| {
+            self.router
+                .map()
+                .is_some_and(|it| it.group(group).is_some())
+        };
+        groups.retain(|group| !is_in_map(*group) && !self.router.is_deleted(*group));
+        groups
+    }
+
     /// What a session has seen outlives it.
     pub(super) fn keep_position(&mut self, ended: &Session) {
         note_seen(&mut self.seen_by_ended, ended);

@@ -7,6 +7,8 @@ use margay_client::{ClientError, EventError, Options, Refusal, sync};
 use margay_machine::{
     Apply, Commit, Context, Decode, DecodeError, Machine, Residual, TimerKey, operations,
 };
+use margay_resources::lock::Locks;
+use margay_resources::map::Map;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -170,6 +172,7 @@ fn old_mark(process: u32) -> PathBuf {
 
 fn server() -> margay::Server {
     let server = margay::Server::new().machine::<Sum>("sum");
+    let server = server.machine::<Map>("store").machine::<Sum>("map");
     match old_mark(std::os::unix::process::parent_id()).exists() {
         true => server.machine::<Old>("changing"),
         false => server.machine::<Sum>("changing"),
@@ -303,4 +306,18 @@ fn a_program_on_tokio_has_events_and_all_levels() {
         assert_eq!(events.next().await, None);
     });
     runtime.block_on(program).unwrap();
+}
+
+#[test]
+fn a_machine_is_accepted_under_the_name_that_the_server_has_given_it() {
+    let cluster = Cluster::start(1);
+    cluster.create_keyspace("keys", "store", 1);
+    assert_eq!(session(&cluster, "map").call(&Add(1)), Ok(1));
+    let client = sync::Client::connect_with(&cluster.endpoints(), options(), PATIENCE).unwrap();
+    assert!(client.keyspace::<Map>("keys").is_ok());
+    let refused = client.keyspace::<Locks>("keys");
+    assert!(
+        matches!(refused, Err(ClientError::NoKeyspace(_))),
+        "{refused:?}"
+    );
 }

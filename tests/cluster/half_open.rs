@@ -9,14 +9,6 @@ use crate::harness::{
 };
 use margay_types::{ClientId, NodeId, ShardId};
 use std::fs;
-use std::net::Ipv4Addr;
-
-/// A blank node that is to listen on an address of the wire.
-fn node_at(cluster: &Cluster, name: &str, host: Ipv4Addr) -> Node {
-    let mut node = cluster.stranger(name);
-    node.set_address(&node.address().replace("127.0.0.1", &host.to_string()));
-    node
-}
 
 /// Sockets that the process of a node has open.
 fn sockets(node: &Node) -> usize {
@@ -32,7 +24,7 @@ fn sockets(node: &Node) -> usize {
 fn a_client_whose_machine_vanished_loses_its_place() {
     let Some(wire) = Wire::lay() else { return };
     let cluster = Cluster::blank(0);
-    let mut node = node_at(&cluster, "n1", wire.there());
+    let mut node = cluster.stranger_at("n1", wire.there());
     node.start_through(wire.inside());
     // Nobody asks it anything before, who would be counted.
     node.spawn();
@@ -51,27 +43,10 @@ fn a_client_whose_machine_vanished_loses_its_place() {
     assert!(node.stop().success());
 }
 
-/// Three nodes, of which the last one is at the other end of the wire, started through `inside`.
-fn nodes_over(wire: &Wire, inside: &[String]) -> Cluster {
-    let mut cluster = Cluster::blank(0);
-    for (name, host) in [
-        ("n1", wire.here()),
-        ("n2", wire.here()),
-        ("n3", wire.there()),
-    ] {
-        let mut node = node_at(&cluster, name, host);
-        if host == wire.there() {
-            node.start_through(inside.to_vec());
-        }
-        node.start();
-        cluster.nodes.push(node);
-    }
-    cluster
-}
-
-/// The same, formed. The last one leads the group: others that lead are killed, and come back.
+/// A cluster whose last node is at the other end of the wire, and leads the group: others that lead are killed, and
+/// come back.
 fn cluster_over(wire: &Wire) -> Cluster {
-    let mut cluster = nodes_over(wire, &wire.inside());
+    let mut cluster = Cluster::over(wire, &wire.inside());
     cluster.form(1, &cluster.endpoints());
     let group = cluster.groups()[0];
     let end = now() + PATIENCE;
@@ -125,7 +100,7 @@ fn a_peer_whose_process_stands_still_is_named_as_one_that_does_not_read() {
     let Some(wire) = Wire::lay() else { return };
     let small = "echo 4096 16384 65536 > /proc/sys/net/ipv4/tcp_rmem";
     let inside = [wire.inside(), after(small, "sh")].concat();
-    let cluster = nodes_over(&wire, &inside);
+    let cluster = Cluster::over(&wire, &inside);
     cluster.form(6, &cluster.endpoints());
     let large = Shape {
         command_bytes: 32 << 10,

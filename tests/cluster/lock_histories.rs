@@ -1,13 +1,11 @@
 //! Clients fight for a lock while leaders are killed. Porcupine, a checker that we did not write, judges the history.
 
-use crate::harness::{Cluster, PATIENCE, eventually, skip};
+use crate::harness::{Cluster, PATIENCE, Porcupine, eventually};
 use margay_client::clock::now_ns;
 use margay_client::resources::lock::{Acquire, Holder, Locks, Release};
 use margay_client::{Options, QueryLevel, sync::Client};
 use margay_types::GroupId;
 use serde::Serialize;
-use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -89,35 +87,6 @@ fn fight(endpoints: &str, client: usize, history: &History) {
     }
 }
 
-/// Builds the checker. Without Go, or without its module, says so.
-fn build_checker(program: &Path) -> bool {
-    let go = |words: &[&str]| {
-        Command::new("go")
-            .args(words)
-            .current_dir(concat!(
-                env!("CARGO_MANIFEST_DIR"),
-                "/tests/cluster/porcupine"
-            ))
-            .output()
-    };
-    if !go(&["mod", "download"]).is_ok_and(|it| it.status.success()) {
-        skip(
-            "go",
-            "Go is not installed, or cannot get Porcupine: the history of the lock is not judged",
-        );
-        return false;
-    }
-    let built = go(&[
-        "build",
-        "-buildvcs=false",
-        "-o",
-        crate::harness::text(program),
-    ])
-    .expect("it ran before");
-    assert!(built.status.success(), "{built:?}");
-    true
-}
-
 #[test]
 fn the_history_of_a_lock_is_linearizable_although_leaders_die() {
     let mut cluster = Cluster::with_ready_machines();
@@ -137,16 +106,12 @@ fn the_history_of_a_lock_is_linearizable_although_leaders_die() {
     clients
         .into_iter()
         .for_each(|client| client.join().unwrap());
-    let [checker, file] = ["checker", "history.json"].map(|name| cluster.directory().join(name));
-    if !build_checker(&checker) {
+    let Some(porcupine) = Porcupine::build(cluster.directory()) else {
         return;
-    }
-    let verdict = |operations: &[Operation]| {
-        std::fs::write(&file, serde_json::to_vec(operations).unwrap()).unwrap();
-        String::from_utf8(Command::new(&checker).arg(&file).output().unwrap().stdout).unwrap()
     };
+    let verdict = |operations: &[Operation]| porcupine.verdict("lock", operations);
     let mut operations = history.operations.lock().unwrap();
-    assert_eq!(verdict(&operations), "Ok\n");
+    assert_eq!(verdict(&operations), "Ok");
     let release = operations
         .iter()
         .position(|it| it.kind == "release")
@@ -154,7 +119,7 @@ fn the_history_of_a_lock_is_linearizable_although_leaders_die() {
     operations.remove(release);
     assert_eq!(
         verdict(&operations),
-        "Illegal\n",
+        "Illegal",
         "two holders at once must be noticed"
     );
 }

@@ -12,6 +12,8 @@
 //! * `events` — thousands of sessions that listen, while nodes and connections fail.
 //! * `locks`, `lock_histories` — commands under `margay lock`, and histories that Porcupine judges.
 //! * `lock_wrapper`, `lock_guards` — `margay lock` among terminals and other wrappers, and the lock of the library.
+//! * `read_histories`, `readers` — reads of all levels at all replicas under faults; passive replicas, and tokens.
+//! * `own_sessions` — sessions that tell how they stand, with threads and on Tokio.
 //! * `manual` — the client programs of the manual.
 //! * `keyed` — a program that writes by key into several groups.
 //! * `many_groups` — a thousand groups, and restarts.
@@ -76,7 +78,10 @@ mod older_disks;
 mod open_loop;
 mod operators;
 mod other_sessions;
+mod own_sessions;
 mod pauses;
+mod read_histories;
+mod readers;
 mod rebooting;
 mod recovering;
 mod refusals;

@@ -72,6 +72,7 @@ impl Reader {
 #[test]
 fn a_leader_that_was_stopped_answers_nothing_old() {
     let cluster = Cluster::with_groups(1);
+    cluster.turn_leases_on();
     let group = cluster.groups()[0];
     let mut load = Load::start(&cluster, Shape::default());
     let stopped = cluster.leader(group);

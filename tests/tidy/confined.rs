@@ -115,6 +115,7 @@ const CONFINED: [Confined; 13] = [
             "tests/authors.rs",
             "tests/cluster/watches.rs",
             "tests/cluster/lock_guards.rs",
+            "tests/cluster/own_sessions.rs",
             "tests/released/0c491be/",
             "tests/template/",
         ],

@@ -3,9 +3,11 @@
 use super::node::{Node, formatted, margay};
 use super::turns::take_turn;
 use super::waiting::eventually;
+use super::wire::Wire;
 use margay_client::operator;
 use margay_types::{GroupId, Index};
 use margay_wire::admin::{Chain, GroupStatus, ReplicaRole};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Output;
 use std::time::Duration;
@@ -44,6 +46,21 @@ impl Cluster {
             nodes: nodes.collect(),
             directory,
         }
+    }
+
+    /// Three blank nodes, of which the last one is at the other end of the wire, started through `inside`.
+    pub(crate) fn over(wire: &Wire, inside: &[String]) -> Self {
+        let mut cluster = Self::blank(0);
+        let (here, there) = (wire.here(), wire.there());
+        for (name, host) in [("n1", here), ("n2", here), ("n3", there)] {
+            let mut node = cluster.stranger_at(name, host);
+            if host == there {
+                node.start_through(inside.to_vec());
+            }
+            node.start();
+            cluster.nodes.push(node);
+        }
+        cluster
     }
 
     /// Three nodes, formed, with a keyspace of so many `bench` groups that have leaders.
@@ -95,6 +112,16 @@ impl Cluster {
         for group in self.groups() {
             self.leader(group);
         }
+    }
+
+    /// Lets leaders answer by lease, which by default they do not on a virtual machine.
+    pub(crate) fn turn_leases_on(&self) {
+        self.succeeds(&["config", "set", "leases", "on"]);
+        eventually("leases on all nodes", || {
+            let status = self.succeeds(&["status"]);
+            let is_on = status.lines().any(|line| line.ends_with(", leases on"));
+            is_on.then_some(()).ok_or(status)
+        });
     }
 
     /// A directory for whatever else a test needs.
@@ -192,6 +219,13 @@ impl Cluster {
     /// A blank node beside the cluster, which does not run yet.
     pub(crate) fn stranger(&self, name: &str) -> Node {
         formatted(self.directory(), name)
+    }
+
+    /// The same, which is to listen on an address of a wire.
+    pub(crate) fn stranger_at(&self, name: &str, host: Ipv4Addr) -> Node {
+        let mut node = self.stranger(name);
+        node.set_address(&node.address().replace("127.0.0.1", &host.to_string()));
+        node
     }
 }
 

@@ -13,8 +13,11 @@
 use super::host::is_root;
 use super::skips::skip;
 use rustix::rand::{GetRandomFlags, getrandom};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use std::fs::File;
 use std::io::Read;
 use std::net::Ipv4Addr;
+use std::os::fd::AsFd;
 use std::process::{Child, Command, Stdio};
 
 /// The hardware address of nobody.
@@ -66,6 +69,20 @@ impl Wire {
     pub(crate) fn inside(&self) -> Vec<String> {
         let name_space = format!("--net=/proc/{}/ns/net", self.holder.id());
         vec!["nsenter".to_owned(), name_space]
+    }
+
+    /// Runs this on the other side. Threads that it starts stay there, such as that of a blocking client.
+    pub(crate) fn beyond<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        let name_space = File::open(format!("/proc/{}/ns/net", self.holder.id()));
+        let name_space = name_space.expect("its holder runs");
+        std::thread::scope(|scope| {
+            let far = scope.spawn(|| {
+                move_into_link_name_space(name_space.as_fd(), Some(LinkNameSpaceType::Network))
+                    .expect("root may enter it");
+                work()
+            });
+            far.join().expect("the work on the other side succeeds")
+        })
     }
 
     /// Nothing passes any more, and nobody is told.

@@ -6,8 +6,9 @@ use crate::directories::PENDING;
 use crate::harness::{Cluster, Version};
 use crate::pending;
 use crate::programs::{create_keyspaces_with_events, demand_short_client};
-use margay_client::Options;
 use margay_client::sync::Client;
+use margay_client::{Options, QueryLevel, ReadAt, SessionState};
+use margay_resources::map::{Get, Map, Put};
 use std::path::Path;
 use std::time::Duration;
 
@@ -68,6 +69,31 @@ fn a_timer_goes_on_while_nodes_change_their_version_and_back() {
     }
     assert_eq!(session.call(&Cancel(alarm)), Ok(true));
     cluster.demand_agreement();
+}
+
+/// Those servers know neither renewals nor sessions at followers, and close a connection that speaks of them.
+#[test]
+fn a_session_of_the_programs_own_is_renewed_and_served_by_released_servers() {
+    let Some([released, _]) = Version::both() else {
+        return;
+    };
+    let cluster = Cluster::form(&[released; 3]);
+    create_keyspaces_with_events(released, &cluster);
+    let options = Options::builder().session_timeout(Duration::from_secs(4));
+    let options = options.build().expect("that is allowed");
+    let client = Client::connect_with(&cluster.endpoints().join(","), options, TIMEOUT);
+    let client = client.expect("it runs").read_at(ReadAt::Follower);
+    let (key, value) = (b"key", b"value");
+    let keyspace = client.keyspace::<Map>("spread").expect("it was created");
+    let session = keyspace.of(key).open().expect("it opens");
+    // Without renewals, it would be suspended within this time.
+    let state = session.changed(SessionState::Open, session.timeout());
+    assert_eq!(state, SessionState::Open);
+    assert!(matches!(session.call(&Put { key, value }), Ok(Ok(_))));
+    let recent = session.no_staler_than(PERIOD);
+    let answer = recent.ask(&Get { key }, QueryLevel::Sequential);
+    assert!(matches!(answer.expect("it lives").value(), Ok(Some(_))));
+    assert_eq!(session.close(), Ok(()));
 }
 
 #[test]

@@ -128,7 +128,7 @@ pub(super) const MISUSED: Explanation = Explanation {
               other. Only the error of `-o json` shows this code.",
     danger: "None. Nothing was changed.",
     done: "Named the word that is wrong or missing.",
-    remedy: "Add --help to the command to see its arguments and options.",
+    remedy: "Read the help of the command, which lists its arguments and options.",
     avoid: "Do not leave out `--` before a key or value that begins with a dash.",
     concerns: &["--output"],
 };

@@ -45,13 +45,14 @@ pub use entries::input::{Input, InputError};
 pub use entries::limits::{
     ENDED_SESSIONS_MAX, EVENT_BYTES_MAX, GROUP_EVENT_BYTES_MAX, Limits, LimitsLayout,
     OUTPUT_OVERHEAD_BYTES, PENDING_EVENT_BYTES_MAX, PENDING_EVENTS_MAX, TIMER_NS_MAX, TIMER_NS_MIN,
-    TIMERS_MAX, TIMERS_PER_ENTRY_MAX, serial_at,
+    TIMERS_MAX, TIMERS_PER_ENTRY_MAX,
 };
 pub use entries::payload::{
     Callback, EXPIRIES_PER_ENTRY_MAX, Open, REFRESHES_PER_ENTRY_MAX, Refresh,
     SESSION_TIMEOUT_MS_DEFAULT, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN, SessionNumber,
     Skip,
 };
+pub use entries::serials::serial_at;
 pub use entries::settings::{OUTPUTS_MAX, OutputLimit, Settings};
 pub use host::checkpoint::FrozenHost;
 pub use host::host::{Host, HostError, StopReason, Stopped};

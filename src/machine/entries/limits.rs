@@ -15,24 +15,6 @@ pub const ENDED_SESSIONS_MAX: usize = 4_096;
 /// Test: `an_event_that_is_too_large_or_for_nobody_is_an_error`.
 pub const EVENT_BYTES_MAX: usize = 64 << 10;
 
-/// The serial numbers of one era of a keyspace: three years of 100,000 entries a second. A group that outruns them may
-/// see some again in its next era. The first 900 eras stay below 2^53, so that JSON readers keep them exact.
-pub(crate) const ERA_SERIALS: u64 = 10_000_000_000_000;
-
-/// The last era whose numbers fit into 64 bits. Later ones repeat it. Test: `serial_numbers_grow_with_each_era`.
-const ERA_MAX: u64 = u64::MAX / ERA_SERIALS - 1;
-
-/// The serial number before the first one of an era.
-pub(crate) fn serial_base(era: u64) -> u64 {
-    era.min(ERA_MAX) * ERA_SERIALS
-}
-
-/// The serial number of the entry at `index`, in the era of the serial number `near`.
-#[must_use]
-pub const fn serial_at(near: u64, index: u64) -> u64 {
-    (near - near % ERA_SERIALS).saturating_add(index % ERA_SERIALS)
-}
-
 /// The memory that a pending event needs in addition to its bytes.
 pub(crate) const EVENT_OVERHEAD_BYTES: u64 = 64;
 

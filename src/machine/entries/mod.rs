@@ -4,4 +4,5 @@ pub(crate) mod command_header;
 pub(crate) mod input;
 pub(crate) mod limits;
 pub(crate) mod payload;
+pub(crate) mod serials;
 pub(crate) mod settings;

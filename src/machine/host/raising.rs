@@ -7,7 +7,7 @@
 //! A version is raised only when the binaries of all replicas have it. If one does not, its replica stops at this entry
 //! and says so. With the right binary it continues from there.
 
-use crate::entries::limits::serial_base;
+use crate::entries::serials::serial_base;
 use crate::entries::settings::{OutputLimit, Settings};
 use crate::host::host::{Entry, Host, HostError, StopReason, Stopped};
 use crate::host::registry::{AnyMachine, Registry, Wanted};

@@ -4,8 +4,8 @@
 //! another, the end comes first. The first rules listed the new one before that already, and took no
 //! second opening for a sign of life.
 
-use crate::entries::limits::{ERA_SERIALS, serial_base};
 use crate::entries::payload::{Open, Refresh, SessionNumber};
+use crate::entries::serials::{ERA_SERIALS, serial_base};
 use crate::host::callbacks::Cause;
 use crate::host::host::{Entry, Host, Mode, Stopped};
 use crate::interface::context::SessionChange;

@@ -7,7 +7,8 @@
 //! The state may be large, and comes in pieces. Making a machine of what was read is quick.
 
 use crate::encoding::pieces::{DecodeError, Stream};
-use crate::entries::limits::{ENDED_SESSIONS_MAX, ERA_SERIALS, LimitsLayout, serial_base};
+use crate::entries::limits::{ENDED_SESSIONS_MAX, LimitsLayout};
+use crate::entries::serials::{ERA_SERIALS, serial_base};
 use crate::entries::settings::Settings;
 use crate::host::checkpoint::{FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, InForce, MAGIC, Position};
 use crate::host::host::{Host, HostError};

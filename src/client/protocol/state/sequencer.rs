@@ -312,9 +312,10 @@ impl Sequencer {
     }
 
     /// Whether a command waits, and every sending of it was refused.
-    pub(crate) fn is_untaken(&mut self, sequence: SequenceNumber) -> bool {
-        self.find(sequence)
-            .is_some_and(|it| matches!(it.fate, Fate::Waiting) && it.open_sendings == 0)
+    pub(crate) fn is_untaken(&self, sequence: SequenceNumber) -> bool {
+        let distance = sequence.number().checked_sub(self.acknowledged_below);
+        let command = distance.and_then(|it| self.in_flight.get(usize::try_from(it).ok()?));
+        command.is_some_and(|it| matches!(it.fate, Fate::Waiting) && it.open_sendings == 0)
     }
 
     /// A command was decided without an output.

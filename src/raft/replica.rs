@@ -120,6 +120,8 @@ pub struct Replica {
     pub(crate) is_reluctant: bool,
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
+    /// The length of the silent start: the election timeout at the start, which outlasts all earlier promises.
+    pub(crate) silence_ticks: u32,
     /// Ticks since a leader was last heard, or since the start. Votes are refused until the shortest election timeout
     /// has passed.
     pub(crate) heard_ticks: u32,
@@ -211,6 +213,7 @@ impl Replica {
             held: HeldMessages::new(),
             random: Random::new(seed),
             age_ticks: 0,
+            silence_ticks: min.number(),
             heard_ticks: 0,
             election_ticks: 0,
             election_timeout_ticks: 0,

@@ -190,7 +190,10 @@ impl<S: Seams> Shard<S> {
         // After a start or a refill, group 0 passes through old settings, with which it may never find a leader.
         let is_new = match self.context.timing.read {
             Some(read) if read <= applied => read < applied,
-            Some(_) | None => replica.leader().is_some() && applied >= replica.last_index(),
+            Some(_) | None => {
+                replica.leader().is_some()
+                    && applied >= replica.last_index().max(system.leader_commit())
+            }
         };
         if !is_new || host.rules() < Rules::READERS {
             return;

@@ -1,11 +1,15 @@
 //! The election timeout is a setting of the cluster. No node breaks a promise while it changes.
 
+use crate::caller::node;
 use crate::changes::ask;
-use crate::client::{GROUP, formed, formed_by, leader_of};
+use crate::client::{Client, GROUP, formed, formed_by, leader_of};
 use crate::world::World;
+use margay::limits::TICK_NS;
 use margay_raft::Replica;
 use margay_types::{GroupId, Rules, Ticks};
-use margay_wire::admin::{ChangeRefusal, ClusterSetting, SettingsRequest, TimingRequest};
+use margay_wire::admin::{
+    ChangeRefusal, ClusterSetting, GroupTransfer, Intent, SettingsRequest, TimingRequest,
+};
 
 const TIMEOUT: ClusterSetting = ClusterSetting::ELECTION_TIMEOUT;
 
@@ -89,6 +93,32 @@ fn a_change_causes_no_election_and_heartbeats_and_failover_follow_it() {
     world.until("another leader", |world| leader_of(world, GROUP));
     let took_ms = (world.now_ns - crashed_ns) / 1_000_000;
     assert!((800..2_200).contains(&took_ms), "{took_ms} ms");
+}
+
+/// Returns the ticks that it takes.
+fn hand_over(world: &mut World, from: usize, to: usize) -> u64 {
+    let (asked, begun_ns) = (
+        GroupTransfer::new(GROUP, node(to), Intent::Begin),
+        world.now_ns,
+    );
+    Client::operate(world, from, 900).send_admin(world, &asked);
+    world.until("the hand-over", |world| {
+        (leader_of(world, GROUP) == Some(to)).then_some(())
+    });
+    (world.now_ns - begun_ns) / TICK_NS
+}
+
+#[test]
+fn a_silent_start_does_not_begin_again_with_a_longer_timeout_and_ends_at_rest() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    set(&mut world, TIMEOUT, Some(5_000)).unwrap();
+    let follower = await_promise(&mut world, leader, 500);
+    assert!(hand_over(&mut world, leader, follower) < 20);
+    let other = 3 - leader - follower;
+    assert_eq!(restart(&mut world, other), 500);
+    world.steps(600);
+    assert!(hand_over(&mut world, follower, other) < 20);
 }
 
 #[test]

@@ -96,7 +96,7 @@ impl Replica {
         asked.is_some_and(|asked| asked.is_first)
             && self.hard_state.standing == Standing::Whole
             && self.is_silent()
-            && self.age_ticks < self.options.election_ticks_min.number() / 2
+            && self.age_ticks < self.silence_ticks / 2
     }
 
     /// A message came: a good moment to repeat questions that were not answered.

@@ -271,7 +271,7 @@ impl Replica {
 
     /// Did it start so recently that it may have forgotten a promise?
     pub(crate) fn is_silent(&self) -> bool {
-        self.age_ticks < self.options.election_ticks_min.number() && !self.is_alone()
+        self.age_ticks < self.silence_ticks && !self.is_alone()
     }
 
     /// Is this replica the only voter? Not while a configuration with other voters may come back, or one of them may

@@ -70,6 +70,11 @@ impl Replica {
         ends == [last; 3] && !self.durability.is_waiting() && self.is_hard_state_durable()
     }
 
+    /// Ticks have passed at rest. They count towards the end of the silent start, and for nothing else.
+    pub fn count_rest(&mut self, ticks: u32) {
+        self.age_ticks = self.age_ticks.saturating_add(ticks);
+    }
+
     /// It rested, and there is word of everybody now. Ticks that passed since are counted next.
     pub fn on_rested(&mut self) {
         self.heard_ticks = 0;

@@ -133,7 +133,10 @@ impl Group {
 
     /// The core has been told nothing since this tick, and need not count the ticks before it.
     pub(crate) fn count_ticks_from(&mut self, tick: u64) {
-        self.counted_tick = self.counted_tick.max(tick);
+        let rested = tick.saturating_sub(self.counted_tick);
+        self.replica
+            .count_rest(rested.try_into().unwrap_or(u32::MAX));
+        self.counted_tick += rested;
     }
 
     /// No alarm rings for this group until the next one is set.

@@ -188,7 +188,7 @@ fn outvoted(ballot: Ballot) -> Failure {
 /// Nobody knows whether the replica did what it was told. It may go on by itself.
 pub(super) fn unknown(group: GroupId, node: &str, error: &OperatorError) -> Failure {
     let reason = match is_not_ready(error) {
-        true => "its node is still at work, and goes on by itself".to_owned(),
+        true => "its node is still at work, or waits for an election timeout to pass".to_owned(),
         false => error.to_string(),
     };
     Failure::new(Code::OutcomeUnknown)

@@ -28,8 +28,8 @@ pub enum Renewal {
     /// no leader for about half of its timeout.
     #[default]
     Steady,
-    /// Ten times in a timeout, and each may cost an entry. The session stays open for about four fifths of its timeout
-    /// without a leader.
+    /// Ten times in a timeout, by at most twenty entries for all sessions of the group. The session stays open for
+    /// about three quarters of its timeout without a leader.
     Eager,
 }
 

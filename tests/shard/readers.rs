@@ -4,6 +4,7 @@ use crate::caller::{Caller, node, reading_at, roles};
 use crate::client::{Client, GROUP, formed};
 use crate::machine::{Count, Tell, break_at};
 use crate::program::Program;
+use crate::timeouts::core;
 use crate::world::World;
 use margay::limits::READER_LAG_ENTRIES_MAX;
 use margay_client::QueryLevel::{BoundedLinearizable, Causal, Linearizable, Sequential};
@@ -209,6 +210,43 @@ fn a_linearizable_command_waits_for_a_receipt_from_a_follower() {
         (&reader.events[..], reader.reads_at()),
         (&[1][..], Some(node(follower)))
     );
+}
+
+#[test]
+fn a_new_leader_learns_from_the_client_that_an_event_was_lost() {
+    let mut world = formed(3, 1);
+    let [leader, next, _] = roles(&mut world);
+    let mut listener = Caller::open(&mut world, Program::new(60_000), Strategy::default());
+    let mut writer = writer(&mut world);
+    listener.program.cut(&mut world);
+    let (key, operation) = (writer.key, OperationId::new(TELL));
+    let encode = |out: &mut Vec<u8>| Tell(1, None).encode(out);
+    let protocol = &mut writer.program.protocol;
+    let sequence = protocol
+        .submit_linearizable(key, operation, u64::MAX, encode)
+        .unwrap();
+    (0..2).for_each(|_| writer.submit(TELL, &Tell(600, None)));
+    writer.steps(&mut world, 10);
+    listener.program.is_cut = false;
+    listener.until(&mut world, |it| it.events.last() == Some(&1_201));
+    assert!(listener.events[0] > 1);
+    // The receipt never arrives there.
+    world.node(leader).is_paused = true;
+    world.isolate(leader);
+    for caller in [&mut listener, &mut writer] {
+        caller.program.cut(&mut world);
+        caller.program.is_cut = false;
+        caller.program.unheard.insert(leader);
+    }
+    world.until("another leader", |world| {
+        [next, 3 - leader - next]
+            .into_iter()
+            .find(|it| core(world, *it).is_leader())
+    });
+    listener.until(&mut world, |it| it.program.protocol.is_bound(it.key));
+    listener.steps(&mut world, 3);
+    writer.until(&mut world, |it| it.completed == 3);
+    assert!(writer.program.protocol.take_unreceived(key, sequence));
 }
 
 #[test]

@@ -54,6 +54,22 @@ fn an_idle_session_stays_confirmed_by_few_entries() {
 }
 
 #[test]
+fn many_eager_sessions_share_their_entries() {
+    let mut world = formed(3, 1);
+    let [leader, ..] = roles(&mut world);
+    let open = |number| renewed(&mut world, Program::numbered(number, 2_000), Renewal::Eager);
+    let mut callers: Vec<Caller> = (1..=8).map(open).collect();
+    let before = group(&mut world, leader, GROUP).unwrap().applied.number();
+    for _ in 0..200 {
+        callers.iter_mut().for_each(|it| it.exchange(&mut world));
+        world.step();
+    }
+    let entries = group(&mut world, leader, GROUP).unwrap().applied.number() - before;
+    assert!(entries <= 21, "{entries}");
+    assert!(!callers.iter().any(|it| is_suspended(it, world.now_ns)));
+}
+
+#[test]
 fn a_session_whose_commands_refresh_it_is_confirmed_too() {
     let mut world = formed(3, 1);
     let mut caller = renewed(&mut world, Program::new(1_000), Renewal::Steady);

@@ -18,6 +18,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Groups that are asked at the same time.
 const GROUPS_AT_ONCE: usize = 256;
 
+/// The name of a ready machine that a server may have given to one of its own.
+const REPLACEABLE: &str = "lock";
+
 /// The queue to the driver of a client.
 pub(crate) trait Post: Sync {
     /// Puts a request into it.
@@ -103,14 +106,16 @@ pub(crate) async fn slots_of<M: Machine>(
     let keyspace = known.map.keyspace(name).ok_or_else(missing)?;
     let slots = known.slots_of(name).ok_or_else(missing)?;
     let is_ready = READY_NAMES.contains(&keyspace.machine.as_str());
-    if M::NAME.map_or(!is_ready, |own| own == keyspace.machine) {
+    if M::NAME.map_or(!is_ready, |own| own == keyspace.machine) && keyspace.machine != REPLACEABLE {
         return Ok(slots);
     }
     // A server can register any machine under any name, so only the group knows which type it runs.
     let group = *keyspace.groups.first().ok_or_else(missing)?;
     let reply = identify(post, &[(group, Index::ZERO)]).await?.remove(0);
     let is_other = match reply {
-        Err(ClientError::Refused(Refusal::VersionRefused)) => is_ready && M::NAME.is_some(),
+        Err(ClientError::Refused(Refusal::VersionRefused)) => {
+            is_ready && M::NAME.is_some_and(|own| own != keyspace.machine)
+        }
         reply => identity_of(&reply?)?.machine != M::NAME,
     };
     match is_other {

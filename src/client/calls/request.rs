@@ -18,6 +18,9 @@ use std::collections::BTreeMap;
 /// The result of a call that is neither a command nor a query.
 pub(crate) type Result<T> = core::result::Result<T, ClientError>;
 
+/// A recovery number and an index for each group.
+type Seen = BTreeMap<GroupId, (u32, Index)>;
+
 /// A command that has no sequence number yet.
 #[derive(Debug)]
 pub(crate) struct Command {
@@ -99,7 +102,7 @@ pub(crate) enum Request {
         answer: Answer<Fate>,
     },
     /// Asks for the cluster, and the recovery number and index that the client has seen of each group.
-    Positions(Answer<(ClusterId, BTreeMap<GroupId, (u32, Index)>)>),
+    Positions(Answer<(ClusterId, Seen)>),
     /// Asks which of these groups are later than all that the present map knows of.
     Unmapped(Vec<GroupId>, Answer<Vec<GroupId>>),
     /// Later queries must reflect these positions.

@@ -65,8 +65,12 @@ impl Protocol {
         }
         if let Binding::Bound(connection, attachment) = binding {
             let listen = listen(attachment);
-            self.tell(connection, |out| match reader {
-                Some(reader) => Receipt::new(listen, lost, reader.node).write(out, number),
+            // A new leader knows of losses only from the client.
+            let has_loss = lost > Index::ZERO && self.speaks(connection, Rules::READERS);
+            let own = || self.node_of(connection).filter(|_| has_loss);
+            let node = reader.map(|it| it.node).or_else(own);
+            self.tell(connection, |out| match node {
+                Some(node) => Receipt::new(listen, lost, node).write(out, number),
                 None => listen.write(out, number),
             });
         }

@@ -71,7 +71,7 @@ impl Protocol {
             Stage::Bound(_) if reading.stalled_at.take() == Some(session.events_received) => {
                 self.leave_reader(key);
             }
-            Stage::Bound(_) => {}
+            Stage::Bound(_) => self.expect_events(key, 0),
             Stage::Asked(_) => self.leave_reader(key),
             Stage::AtLeader => self.seek_reader(key),
         }
@@ -241,6 +241,7 @@ impl Protocol {
                 }
                 self.begin_keep_alives(connection);
                 self.listen_anew(key);
+                self.expect_events(key, 0);
                 self.end_hold(key);
             }
             Answer::Refused(refusal)
@@ -267,11 +268,12 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        if number > session.events_received
-            && session.reader().is_some()
-            && let Some(reading) = &mut session.reading
-            && reading.stalled_at.is_none()
-        {
+        let is_bound = session.reader().is_some();
+        let Some(reading) = &mut session.reading else {
+            return;
+        };
+        reading.named = reading.named.max(number);
+        if is_bound && reading.named > session.events_received && reading.stalled_at.is_none() {
             reading.stalled_at = Some(session.events_received);
             self.check_reader_in(key, EVENT_PATIENCE_NS);
         }

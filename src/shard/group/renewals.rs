@@ -17,8 +17,10 @@ use margay_wire::refusal::Refusal;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-/// Renewals that are not urgent cause one entry in this part of their timeout.
+/// All renewals of a group cause one entry in this part of their timeout.
 const REFRESH_PARTS: u64 = 4;
+/// The same for urgent ones.
+const URGENT_REFRESH_PARTS: u64 = 20;
 
 /// The renewals that wait at a leader.
 #[derive(Debug, Default)]
@@ -63,8 +65,12 @@ impl Group {
         let view = host.session(session).ok_or(Refusal::UnknownAttachment)?;
         let since = state.clock.now(context.observed).plus_ns(1);
         state.keep_alives.on_heard(host, session, since);
-        let last = state.renewals.refreshed.filter(|_| !renew.is_urgent);
-        let due = last.map_or(since, |last| last.plus_ns(view.timeout_ns / REFRESH_PARTS));
+        let parts = match renew.is_urgent {
+            true => URGENT_REFRESH_PARTS,
+            false => REFRESH_PARTS,
+        };
+        let last = state.renewals.refreshed;
+        let due = last.map_or(since, |last| last.plus_ns(view.timeout_ns / parts));
         state.keep_alives.hasten(due.max(since));
         state.renewals.wait(session, since, to);
         self.machine.are_sessions_dirty = true;

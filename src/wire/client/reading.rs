@@ -26,11 +26,11 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 pub struct Renew {
     /// The attachment of the session.
     pub attachment: Attachment,
-    /// Whether the entry is written at once, and not only when a quarter of the timeout has passed since the last.
+    /// Whether the entry is written when a twentieth of the timeout has passed since the last, instead of a quarter.
     pub is_urgent: bool,
 }
 
-/// Tells a leader what a session has received through another node. Only a refusal is answered.
+/// Tells a leader what a session has received and lost, wherever it listens. Only a refusal is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Receipt {
@@ -38,7 +38,7 @@ pub struct Receipt {
     pub listen: Listen,
     /// The last entry of which the session may have lost events.
     pub lost: Index,
-    /// Where it listens. The leader tells that node of each commit at once.
+    /// Where it listens. The leader tells that node of each commit at once, or sends the events if it is that node.
     pub node: NodeId,
 }
 

@@ -45,6 +45,8 @@ pub(crate) struct Reading {
     pub(crate) check_at_ns: u64,
     /// The first queries wait until this time for the binding, so that they are answered where the program wants.
     pub(crate) holds_until_ns: u64,
+    /// The last event that an answer has named.
+    pub(crate) named: u64,
     /// The number of events received when an answer named later ones, if no event has come since.
     pub(crate) stalled_at: Option<u64>,
 }
@@ -60,6 +62,7 @@ impl Reading {
             backoff: Backoff::default(),
             check_at_ns: 0,
             holds_until_ns: u64::MAX,
+            named: 0,
             stalled_at: None,
         }
     }

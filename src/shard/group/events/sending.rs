@@ -45,7 +45,7 @@ impl Group {
     ) -> Result<(), Refusal> {
         match way {
             Way::Reader => self.check_readers()?,
-            Way::Leader | Way::Elsewhere(_) => drop(self.leading()?),
+            Way::Leader | Way::Elsewhere(_) => self.leading().map(drop)?,
         }
         self.listeners.on_listen((to, way), session, listen);
         self.send_events(context, session);
@@ -53,7 +53,7 @@ impl Group {
         Ok(())
     }
 
-    /// A client says that it listens at another node, and what it has received there.
+    /// A client says at which node it listens, and what it has received and lost.
     pub(crate) fn on_receipt<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -61,17 +61,22 @@ impl Group {
         session: SessionId,
         receipt: &Receipt,
     ) -> Result<(), Refusal> {
-        let (way, listen) = (Way::Elsewhere(receipt.node), &receipt.listen);
+        let way = match receipt.node == context.node {
+            true => Way::Leader,
+            false => Way::Elsewhere(receipt.node),
+        };
+        let listen = &receipt.listen;
         let Some(state) = &mut self.leader else {
             self.listeners.forget_before(session, listen.binding);
             return Err(self.routing().not_leader());
         };
-        if !self.listeners.are_at(receipt.node) {
+        if way != Way::Leader && !self.listeners.are_at(receipt.node) {
             state.told_commit = Index::ZERO;
             self.will_apply(context);
         }
         self.listeners.on_listen((to, way), session, listen);
         self.listeners.on_lost(session, receipt.lost);
+        self.send_events(context, session);
         self.on_received(context, session, listen.received);
         Ok(())
     }

@@ -97,6 +97,7 @@ mod tests {
             timeout_ms: 1_000,
             confirmed_ns: 5_000 * MS,
             end: None,
+            close_after_ns: u64::MAX,
         };
         assert_eq!(judge(session, 5_799 * MS), (LockState::Held, 5_800 * MS));
         let doubtful = (LockState::Doubtful, 5_950 * MS);

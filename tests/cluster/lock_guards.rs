@@ -147,6 +147,8 @@ fn a_holder_that_is_cut_off_is_told_and_its_loss_is_final() {
     eventually("a renewal", || {
         (held.expiry_ns() > expiry_ns).then_some(()).ok_or(())
     });
+    let next = locks(&cluster, "locks", LONG_MS).lock_within("a", PATIENCE);
+    assert!(next.expect("a lost lock is released").fence() > held.fence());
     assert_eq!(held.state(), LockState::Lost(LockLoss::Unconfirmed));
     assert_eq!(held.release(), Err(LockLoss::Unconfirmed.into()));
 }

@@ -125,6 +125,7 @@ impl Account {
                 timeout_ms: protocol.session_timeout_ms(),
                 confirmed_ns: protocol.confirmed_ns(key).unwrap_or(0),
                 end: None,
+                close_after_ns: u64::MAX,
             })
         });
         self.audience = Some(Audience::new(id, self.standing.clone()));
@@ -141,12 +142,16 @@ impl Account {
     }
 
     /// The session was confirmed or suspended.
-    pub(super) fn on_changed(&self, key: SessionKey, protocol: &Protocol) {
+    pub(super) fn on_changed(&mut self, key: SessionKey, protocol: &mut Protocol) {
         if let Some((standing, confirmed_ns)) =
             self.standing.as_ref().zip(protocol.confirmed_ns(key))
         {
             standing.change(|known| known.confirmed_ns = confirmed_ns);
             self.audience.iter().for_each(Audience::wake);
+            if standing.value().close_after_ns <= now_ns() {
+                self.close(ClientError::TimedOut);
+                self.refill(key, protocol);
+            }
         }
     }
 

@@ -283,7 +283,7 @@ impl Ledger {
             turn = Turn::Moved;
         }
         while let Some(session) = protocol.next_changed() {
-            if let Some(account) = self.sessions.get(&session) {
+            if let Some(account) = self.sessions.get_mut(&session) {
                 account.on_changed(session, protocol);
             }
         }

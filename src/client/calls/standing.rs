@@ -45,6 +45,8 @@ pub(crate) struct Known {
     pub(crate) timeout_ms: u32,
     pub(crate) confirmed_ns: u64,
     pub(crate) end: Option<Refusal>,
+    /// The program has given the session up. If it is confirmed after this time, it is closed.
+    pub(crate) close_after_ns: u64,
 }
 
 /// The driver of a client keeps this up to date for a session of the program's own.

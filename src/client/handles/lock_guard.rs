@@ -179,9 +179,21 @@ impl LockGuard {
     fn judge(&self) -> (LockState, u64) {
         let (state, lasts_ns) = judge(self.session.own.standing.value(), now_ns());
         match loss_of(state).or(self.loss.get().copied()) {
-            Some(loss) => (LockState::Lost(*self.loss.get_or_init(|| loss)), u64::MAX),
+            Some(loss) => (
+                LockState::Lost(*self.loss.get_or_init(|| self.give_up(loss))),
+                u64::MAX,
+            ),
             None => (state, lasts_ns),
         }
+    }
+
+    /// The session may live on, because time stands still without a leader. Then it must not keep the lock from all
+    /// others until this guard is dropped. The holder keeps the time to stop that it was promised.
+    fn give_up(&self, loss: LockLoss) -> LockLoss {
+        let expiry_ns = self.expiry_ns();
+        let standing = &self.session.own.standing;
+        standing.change(|known| known.close_after_ns = expiry_ns);
+        loss
     }
 }
 

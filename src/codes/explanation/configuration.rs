@@ -129,6 +129,6 @@ pub(super) const MISUSED: Explanation = Explanation {
     danger: "None. Nothing was changed.",
     done: "Named the word that is wrong or missing.",
     remedy: "Read the help of the command, which lists its arguments and options.",
-    avoid: "Do not leave out `--` before a key or value that begins with a dash.",
+    avoid: "Do not leave out the two dashes that end the options, if a key or value begins with a dash.",
     concerns: &["--output"],
 };

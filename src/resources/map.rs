@@ -18,7 +18,7 @@ pub use crate::shared_bytes::SharedBytes;
 pub use catch_up::{ChangedAfter, ChangedPage, Deletion, DeletionsAfter};
 pub use change::Change;
 pub use list::{List, Listed, Page};
-pub use state::{State, Versioned};
+pub use state::{ENTRY_OVERHEAD_BYTES, State, Versioned};
 pub use watch::{
     DeletedAfter, KEY_WATCHES_MAX, NotWatched, SESSION_WATCHES_MAX, Unwatch, WATCHED_BYTES_MAX,
     WATCHES_MAX, Watch,
@@ -37,14 +37,11 @@ use margay_machine::{
     operations, shared,
 };
 use serde::{Deserialize, Serialize};
+use state::entry_bytes;
 use watchers::Watchers;
 
 /// Largest encoded output, in bytes: the number of an enum variant and up to two versions.
 const OUTPUT_BYTES: usize = 24;
-
-/// Size of an entry besides its key and value: its version, the partly filled nodes of the tree, reference counts, and
-/// the allocator's overhead. All replicas must agree on it, so it is a constant and not a measurement.
-pub const ENTRY_OVERHEAD_BYTES: u64 = 160;
 
 /// The size limit when the options of a group set none. It is etcd's quota. The limit is not in the log, so changing
 /// this number requires a new version of the machine.
@@ -309,11 +306,6 @@ impl Map {
         // It fits, and the sessions are open.
         let _ = context.publish_to(spare.sessions.iter().copied(), &change);
     }
-}
-
-/// The size of an entry, as it counts towards the limit.
-fn entry_bytes(key: &[u8], value: &[u8]) -> u64 {
-    key.len() as u64 + value.len() as u64 + ENTRY_OVERHEAD_BYTES
 }
 
 impl Machine for Map {

@@ -3,7 +3,6 @@
 //! The watchers follow the entries, and only if there are any. So all versions read a state in the same way, piece by
 //! piece, however large it is.
 
-use super::entry_bytes;
 use super::watchers::Watchers;
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
@@ -11,6 +10,15 @@ use core::fmt;
 use margay_machine::shared;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Size of an entry besides its key and value: its version, the partly filled nodes of the tree, reference counts, and
+/// the allocator's overhead. All replicas must agree on it, so it is a constant and not a measurement.
+pub const ENTRY_OVERHEAD_BYTES: u64 = 160;
+
+/// The size of an entry, as it counts towards the limit.
+pub(super) fn entry_bytes(key: &[u8], value: &[u8]) -> u64 {
+    key.len() as u64 + value.len() as u64 + ENTRY_OVERHEAD_BYTES
+}
 
 /// The value of a key, and its version.
 #[derive(Clone, Debug, Serialize, Deserialize)]

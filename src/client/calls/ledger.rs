@@ -178,8 +178,10 @@ impl Ledger {
         command: Command,
     ) {
         let Some(account) = self.sessions.get_mut(&session) else {
-            let not_open = SubmitError::NotOpen.into();
-            command.answer.send(Fate::NotSent(not_open));
+            // After any other end, a new session could take the command.
+            let deleted = self.ended(session).filter(|why| *why == Refusal::NotFound);
+            let error = deleted.map_or(SubmitError::NotOpen.into(), ClientError::Refused);
+            command.answer.send(Fate::NotSent(error));
             return;
         };
         let (bytes, bytes_max) = (command.bytes.len(), protocol.command_bytes_max());

@@ -135,7 +135,8 @@ impl Apply<GroupsCountOn> for System {
 
     fn apply(&mut self, commit: Commit<GroupsCountOn>, context: &mut Context<Self>) {
         if context.version() >= eras::VERSION {
-            self.eras.on_recovered();
+            let living = self.founded.iter().map(|(_, it)| &it.settings[..]);
+            self.eras.on_recovered(living);
         }
         // Whatever is asked, there must be numbers left.
         let last = commit.command.1.number().min(u32::MAX / 2);

@@ -11,6 +11,9 @@ pub(super) const VERSION: u32 = 7;
 /// One era is left out, for a recovery that its group had not reported yet.
 const ERAS_BETWEEN: u32 = 2;
 
+/// The eras that keyspaces may have used of which a recovered group 0 knows nothing.
+const ERAS_FORGOTTEN: u32 = 16;
+
 /// The eras in which new keyspaces begin.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Eras {
@@ -36,16 +39,31 @@ impl Eras {
     /// A keyspace is deleted. It began with these settings, and no group of it is known to have more recoveries.
     pub(super) fn on_deleted(&mut self, name: &str, settings: Option<&[u8]>, recoveries: usize) {
         let first = settings.and_then(Settings::decode).map_or(0, |it| it.era());
-        let last = first.saturating_add(u32::try_from(recoveries).unwrap_or(u32::MAX));
+        // A group that was started again empty has taken two eras for each.
+        let last = first.saturating_add(u32::try_from(2 * recoveries).unwrap_or(u32::MAX));
         let next = self.next.get_or_insert_with(&hash_of(name), || 0);
         *next = last.saturating_add(ERAS_BETWEEN).max(*next);
     }
 
-    /// Group 0 was recovered, and may have forgotten a keyspace of any name.
-    pub(super) fn on_recovered(&mut self) {
-        let known = self.next.iter().map(|(_, era)| *era);
+    /// Group 0 was recovered, and may have forgotten a keyspace of any name. `living` has the settings of the others.
+    pub(super) fn on_recovered<'a>(&mut self, living: impl Iterator<Item = &'a [u8]>) {
+        let living = living.filter_map(Settings::decode).map(|it| it.era());
+        let known = self.next.iter().map(|(_, era)| *era).chain(living);
         self.least = known
             .fold(self.least, u32::max)
-            .saturating_add(ERAS_BETWEEN);
+            .saturating_add(ERAS_FORGOTTEN);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_gets_no_era_again_that_a_recovered_group_0_has_forgotten() {
+        let (mut kept, mut lost) = (Eras::default(), Eras::default());
+        lost.on_deleted("a", None, 1);
+        kept.on_recovered(core::iter::empty());
+        assert!(lost.next.iter().all(|(_, era)| *era < kept.least));
     }
 }

@@ -51,6 +51,24 @@ fn a_silent_session_ends_although_leaders_keep_changing() {
     }
 }
 
+/// It has used up its extension, and its client needs a moment to find the leader.
+#[test]
+fn a_new_leader_expires_nobody_at_once() {
+    let mut world = formed(3, 1);
+    let mut leader = leader_of(&mut world, GROUP).unwrap();
+    let mut client = Client::connect(&mut world, leader, 1);
+    let request = client.send_open(&mut world, 1_000);
+    let session = client.bound(&mut world, request).attached.session;
+    for _ in 0..8 {
+        world.steps(35);
+        leader = restart_leader(&mut world, Exit::Stop);
+    }
+    world.steps(20);
+    let mut client = Client::connect(&mut world, leader, 2);
+    let request = client.send_attach(&mut world, session);
+    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+}
+
 /// No leader lasts for a quarter of the timeout, after which keep-alives are usually written down.
 #[test]
 fn a_new_leader_writes_down_at_once_whom_it_hears() {

@@ -102,6 +102,8 @@ pub(crate) struct LeaderState {
     pub(super) refresh: Index,
     /// When this leader began to hear sessions, if that was long after its first entry. The time before does not count.
     pub(super) hears_since: Option<LogTime>,
+    /// No session is expired before this time.
+    pub(super) expires_from: LogTime,
     pub(super) renewals: Renewals,
     /// The commit index that the replicas with readers were told.
     pub(super) told_commit: Index,
@@ -386,6 +388,7 @@ impl LeaderState {
             tick: Index::ZERO,
             refresh: Index::ZERO,
             hears_since: None,
+            expires_from: inherited,
             renewals: Renewals::default(),
             told_commit: Index::ZERO,
             committed: Committed::new(commit),

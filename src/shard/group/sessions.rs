@@ -32,6 +32,10 @@ const NOT_READY: Refusal = Refusal::NotReady {
 /// A quarter of the shortest timeout of a session: clients leave so much time to spare.
 const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
 
+/// How long a new leader expires nobody. Terms extend a session only so far, and the last leader may have let that time
+/// pass without being able to hear it.
+const TERM_GRACE_NS: u64 = 500_000_000;
+
 impl Group {
     /// A client opens a session.
     pub(crate) fn on_open<S: Seams>(
@@ -200,7 +204,11 @@ impl Group {
         let Some(state) = &self.leader else {
             return upkeep::NEVER;
         };
-        let due = [state.keep_alives.due_at(), self.machine.host.next_due()];
+        let expiry = self.machine.host.next_due();
+        let due = [
+            state.keep_alives.due_at(),
+            expiry.map(|it| it.max(state.expires_from)),
+        ];
         let due = due.into_iter().flatten().filter(|_| self.may_maintain());
         let due = due.chain(self.tick_due()).min();
         due.map_or(upkeep::NEVER, |due| {
@@ -306,6 +314,7 @@ impl Leader<'_> {
         self.state.hears_since = is_late.then_some(now);
         if self.machine.host.rules() >= Rules::READERS {
             self.state.keep_alives.hasten(now);
+            self.state.expires_from = now.plus_ns(TERM_GRACE_NS);
         }
     }
 
@@ -315,7 +324,7 @@ impl Leader<'_> {
         }
         let now = self.state.clock.now(context.observed);
         let is_due = self.state.keep_alives.due_at().is_some_and(|at| at <= now);
-        if is_due && !self.try_refresh(context, now) {
+        if (is_due && !self.try_refresh(context, now)) || now < self.state.expires_from {
             return;
         }
         let mut due = Vec::new();

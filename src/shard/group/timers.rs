@@ -52,7 +52,9 @@ impl Group {
             return;
         }
         self.advance_ticks(context);
-        let is_for_time = self.time_due() <= now;
+        // Time must not pass in the log for sessions whose keep-alives find no room there.
+        let refresh_due = self.leader_state().and_then(|it| it.keep_alives.due_at());
+        let is_for_time = self.time_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);
         if let Some(mut leader) = self.as_leader()
             && (is_for_time || leader.has_space_for_commands(context))
         {

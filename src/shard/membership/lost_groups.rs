@@ -46,10 +46,11 @@ impl<S: Seams> Shard<S> {
         new_replica.stamp(stamp);
         let keyspace = creation.keyspace;
         let settings = self.ask_system(&BirthSettings { keyspace })?;
-        // Its indexes begin again, and its serial numbers must not.
+        // Its indexes begin again, and its serial numbers must not. A recovery may not have been reported.
         let first = settings.as_deref().and_then(Settings::decode);
         let first = first.filter(|_| self.rules() >= Rules::READERS);
-        let later = first.map(|it| it.encode_in_era(it.era().saturating_add(recoveries)));
+        let later =
+            first.map(|it| it.encode_in_era(it.era().saturating_add(recoveries.saturating_mul(2))));
         new_replica.put_in_force(&later.or(settings));
         match self.home_of(id) {
             home if home == self.facts.shard => self.create_empty(new_replica),

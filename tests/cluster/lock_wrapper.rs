@@ -9,8 +9,12 @@ use std::time::Duration;
 
 /// A program of the host. In its environment, `$M` is `margay` for this cluster.
 fn program(cluster: &Cluster, words: &[&str]) -> Command {
-    let mut command = Command::new(words[0]);
-    command.args(&words[1..]).stdin(Stdio::null());
+    // Tests that run in the background of a shell would pass on that SIGINT is ignored.
+    let mut command = Command::new("env");
+    command
+        .arg("--default-signal")
+        .args(words)
+        .stdin(Stdio::null());
     command.env("M", margay(&[]).get_program());
     command.env("MARGAY_ENDPOINTS", cluster.endpoints().join(","));
     command.env_remove("MARGAY_CLUSTER").process_group(0);

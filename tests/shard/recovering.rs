@@ -314,7 +314,8 @@ fn a_damaged_replica_does_not_call_its_whole_log_committed() {
     let leader = leader_of(&mut world, GROUP).unwrap();
     let mut client = Client::connect(&mut world, leader, 1);
     let session = client.open(&mut world);
-    world.steps(150);
+    // That is long after the leader's second tick, and before its third.
+    world.steps(360);
     let committed = look(&mut world, leader, GROUP).committed;
     world.isolate(leader);
     for sequence in 1..=4 {

@@ -104,6 +104,13 @@ fn a_kept_folder_finds_the_same_cluster_on_the_same_ports_again() {
     let first = dev.ready();
     let made = operator(&first, &["keyspace", "create", "mine", "--machine", "map"]);
     assert_eq!(made.status.code(), Some(0), "{made:?}");
+    for line in [
+        "keyspace delete kv --yes",
+        "keyspace create kv --machine map --groups 2 --spread",
+    ] {
+        let done = operator(&first, &line.split(' ').collect::<Vec<_>>());
+        assert!(done.status.success(), "{done:?}");
+    }
     dev.tell(Signal::INT);
     assert_eq!(dev.wait().code(), Some(0), "{}", dev.printed());
     demand_gone(&processes(&first));

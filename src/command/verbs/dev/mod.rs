@@ -195,7 +195,9 @@ impl Start<'_> {
         self.stage(&match (keyspace, groups) {
             (Some(_), 1) => format!("keyspace {name}: machine {machine}"),
             (Some(_), _) => format!("keyspace {name}: {groups} groups, machine {machine}"),
-            (None, _) => format!("no keyspace {name} with the machine {machine}"),
+            (None, _) => format!(
+                "no new keyspace {name}: the name is in use, or there is no machine {machine}"
+            ),
         });
         Ok(keyspace)
     }
@@ -247,7 +249,7 @@ fn may_pass(failure: &Failure) -> bool {
     matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown)
 }
 
-/// Creates a keyspace; `None` when the binary lacks its machine.
+/// Creates a keyspace; `None` when the binary lacks its machine, or another keyspace has the name.
 fn create_keyspace(
     endpoints: &[String],
     (name, machine, groups): (&'static str, &str, u32),
@@ -271,7 +273,10 @@ fn create_keyspace(
     let answer = keyspace_create(endpoints, &request, time).map_err(failed)?;
     match answer {
         KeyspaceCreated::Created(_) | KeyspaceCreated::Existed(_) => Ok(Some(name)),
-        KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine) => Ok(None),
+        // The user may have created it anew, in another way.
+        KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine | KeyspaceRefusal::Exists) => {
+            Ok(None)
+        }
         // An older folder, or a binary with its own machine `lock`, may use the name otherwise.
         KeyspaceCreated::Refused(_) if name == LOCKS.0 => Ok(None),
         KeyspaceCreated::Refused(refusal) => Err(Failure::new(Code::Refused)

@@ -195,7 +195,7 @@ pub enum TokenError {
     /// This group was recovered since, so what the token stands for may be lost.
     #[error("the token belongs to another history of group {0}, which was recovered")]
     OtherHistory(GroupId),
-    /// The keyspace of this group was deleted since.
+    /// The keyspace of this group was deleted since, and no other group of the token is left.
     #[error("the token belongs to group {0}, which was deleted")]
     Deleted(GroupId),
     /// The cluster has no such group, and this client cannot tell whether it ever had.

@@ -154,6 +154,12 @@ fn a_token_that_is_not_of_this_history_is_refused_by_name_and_blocks_no_read() {
         deleted,
         "it has never seen that group"
     );
+    let mixed = [token.positions(), of_deleted.positions()].concat();
+    let mixed = Token::new(token.cluster(), mixed);
+    for taker in [&client, &connect(&cluster)] {
+        assert_eq!(taker.at_least(&mixed), Ok(()), "one of its groups is left");
+        assert!(taker.token().is_ok());
+    }
     cluster.succeeds(&["keyspace", "create", "new", "--machine", "map"]);
     assert_eq!(client.at_least(&token_of(&cluster, "new")), Ok(()));
     assert_eq!(client.at_least(&text.parse().unwrap()), Ok(()));

@@ -33,8 +33,11 @@ impl<M: Machine> OwnSession<M> {
         self.own.standing.ended().await
     }
 
-    /// Submits a command without waiting. It has its place in the session's order when this returns. After
-    /// `Fate::UnderWay` the call can be awaited on, for as long as the session lives.
+    /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails does
+    /// not stop the later ones. It fails with `QueueFull` if too many wait to be sent.
+    ///
+    /// While [`Call::next_fate`] returns `Fate::UnderWay`, it can be called again, for as long as the session lives.
+    /// After any other result it panics.
     pub fn submit<C: Command<M>>(&self, command: &C) -> Call<C::Output> {
         match self.state() {
             SessionState::Ended(why) => Call::refused(ClientError::Refused(why)),
@@ -43,6 +46,7 @@ impl<M: Machine> OwnSession<M> {
     }
 
     /// Cancels a command. Its call then ends with `Refused` and `Skipped`, or with its output if it was too late.
+    /// It may say `UnderWay` once more before that.
     ///
     /// # Errors
     /// `NotReached` when the client has ended. `QueueFull` when its queue is full.

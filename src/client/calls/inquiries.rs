@@ -77,11 +77,11 @@ async fn identify(post: &impl Post, groups: &[(GroupId, Index)]) -> Result<Vec<R
     Ok(replies)
 }
 
-/// A group that not even a new map knows of. A question to it would wait for its birth until the deadline.
-async fn unmapped(post: &impl Post, places: &[(GroupId, Index)]) -> Result<Option<GroupId>> {
+/// The groups that not even a new map knows of. A question to one would wait for its birth until the deadline.
+async fn unmapped(post: &impl Post, places: &[(GroupId, Index)]) -> Result<Vec<GroupId>> {
     let ask = |answer| Request::Unmapped(places.iter().map(|it| it.0).collect(), answer);
     if places.is_empty() || request(post, ask).await?.is_empty() {
-        return Ok(None);
+        return Ok(Vec::new());
     }
     let newer = |answer| Request::Map {
         keyspace: None,
@@ -89,7 +89,7 @@ async fn unmapped(post: &impl Post, places: &[(GroupId, Index)]) -> Result<Optio
         answer,
     };
     request(post, newer).await??;
-    Ok(request(post, ask).await?.pop())
+    request(post, ask).await
 }
 
 fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
@@ -164,19 +164,35 @@ impl Stamps {
                 && it.recovery == recovery
                 && it.index <= index
         };
-        let new: Vec<&Position> = token
+        let mut new: Vec<&Position> = token
             .positions()
             .iter()
             .filter(|it| !is_known(it))
             .collect();
-        let places: Vec<(GroupId, Index)> = new.iter().map(|it| (it.group, it.index)).collect();
-        if let Some(group) = unmapped(post, &places).await? {
-            return Err(TokenError::NoGroup(group));
+        let places = |new: &[&Position]| -> Vec<(GroupId, Index)> {
+            new.iter().map(|it| (it.group, it.index)).collect()
+        };
+        let unmapped = unmapped(post, &places(&new)).await?;
+        let mut gone: Vec<TokenError> = unmapped.iter().copied().map(TokenError::NoGroup).collect();
+        let unchecked: Vec<&Position> = new
+            .extract_if(.., |it| unmapped.contains(&it.group))
+            .collect();
+        for (position, reply) in new.iter().zip(identify(post, &places(&new)).await?) {
+            match check(position, reply) {
+                Ok(()) => self.look().extend([(position.group, position.stamp)]),
+                Err(deleted @ TokenError::Deleted(_)) => gone.push(deleted),
+                Err(error) => return Err(error),
+            }
         }
-        for (position, reply) in new.into_iter().zip(identify(post, &places).await?) {
-            check(position, reply)?;
-            self.look().insert(position.group, position.stamp);
+        // Its maker may not have known yet that one of many keyspaces was deleted. The others still count.
+        if gone.len() == token.positions().len()
+            && let Some(error) = gone.pop()
+        {
+            return Err(error);
         }
+        // If the map was only too old for such a group, queries must still wait for its position.
+        self.look()
+            .extend(unchecked.iter().map(|it| (it.group, it.stamp)));
         Ok(post
             .put(Request::AtLeast(token.positions().to_vec()))
             .await?)

@@ -36,8 +36,10 @@ impl<M: Machine> OwnSession<M> {
         wait_within(timeout, self.own.standing.ended())
     }
 
-    /// Submits a command without waiting. It has its place in the session's order when this returns. After
-    /// `Fate::UnderWay` the call can be awaited on, for as long as the session lives.
+    /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails does
+    /// not stop the later ones. It fails with `QueueFull` if too many wait to be sent.
+    ///
+    /// After `Fate::UnderWay` the call can be waited for again, for as long as the session lives.
     ///
     /// # Errors
     /// When the session or the client has ended, or the queue is full. The command was not accepted.
@@ -50,6 +52,7 @@ impl<M: Machine> OwnSession<M> {
     }
 
     /// Cancels a command. Its call then ends with `Refused` and `Skipped`, or with its output if it was too late.
+    /// It may say `UnderWay` once more before that.
     ///
     /// # Errors
     /// `NotReached` when the client has ended. `QueueFull` when its queue is full.

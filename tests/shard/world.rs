@@ -68,6 +68,17 @@ struct Put {
 #[derive(Clone, Default)]
 pub(crate) struct TestOutbox(Rc<RefCell<Put>>);
 
+impl TestOutbox {
+    /// The lines to the clients carry their bytes of one tick.
+    fn drain_lines(&self) {
+        let mut put = self.0.borrow_mut();
+        let line_bytes = put.line_bytes.unwrap_or(usize::MAX);
+        for waiting in put.backlogs.values_mut() {
+            *waiting = waiting.saturating_sub(line_bytes);
+        }
+    }
+}
+
 impl Outbox for TestOutbox {
     fn send_client(&mut self, connection: ConnectionId, frame: &[u8]) {
         let mut put = self.0.borrow_mut();
@@ -681,13 +692,7 @@ impl Node {
         if self.is_paused {
             return Put::default();
         }
-        {
-            let mut put = self.outbox.0.borrow_mut();
-            let line_bytes = put.line_bytes.unwrap_or(usize::MAX);
-            for waiting in put.backlogs.values_mut() {
-                *waiting = waiting.saturating_sub(line_bytes);
-            }
-        }
+        self.outbox.drain_lines();
         if !std::mem::take(&mut self.is_stopped_in_turn) {
             self.clock.0.set(now_ns + self.ahead_ns);
         }

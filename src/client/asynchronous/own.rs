@@ -33,8 +33,8 @@ impl<M: Machine> OwnSession<M> {
         self.own.standing.ended().await
     }
 
-    /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails does
-    /// not stop the later ones. It fails with `QueueFull` if too many wait to be sent.
+    /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails
+    /// does not stop the later ones. It fails with `QueueFull` if too many wait to be sent.
     ///
     /// While [`Call::next_fate`] returns `Fate::UnderWay`, it can be called again, for as long as the session lives.
     /// After any other result it panics.

@@ -36,8 +36,8 @@ impl<M: Machine> OwnSession<M> {
         wait_within(timeout, self.own.standing.ended())
     }
 
-    /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails does
-    /// not stop the later ones. It fails with `QueueFull` if too many wait to be sent.
+    /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails
+    /// does not stop the later ones. It fails with `QueueFull` if too many wait to be sent.
     ///
     /// After `Fate::UnderWay` the call can be waited for again, for as long as the session lives.
     ///

@@ -7,6 +7,7 @@ use crate::error::ClientError;
 use crate::protocol::SessionKey;
 use margay_types::GroupId;
 use std::collections::BTreeMap;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -57,6 +58,10 @@ pub(super) struct Own {
     pub(super) session: Session,
     pub(super) standing: Standing,
 }
+
+// Programs rely on handles being so. The closure in a session that prevents it is only ever called by its drop.
+impl UnwindSafe for Own {}
+impl RefUnwindSafe for Own {}
 
 impl Own {
     pub(super) async fn open(client: &Client, group: GroupId) -> Result<Self, ClientError> {

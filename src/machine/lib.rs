@@ -10,15 +10,12 @@
 //!   │ Answer<Q>  Residual      │<─────────│   sessions   effect chain   log time           │
 //!   │ operations!              │ by id    │ entries in, results out; nothing else          │
 //!   └──────────────────────────┘          └────────────────────────────────────────────────┘
-//!   for both: sessions   results   entries   shared   encoding
+//!   for both: sessions   results   entries   kept   shared   encoding
 //! ```
 //!
 //! All replicas must compute the same, so this crate is `no_std`: code that uses a clock, a thread, a socket or the
 //! order of a hash map does not compile here. Two modules need the feature `std`: `guard`, which catches panics, and
 //! `testing`.
-//!
-//! Not done: entries that stay in the log for as long as their effect lasts. The formats have room for them: the part
-//! count of the command header, and the list of releases in the effect chain.
 
 #![no_std]
 
@@ -29,6 +26,7 @@ mod entries;
 pub mod guard;
 mod host;
 mod interface;
+pub mod kept;
 mod results;
 mod sessions;
 pub mod shared;
@@ -57,16 +55,22 @@ pub use entries::settings::{OUTPUTS_MAX, OutputLimit, Settings};
 pub use host::checkpoint::FrozenHost;
 pub use host::host::{Host, HostError, StopReason, Stopped};
 pub use host::keep_alives::KeepAlives;
+pub use host::keeping::Remains;
 pub use host::reading::{CheckedCommand, Outcome, QueryError, Refusal, SessionView};
 pub use host::registry::{Registry, UnknownMachine};
 pub use host::thawed::ThawedHost;
 pub use interface::context::{Commit, Context, Place, SessionChange, View};
-pub use interface::machine::{Answer, Apply, Machine, Never, OUTPUT_BYTES_CEILING, Residual};
+pub use interface::machine::{
+    Answer, Apply, ApplyKept, Machine, Never, OUTPUT_BYTES_CEILING, Residual,
+};
 pub use interface::operations::{
     Call, Command, Frozen, OPERATION_ID_RESERVED, Operations, Query, SKIP, Thawed, Unfit,
 };
 pub use interface::surroundings::{PublishError, TimerError};
 pub use interface::timers::TimerKey;
+pub use kept::entry::{KeepingEntry, Live};
+pub use kept::handle::{Keep, Kept};
+pub use kept::live_set::{LiveEntry, LiveOperation, LiveSet};
 pub use results::answers::{Answers, HostAnswer, Recipient};
 pub use results::code::Code;
 pub use results::effect_chain::{CHAIN_HISTORY_COUNT, CHAIN_HISTORY_STRIDE};
@@ -81,7 +85,7 @@ pub use margay_types::{
 /// Names that the macros of this crate use. Do not use them directly.
 #[doc(hidden)]
 pub mod macros {
-    pub use crate::interface::expansion;
+    pub use crate::interface::{expansion, kept_expansion};
     pub use alloc::boxed::Box;
     pub use alloc::vec::Vec;
     pub use zerocopy;

@@ -186,6 +186,18 @@ mutants! {
     /// A stream is read back and installed before its chunks are on the disk.
     /// Test: `a_state_is_installed_only_when_its_chunks_are_durable`.
     ChunksNotAwaited = "chunks-not-awaited",
+    /// A kept entry is reclaimed because its index is below the checkpoint.
+    KeptEntryReclaimed = "kept-entry-reclaimed",
+    /// An entry is reclaimed although it was released above the checkpoint.
+    ReleaseActedOnEarly = "release-acted-on-early",
+    /// A segment is used again before the copies of its entries are covered.
+    SourceReusedEarly = "source-reused-early",
+    /// An entry of another history counts as the kept one with its index.
+    EntryOfOtherHistory = "entry-of-other-history",
+    /// A stream is installed without the entries that live at its checkpoint.
+    StreamWithoutEntries = "stream-without-entries",
+    /// Raising the version of a machine drops its handles.
+    RaiseDropsHandles = "raise-drops-handles",
     /// A replica takes part although one of its entries cannot be read.
     /// Test: `a_damaged_entry_comes_from_another_member`.
     FaultyEntryCounts = "faulty-entry-counts",

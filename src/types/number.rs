@@ -94,8 +94,10 @@ impl Rules {
     pub const MEMBERS: Self = Self::new(6);
     /// The first rules by which sessions are renewed, read at any replica, and never end by a bound on their events.
     pub const READERS: Self = Self::new(7);
+    /// The first rules by which machines keep entries, and logs copy them.
+    pub const KEEPING: Self = Self::new(8);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::READERS;
+    pub const NEWEST: Self = Self::KEEPING;
 }
 
 number! {

@@ -62,7 +62,7 @@ pub enum Input<'a> {
 /// An entry that no leader of ours appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InputError {
-    /// A kind of a newer version, or none at all. Commands that keep their entry are not taken yet.
+    /// A kind of a newer version, or none at all. Commands that may keep their entry are a `KeepingEntry`.
     #[error("entries of kind {0} are not known to this version")]
     Kind(u8),
     /// A command whose header is wrong.

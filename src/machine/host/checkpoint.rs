@@ -3,12 +3,13 @@
 //! ```text
 //!  magic "MGCP" | format u16 | machine: name
 //!  | format 1: machine version, options | limits            later: settings, see `settings.rs`
-//!  | index u64, term u32, log time u64 | chain 16 | history: count u32, (index u64, 16)*
+//!  | index u64, term u32, log time u64 | format 5: the kept entries, see `live_set.rs`
+//!  | chain 16 | history: count u32, (index u64, 16)*
 //!  | skipped: count u32, u64* | refresh floor u64
 //!  | ended: count u32, (session, client, attempt, how)*            the longest ended first
 //!  | open:  count u32, (session, client, .., outputs: count u32, ..)*   by ascending id
-//!  | formats 3 and 4: timers and more, see `supplement.rs`
-//!  | format 4: floor of extensions u64, base of serial numbers u64
+//!  | since format 3: timers and more, see `supplement.rs`
+//!  | since format 4: floor of extensions u64, base of serial numbers u64
 //!  | format 1: length of the residual u64 | residual, up to the end
 //! ```
 //!
@@ -22,6 +23,7 @@ use crate::host::host::{Host, StopReason, Stopped};
 use crate::host::registry::Registry;
 use crate::host::supplement::{self, KnownEvents, Supplement};
 use crate::interface::operations::Frozen;
+use crate::kept::live_set::LiveSet;
 use crate::sessions::session_table::SessionTable;
 use crate::shared;
 use alloc::boxed::Box;
@@ -40,6 +42,8 @@ pub(super) const FORMAT_2: u16 = 2;
 pub(super) const FORMAT_3: u16 = 3;
 /// Has the extension of sessions, and the base of serial numbers.
 pub(super) const FORMAT_4: u16 = 4;
+/// Has the set of kept entries. Only machines with kept commands write it.
+pub(super) const FORMAT_5: u16 = 5;
 
 /// A host as it was at one index, to be encoded wherever there is time for it.
 pub struct FrozenHost {
@@ -54,6 +58,8 @@ pub struct FrozenHost {
     supplement: Option<Supplement>,
     /// `None` under rules without eras.
     serial_base: Option<u64>,
+    /// `None` unless entries can be kept.
+    live: Option<LiveSet>,
     residual: Box<dyn Frozen>,
 }
 
@@ -94,6 +100,7 @@ impl Host {
             .machine
             .as_ref()
             .expect("a host that has not stopped has its machine");
+        self.check_readable("a query")?;
         let mut residual = None;
         (self.guard)(&mut || residual = Some(machine.freeze(self.version))).map_err(|message| {
             Stopped {
@@ -103,6 +110,7 @@ impl Host {
                 message,
             }
         })?;
+        self.check_readable("`freeze`")?;
         let in_force = if self.rules == Rules::FIRST {
             InForce::First {
                 version: self.version,
@@ -129,6 +137,10 @@ impl Host {
                 skips: self.skips.clone(),
             }),
             serial_base: (self.rules >= Rules::READERS).then_some(self.serial_base),
+            live: self
+                .live()
+                .filter(|_| self.rules >= Rules::KEEPING)
+                .cloned(),
             residual: residual.expect("a guard calls what it is given"),
         })
     }
@@ -166,6 +178,7 @@ impl FrozenHost {
             InForce::Settings(settings) => {
                 let format = self.supplement.as_ref().map_or(FORMAT_2, |_| FORMAT_3);
                 let format = self.serial_base.map_or(format, |_| FORMAT_4);
+                let format = self.live.as_ref().map_or(format, |_| FORMAT_5);
                 sink.put(&format.to_le_bytes());
                 put_bytes(sink, self.name.as_bytes());
                 put_bytes(sink, settings);
@@ -174,6 +187,9 @@ impl FrozenHost {
         put_u64(sink, self.position.index.number());
         sink.put(&self.position.term.number().to_le_bytes());
         put_u64(sink, self.position.time.number());
+        if let Some(live) = &self.live {
+            live.write(sink);
+        }
         sink.put(&self.chain);
         put_count(sink, self.history.len());
         for (index, value) in &self.history {

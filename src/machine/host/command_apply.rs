@@ -142,9 +142,13 @@ impl Host {
             place: entry.place(command.session),
         };
         let cause = Cause::Command(command.operation);
-        match self.call(entry, cause, effects, |machine, around, out| {
-            machine.apply(call, around, out)
-        })? {
+        let called = match self.keeping {
+            None => self.call(entry, cause, effects, |machine, around, out| {
+                machine.apply(call, around, out)
+            }),
+            Some(_) => self.call_keeping(entry, call, effects),
+        };
+        match called? {
             Some(Ok(())) => {}
             Some(Err(Unfit::Unknown | Unfit::Undecodable)) => {
                 let operation = Some(command.operation);

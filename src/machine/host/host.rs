@@ -17,6 +17,7 @@ use crate::entries::input::Input;
 use crate::entries::limits::Limits;
 use crate::entries::settings::OutputLimit;
 use crate::guard::Guard;
+use crate::host::keeping::Keeping;
 use crate::host::registry::{AnyMachine, MachineType, Registry, UnknownMachine};
 use crate::host::skips::Skips;
 use crate::interface::context::Place;
@@ -146,6 +147,8 @@ pub struct Host {
     pub(crate) log_time: LogTime,
     pub(crate) term: Term,
     pub(crate) guard: Guard,
+    /// `None` unless the machine has kept commands. It is dropped before the machine, to disarm its handles.
+    pub(crate) keeping: Option<Box<Keeping>>,
     pub(crate) machine: Option<Box<dyn AnyMachine>>,
     pub(crate) kind: &'static MachineType,
     pub(crate) limits: Limits,
@@ -285,6 +288,7 @@ impl Host {
             rules: Rules::FIRST,
             version: kind.version,
             guard,
+            keeping: kind.has_kept_commands.then(Box::default),
             machine: None,
             stopped: None,
             timers: None,
@@ -418,6 +422,9 @@ impl Host {
         if answers.effects.side.is_used {
             self.end_overflowed(entry, answers)?;
         }
+        if self.keeping.is_some() {
+            self.settle_kept(entry, &mut answers.effects.side)?;
+        }
         self.chain
             .finish(entry.index, code, origin.as_ref(), &mut answers.effects);
         self.applied_index = entry.index;
@@ -465,7 +472,10 @@ impl Host {
             self.stopped
         );
         let mut machine = self.machine.take();
-        let _ = (self.guard)(&mut || drop(machine.take()));
+        match &mut self.keeping {
+            Some(keeping) => keeping.tear_down(self.guard, machine),
+            None => drop((self.guard)(&mut || drop(machine.take()))),
+        }
         let stopped = Stopped {
             index,
             operation,

@@ -5,6 +5,7 @@
 //!                            │
 //!                            ├──> reading               queries, checks of commands, facts about sessions
 //!                            ├──> checkpoint            the state as bytes, with its `supplement`
+//!                            ├──> keeping               kept entries, and the rebuild from them
 //!                            ├──> thawed                the state of bytes
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
 //! ```
@@ -20,6 +21,7 @@ pub(crate) mod expiry;
 pub(crate) mod host;
 pub(crate) mod invariants;
 pub(crate) mod keep_alives;
+pub(crate) mod keeping;
 pub(crate) mod raising;
 pub(crate) mod reading;
 pub(crate) mod registry;

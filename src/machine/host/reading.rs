@@ -205,6 +205,7 @@ impl Host {
             time: self.log_time,
             session,
         };
+        self.check_readable("a query")?;
         let before = out.len();
         let mut answered = Ok(());
         let guarded = (self.guard)(&mut || answered = machine.answer(operation, query, &view, out));
@@ -215,6 +216,7 @@ impl Host {
                 Unfit::Undecodable => QueryError::Undecodable(operation),
             }),
         };
+        let outcome = (self.check_readable("a query").map_err(QueryError::Stopped)).and(outcome);
         if outcome.is_err() {
             out.truncate(before);
         }
@@ -410,7 +412,12 @@ impl Host {
             machine.digest(&mut digest);
             let mut residual = Vec::new();
             machine.freeze(self.version).write(&mut residual);
+            if let Some(live) = self.live() {
+                live.write(&mut residual);
+            }
             digest.bytes(&residual);
+            // The next entry stops the host.
+            let _ = self.check_readable("`freeze` or `digest`");
         }
         digest.finish()
     }

@@ -11,6 +11,8 @@ use crate::interface::machine::Machine;
 use crate::interface::operations::{Call, Frozen, Operations, Thawed, Unfit};
 use crate::interface::surroundings::Surroundings;
 use crate::interface::timers::TimerKey;
+use crate::kept::entry::Live;
+use crate::kept::handle::Keep;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -23,6 +25,18 @@ pub(crate) trait AnyMachine {
         call: Call<'_>,
         around: Surroundings<'_>,
         out: &mut Vec<u8>,
+    ) -> Result<(), Unfit>;
+    fn apply_kept(
+        &mut self,
+        call: (Call<'_>, Keep<'_>),
+        around: Surroundings<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unfit>;
+    fn reinstate<'a>(
+        &mut self,
+        operation: OperationId,
+        live: Live<'a, &'a [u8]>,
+        keep: Keep<'_>,
     ) -> Result<(), Unfit>;
     fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>);
     fn on_timer(&mut self, key: TimerKey, around: Surroundings<'_>);
@@ -46,6 +60,24 @@ impl<M: Operations> AnyMachine for M {
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit> {
         self.apply_operation(call, &mut Context::new(around), out)
+    }
+
+    fn apply_kept(
+        &mut self,
+        call: (Call<'_>, Keep<'_>),
+        around: Surroundings<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unfit> {
+        self.apply_kept_operation(call, &mut Context::new(around), out)
+    }
+
+    fn reinstate<'a>(
+        &mut self,
+        operation: OperationId,
+        live: Live<'a, &'a [u8]>,
+        keep: Keep<'_>,
+    ) -> Result<(), Unfit> {
+        self.reinstate_operation(operation, live, keep)
     }
 
     fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>) {
@@ -113,6 +145,8 @@ pub(crate) struct MachineType {
     pub(crate) output_bytes_max: fn(OperationId) -> Option<usize>,
     pub(crate) since: fn(OperationId) -> u32,
     pub(crate) grows_state: fn(OperationId) -> bool,
+    pub(crate) has_kept_commands: bool,
+    pub(crate) keeps: fn(OperationId) -> bool,
     pub(crate) outputs: fn() -> Vec<(OperationId, usize)>,
 }
 
@@ -156,6 +190,8 @@ impl MachineType {
             output_bytes_max: M::output_bytes_max,
             since: M::since,
             grows_state: M::grows_state,
+            has_kept_commands: M::HAS_KEPT_COMMANDS,
+            keeps: M::keeps_operation,
             outputs: M::outputs,
         }
     }
@@ -178,6 +214,8 @@ impl MachineType {
             output_bytes_max: |_| None,
             since: |_| 1,
             grows_state: |_| true,
+            has_kept_commands: false,
+            keeps: |_| false,
             outputs: Vec::new,
         }
     }

@@ -4,17 +4,22 @@
 //!   bytes ── ThawedHost::read, on any thread ──> ThawedHost ── restore, on the thread of the group ──> Host
 //! ```
 //!
-//! The state may be large, and comes in pieces. Making a machine of what was read is quick.
+//! The state may be large, and comes in pieces. Making a machine of what was read is quick. One that keeps
+//! entries still lacks them then: see `keeping.rs`.
 
 use crate::encoding::pieces::{DecodeError, Stream};
 use crate::entries::limits::{ENDED_SESSIONS_MAX, LimitsLayout};
 use crate::entries::serials::{ERA_SERIALS, serial_base};
 use crate::entries::settings::Settings;
-use crate::host::checkpoint::{FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, InForce, MAGIC, Position};
+use crate::host::checkpoint::{
+    FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, InForce, MAGIC, Position,
+};
 use crate::host::host::{Host, HostError};
+use crate::host::keeping::Keeping;
 use crate::host::registry::{Made, Registry};
 use crate::host::supplement::{self, KnownEvents, Supplement};
 use crate::interface::operations::Thawed;
+use crate::kept::live_set::LiveSet;
 use crate::results::code::Code;
 use crate::results::effect_chain::{CHAIN_HISTORY_COUNT, EffectChain};
 use crate::sessions::session::{CachedOutput, Session};
@@ -72,6 +77,19 @@ impl Host {
     }
 }
 
+impl LiveSet {
+    /// Reads the kept entries of a checkpoint, whether or not this binary has its machine.
+    ///
+    /// # Errors
+    /// If the checkpoint is damaged, or of a newer format.
+    pub fn of_checkpoint(bytes: &mut Stream) -> Result<Self, DecodeError> {
+        let format = read_format(bytes)?;
+        bytes.bytes()?;
+        InForce::read(format, bytes)?;
+        Ok(read_position(format, bytes)?.1)
+    }
+}
+
 impl ThawedHost {
     /// Reads a checkpoint. This takes as long as the state is large, and any thread may do it.
     ///
@@ -104,6 +122,12 @@ impl ThawedHost {
         self.rules
     }
 
+    /// The entries that the machine keeps at that index.
+    #[must_use]
+    pub fn live(&self) -> &LiveSet {
+        &self.parts.live
+    }
+
     /// Makes the machine, on the thread that it stays on.
     ///
     /// # Errors
@@ -124,6 +148,9 @@ impl ThawedHost {
         (registry.guard)(make).map_err(|message| HostError::Panicked { message })?;
         let machine = machine.expect("a guard calls what it is given");
         host.machine = Some(machine.map_err(|DecodeError| HostError::Checkpoint)?);
+        if let Some(keeping) = &mut host.keeping {
+            **keeping = Keeping::restored(parts.live);
+        }
         host.sessions = parts.sessions;
         host.chain = EffectChain::restore(parts.chain, parts.history);
         host.skipped = parts.skipped;
@@ -187,6 +214,7 @@ impl InForce {
 /// A checkpoint taken apart, up to the machine's residual.
 struct Parts {
     position: Position,
+    live: LiveSet,
     chain: [u8; 16],
     history: VecDeque<(Index, [u8; 16])>,
     skipped: shared::Map<u64, ()>,
@@ -207,6 +235,17 @@ impl Parts {
         let in_force = InForce::read(format, bytes).map_err(damaged)?;
         let host = in_force.host(registry, &name)?;
         let parts = Self::decode(format, bytes).map_err(damaged)?;
+        let mut live = parts.live.operations();
+        let kind = host.kind;
+        if let Some(unfit) =
+            live.find(|it| !kind.has(it.oldest_version) || !(kind.keeps)(it.operation))
+        {
+            return Err(HostError::Version {
+                checkpoint: unfit.oldest_version,
+                binary: kind.version,
+            });
+        }
+        drop(live);
         if format == FORMAT_1 {
             // The residual goes up to the end: its length says nothing more.
             bytes.u64().map_err(damaged)?;
@@ -215,11 +254,7 @@ impl Parts {
     }
 
     fn decode(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
-        let position = Position {
-            index: Index::new(bytes.u64()?),
-            term: Term::new(bytes.u32()?),
-            time: LogTime::new(bytes.u64()?),
-        };
+        let (position, live) = read_position(format, bytes)?;
         let chain = bytes.array()?;
         let history = decode_history(bytes)?;
         let mut skipped = shared::Map::new();
@@ -242,6 +277,7 @@ impl Parts {
         sessions.floors_mut().extended = extended;
         Ok(Self {
             position,
+            live,
             chain,
             history,
             skipped,
@@ -254,11 +290,25 @@ impl Parts {
 
 fn read_format(bytes: &mut Stream) -> Result<u16, DecodeError> {
     let (magic, format) = (bytes.array()?, bytes.u16()?);
-    if magic == MAGIC && (FORMAT_1..=FORMAT_4).contains(&format) {
+    if magic == MAGIC && (FORMAT_1..=FORMAT_5).contains(&format) {
         Ok(format)
     } else {
         Err(DecodeError)
     }
+}
+
+/// Reads the position, and the entries that are kept there.
+fn read_position(format: u16, bytes: &mut Stream) -> Result<(Position, LiveSet), DecodeError> {
+    let position = Position {
+        index: Index::new(bytes.u64()?),
+        term: Term::new(bytes.u32()?),
+        time: LogTime::new(bytes.u64()?),
+    };
+    let live = match format >= FORMAT_5 {
+        true => LiveSet::read(bytes, position.index)?,
+        false => LiveSet::default(),
+    };
+    Ok((position, live))
 }
 
 fn decode_history(bytes: &mut Stream) -> Result<VecDeque<(Index, [u8; 16])>, DecodeError> {

@@ -6,6 +6,8 @@ use crate::encoding::pieces::{DecodeError, Sink};
 use crate::interface::context::{Commit, Context, SessionChange, View};
 use crate::interface::surroundings::PublishError;
 use crate::interface::timers::TimerKey;
+use crate::kept::entry::Live;
+use crate::kept::handle::Keep;
 use margay_types::SessionId;
 
 /// The largest output that may be declared.
@@ -128,6 +130,12 @@ pub trait Machine: Sized + 'static {
         let _ = (key, context);
     }
 
+    /// Called instead of [`Residual::raise`] if the machine has kept commands: it stays as it is, with all its handles.
+    /// From here on [`Machine::VERSION`] is in force, with these options.
+    fn on_raise(&mut self, options: Self::Options) {
+        let _ = options;
+    }
+
     /// Adds state to a digest that tests and the simulator compare. The digest always contains the residual; implement
     /// this for state that is restored but not part of the residual.
     fn digest(&self, digest: &mut Digest) {
@@ -182,6 +190,39 @@ pub trait Apply<C>: Machine {
 
     /// Changes the state. The result must be the same on every replica.
     fn apply(&mut self, commit: Commit<C>, context: &mut Context<Self>) -> Self::Output;
+}
+
+/// Applies a command whose entry may stay in the log, so that no checkpoint has to write its effect again. List it as
+/// `kept` in [`operations!`](crate::operations).
+///
+/// A machine is rebuilt from its residual, and then from each entry that it still keeps, in the order of the log.
+pub trait ApplyKept<C>: Machine {
+    /// See [`Apply::Output`].
+    type Output: Encode;
+    /// See [`Apply::OUTPUT_BYTES_MAX`].
+    const OUTPUT_BYTES_MAX: usize = 4096;
+    /// See [`Apply::SINCE`].
+    const SINCE: u32 = 1;
+    /// See [`Apply::GROWS_STATE`].
+    const GROWS_STATE: bool = true;
+
+    /// The number of effects that can be kept one by one, with [`Keep::part`].
+    fn parts(command: &C) -> u16 {
+        let _ = command;
+        1
+    }
+
+    /// Changes the state. The entry stays for as long as the machine owns what `keep` returns.
+    fn apply(
+        &mut self,
+        commit: Commit<C>,
+        keep: Keep<'_>,
+        context: &mut Context<Self>,
+    ) -> Self::Output;
+
+    /// Puts back what still lives of a command. It decides nothing: that the entry lives proves that it was accepted.
+    /// It must keep each of [`Live::parts`], and release nothing.
+    fn reinstate(&mut self, live: Live<'_, C>, keep: Keep<'_>);
 }
 
 /// Answers a query. The answer can borrow from the state.

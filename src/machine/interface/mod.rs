@@ -3,6 +3,9 @@
 pub(crate) mod context;
 #[doc(hidden)]
 pub mod expansion;
+#[doc(hidden)]
+pub mod kept_expansion;
+mod listing;
 pub(crate) mod machine;
 pub(crate) mod operations;
 pub(crate) mod surroundings;

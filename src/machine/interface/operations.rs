@@ -1,23 +1,11 @@
-//! The list of a machine's operations: from stable wire ids to typed calls.
-//!
-//! `operations!` writes the three places where ids and types meet, so that they cannot disagree:
-//! the dispatch of the host, the check before a command is appended, and the markers by which a
-//! client's call is typed.
-//!
-//! ```text
-//! operations! { Counter {
-//!     command 1 Add;               // Apply<Add>
-//!     command 2 Put<'_>;           // operations may borrow from the frame
-//!     query 1 Get;                 // Answer<Get>; queries count for themselves
-//!     query 2 Find => Option<Job>; // what clients read, where the machine lends `Option<&Job>`
-//!     residual                     // Residual; or `stateless`
-//! } }
-//! ```
+//! A machine's operations: from stable wire ids to typed calls. `operations!` implements these traits.
 
 use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::interface::context::{Context, Place, View};
 use crate::interface::machine::Machine;
+use crate::kept::entry::Live;
+use crate::kept::handle::Keep;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::any::Any;
@@ -85,6 +73,43 @@ pub type Thawed = Box<dyn Any + Send>;
 
 /// Dispatch by wire id. Written by `operations!`, never by hand.
 pub trait Operations: Machine {
+    /// Whether any command may keep its entry.
+    const HAS_KEPT_COMMANDS: bool = false;
+
+    /// Whether this command may keep its entry.
+    fn keeps_operation(operation: OperationId) -> bool {
+        let _ = operation;
+        false
+    }
+
+    /// Like [`Self::apply_operation`], for a command that may keep its entry.
+    ///
+    /// # Errors
+    /// There is no such command; nothing was changed.
+    fn apply_kept_operation(
+        &mut self,
+        call: (Call<'_>, Keep<'_>),
+        context: &mut Context<Self>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unfit> {
+        let _ = (call, context, out);
+        Err(Unfit::Unknown)
+    }
+
+    /// Reinstates the command that these bytes are.
+    ///
+    /// # Errors
+    /// There is no such command; nothing was changed.
+    fn reinstate_operation<'a>(
+        &mut self,
+        operation: OperationId,
+        live: Live<'a, &'a [u8]>,
+        keep: Keep<'_>,
+    ) -> Result<(), Unfit> {
+        let _ = (operation, live, keep);
+        Err(Unfit::Unknown)
+    }
+
     /// Applies the command that `bytes` are, and appends its output to `out`.
     ///
     /// # Errors
@@ -190,265 +215,4 @@ pub struct Call<'a> {
     pub bytes: &'a [u8],
     /// The place in the log.
     pub place: Place,
-}
-
-/// Lists the commands and queries of a machine. Their numbers are on the wire and in the log, so they never change.
-///
-/// The fields of published commands, queries and outputs never change either: do not add, remove or reorder them, or
-/// change their types. Old clients still send the old fields, and old log entries are still read. Instead, add an
-/// operation with a new number, and keep the old one.
-///
-/// ```text
-/// operations! { Counter {
-///     command 1 Add;               // Apply<Add>
-///     command 2 Put<'_>;           // operations may borrow from the frame
-///     query 1 Get;                 // Answer<Get>; queries have numbers of their own
-///     query 2 Find => Option<Job>; // what clients read, where the machine lends `Option<&Job>`
-///     residual                     // Residual; or `stateless`
-/// } }
-/// ```
-#[macro_export]
-macro_rules! operations {
-    (@collect [$machine:ty] [$($listed:tt)*] residual) => {
-        $crate::operations!(@emit residual [$machine] [$($listed)*]);
-    };
-    (@collect [$machine:ty] [$($listed:tt)*] stateless) => {
-        $crate::operations!(@emit stateless [$machine] [$($listed)*]);
-    };
-    (@collect [$machine:ty] [$($listed:tt)*]) => {
-        ::core::compile_error!("a machine is `residual`, or says that it is `stateless`");
-    };
-    (@collect [$machine:ty] [$($listed:tt)*]
-        $kind:ident $id:literal $operation:ty; $($rest:tt)*) => {
-        $crate::operations!(
-            @collect [$machine] [$($listed)* $kind $id [$operation] []] $($rest)*
-        );
-    };
-    (@collect [$machine:ty] [$($listed:tt)*]
-        query $id:literal $operation:ty => $read:ty; $($rest:tt)*) => {
-        $crate::operations!(
-            @collect [$machine] [$($listed)* query $id [$operation] [$read]] $($rest)*
-        );
-    };
-    (@emit $retention:ident [$machine:ty]
-        [$($kind:ident $id:literal [$operation:ty] [$($read:ty)?])*]) => {
-        $( $crate::operations!(@marker $kind $id $machine, $operation $(, $read)?); )*
-
-        impl $crate::Operations for $machine {
-            fn apply_operation(
-                &mut self,
-                call: $crate::Call<'_>,
-                context: &mut $crate::Context<Self>,
-                out: &mut $crate::macros::Vec<u8>,
-            ) -> ::core::result::Result<(), $crate::Unfit> {
-                $( $crate::operations!(@apply $kind $id $operation, self, call, context, out); )*
-                let _ = (call, context, out);
-                Err($crate::Unfit::Unknown)
-            }
-
-            fn check_operation(
-                operation: $crate::OperationId,
-                bytes: &[u8],
-            ) -> ::core::result::Result<usize, $crate::Unfit> {
-                $( $crate::operations!(@check $kind $id $operation, operation, bytes); )*
-                let _ = (operation, bytes);
-                Err($crate::Unfit::Unknown)
-            }
-
-            fn output_bytes_max(operation: $crate::OperationId) -> ::core::option::Option<usize> {
-                $( $crate::operations!(@bound $kind $id $operation, operation); )*
-                let _ = operation;
-                None
-            }
-
-            fn since(operation: $crate::OperationId) -> u32 {
-                $( $crate::operations!(@since $kind $id $operation, operation); )*
-                let _ = operation;
-                1
-            }
-
-            fn grows_state(operation: $crate::OperationId) -> bool {
-                $( $crate::operations!(@grows $kind $id $operation, operation); )*
-                let _ = operation;
-                true
-            }
-
-            fn outputs() -> $crate::macros::Vec<($crate::OperationId, usize)> {
-                #[allow(unused_mut, reason = "a machine may have no commands")]
-                let mut outputs = $crate::macros::Vec::new();
-                $( $crate::operations!(@output $kind $id $operation, outputs); )*
-                outputs
-            }
-
-            fn write_options(
-                options: &Self::Options,
-                out: &mut $crate::macros::Vec<u8>,
-            ) -> bool {
-                #[allow(unused_imports, reason = "one of the two, by the type of the options")]
-                use $crate::macros::expansion::{ByEncoding, ByNothing};
-                (&$crate::macros::expansion::Written(options)).write(out)
-            }
-
-            fn answer_operation(
-                &self,
-                operation: $crate::OperationId,
-                bytes: &[u8],
-                view: &$crate::View,
-                out: &mut $crate::macros::Vec<u8>,
-            ) -> ::core::result::Result<(), $crate::Unfit> {
-                $( $crate::operations!(
-                    @answer $kind $id $operation, self, operation, bytes, view, out
-                ); )*
-                let _ = (operation, bytes, view, out);
-                Err($crate::Unfit::Unknown)
-            }
-
-            $crate::operations!(@retention $retention);
-        }
-
-        const _: () = $crate::macros::expansion::demand_own_numbers(&[
-            $( (stringify!($kind).as_bytes()[0], $id) ),*
-        ]);
-    };
-    (@marker command $id:literal $machine:ty, $operation:ty) => {
-        impl $crate::Command<$machine> for $operation {
-            const OPERATION: $crate::OperationId = {
-                assert!(
-                    $id < $crate::OPERATION_ID_RESERVED,
-                    "the highest 256 operation ids are the host's own"
-                );
-                $crate::OperationId::new($id)
-            };
-            type Output = <$machine as $crate::Apply<Self>>::Output;
-        }
-    };
-    (@marker query $id:literal $machine:ty, $operation:ty, $read:ty) => {
-        impl $crate::Query<$machine> for $operation {
-            const OPERATION: $crate::OperationId = $crate::OperationId::new($id);
-            type Output<'answer> = $read;
-        }
-    };
-    (@marker query $id:literal $machine:ty, $operation:ty) => {
-        impl $crate::Query<$machine> for $operation {
-            const OPERATION: $crate::OperationId = $crate::OperationId::new($id);
-            type Output<'answer> = <$machine as $crate::Answer<Self>>::Output<'answer>;
-        }
-    };
-    (@apply command $id:literal $operation:ty,
-        $self:ident, $call:ident, $context:ident, $out:ident) => {
-        if $call.operation.number() == $id {
-            return $crate::macros::expansion::apply::<Self, $operation>(
-                $self, $call, $context, $out,
-            );
-        }
-    };
-    (@apply query $id:literal $operation:ty,
-        $self:ident, $call:ident, $context:ident, $out:ident) => {};
-    (@check command $id:literal $operation:ty, $called:ident, $bytes:ident) => {
-        if $called.number() == $id {
-            return $crate::macros::expansion::check::<Self, $operation>($bytes);
-        }
-    };
-    (@check query $id:literal $operation:ty, $called:ident, $bytes:ident) => {};
-    (@bound command $id:literal $operation:ty, $called:ident) => {
-        if $called.number() == $id {
-            return Some($crate::macros::expansion::output_bytes_max::<Self, $operation>());
-        }
-    };
-    (@bound query $id:literal $operation:ty, $called:ident) => {};
-    (@since command $id:literal $operation:ty, $called:ident) => {
-        if $called.number() == $id {
-            return $crate::macros::expansion::since::<Self, $operation>();
-        }
-    };
-    (@since query $id:literal $operation:ty, $called:ident) => {};
-    (@grows command $id:literal $operation:ty, $called:ident) => {
-        if $called.number() == $id {
-            return <Self as $crate::Apply<$operation>>::GROWS_STATE;
-        }
-    };
-    (@grows query $id:literal $operation:ty, $called:ident) => {};
-    (@output command $id:literal $operation:ty, $outputs:ident) => {
-        $outputs.push((
-            $crate::OperationId::new($id),
-            $crate::macros::expansion::output_bytes_max::<Self, $operation>(),
-        ));
-    };
-    (@output query $id:literal $operation:ty, $outputs:ident) => {};
-    (@answer command $id:literal $operation:ty,
-        $self:ident, $called:ident, $bytes:ident, $view:ident, $out:ident) => {};
-    (@answer query $id:literal $operation:ty,
-        $self:ident, $called:ident, $bytes:ident, $view:ident, $out:ident) => {
-        if $called.number() == $id {
-            return $crate::macros::expansion::answer::<Self, $operation>(
-                $self, $bytes, $view, $out,
-            );
-        }
-    };
-    (@retention residual) => {
-        fn freeze_state(&self, version: u32) -> $crate::macros::Box<dyn $crate::Frozen> {
-            $crate::macros::expansion::freeze_residual(self, version)
-        }
-
-        fn restore_state(
-            version: u32,
-            options: Self::Options,
-            bytes: &mut $crate::Stream,
-        ) -> ::core::result::Result<Self, $crate::DecodeError> {
-            $crate::macros::expansion::restore_residual(version, options, bytes)
-        }
-
-        fn thaw_state(
-            version: u32,
-            bytes: &mut $crate::Stream,
-        ) -> ::core::result::Result<$crate::Thawed, $crate::DecodeError> {
-            $crate::macros::expansion::thaw_residual::<Self>(version, bytes)
-        }
-
-        fn restore_thawed(
-            version: u32,
-            options: Self::Options,
-            thawed: $crate::Thawed,
-        ) -> ::core::result::Result<Self, $crate::DecodeError> {
-            $crate::macros::expansion::restore_thawed(version, options, thawed)
-        }
-
-        fn try_state(
-            version: u32,
-            bytes: &mut $crate::Stream,
-        ) -> ::core::result::Result<(), $crate::DecodeError> {
-            $crate::macros::expansion::try_residual::<Self>(version, bytes)
-        }
-
-        fn raise_state(self, options: Self::Options) -> Self {
-            <Self as $crate::Residual>::raise(self, options)
-        }
-    };
-    (@retention stateless) => {
-        fn freeze_state(&self, _: u32) -> $crate::macros::Box<dyn $crate::Frozen> {
-            $crate::macros::expansion::freeze_nothing()
-        }
-
-        fn restore_state(
-            _: u32,
-            options: Self::Options,
-            bytes: &mut $crate::Stream,
-        ) -> ::core::result::Result<Self, $crate::DecodeError> {
-            $crate::macros::expansion::restore_nothing(options, bytes)
-        }
-
-        fn try_state(
-            _: u32,
-            bytes: &mut $crate::Stream,
-        ) -> ::core::result::Result<(), $crate::DecodeError> {
-            $crate::macros::expansion::try_nothing(bytes)
-        }
-
-        fn raise_state(self, options: Self::Options) -> Self {
-            <Self as $crate::Machine>::new(options)
-        }
-    };
-    ($machine:ty { $($list:tt)* }) => {
-        $crate::operations!(@collect [$machine] [] $($list)*);
-    };
 }

@@ -6,7 +6,7 @@
 //!
 //!   event          length u64 | payload | sessions u64 ... | zero u64
 //!   timer change   kind u8 | key 16 | two numbers u64
-//!   releases       empty: no machine keeps entries yet
+//!   releases       parts kept ... | zero u64 | parts released ...         each is index << 16 | part, u64
 //! ```
 //!
 //! They are stored in the form that the effect chain hashes, so hashing needs no copy.
@@ -39,6 +39,8 @@ pub(crate) struct SideEffects {
     pub(crate) is_used: bool,
     /// The events, as the chain hashes them.
     pub(crate) events: Vec<u8>,
+    /// What was kept and released, as the chain hashes it.
+    pub(crate) releases: Vec<u8>,
     /// The changes of timers, as the chain hashes them.
     pub(crate) timers: Vec<u8>,
     pub(crate) publications: Publications,
@@ -75,6 +77,7 @@ impl Effects {
             side: SideEffects {
                 is_used: false,
                 events: Vec::new(),
+                releases: Vec::new(),
                 timers: Vec::new(),
                 publications: Publications::new(),
                 encoded: Vec::new(),
@@ -86,6 +89,7 @@ impl Effects {
     pub(crate) fn begin(&mut self, before: [u8; 16], index: Index) {
         if core::mem::take(&mut self.side.is_used) {
             self.side.events.clear();
+            self.side.releases.clear();
             self.side.timers.clear();
             self.side.publications.clear();
         }
@@ -132,7 +136,7 @@ impl Effects {
         self.bytes[LENGTH_AT..CODE_AT].copy_from_slice(&length.to_le_bytes());
         self.bytes[CODE_AT..OUTPUT_AT].copy_from_slice(&code.number().to_le_bytes());
         if self.side.is_used {
-            for list in [&self.side.events[..], &[], &self.side.timers] {
+            for list in [&self.side.events, &self.side.releases, &self.side.timers] {
                 let length = u32::try_from(list.len()).unwrap_or(u32::MAX);
                 self.bytes.extend_from_slice(&length.to_le_bytes());
                 self.bytes.extend_from_slice(list);

@@ -6,9 +6,11 @@ use crate::entries::input::Input;
 use crate::entries::limits::Limits;
 use crate::entries::payload::{Open, SessionNumber};
 use crate::entries::settings::Settings;
+use crate::host::host::Stopped;
 use crate::host::registry::Registry;
 use crate::interface::operations::{Command, Operations, Query};
 use crate::interface::timers::TimerKey;
+use crate::kept::entry::KeepingEntry;
 use crate::results::answers::{Answers, Recipient};
 use crate::results::code::Code;
 use alloc::collections::BTreeMap;
@@ -72,6 +74,8 @@ pub struct Host<M> {
     clients: u64,
     /// Events that sessions have received, and the test has not taken.
     received: BTreeMap<SessionId, Vec<Vec<u8>>>,
+    /// The entries that the machine keeps, and some that it has released.
+    log: BTreeMap<Index, (LogTime, Vec<u8>)>,
     is_rebuilding: bool,
     machine: PhantomData<fn(&M)>,
 }
@@ -126,6 +130,7 @@ impl<M: Operations> Host<M> {
             now: LogTime::ZERO,
             clients: 0,
             received: BTreeMap::new(),
+            log: BTreeMap::new(),
             is_rebuilding: false,
             machine: PhantomData,
         }
@@ -257,7 +262,7 @@ impl<M: Operations> Host<M> {
         self.host
             .check_command(&payload)
             .unwrap_or_else(|refusal| panic!("the command is refused: {refusal:?}"));
-        self.apply(Input::decode(3, &payload).expect("it was checked just now"));
+        self.apply_command(drawn.operation, payload);
         let answer = self
             .answers
             .iter()
@@ -311,8 +316,14 @@ impl<M: Operations> Host<M> {
             .unwrap_or_else(|stopped| panic!("{stopped:?}"));
         let mut bytes = Vec::new();
         frozen.encode(&mut bytes);
-        crate::host::host::Host::restore(&self.registry, &bytes)
-            .unwrap_or_else(|error| panic!("its own checkpoint does not restore: {error:?}"))
+        let mut host = crate::host::host::Host::restore(&self.registry, &bytes)
+            .unwrap_or_else(|error| panic!("its own checkpoint does not restore: {error:?}"));
+        while let Some(next) = host.next_to_reinstate() {
+            let (time, payload) = &self.log[&next.index];
+            host.reinstate(&keeping_entry(next.index, *time, payload))
+                .unwrap_or_else(|stopped| panic!("the rebuild has stopped: {}", stopped.message));
+        }
+        host
     }
 
     pub(super) fn next_sequence(&self, session: SessionId) -> SequenceNumber {
@@ -332,8 +343,7 @@ impl<M: Operations> Host<M> {
         self.host
             .check_command(&payload)
             .unwrap_or_else(|refusal| panic!("the command is refused: {refusal:?}"));
-        let command = Input::decode(3, &payload).expect("it was checked just now");
-        self.apply(command);
+        self.apply_command(drawn.operation, payload);
         let wanted = Recipient::Command { session, sequence };
         let mut found = self
             .answers
@@ -353,12 +363,29 @@ impl<M: Operations> Host<M> {
         }
     }
 
+    fn apply_command(&mut self, operation: OperationId, payload: Vec<u8>) {
+        if !self.host.keeps(operation) {
+            self.apply(Input::decode(3, &payload).expect("it was checked before"));
+            return;
+        }
+        self.answers.clear();
+        let index = self.host.applied_index().next();
+        let entry = keeping_entry(index, self.now, &payload);
+        let applied = self.host.apply_keeping(&entry, &mut self.answers);
+        self.log.insert(index, (self.now, payload));
+        self.after_apply(applied);
+    }
+
     fn apply(&mut self, input: Input<'_>) -> Index {
         self.answers.clear();
         let index = self.host.applied_index().next();
-        self.host
-            .apply(index, self.now, TERM, input, &mut self.answers)
-            .unwrap_or_else(|stopped| panic!("the host has stopped: {stopped:?}"));
+        let applied = (self.host).apply(index, self.now, TERM, input, &mut self.answers);
+        self.after_apply(applied);
+        index
+    }
+
+    fn after_apply(&mut self, applied: Result<(), Stopped>) {
+        applied.unwrap_or_else(|stopped| panic!("the host has stopped: {stopped:?}"));
         for &(session, number) in self.answers.events() {
             let mut pending = self.host.events_after(session, number - 1);
             if let Some((_, event)) = pending.next().filter(|(first, _)| *first == number) {
@@ -373,6 +400,10 @@ impl<M: Operations> Host<M> {
         if self.is_rebuilding {
             self.rebuild();
         }
-        index
     }
+}
+
+fn keeping_entry(index: Index, time: LogTime, payload: &[u8]) -> KeepingEntry<'_> {
+    let bytes = u32::try_from(payload.len()).expect("a command is smaller than 4 GiB");
+    KeepingEntry::decode((index, time, TERM), (0, bytes), payload).expect("it was checked before")
 }

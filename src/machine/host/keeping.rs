@@ -1,0 +1,360 @@
+//! The entries that a machine keeps: what applying makes of them, and how a restored machine gets them back.
+//!
+//! ```text
+//!   apply_keeping ──> handles are made and dropped ──> at the end of the entry: live set, effect chain
+//!   restore ──> rebuilding: reinstate, entry by entry in the order of the log ──> it applies again
+//! ```
+//!
+//! Invariant: between two entries, the live set has exactly the parts for which the machine has a handle. While it is
+//! rebuilt, that holds below `next`.
+
+use crate::entries::input::Input;
+use crate::guard::Guard;
+use crate::host::callbacks::Cause;
+use crate::host::host::{Entry, Host, StopReason, Stopped};
+use crate::host::registry::AnyMachine;
+use crate::interface::operations::{Call, Unfit};
+use crate::kept::entry::{KeepingEntry, Live};
+use crate::kept::handle::{Changes, Drops, Keep, Leftover, PartId};
+use crate::kept::live_set::{LiveEntry, LiveSet};
+use crate::results::answers::Answers;
+use crate::results::effects::{Effects, SideEffects};
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::rc::Rc;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cell::Cell;
+#[cfg(feature = "mutants")]
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, OperationId};
+
+/// The state of a host whose machine can keep entries.
+#[derive(Default)]
+pub(crate) struct Keeping {
+    changes: Rc<Changes>,
+    live: LiveSet,
+    /// The entry that is being applied, if it may be kept.
+    offered: Option<LiveEntry>,
+    /// The next entry to reinstate.
+    next: Option<LiveEntry>,
+    /// The parts of that entry.
+    parts: Vec<u16>,
+    released_bytes: u64,
+    /// Where the machine has dropped a handle although it was only to be read.
+    misuse: Cell<Option<&'static str>>,
+    leftovers: Vec<Leftover>,
+}
+
+impl Keeping {
+    /// The state of a machine that has its residual, and lacks these entries.
+    pub(crate) fn restored(live: LiveSet) -> Self {
+        let mut keeping = Self::default();
+        keeping.next = live.from(Index::ZERO).next();
+        keeping.live = live;
+        keeping
+    }
+
+    /// The machine was only to be read in `place`. Returns what is wrong if it has dropped a handle there or before.
+    fn check_unchanged(&self, place: &'static str) -> Result<(), String> {
+        if self.misuse.get().is_none() && !self.changes.dropped.borrow().is_empty() {
+            self.misuse.set(Some(place));
+        }
+        self.check_use()
+    }
+
+    fn check_use(&self) -> Result<(), String> {
+        self.misuse.get().map_or(Ok(()), |place| {
+            Err(format!(
+                "a kept entry was dropped in {place}; only `apply`, `on_session` and `on_timer` may release"
+            ))
+        })
+    }
+
+    /// Drops the machine. Its handles release nothing, and its large collections are left for later.
+    pub(crate) fn tear_down(&mut self, guard: Guard, mut machine: Option<Box<dyn AnyMachine>>) {
+        self.changes.drops.set(Drops::Deferred);
+        let _ = guard(&mut || drop(machine.take()));
+        self.changes.drops.set(Drops::Ignored);
+        self.leftovers.append(&mut self.changes.leftovers.take());
+    }
+
+    /// Enters what the handles have done at one entry.
+    fn settle(&mut self, version: u32, effects: &mut SideEffects) -> Result<(), String> {
+        self.check_use()?;
+        let offered = self.offered.take();
+        let mut kept = self.changes.kept.borrow_mut();
+        let mut dropped = self.changes.dropped.borrow_mut();
+        if kept.is_empty() && dropped.is_empty() {
+            return Ok(());
+        }
+        kept.sort_unstable();
+        dropped.sort_unstable();
+        if let Some(twice) = kept.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(format!("part {} is kept twice", twice[0].part()));
+        }
+        effects.note_releases(&kept, &dropped);
+        if let Some(entry) = offered.filter(|_| !kept.is_empty()) {
+            self.live.keep(entry, &kept, version);
+        }
+        kept.clear();
+        for id in dropped.drain(..) {
+            self.released_bytes += u64::from(self.live.release(id));
+        }
+        Ok(())
+    }
+
+    /// Has `reinstate` kept exactly the living parts, and dropped nothing?
+    fn check_reinstated(&self) -> Result<(), String> {
+        if let Some(id) = self.changes.dropped.borrow().first() {
+            return Err(format!(
+                "part {} of entry {} was dropped, although it lives: `reinstate` must not decide",
+                id.part(),
+                id.index()
+            ));
+        }
+        let mut kept = self.changes.kept.borrow_mut();
+        kept.sort_unstable();
+        let parts = || kept.iter().map(|id| id.part());
+        if !parts().eq(self.parts.iter().copied()) {
+            return Err(format!(
+                "the parts {:?} live, and {:?} were kept: `reinstate` must keep each of `live.parts`, and must not \
+                 decide",
+                self.parts,
+                parts().collect::<Vec<u16>>()
+            ));
+        }
+        kept.clear();
+        Ok(())
+    }
+
+    fn pass(&mut self, index: Index) {
+        self.next = self.live.from(index.next()).next();
+    }
+}
+
+/// The host drops this before its machine.
+impl Drop for Keeping {
+    fn drop(&mut self) {
+        self.changes.drops.set(Drops::Ignored);
+    }
+}
+
+/// What is left of a machine that was thrown away.
+#[must_use = "dropping it at once may take long"]
+pub struct Remains {
+    leftovers: Vec<Leftover>,
+    guard: Guard,
+}
+
+impl Remains {
+    /// Drops up to `count` values. Returns whether any may be left.
+    pub fn drop_some(&mut self, count: usize) -> bool {
+        let mut left = count;
+        while left > 0
+            && let Some(mut leftover) = self.leftovers.pop()
+        {
+            let mut dropped = 0;
+            let _ = (self.guard)(&mut || dropped = leftover.by_ref().take(left).count());
+            if dropped == left {
+                self.leftovers.push(leftover);
+            }
+            left -= dropped;
+        }
+        !self.leftovers.is_empty()
+    }
+}
+
+impl Host {
+    /// May the entry of this command stay in the log? It must then be given to [`Self::apply_keeping`].
+    #[inline]
+    #[must_use]
+    pub fn keeps(&self, operation: OperationId) -> bool {
+        self.keeping.is_some() && (self.kind.keeps)(operation)
+    }
+
+    /// The entries that the machine keeps. `None` if it has no command that could.
+    #[must_use]
+    pub fn live(&self) -> Option<&LiveSet> {
+        self.keeping.as_ref().map(|it| &it.live)
+    }
+
+    /// The size of all entries that were released since this host was made.
+    #[must_use]
+    pub fn released_bytes(&self) -> u64 {
+        self.keeping.as_ref().map_or(0, |it| it.released_bytes)
+    }
+
+    /// Like [`Self::apply`], for an entry that the machine may keep.
+    ///
+    /// # Errors
+    /// As for [`Self::apply`].
+    pub fn apply_keeping(
+        &mut self,
+        entry: &KeepingEntry<'_>,
+        answers: &mut Answers,
+    ) -> Result<(), Stopped> {
+        if let Some(keeping) = &mut self.keeping {
+            keeping.offered = Some(LiveEntry {
+                index: entry.index,
+                operation: entry.command.operation,
+                checksum: entry.checksum,
+                bytes: entry.bytes,
+            });
+        } else if self.stopped.is_none() {
+            let message = String::from("it was kept, and this machine keeps no entries");
+            let operation = Some(entry.command.operation);
+            return Err(self.stop(entry.index, operation, StopReason::Unfit, message));
+        }
+        let input = Input::Command(entry.command);
+        self.apply(entry.index, entry.time, entry.term, input, answers)
+    }
+
+    /// Gives a command to a machine that can keep. The kind of its entry says whether it may.
+    #[inline(never)]
+    pub(crate) fn call_keeping(
+        &mut self,
+        entry: Entry,
+        call: Call<'_>,
+        effects: &mut Effects,
+    ) -> Result<Option<Result<(), Unfit>>, Stopped> {
+        let offered = self.keeping.as_ref().filter(|it| it.offered.is_some());
+        let changes = offered.map(|it| Rc::clone(&it.changes));
+        let cause = Cause::Command(call.operation);
+        self.call(
+            entry,
+            cause,
+            effects,
+            |machine, around, out| match &changes {
+                Some(changes) => {
+                    machine.apply_kept((call, Keep::new(entry.index, changes)), around, out)
+                }
+                None => machine.apply(call, around, out),
+            },
+        )
+    }
+
+    /// Ends an entry of a machine that can keep.
+    #[inline(never)]
+    pub(crate) fn settle_kept(
+        &mut self,
+        entry: Entry,
+        effects: &mut SideEffects,
+    ) -> Result<(), Stopped> {
+        let Some(keeping) = &mut self.keeping else {
+            return Ok(());
+        };
+        assert!(
+            keeping.next.is_none(),
+            "entry {} is applied before {:?} is reinstated",
+            entry.index,
+            keeping.next
+        );
+        let settled = keeping.settle(self.version, effects);
+        settled.map_err(|message| self.stop(entry.index, None, StopReason::Unkept, message))
+    }
+
+    /// May the machine be read, after it was last read in `place`?
+    pub(crate) fn check_readable(&self, place: &'static str) -> Result<(), Stopped> {
+        let Some(keeping) = &self.keeping else {
+            return Ok(());
+        };
+        let checked = match keeping.next {
+            Some(next) => Err(format!("entry {} is not reinstated yet", next.index)),
+            None => keeping.check_unchanged(place),
+        };
+        checked.map_err(|message| Stopped {
+            index: self.applied_index,
+            operation: None,
+            reason: StopReason::Unkept,
+            message,
+        })
+    }
+
+    /// The next kept entry that a restored machine lacks. Until there is none, the host must not apply, and it neither
+    /// answers nor freezes.
+    #[inline]
+    #[must_use]
+    pub fn next_to_reinstate(&self) -> Option<LiveEntry> {
+        self.keeping
+            .as_ref()?
+            .next
+            .filter(|_| self.stopped.is_none())
+    }
+
+    /// Gives the machine the entry that [`Self::next_to_reinstate`] names.
+    ///
+    /// # Errors
+    /// If the machine cannot take it, or takes it wrongly. The host has stopped then.
+    ///
+    /// # Panics
+    /// If it is another entry, which is a bug.
+    pub fn reinstate(&mut self, entry: &KeepingEntry<'_>) -> Result<(), Stopped> {
+        let (index, operation) = (entry.index, entry.command.operation);
+        let next = self.next_to_reinstate().map(|it| (it.index, it.checksum));
+        #[cfg(feature = "mutants")]
+        let next = match mutant::is(Mutant::EntryOfOtherHistory) {
+            true => next.map(|(index, _)| (index, entry.checksum)),
+            false => next,
+        };
+        assert!(
+            next == Some((index, entry.checksum)),
+            "entry {index} is reinstated, and {next:?} is next"
+        );
+        let (Some(keeping), Some(machine)) = (&mut self.keeping, &mut self.machine) else {
+            unreachable!("an entry is next");
+        };
+        keeping.parts.clear();
+        keeping.parts.extend(keeping.live.parts(index));
+        let live = Live {
+            index,
+            time: entry.time,
+            session: entry.command.session,
+            version: keeping.live.version_at(index),
+            parts: &keeping.parts,
+            command: entry.command.bytes,
+        };
+        let mut taken = Ok(());
+        let keep = || Keep::new(index, &keeping.changes);
+        let guarded = (self.guard)(&mut || taken = machine.reinstate(operation, live, keep()));
+        let (reason, message) = match (guarded.and_then(|()| keeping.check_reinstated()), taken) {
+            (_, Err(_)) => (StopReason::Unfit, format!("command {operation} is kept")),
+            (Err(message), Ok(())) => (StopReason::Panicked, message),
+            (Ok(()), Ok(())) => {
+                keeping.pass(index);
+                return Ok(());
+            }
+        };
+        let message = format!("{message} (in reinstate of entry {index})");
+        Err(self.stop(index, Some(operation), reason, message))
+    }
+
+    /// Goes on without the entry that [`Self::next_to_reinstate`] names, because it is lost. The machine then differs
+    /// from those that have had it.
+    pub fn give_up_entry(&mut self) {
+        if let (Some(lost), Some(keeping)) = (self.next_to_reinstate(), &mut self.keeping) {
+            keeping.live.forget(lost.index);
+            keeping.pass(lost.index);
+        }
+    }
+
+    /// Throws a keeping machine away, and returns what takes long to drop. The host has stopped afterwards.
+    pub fn dismantle(&mut self) -> Option<Remains> {
+        self.keeping.as_ref()?;
+        if self.stopped.is_none() {
+            self.stop_by(StopReason::Refused, String::from("it was thrown away"));
+        }
+        let leftovers = core::mem::take(&mut self.keeping.as_mut()?.leftovers);
+        let guard = self.guard;
+        (!leftovers.is_empty()).then_some(Remains { leftovers, guard })
+    }
+}
+
+impl SideEffects {
+    /// Notes the parts that were kept, and then those that were released.
+    fn note_releases(&mut self, kept: &[PartId], released: &[PartId]) {
+        self.is_used = true;
+        let all = kept.iter().chain(&[PartId(0)]).chain(released);
+        self.releases.extend(all.flat_map(|id| id.0.to_le_bytes()));
+    }
+}

@@ -1,0 +1,355 @@
+//! The entries that a machine keeps. The set is copied in constant time, and is part of the checkpoint.
+//!
+//! ```text
+//!  versions: count, (first index, version)*
+//!  operations: count, (id, entries: count, (index - previous, bytes * 2 + has parts, checksum u32,
+//!                                           if it has parts: count, (part - previous)*)*)*
+//! ```
+//!
+//! All numbers but the checksum take seven bits per byte. Index and checksum name an entry: index and term would not,
+//! because a recovery uses terms again.
+
+use crate::encoding::pieces::{DecodeError, Sink, Stream};
+use crate::kept::handle::PartId;
+use crate::shared;
+use alloc::vec::Vec;
+use margay_types::{Index, OperationId};
+
+/// An entry that is kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LiveEntry {
+    /// Its index.
+    pub index: Index,
+    /// Its command.
+    pub operation: OperationId,
+    /// The checksum of its record.
+    pub checksum: u32,
+    /// The size of its record.
+    pub bytes: u32,
+}
+
+/// The kept entries of one command type, in sum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LiveOperation {
+    /// The command type.
+    pub operation: OperationId,
+    /// The number of its entries.
+    pub count: u64,
+    /// The size of their records.
+    pub bytes: u64,
+    /// The index of the oldest one.
+    pub oldest: Index,
+    /// The version of the machine that applied the oldest one.
+    pub oldest_version: u32,
+}
+
+/// What is stored of an entry beside its index.
+#[derive(Clone, Copy, Debug)]
+struct Item {
+    checksum: u32,
+    /// Twice its size, plus one if it has been kept otherwise than by part 0 alone.
+    size: u32,
+}
+
+impl Item {
+    fn bytes(self) -> u32 {
+        self.size >> 1
+    }
+
+    fn has_parts(self) -> bool {
+        self.size & 1 == 1
+    }
+}
+
+/// The entries of one command type. They stand apart, so that the oldest of each type is known without a search.
+#[derive(Clone, Debug)]
+struct OfOperation {
+    operation: OperationId,
+    entries: shared::Map<u64, Item>,
+    bytes: u64,
+}
+
+/// The entries that a machine keeps at one index.
+#[derive(Clone, Debug, Default)]
+pub struct LiveSet {
+    /// By ascending id.
+    operations: Vec<OfOperation>,
+    /// The living parts of the entries that have parts.
+    parts: shared::Map<PartId, ()>,
+    /// The versions of the machine, each with the first entry that it kept.
+    versions: Vec<(Index, u32)>,
+}
+
+impl LiveSet {
+    /// The number of entries.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        let counts = self.operations.iter().map(|it| it.entries.len() as u64);
+        counts.sum()
+    }
+
+    /// The size of their records.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.operations.iter().map(|it| it.bytes).sum()
+    }
+
+    /// The sums of the command types that have entries, by ascending id.
+    pub fn operations(&self) -> impl Iterator<Item = LiveOperation> {
+        self.operations.iter().filter_map(|it| {
+            let oldest = Index::new(*it.entries.first()?.0);
+            Some(LiveOperation {
+                operation: it.operation,
+                count: it.entries.len() as u64,
+                bytes: it.bytes,
+                oldest,
+                oldest_version: self.version_at(oldest),
+            })
+        })
+    }
+
+    /// The entry at `index`, if it is kept.
+    #[must_use]
+    pub fn get(&self, index: Index) -> Option<LiveEntry> {
+        let mut operations = self.operations.iter();
+        operations.find_map(|it| Some(it.entry(index.number(), *it.entries.get(&index.number())?)))
+    }
+
+    /// The entries from `first` on, in the order of the log.
+    pub fn from(&self, first: Index) -> impl Iterator<Item = LiveEntry> {
+        let lists = self.operations.iter().map(|it| {
+            let entries = it.entries.range(first.number()..);
+            entries.map(|(at, item)| it.entry(*at, *item)).peekable()
+        });
+        let mut lists: Vec<_> = lists.collect();
+        core::iter::from_fn(move || {
+            let next = lists.iter_mut();
+            let next = next.filter_map(|list| Some((list.peek()?.index, list)));
+            next.min_by_key(|(index, _)| *index)?.1.next()
+        })
+    }
+
+    /// The living parts of a kept entry, in ascending order.
+    pub fn parts(&self, index: Index) -> impl Iterator<Item = u16> {
+        let mut listed = self.listed_parts(index).peekable();
+        let whole = listed.peek().is_none().then_some(0);
+        listed.chain(whole)
+    }
+
+    fn listed_parts(&self, index: Index) -> impl Iterator<Item = u16> {
+        let all = PartId::new(index, 0)..=PartId::new(index, u16::MAX);
+        self.parts.range(all).map(|(id, ())| id.part())
+    }
+
+    /// The version of the machine that applied a kept entry.
+    pub(crate) fn version_at(&self, index: Index) -> u32 {
+        let run = self.versions.iter().rfind(|(first, _)| *first <= index);
+        run.map_or(0, |(_, version)| *version)
+    }
+
+    /// Adds an entry behind all others, with at least one part.
+    pub(crate) fn keep(&mut self, entry: LiveEntry, parts: &[PartId], version: u32) {
+        if self.versions.last().is_none_or(|(_, it)| *it != version) {
+            self.versions.push((entry.index, version));
+        }
+        let has_parts = parts != [PartId::new(entry.index, 0)];
+        if has_parts {
+            parts.iter().for_each(|id| self.parts.insert(*id, ()));
+        }
+        let item = Item {
+            checksum: entry.checksum,
+            size: entry.bytes << 1 | u32::from(has_parts),
+        };
+        self.add(entry.operation, entry.index, item);
+    }
+
+    fn add(&mut self, operation: OperationId, index: Index, item: Item) {
+        let operations = &mut self.operations;
+        let at = operations.partition_point(|it| it.operation < operation);
+        if operations
+            .get(at)
+            .is_none_or(|it| it.operation != operation)
+        {
+            let new = OfOperation {
+                operation,
+                entries: shared::Map::new(),
+                bytes: 0,
+            };
+            operations.insert(at, new);
+        }
+        operations[at].entries.insert(index.number(), item);
+        operations[at].bytes += u64::from(item.bytes());
+    }
+
+    /// Releases a part. Returns the size of its entry if it was the last one, and otherwise 0.
+    pub(crate) fn release(&mut self, id: PartId) -> u32 {
+        if self.parts.remove(&id) && self.listed_parts(id.index()).next().is_some() {
+            return 0;
+        }
+        self.remove(id.index())
+    }
+
+    /// Removes an entry with all its parts.
+    pub(crate) fn forget(&mut self, index: Index) {
+        for part in self.listed_parts(index).collect::<Vec<u16>>() {
+            self.parts.remove(&PartId::new(index, part));
+        }
+        self.remove(index);
+    }
+
+    fn remove(&mut self, index: Index) -> u32 {
+        let removed = self.operations.iter_mut().find_map(|it| {
+            let bytes = it.entries.take(&index.number())?.bytes();
+            it.bytes -= u64::from(bytes);
+            Some(bytes)
+        });
+        removed.unwrap_or(0)
+    }
+
+    pub(crate) fn write(&self, sink: &mut dyn Sink) {
+        put(sink, self.versions.len() as u64);
+        for (first, version) in &self.versions {
+            put(sink, first.number());
+            put(sink, u64::from(*version));
+        }
+        let used = || self.operations.iter().filter(|it| !it.entries.is_empty());
+        put(sink, used().count() as u64);
+        for list in used() {
+            put(sink, u64::from(list.operation.number()));
+            put(sink, list.entries.len() as u64);
+            let mut previous = 0;
+            for (index, item) in list.entries.iter() {
+                put(sink, index - core::mem::replace(&mut previous, *index));
+                put(sink, u64::from(item.size));
+                sink.put(&item.checksum.to_le_bytes());
+                if item.has_parts() {
+                    self.write_parts(Index::new(*index), sink);
+                }
+            }
+        }
+    }
+
+    fn write_parts(&self, index: Index, sink: &mut dyn Sink) {
+        put(sink, self.listed_parts(index).count() as u64);
+        let mut previous = 0;
+        for part in self.listed_parts(index) {
+            put(sink, u64::from(part - previous));
+            previous = part;
+        }
+    }
+
+    /// Reads the set of the checkpoint at `at`.
+    pub(crate) fn read(bytes: &mut Stream, at: Index) -> Result<Self, DecodeError> {
+        let mut set = Self::default();
+        for _ in 0..take::<u64>(bytes)? {
+            set.versions.push((Index::new(take(bytes)?), take(bytes)?));
+        }
+        let index_max = at.number().min(PartId::INDEX_MAX);
+        for _ in 0..take::<u64>(bytes)? {
+            let (operation, mut previous) = (OperationId::new(take(bytes)?), 0_u64);
+            for _ in 0..take::<u64>(bytes)? {
+                let index = previous.saturating_add(take(bytes)?);
+                if index == previous || index > index_max {
+                    return Err(DecodeError);
+                }
+                previous = index;
+                let (size, checksum) = (take(bytes)?, bytes.u32()?);
+                let item = Item { checksum, size };
+                set.add(operation, Index::new(index), item);
+                if item.has_parts() {
+                    set.read_parts(Index::new(index), bytes)?;
+                }
+            }
+        }
+        Ok(set)
+    }
+
+    fn read_parts(&mut self, index: Index, bytes: &mut Stream) -> Result<(), DecodeError> {
+        let mut part = 0_u16;
+        for _ in 0..take::<u16>(bytes)? {
+            part = part.checked_add(take(bytes)?).ok_or(DecodeError)?;
+            self.parts.insert(PartId::new(index, part), ());
+        }
+        Ok(())
+    }
+}
+
+impl OfOperation {
+    fn entry(&self, index: u64, item: Item) -> LiveEntry {
+        LiveEntry {
+            index: Index::new(index),
+            operation: self.operation,
+            checksum: item.checksum,
+            bytes: item.bytes(),
+        }
+    }
+}
+
+fn put(sink: &mut dyn Sink, mut number: u64) {
+    while number > 0x7F {
+        sink.put(&[number.to_le_bytes()[0] | 0x80]);
+        number >>= 7;
+    }
+    sink.put(&number.to_le_bytes()[..1]);
+}
+
+fn take<T: TryFrom<u64>>(bytes: &mut Stream) -> Result<T, DecodeError> {
+    let mut number = 0;
+    for shift in (0..u64::BITS).step_by(7) {
+        let byte = bytes.byte()?;
+        number |= u64::from(byte & 0x7F) << shift;
+        if byte <= 0x7F {
+            return T::try_from(number).map_err(|_| DecodeError);
+        }
+    }
+    Err(DecodeError)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::collections::{BTreeMap, BTreeSet};
+    use proptest::prelude::*;
+
+    fn written(set: &LiveSet) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        set.write(&mut bytes);
+        bytes
+    }
+
+    proptest! {
+        #[test]
+        fn it_lists_what_was_kept_and_not_released_and_reads_back(
+            steps in prop::collection::vec(
+                (1..4_u16, prop::collection::btree_set(0..4_u16, 1..4), any::<prop::sample::Index>()),
+                0..80,
+            )
+        ) {
+            let (mut set, mut model) = (LiveSet::default(), BTreeSet::new());
+            for (index, (operation, parts, victim)) in (1..).zip(steps) {
+                let index = Index::new(index * 100);
+                let parts: Vec<PartId> = parts.iter().map(|it| PartId::new(index, *it)).collect();
+                let operation = OperationId::new(operation);
+                set.keep(LiveEntry { index, operation, checksum: 7, bytes: 200 }, &parts, 1);
+                model.extend(parts);
+                let gone: PartId = *model.iter().nth(victim.index(model.len())).unwrap();
+                model.remove(&gone);
+                set.release(gone);
+            }
+            let mut expected: BTreeMap<Index, Vec<u16>> = BTreeMap::new();
+            model.iter().for_each(|it| expected.entry(it.index()).or_default().push(it.part()));
+            let read = LiveSet::read(&mut Stream::of(written(&set)), Index::new(9_999)).unwrap();
+            prop_assert_eq!(written(&read), written(&set));
+            let listed = read.from(Index::ZERO).map(|it| (it.index, read.parts(it.index).collect()));
+            prop_assert_eq!(read.bytes(), 200 * expected.len() as u64);
+            prop_assert_eq!(listed.collect::<Vec<_>>(), expected.into_iter().collect::<Vec<_>>());
+        }
+
+        #[test]
+        fn no_bytes_make_reading_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+            let _ = LiveSet::read(&mut Stream::of(bytes), Index::new(u64::MAX));
+        }
+    }
+}

@@ -3,6 +3,7 @@
 //! * `bench` is for the load generator. Its outputs prove that each command is applied exactly once.
 //! * `map` stores byte keys and values, with versions for compare-and-set, and tells watchers of changes.
 //! * `lock` has named locks, with waiting and fences.
+//! * `queue` has named work queues, whose items are taken under a lease and acknowledged.
 //!
 //! `options` has the settings that users can choose when they create a keyspace with one of these machines.
 
@@ -15,6 +16,7 @@ mod key;
 pub mod lock;
 pub mod map;
 pub mod options;
+pub mod queue;
 mod shared_bytes;
 
 use margay_machine::Registry;
@@ -26,10 +28,11 @@ pub fn ready_machines(registry: Registry) -> Registry {
         .machine::<bench::Bench>("bench")
         .machine::<map::Map>("map")
         .machine_by_default::<lock::Locks>("lock")
+        .machine_by_default::<queue::Queues>("queue")
 }
 
 /// The names under which [`ready_machines`] registers them.
-pub const READY_NAMES: &[&str] = &["bench", "map", "lock"];
+pub const READY_NAMES: &[&str] = &["bench", "map", "lock", "queue"];
 
 #[cfg(test)]
 mod tests {
@@ -41,18 +44,20 @@ mod tests {
         let registry = ready_machines(Registry::new());
         assert_eq!(
             registry.names().collect::<Vec<_>>(),
-            ["bench", "map", "lock"]
+            ["bench", "map", "lock", "queue"]
         );
         assert_eq!(registry.takes_options("bench", &[]), Ok(true));
-        assert!(registry.takes_options("queue", &[]).is_err());
+        assert!(registry.takes_options("other", &[]).is_err());
     }
 
     #[test]
-    fn a_program_keeps_its_own_machine_called_lock() {
-        let later = ready_machines(Registry::new()).machine::<map::Map>("lock");
-        let earlier = ready_machines(Registry::new().machine::<map::Map>("lock"));
-        for registry in [later, earlier] {
-            assert_eq!(registry.version("lock"), registry.version("map"));
+    fn a_program_keeps_its_own_machines_called_lock_and_queue() {
+        for name in ["lock", "queue"] {
+            let later = ready_machines(Registry::new()).machine::<map::Map>(name);
+            let earlier = ready_machines(Registry::new().machine::<map::Map>(name));
+            for registry in [later, earlier] {
+                assert_eq!(registry.version(name), registry.version("map"));
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The options of the machines in this crate, by name, so that people can type and read them.
 
 use crate::map::Limits;
+use crate::queue;
 use alloc::vec::Vec;
 use margay_machine::{Decode, Encode};
 
@@ -17,11 +18,41 @@ pub struct NamedOption {
     pub about: &'static str,
 }
 
+impl NamedOption {
+    /// Whether the value is a plain number, for which [`Self::unit`] means nothing.
+    #[must_use]
+    pub fn is_count(&self) -> bool {
+        !self.name.contains("bytes")
+    }
+}
+
 /// The unit of an option's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// The value is a number of bytes.
     Bytes,
+}
+
+/// The name, the field and the description of each option of `queue`.
+fn of_queue(limits: &mut queue::Limits) -> [(&'static str, &mut u64, &'static str); 4] {
+    [
+        ("item_bytes_max", &mut limits.item_bytes_max, "largest item"),
+        (
+            "queue_items_max",
+            &mut limits.queue_items_max,
+            "most items of each queue",
+        ),
+        (
+            "queue_bytes_max",
+            &mut limits.queue_bytes_max,
+            "most bytes in the items of each queue",
+        ),
+        (
+            "tries_max",
+            &mut limits.tries_max,
+            "takes after which an item is dead; 0 for no limit",
+        ),
+    ]
 }
 
 /// Decodes the options of a machine in this crate. Without any bytes, these are the defaults. `None` when there is no
@@ -42,6 +73,19 @@ pub fn named_options(machine: &str, bytes: &[u8]) -> Option<Vec<NamedOption>> {
                 about: "most memory for the keys and values of each group",
             };
             Some([state_bytes_max].into())
+        }
+        "queue" => {
+            let mut limits = match bytes {
+                [] => queue::Limits::default(),
+                bytes => queue::Limits::decode(bytes).ok()?,
+            };
+            let options = of_queue(&mut limits).map(|(name, value, about)| NamedOption {
+                name,
+                unit: Unit::Bytes,
+                value: *value,
+                about,
+            });
+            Some(options.into())
         }
         _ => None,
     }
@@ -66,6 +110,13 @@ pub fn options_bytes(machine: &str, options: &[NamedOption]) -> Vec<u8> {
             let default = Limits::default().state_bytes_max;
             let state_bytes_max = value("state_bytes_max").unwrap_or(default);
             Limits { state_bytes_max }.encode(&mut bytes);
+        }
+        "queue" => {
+            let mut limits = queue::Limits::default();
+            for (name, field, _) in of_queue(&mut limits) {
+                *field = value(name).unwrap_or(*field);
+            }
+            limits.encode(&mut bytes);
         }
         other => panic!("no ready machine is called {other}"),
     }

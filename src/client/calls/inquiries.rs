@@ -18,8 +18,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Groups that are asked at the same time.
 const GROUPS_AT_ONCE: usize = 256;
 
-/// The name of a ready machine that a server may have given to one of its own.
-const REPLACEABLE: &str = "lock";
+/// The names of ready machines that a server may have given to its own.
+const REPLACEABLE: [&str; 2] = ["lock", "queue"];
 
 /// The queue to the driver of a client.
 pub(crate) trait Post: Sync {
@@ -106,7 +106,8 @@ pub(crate) async fn slots_of<M: Machine>(
     let keyspace = known.map.keyspace(name).ok_or_else(missing)?;
     let slots = known.slots_of(name).ok_or_else(missing)?;
     let is_ready = READY_NAMES.contains(&keyspace.machine.as_str());
-    if M::NAME.map_or(!is_ready, |own| own == keyspace.machine) && keyspace.machine != REPLACEABLE {
+    let is_replaceable = REPLACEABLE.contains(&keyspace.machine.as_str());
+    if M::NAME.map_or(!is_ready, |own| own == keyspace.machine) && !is_replaceable {
         return Ok(slots);
     }
     // A server can register any machine under any name, so only the group knows which type it runs.

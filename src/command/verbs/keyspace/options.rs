@@ -69,6 +69,9 @@ fn bytes_of(machine: &str, typed: &[(&str, &str)]) -> Result<Vec<u8>, Failure> {
             return Err(refused(name, reason).remedy(known));
         };
         option.value = match option.unit {
+            Unit::Bytes if option.is_count() => value
+                .parse()
+                .map_err(|_| refused(name, format!("`{value}` is not a whole number")))?,
             Unit::Bytes => size(value).map_err(|reason| refused(name, reason))?,
         };
     }
@@ -95,6 +98,7 @@ fn described(machine: &str, options: &[NamedOption]) -> String {
 /// The value of an option, in the form in which it can be typed.
 pub(super) fn shown(option: &NamedOption) -> String {
     match option.unit {
+        Unit::Bytes if option.is_count() => option.value.to_string(),
         Unit::Bytes => exact_size(option.value),
     }
 }
@@ -130,6 +134,8 @@ mod tests {
             ("map", &["size=1"][..], "state_bytes_max=2GiB   most memory"),
             ("map", &["state_bytes_max=64M"], "64MiB"),
             ("map", &["state_bytes_max=1", "state_bytes_max=2"], "twice"),
+            ("queue", &["size=1"], "tries_max=5   takes"),
+            ("queue", &["tries_max=1KiB"], "not a whole number"),
             ("bench", &["size=1"], "leave --options out"),
             ("counter", &["size=1"], "--options FILE"),
             ("map", &["size"], "NAME=VALUE"),

@@ -1,0 +1,397 @@
+//! What each command and query does.
+
+use crate::queue::machine::{Fate, Queues};
+use crate::queue::operations::{
+    Acknowledge, BATCH_ITEMS_MAX, Content, Delete, Extend, GiveBack, Item, LEASED_MAX, List,
+    NAME_BYTES_MAX, Purge, Push, QUEUES_MAX, Read, Refused, Retried, Retry, Summary, TAKERS_MAX,
+    Take, Taken,
+};
+use crate::queue::state::{Chore, Lane, Lease, Owner, Pile, Queue};
+use crate::queue::store::{Key, Name, id_of};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use core::cmp::Reverse;
+use core::time::Duration;
+use margay_machine::{
+    Answer, Apply, ApplyKept, Commit, Context, Index, Keep, Live, LogTime, OUTPUT_BYTES_CEILING,
+    SessionId, TIMER_NS_MAX, View, operations,
+};
+
+/// The most that an output of a take needs beside its items, and that an item needs beside its bytes.
+const FRAMING_BYTES: usize = 20;
+
+/// The room for items in the output of a take.
+const ROOM_BYTES: usize = OUTPUT_BYTES_CEILING - FRAMING_BYTES;
+
+operations! { Queues {
+    kept 1 Push<'_>;
+    command 2 Take<'_>;
+    command 3 Acknowledge;
+    command 4 GiveBack;
+    command 5 Extend;
+    command 6 Retry<'_>;
+    command 7 Purge<'_>;
+    command 8 Delete<'_>;
+    query 1 Read;
+    query 2 List<'_>;
+    residual
+} }
+
+/// The log time after a delay, which is cut to what a timer can wait.
+fn after(time: LogTime, delay: Duration) -> u64 {
+    let delay_ns = u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX);
+    time.number().saturating_add(delay_ns.min(TIMER_NS_MAX))
+}
+
+fn lane_of(queue: &str, dead: bool) -> Result<Lane, Refused> {
+    if !(1..=NAME_BYTES_MAX).contains(&queue.len()) {
+        return Err(Refused::BadName);
+    }
+    let name = queue.as_bytes().into();
+    Ok(Lane { name, dead })
+}
+
+fn check_batch<T>(items: &[T]) -> Result<(), Refused> {
+    match items.len() {
+        ..=BATCH_ITEMS_MAX => Ok(()),
+        _ => Err(Refused::BatchTooLarge),
+    }
+}
+
+fn batch_size(count: impl TryInto<usize>) -> usize {
+    count.try_into().unwrap_or(usize::MAX).min(BATCH_ITEMS_MAX)
+}
+
+/// The items of a take, while they are chosen.
+struct Batch {
+    items: Vec<Item>,
+    keys: Vec<Key>,
+    room_bytes: usize,
+}
+
+impl Batch {
+    /// Returns whether the item has fitted.
+    fn try_add(&mut self, key: Key, tries_before: u32, bytes: &[u8]) -> bool {
+        let is_left_out = FRAMING_BYTES + bytes.len() > ROOM_BYTES;
+        let bytes = if is_left_out { &[] } else { bytes };
+        let Some(room_bytes) = self.room_bytes.checked_sub(FRAMING_BYTES + bytes.len()) else {
+            return false;
+        };
+        self.room_bytes = room_bytes;
+        self.keys.push(key);
+        self.items.push(Item {
+            id: key.id,
+            tries: tries_before.saturating_add(1),
+            is_left_out,
+            bytes: bytes.into(),
+        });
+        true
+    }
+}
+
+impl Queues {
+    fn admit(&self, name: &Name, items: &[&[u8]]) -> Result<(), Refused> {
+        check_batch(items)?;
+        let sizes = items.iter().map(|it| it.len() as u64);
+        let bytes_max = self.limits.item_bytes_max;
+        if sizes.clone().any(|size| size > bytes_max) {
+            return Err(Refused::ItemTooLarge { bytes_max });
+        }
+        let (items_max, bytes_max) = (self.limits.queue_items_max, self.limits.queue_bytes_max);
+        let usage = self.store.usage(name);
+        if usage.items + items.len() as u64 > items_max
+            || usage.bytes + sizes.sum::<u64>() > bytes_max
+        {
+            return Err(Refused::Full {
+                items_max,
+                bytes_max,
+            });
+        }
+        if self.state.queues.len() >= QUEUES_MAX && !self.state.queues.contains_key(name) {
+            return Err(Refused::TooManyQueues);
+        }
+        Ok(())
+    }
+
+    /// Stores some items of a push, when it is applied and when it is reinstated.
+    fn store_parts(
+        &mut self,
+        (index, time): (Index, LogTime),
+        push: &Push<'_>,
+        parts: impl Iterator<Item = u16>,
+        keep: &Keep<'_>,
+    ) {
+        let name = Name::from(push.queue.as_bytes());
+        let run = self.state.run_of(&name, index.number());
+        let cursor = self.state.queues.get(&name).map(|queue| queue.cursor);
+        let due_ns = after(time, push.delay);
+        let items = parts.map(|part| {
+            let (id, bytes) = (id_of(index, part), push.items[usize::from(part)]);
+            (Key { run, due_ns, id }, keep.part(part, bytes.into()))
+        });
+        self.store.add(&name, cursor.unwrap_or_default(), items);
+    }
+
+    /// Takes up to `count` items that are due out of a lane: first those that have returned, then fresh ones.
+    fn choose(&mut self, lane: &Lane, count: usize, now_ns: u64) -> Batch {
+        let mut batch = Batch {
+            items: Vec::new(),
+            keys: Vec::new(),
+            room_bytes: ROOM_BYTES,
+        };
+        let Some(mut queue) = self.state.queues.get(&lane.name).copied() else {
+            return batch;
+        };
+        let (pile, mut spots) = (queue.pile_mut(lane.dead), Vec::new());
+        for (spot @ (_, due_ns, key), tries) in self.state.pile(pile.id).take(count) {
+            let bytes = self.store.bytes(key);
+            if due_ns > now_ns || bytes.is_some_and(|bytes| !batch.try_add(key, tries, bytes)) {
+                // A large item that has returned is not overtaken by small fresh ones.
+                batch.room_bytes *= usize::from(due_ns > now_ns);
+                break;
+            }
+            spots.push(spot);
+        }
+        pile.count -= spots.len() as u64;
+        for spot in &spots {
+            self.state.piled.remove(spot);
+        }
+        let piled = batch.items.len();
+        let fresh_max = if lane.dead { 0 } else { count - piled };
+        for (key, bytes) in self.store.after(queue.cursor).take(fresh_max) {
+            if key.due_ns > now_ns || !batch.try_add(key, 0, bytes) {
+                break;
+            }
+            queue.cursor = key;
+        }
+        let fresh = batch.items.len() - piled;
+        self.store.spend_fresh(&lane.name, fresh as u64);
+        queue.leased += batch.items.len() as u64;
+        self.state.queues.insert(lane.name.clone(), queue);
+        batch
+    }
+
+    /// Leaves the items of a lane to the chores, and begins it anew. Returns their number.
+    fn empty(&mut self, Lane { name, dead }: Lane, context: &Context<Self>) -> Option<u64> {
+        let (index, now_ns) = (context.index().number(), context.time().number());
+        let state = &mut self.state;
+        let queue = state.queues.get_mut(&name)?;
+        let pile = core::mem::replace(queue.pile_mut(dead), Pile::new(index, dead));
+        let chore = Chore::DropPile(name.clone(), pile.id);
+        state.chores.insert((now_ns, chore), ());
+        if dead {
+            return Some(pile.count);
+        }
+        let cursor = core::mem::replace(&mut queue.cursor, Key::start_of(index));
+        let (old, chore) = (Reverse(cursor.run), Chore::DropRun(name.clone(), cursor));
+        state.old_runs.insert((name.clone(), old), ());
+        state.chores.insert((now_ns, chore), ());
+        Some(pile.count + self.store.spend_fresh(&name, u64::MAX))
+    }
+}
+
+impl ApplyKept<Push<'_>> for Queues {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = 24;
+
+    fn parts(push: &Push<'_>) -> u16 {
+        u16::try_from(push.items.len()).unwrap_or(u16::MAX)
+    }
+
+    fn apply(
+        &mut self,
+        commit: Commit<Push<'_>>,
+        keep: Keep<'_>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        let (push, index) = (&commit.command, commit.index);
+        let lane = lane_of(push.queue, false)?;
+        self.admit(&lane.name, &push.items)?;
+        if !self.state.queues.contains_key(&lane.name) {
+            let queue = Queue::new(index.number());
+            self.state.queues.insert(lane.name.clone(), queue);
+        }
+        self.store_parts((index, commit.time), push, 0..Self::parts(push), &keep);
+        self.wake(&lane, push.items.len(), context);
+        self.set_timer(context);
+        Ok(id_of(index, 0))
+    }
+
+    fn reinstate(&mut self, live: Live<'_, Push<'_>>, keep: Keep<'_>) {
+        let parts = live.parts.iter().copied();
+        self.store_parts((live.index, live.time), &live.command, parts, &keep);
+    }
+}
+
+impl Apply<Take<'_>> for Queues {
+    type Output = Result<Taken, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES_CEILING;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Take<'_>>, context: &mut Context<Self>) -> Self::Output {
+        let (take, fence) = (commit.command, context.serial());
+        let session = commit.session.map_or(0, SessionId::number);
+        let lane = lane_of(take.queue, take.dead)?;
+        let room = LEASED_MAX.saturating_sub(self.state.leased.len());
+        if room == 0 {
+            return Err(Refused::TooManyLeased);
+        }
+        let count = batch_size(take.count).min(room);
+        let Batch { items, keys, .. } = self.choose(&lane, count, commit.time.number());
+        let state = &mut self.state;
+        state.stop_waiting(session, &lane);
+        if let Some(queue) = state.queues.get(&lane.name).filter(|_| !items.is_empty()) {
+            let lease = Lease {
+                lane: lane.clone(),
+                queue: queue.id,
+                session,
+                end_ns: after(commit.time, take.lease),
+                count: items.len(),
+            };
+            state.add_lease(fence, lease);
+            for (item, key) in items.iter().zip(keys) {
+                state.leased.insert((fence, item.id), (key, item.tries));
+            }
+        } else if take.waits {
+            if state.waits.len() >= TAKERS_MAX {
+                return Err(Refused::TooManyTakers);
+            }
+            let since = commit.index.number();
+            state.waits.insert((session, lane.clone()), since);
+            state.takers.insert((lane.clone(), since), session);
+        }
+        self.wake(&lane, 1, context);
+        self.set_timer(context);
+        Ok(Taken { fence, items })
+    }
+}
+
+impl Apply<Acknowledge> for Queues {
+    type Output = Result<Vec<bool>, Refused>;
+    const OUTPUT_BYTES_MAX: usize = BATCH_ITEMS_MAX + 3;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Acknowledge>, context: &mut Context<Self>) -> Self::Output {
+        check_batch(&commit.command.receipts)?;
+        Ok(self.settle(&commit.command.receipts, Fate::Done, context))
+    }
+}
+
+impl Apply<GiveBack> for Queues {
+    type Output = Result<Vec<bool>, Refused>;
+    const OUTPUT_BYTES_MAX: usize = BATCH_ITEMS_MAX + 3;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<GiveBack>, context: &mut Context<Self>) -> Self::Output {
+        let back = commit.command;
+        check_batch(&back.receipts)?;
+        let (due_ns, was_tried) = (after(commit.time, back.delay), back.was_tried);
+        let settled = self.settle(&back.receipts, Fate::Back { due_ns, was_tried }, context);
+        self.set_timer(context);
+        Ok(settled)
+    }
+}
+
+impl Apply<Extend> for Queues {
+    type Output = bool;
+    const OUTPUT_BYTES_MAX: usize = 1;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Extend>, context: &mut Context<Self>) -> bool {
+        let Extend { fence, lease: time } = commit.command;
+        let Some(mut lease) = self.state.lease(fence).cloned() else {
+            return false;
+        };
+        self.state.remove_lease(fence);
+        lease.end_ns = after(commit.time, time);
+        self.state.add_lease(fence, lease);
+        self.set_timer(context);
+        true
+    }
+}
+
+impl Apply<Retry<'_>> for Queues {
+    type Output = Option<Retried>;
+    const OUTPUT_BYTES_MAX: usize = 24;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Retry<'_>>, context: &mut Context<Self>) -> Self::Output {
+        let lane = lane_of(commit.command.queue, false).ok()?;
+        let state = &mut self.state;
+        let mut queue = *state.queues.get(&lane.name)?;
+        let dead = state.pile(queue.pile(true).id);
+        let spots: Vec<_> = dead.take(batch_size(commit.command.count)).collect();
+        for (spot, _) in &spots {
+            state.piled.remove(spot);
+            let returned = (queue.pile(false).id, commit.time.number(), spot.2);
+            state.piled.insert(returned, 0);
+        }
+        let moved = spots.len() as u64;
+        queue.pile_mut(true).count -= moved;
+        queue.pile_mut(false).count += moved;
+        state.queues.insert(lane.name.clone(), queue);
+        self.wake(&lane, spots.len(), context);
+        self.set_timer(context);
+        let left = queue.pile(true).count;
+        Some(Retried { moved, left })
+    }
+}
+
+impl Apply<Purge<'_>> for Queues {
+    type Output = Option<u64>;
+    const OUTPUT_BYTES_MAX: usize = 16;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Purge<'_>>, context: &mut Context<Self>) -> Option<u64> {
+        let Purge { queue, dead } = commit.command;
+        let count = self.empty(lane_of(queue, dead).ok()?, context)?;
+        self.work(context);
+        Some(count)
+    }
+}
+
+impl Apply<Delete<'_>> for Queues {
+    type Output = Option<u64>;
+    const OUTPUT_BYTES_MAX: usize = 16;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Delete<'_>>, context: &mut Context<Self>) -> Option<u64> {
+        let lane = |dead| lane_of(commit.command.queue, dead).ok();
+        let count = self.empty(lane(false)?, context)? + self.empty(lane(true)?, context)?;
+        let queue = self.state.queues.take(&lane(false)?.name)?;
+        let chore = Chore::EndAllOf(Owner::Queue(queue.id));
+        self.state.chores.insert((commit.time.number(), chore), ());
+        self.work(context);
+        Some(count + queue.leased)
+    }
+}
+
+impl Answer<Read> for Queues {
+    type Output<'a> = Option<Content<'a>>;
+
+    fn answer(&self, Read { receipt }: Read, _: &View) -> Option<Content<'_>> {
+        self.state.lease(receipt.fence)?;
+        let (key, _) = self.state.leased.get(&(receipt.fence, receipt.id))?;
+        self.store.bytes(*key).map(|bytes| Content { bytes })
+    }
+}
+
+impl Answer<List<'_>> for Queues {
+    type Output<'a> = Vec<Summary>;
+
+    fn answer(&self, list: List<'_>, _: &View) -> Vec<Summary> {
+        let queues = self.state.queues.range(Name::from(list.from.as_bytes())..);
+        let summaries = queues.take(batch_size(list.count)).map(|(name, queue)| {
+            let usage = self.store.usage(name);
+            Summary {
+                name: String::from_utf8_lossy(name.borrow()).into_owned(),
+                waiting: usage.fresh + queue.pile(false).count,
+                leased: queue.leased,
+                dead: queue.pile(true).count,
+                bytes: usage.bytes,
+            }
+        });
+        summaries.collect()
+    }
+}

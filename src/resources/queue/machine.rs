@@ -1,0 +1,275 @@
+//! The machine: how items move between queue, lease and pile, and the work of its one timer.
+
+use crate::queue::operations::{BATCH_ITEMS_MAX, Limits, Ready, Receipt};
+use crate::queue::state::{Chore, Lane, Owner, State};
+use crate::queue::store::{Key, Name, Store};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use core::cmp::Reverse;
+use core::time::Duration;
+use margay_machine::{Context, Digest, Machine, Residual, SessionChange, SessionId, TimerKey};
+
+/// The timer for the earliest chore.
+const TIMER: TimerKey = (1, 0);
+
+/// Items that one callback of the timer moves or releases. It finishes the lease that it has begun.
+/// Test: `many_items_are_released_in_slices`.
+const SLICE_ITEMS: usize = 1_024;
+
+/// Takers that are woken at once.
+const WOKEN_MAX: usize = 64;
+
+/// If items are still ready this long after takers were woken for them, others are woken.
+/// Test: `a_taker_that_does_not_come_delays_the_next_one_only_briefly`.
+const WAKE_AGAIN_NS: u64 = 100_000_000;
+
+/// The machine for keyspaces with queues.
+#[derive(Debug)]
+pub struct Queues {
+    pub(super) limits: Limits,
+    pub(super) state: State,
+    pub(super) store: Store,
+}
+
+/// What becomes of a leased item.
+#[derive(Clone, Copy)]
+pub(super) enum Fate {
+    Done,
+    Back { due_ns: u64, was_tried: bool },
+}
+
+impl Queues {
+    /// Takes items out of their leases, and wakes takers for those that return.
+    pub(super) fn settle(
+        &mut self,
+        receipts: &[Receipt],
+        fate: Fate,
+        context: &mut Context<Self>,
+    ) -> Vec<bool> {
+        let mut settled = Vec::with_capacity(receipts.len());
+        for of_lease in receipts.chunk_by(|one, next| one.fence == next.fence) {
+            let lease = self.state.lease(of_lease[0].fence);
+            let name = lease.map(|it| it.lane.name.clone());
+            for receipt in of_lease {
+                let was_leased = self.unlease(*receipt, fate, context.time().number());
+                settled.push(was_leased && name.is_some());
+            }
+            if let (Some(name), Fate::Back { .. }) = (name, fate) {
+                for dead in [false, true] {
+                    let name = name.clone();
+                    self.wake(&Lane { name, dead }, of_lease.len(), context);
+                }
+            }
+        }
+        settled
+    }
+
+    /// Returns whether the item was under this lease. An item of a deleted queue is released, whatever its fate.
+    fn unlease(&mut self, Receipt { fence, id }: Receipt, fate: Fate, now_ns: u64) -> bool {
+        let state = &mut self.state;
+        let Some((key, tries)) = state.leased.take(&(fence, id)) else {
+            return false;
+        };
+        let lease = state.leases.get_mut(&fence);
+        let lease = lease.expect("a lease ends with its last item");
+        lease.count -= 1;
+        let lease = lease.clone();
+        if lease.count == 0 {
+            state.remove_lease(fence);
+        }
+        let queue = state.queues.get_mut(&lease.lane.name);
+        if let Some(queue) = queue.filter(|it| it.id == lease.queue) {
+            queue.leased -= 1;
+            if let Fate::Back { due_ns, was_tried } = fate {
+                let tries = tries - u32::from(!was_tried);
+                let dead = lease.lane.dead || (1..=tries.into()).contains(&self.limits.tries_max);
+                let pile = queue.pile_mut(dead);
+                pile.count += 1;
+                let due_ns = if dead { now_ns } else { due_ns };
+                state.piled.insert((pile.id, due_ns, key), tries);
+                return true;
+            }
+        }
+        self.release(&lease.lane.name, key);
+        true
+    }
+
+    fn release(&mut self, name: &Name, key: Key) {
+        self.store.release(name, key);
+        self.forget_empty_run(name, key.run);
+    }
+
+    fn forget_empty_run(&mut self, name: &Name, run: u64) {
+        let old = (name.clone(), Reverse(run));
+        if self.state.old_runs.contains_key(&old)
+            && self.store.after(Key::start_of(run)).next().is_none()
+        {
+            self.state.old_runs.remove(&old);
+        }
+    }
+
+    /// The log time from which a lane has an item to take.
+    fn due_ns(&self, lane: &Lane) -> Option<u64> {
+        let queue = self.state.queues.get(&lane.name)?;
+        let piled = self.state.pile(queue.pile(lane.dead).id).next();
+        let fresh = self.store.after(queue.cursor).next().filter(|_| !lane.dead);
+        let piled = piled.map(|((_, due_ns, _), _)| due_ns);
+        piled.into_iter().chain(fresh.map(|it| it.0.due_ns)).min()
+    }
+
+    /// Wakes up to `count` takers if an item is ready, and sets an alarm for the others.
+    pub(super) fn wake(&mut self, lane: &Lane, count: usize, context: &mut Context<Self>) {
+        let now_ns = context.time().number();
+        let due_ns = self.state.first_taker(lane).and_then(|_| self.due_ns(lane));
+        if due_ns.is_none_or(|due_ns| due_ns > now_ns) {
+            return self.state.set_alarm(lane, due_ns);
+        }
+        let queue = String::from_utf8_lossy(lane.name.borrow()).into_owned();
+        let ready = Ready { queue };
+        for _ in 0..count.min(WOKEN_MAX) {
+            let Some(session) = self.state.first_taker(lane) else {
+                break;
+            };
+            self.state.stop_waiting(session, lane);
+            let session = SessionId::new(session);
+            if context.is_open(session) {
+                // This cannot fail: names are short, and a group that keeps entries has events.
+                let _ = context.publish(session, &ready);
+            }
+        }
+        let again_ns = self.state.first_taker(lane).map(|_| now_ns + WAKE_AGAIN_NS);
+        self.state.set_alarm(lane, again_ns);
+    }
+
+    /// Does a slice of the chores that are due. One that is not finished goes behind the others.
+    pub(super) fn work(&mut self, context: &mut Context<Self>) {
+        let (now_ns, mut left) = (context.time().number(), SLICE_ITEMS);
+        while left > 0
+            && let Some((first, ())) = self.state.chores.first()
+            && first.0 <= now_ns
+        {
+            let first = first.clone();
+            self.state.chores.remove(&first);
+            let (cost, is_finished) = self.work_on(&first.1, left, context);
+            left = left.saturating_sub(cost.max(1));
+            if !is_finished {
+                self.state.chores.insert((now_ns, first.1), ());
+            }
+        }
+        self.set_timer(context);
+    }
+
+    /// Returns how many items the step was worth, and whether the chore is finished.
+    fn work_on(
+        &mut self,
+        chore: &Chore,
+        left: usize,
+        context: &mut Context<Self>,
+    ) -> (usize, bool) {
+        match chore {
+            Chore::EndLease(fence) => (self.end_lease(*fence, context), true),
+            Chore::EndAllOf(owner) => {
+                if let Some(fence) = self.state.first_lease(*owner) {
+                    return (self.end_lease(fence, context), false);
+                }
+                if let Owner::Session(session) = *owner
+                    && let Some(lane) = self.state.first_wait(session)
+                {
+                    self.state.stop_waiting(session, &lane);
+                    self.wake(&lane, 0, context);
+                    return (1, false);
+                }
+                (1, true)
+            }
+            Chore::Wake(lane) => {
+                self.wake(lane, WOKEN_MAX, context);
+                (WOKEN_MAX, true)
+            }
+            Chore::DropRun(name, cursor) => {
+                let keys = self.store.after(*cursor).take(left);
+                let keys: Vec<Key> = keys.map(|(key, _)| key).collect();
+                keys.iter().for_each(|key| self.store.release(name, *key));
+                self.forget_empty_run(name, cursor.run);
+                (keys.len(), keys.len() < left)
+            }
+            Chore::DropPile(name, pile) => {
+                let spots: Vec<_> = self.state.pile(*pile).take(left).collect();
+                for (spot, _) in &spots {
+                    self.state.piled.remove(spot);
+                    self.release(name, spot.2);
+                }
+                (spots.len(), spots.len() < left)
+            }
+        }
+    }
+
+    /// Returns the items of a lease to their queue. They are at most [`BATCH_ITEMS_MAX`].
+    fn end_lease(&mut self, fence: u64, context: &mut Context<Self>) -> usize {
+        let leased = self.state.leased.range((fence, 0)..=(fence, u64::MAX));
+        let receipts: Vec<Receipt> = leased.map(|(it, _)| Receipt::new(fence, it.1)).collect();
+        debug_assert!((1..=BATCH_ITEMS_MAX).contains(&receipts.len()));
+        let (due_ns, was_tried) = (context.time().number(), true);
+        self.settle(&receipts, Fate::Back { due_ns, was_tried }, context);
+        receipts.len()
+    }
+
+    /// Sets the timer, unless it fires in time anyway. It is not put off: to fire for nothing costs less than to be set
+    /// at each acknowledgement.
+    pub(super) fn set_timer(&mut self, context: &mut Context<Self>) {
+        let now_ns = context.time().number();
+        let Some(&(due_ns, _)) = self.state.chores.first().map(|(first, ())| first) else {
+            return;
+        };
+        if !(now_ns + 1..=due_ns).contains(&self.state.timer_ns) {
+            self.state.timer_ns = due_ns;
+            let after = Duration::from_nanos(due_ns.saturating_sub(now_ns));
+            // This cannot fail: it is the only timer, and no chore is further ahead than a timer can be.
+            let _ = context.schedule(TIMER, after, None);
+        }
+    }
+}
+
+impl Machine for Queues {
+    type Options = Limits;
+    type Event = Ready;
+    const NAME: Option<&'static str> = Some("queue");
+
+    fn new(limits: Limits) -> Self {
+        Self::restore(limits, State::default())
+    }
+
+    /// Leaves all work to the timer, because many sessions can end in one entry. It fires before the next command.
+    fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
+        let (state, owner) = (&mut self.state, Owner::Session(session.number()));
+        if state.first_lease(owner).is_some() || state.first_wait(session.number()).is_some() {
+            let chore = (context.time().number(), Chore::EndAllOf(owner));
+            state.chores.insert(chore, ());
+            self.set_timer(context);
+        }
+    }
+
+    fn on_timer(&mut self, _: TimerKey, context: &mut Context<Self>) {
+        self.work(context);
+    }
+
+    fn digest(&self, digest: &mut Digest) {
+        self.store.digest(digest);
+    }
+}
+
+impl Residual for Queues {
+    type Frozen = State;
+
+    fn freeze(&self) -> State {
+        self.state.clone()
+    }
+
+    fn restore(limits: Limits, state: State) -> Self {
+        Self {
+            limits,
+            state,
+            store: Store::default(),
+        }
+    }
+}

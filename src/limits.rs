@@ -17,6 +17,10 @@
 //! Numbers that affect files (`*_BYTES_MAX` of batches, directories and records) are frozen: a smaller number would
 //! refuse data that an earlier version wrote. The others may be tuned, within the assertions.
 
+mod kept;
+
+pub use kept::*;
+
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 

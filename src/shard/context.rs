@@ -2,6 +2,7 @@
 
 use crate::shard::catch_up::Pacer;
 use crate::shard::checkpoint::Workers;
+use crate::shard::cleaning::Cleaner;
 use crate::shard::facts::NodeFacts;
 use crate::shard::group::agenda::Agenda;
 use crate::shard::group::budget::Budget;
@@ -71,6 +72,7 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) loads: Loads,
     /// The threads that encode and decode large states.
     pub(crate) workers: Workers,
+    pub(crate) cleaner: Cleaner,
     /// The versions that groups should have.
     pub(crate) versions: Rc<Versions>,
     /// The log format that may be written.
@@ -125,6 +127,7 @@ impl<S: Seams> ShardContext<S> {
             cold: ColdInbox::default(),
             loads: Loads::default(),
             workers: Workers::default(),
+            cleaner: Cleaner::default(),
             registry,
             versions: Rc::default(),
             format: Format::default(),

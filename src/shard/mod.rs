@@ -13,6 +13,7 @@
 //! | `membership` | which nodes and replicas there are: bootstrap, creation, deletion, replacement |
 //! | `changes` | on which nodes the replicas of each group should be, and which groups move now |
 //! | `checkpoint` | when a state is written, which entries may go, and how a member gets a state |
+//! | `cleaning` | which kept entries may go or are copied, and how a machine gets them back |
 //! | `catch_up` | how fast a follower that is far behind gets its entries |
 //! | `repair` | what becomes of a damaged replica, a lost quorum, and a callback that fails everywhere |
 //! | `divergence` | which replica stops when results differ |
@@ -35,6 +36,7 @@
 mod catch_up;
 mod changes;
 mod checkpoint;
+mod cleaning;
 mod cluster_map;
 mod context;
 mod disk;

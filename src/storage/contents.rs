@@ -9,6 +9,7 @@ use crate::storage::format::payload::CheckpointPointer;
 use crate::storage::format::witness::WitnessItem;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::memory::index::TailIndex;
+use crate::storage::memory::kept_places::KeptPlaces;
 use margay_raft::{HardState, Position};
 use margay_types::{GroupId, Incarnation, Index, ReplicaNumber};
 use std::path::PathBuf;
@@ -106,6 +107,8 @@ pub struct GroupContents {
     pub checkpoint: StoredCheckpoint,
     /// The places of the entries, without a gap.
     pub(crate) tail: TailIndex,
+    /// The places of all entries that may be kept.
+    pub(crate) kept: KeptPlaces,
 }
 
 /// Everything that a log has on its disk.

@@ -1,4 +1,4 @@
-//! The log of a shard. It is the only store: entries, votes, marks and checkpoints are records in it. The only other
+//! The log of a shard. It is the only store: entries, votes, copies and checkpoints are records in it. The only other
 //! files are the manifests.
 //!
 //! ```text
@@ -11,9 +11,6 @@
 //! Reading order: `format` defines the bytes, and `device` writes them. A shard appends to `log`, which fills
 //! `batches`, remembers in `memory` what they hold, and writes them to `segments`. `recovery` reads the log that an
 //! earlier process life left. `contents` is what recovery passes to `log`.
-//!
-//! Not done: copying live records out of mostly dead segments (record kind `copy`), and moving groups between logs
-//! (`adopt`). Both kinds already have their numbers.
 
 mod batches;
 pub mod contents;
@@ -39,6 +36,8 @@ pub use format::{
 };
 pub use log::Log;
 pub use log::append::NewEntry;
+pub use log::copying::{Copied, Source};
+pub use log::kept::LoadedKept;
 pub use log::lent::Lent;
 pub use log::load::{ChunkReader, Loaded};
 pub use log::pinned::PinnedCheckpoint;
@@ -46,5 +45,6 @@ pub use log::room::Room;
 pub use memory::batch_memory::Entries;
 pub(crate) use memory::group_table::GroupTable;
 pub use memory::index;
+pub use memory::kept_places::EntryId;
 pub use options::{LogOptions, Sequence};
 pub use segments::filling::format_log;

@@ -202,6 +202,8 @@ kinds! {
         Timing = 0x041B, Operator;
         /// The terms of a replica's log (`peer`). Since rules version 6.
         PeerLineage = 0x011A, Peer;
+        /// Kept entries that a member lacks (`peer`). Since rules version 8.
+        PeerKept = 0x011B, Peer;
         /// Acknowledges what a replica may have lost (`admin::GroupAcknowledge`). Since rules version 6.
         GroupAcknowledge = 0x042A, Operator;
         /// Asks to be told when the log has refreshed a session (`client::Renew`). Since protocol 7.

@@ -2,6 +2,7 @@
 
 use crate::limits::{STREAM_CHUNKS_MAX, STREAM_REPEAT_NS};
 use crate::shard::checkpoint::decoding::DecodedState;
+use crate::shard::checkpoint::fetching::Fetch;
 use crate::storage::Sequence;
 use margay_raft::Position;
 #[cfg(feature = "mutants")]
@@ -26,6 +27,8 @@ pub(super) struct Incoming {
     pub(super) at: Position,
     pub(super) offer: StreamOffer,
     pub(super) stage: Stage,
+    /// While the state is read, and entries that live at it are missing.
+    pub(super) fetch: Option<Fetch>,
     /// The next chunk to store.
     pub(super) next: u32,
     /// The chunks before this one were asked for.
@@ -46,6 +49,7 @@ impl Incoming {
             at,
             offer,
             stage: Stage::Receiving,
+            fetch: None,
             next: 0,
             asked: 0,
             hash: Xxh3::new(),
@@ -91,7 +95,9 @@ impl Incoming {
     /// May another state take its place? Not when this one is complete, or still arrives.
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let is_stuck = now_ns.saturating_sub(self.stored_ns) > STREAM_REPEAT_NS;
+        let is_fetch_stuck = |it: &Fetch| now_ns - it.advanced_ns > 2 * STREAM_REPEAT_NS;
         matches!(self.stage, Stage::Receiving) && (self.next == 0 || is_stuck)
+            || self.fetch.as_ref().is_some_and(is_fetch_stuck)
     }
 
     /// The next chunk is in the log, in this batch. Returns `false` if it was the last, and they are not what was

@@ -1,6 +1,5 @@
 //! Switches a replica to a state that arrived: core, log and machine together, in one turn.
 
-use crate::limits::STREAM_USELESS_NS;
 use crate::shard::checkpoint::incoming::{Incoming, Stage};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
@@ -35,13 +34,14 @@ impl Group {
                 let news = News::of_useless_state(self.id(), &error.to_string());
                 context.news.tell(news);
                 context.log.drop_chunks(self.id());
-                self.checkpoints.refill_after_ns = context.now_ns + STREAM_USELESS_NS;
+                self.delay_refill(context);
                 return;
             }
         };
 
         self.note_state_replaced(context);
         self.switch(context, &incoming, &configuration);
+        self.on_live_set_written(context, host.live().cloned().unwrap_or_default(), 0);
         self.replace_host(context, host, configuration);
         self.checkpoints
             .on_restored(incoming.at.index, incoming.offer.bytes);

@@ -6,7 +6,7 @@
 //!
 //!   stream   leader: sending, outgoing ── Offer ─────────────────────> member: receiving, incoming
 //!            (pins checkpoint and log)  <── Ask, some chunks at a time ──  (chunks go into its log)
-//!                                       ── Chunk ──> ...                   all there: decoding, installing
+//!                                       ── Chunk ──> ...                   all there: decoding, fetching, installing
 //! ```
 //!
 //! The member writes the chunks beside its present state, and switches with one record. It asks for what it lacks, so a
@@ -15,6 +15,7 @@
 mod decoding;
 mod encoders;
 mod encoding;
+mod fetching;
 mod format;
 mod incoming;
 mod installing;
@@ -26,6 +27,7 @@ mod writing;
 
 use crate::limits::{
     CHECKPOINT_TRIGGER_BYTES, CHECKPOINT_TRIGGER_BYTES_PER_SESSION, CHECKPOINT_TRIGGER_FACTOR,
+    STREAM_USELESS_NS,
 };
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
@@ -34,6 +36,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::upkeep::Task;
 use encoders::Encoders;
 use incoming::Incoming;
+use margay_machine::LiveSet;
 use margay_types::Index;
 use outgoing::{Latecomers, Outgoing};
 use writing::Writing;
@@ -196,7 +199,22 @@ impl Group {
 
     /// How much the state has, or may have by now.
     pub(crate) fn state_bytes(&self) -> u64 {
-        self.checkpoints.newest_bytes + self.machine.triggers.appended_bytes
+        let kept_bytes = self.kept.live_at_checkpoint().bytes();
+        self.checkpoints.newest_bytes + kept_bytes + self.machine.triggers.appended_bytes
+    }
+
+    /// The state of another replica would be of no use for a while.
+    pub(crate) fn delay_refill<S: Seams>(&mut self, context: &ShardContext<S>) {
+        self.checkpoints.refill_after_ns = context.now_ns + STREAM_USELESS_NS;
+    }
+
+    /// The live sets of the checkpoints that are kept for members, each with its index.
+    pub(crate) fn pinned_live_sets(&self) -> impl Iterator<Item = (Index, &LiveSet)> {
+        let streams = self
+            .leader_state()
+            .into_iter()
+            .flat_map(|it| &it.streams.outgoing);
+        streams.map(|stream| (stream.at.index, &stream.live))
     }
 
     /// The replica is set aside. It forgets the checkpoints that it was receiving and writing.

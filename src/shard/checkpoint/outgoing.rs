@@ -5,6 +5,7 @@ use crate::limits::{
     STREAM_REPEAT_NS,
 };
 use crate::storage::PinnedCheckpoint;
+use margay_machine::LiveSet;
 use margay_raft::Position;
 use margay_types::{Index, ReplicaNumber};
 
@@ -16,6 +17,8 @@ pub(super) struct Outgoing {
     pub(super) at: Position,
     /// `None` once the member has it.
     pub(super) checkpoint: Option<PinnedCheckpoint>,
+    /// The entries that live at the checkpoint. They stay for the member, too.
+    pub(super) live: LiveSet,
     /// The next chunk to send, and the one behind the last that the member wants.
     next: u32,
     end: u32,
@@ -68,11 +71,16 @@ impl Ground {
 }
 
 impl Outgoing {
-    pub(crate) fn new(to: ReplicaNumber, checkpoint: PinnedCheckpoint, now_ns: u64) -> Self {
+    pub(crate) fn new(
+        to: ReplicaNumber,
+        (checkpoint, live): (PinnedCheckpoint, LiveSet),
+        now_ns: u64,
+    ) -> Self {
         Self {
             to,
             at: checkpoint.pointer.at,
             checkpoint: Some(checkpoint),
+            live,
             next: 0,
             end: 0,
             is_waiting: false,

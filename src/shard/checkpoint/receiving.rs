@@ -2,6 +2,7 @@
 
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_USELESS_NS, STREAM_WITHOUT_ROOM_NS};
 use crate::shard::checkpoint::decoding::{DecodedState, NotRead};
+use crate::shard::checkpoint::fetching::Fetch;
 use crate::shard::checkpoint::incoming::{Incoming, Stage};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
@@ -227,6 +228,7 @@ impl Group {
         };
         match result {
             Ok(arrived) if arrived.is_at(incoming.at.index) => {
+                incoming.fetch = Fetch::of(arrived.host.live(), context.now_ns);
                 incoming.stage = Stage::Read(arrived);
                 self.try_install(context);
             }
@@ -251,6 +253,10 @@ impl Group {
         let at = self.checkpoints.incoming.as_ref()?.at;
         if !self.would_use(at) {
             self.drop_incoming(context);
+            return None;
+        }
+        if self.checkpoints.incoming.as_ref()?.fetch.is_some() {
+            context.clean(self.id());
             return None;
         }
         let mut incoming = self.checkpoints.incoming.take()?;

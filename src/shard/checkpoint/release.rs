@@ -75,7 +75,8 @@ impl Group {
 impl<S: Seams> Shard<S> {
     /// Tells the groups that keep the log from freeing a segment, and returns them. Their next visit acts on it.
     pub(crate) fn mark_holders(&mut self) -> Vec<GroupId> {
-        let holders = self.holders();
+        let mut holders = self.holders();
+        holders.extend(self.releasers());
         for id in &holders {
             if let Some(group) = self.groups.get_mut(id) {
                 group.checkpoints.holds_space = true;

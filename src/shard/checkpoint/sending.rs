@@ -158,7 +158,8 @@ impl Leader<'_> {
             }
             match context.log.pin_checkpoint(group) {
                 Some(checkpoint) => {
-                    let mut stream = Outgoing::new(to, checkpoint, now_ns);
+                    let live = self.kept.live_at_checkpoint().clone();
+                    let mut stream = Outgoing::new(to, (checkpoint, live), now_ns);
                     stream.begun_ns = begun_ns;
                     self.state.streams.outgoing.push(stream);
                 }

@@ -28,7 +28,7 @@ use crate::storage::payload::{
     CHUNK_HEADER_BYTES, CheckpointPointer, ChunkHeader, POINTER_BYTES, Tail,
 };
 use crate::storage::{Disk, Room, record};
-use margay_machine::StopReason;
+use margay_machine::{LiveSet, StopReason};
 use margay_raft::{EntryKind, MemberProgress, Position};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 use std::collections::VecDeque;
@@ -51,6 +51,8 @@ pub(super) struct Writing {
     pub(super) stream_hash: Xxh3,
     pub(super) stream_bytes: u64,
     chunks_written: u32,
+    /// The entries that live at the checkpoint, and the bytes that were released up to there.
+    kept: (LiveSet, u64),
     /// The time since which there is no space for the next piece.
     pub(super) without_space_ns: Option<u64>,
     /// See [`Checkpoints::is_versioned`].
@@ -64,10 +66,10 @@ impl Group {
     }
 
     /// Can the group take a checkpoint of at most `bytes_max`? Not while it is writing a large one.
-    pub(super) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
+    pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
         let bytes = self.checkpoints.bytes();
         let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
-        let is_busy = is_writing_much || self.checkpoints.incoming.is_some();
+        let is_busy = is_writing_much || self.is_being_refilled() || self.is_rebuilding();
         self.machine.stopped.is_none() && bytes <= bytes_max && !is_busy
     }
 
@@ -97,7 +99,8 @@ impl Group {
     /// of space. A follower that is behind or has stopped does not ask for that: it has not taken earlier checkpoints,
     /// so more would not help. But a stopped one may need the state from behind the entry that stopped it.
     pub(super) fn ask_for_checkpoint(&mut self, holds_space: bool) {
-        let is_current = self.machine.host.applied_index() == self.replica.commit_index();
+        let is_current = self.machine.host.applied_index() == self.replica.commit_index()
+            && !self.is_rebuilding();
         let would_take_it =
             is_current && self.machine.stopped.is_none() && !self.is_writing_checkpoint();
         let is_wanted = (holds_space && would_take_it) || self.machine.triggers.needs_newer_state;
@@ -114,7 +117,7 @@ impl Group {
             .is_some_and(|leader| leader.is_housekeeping() || leader.replica.is_transferring());
         let is_stuck =
             context.log.room() >= Room::Hard || (waits && context.log.is_in_doubt(self.id()));
-        let has_applied = applied > Index::ZERO;
+        let has_applied = applied > Index::ZERO && !self.is_rebuilding();
         if is_stuck
             && has_applied
             && self.machine.stopped.is_none()
@@ -165,6 +168,10 @@ impl Group {
             stream_hash: Xxh3::new(),
             stream_bytes: 0,
             chunks_written: 0,
+            kept: (
+                self.machine.host.live().cloned().unwrap_or_default(),
+                self.machine.host.released_bytes(),
+            ),
             without_space_ns: None,
             is_versioned: self.machine.host.rules() > Rules::FIRST,
         };
@@ -329,6 +336,7 @@ impl Group {
         self.checkpoints.newest_bytes = writing.stream_bytes;
         self.checkpoints.outgrew_bytes = 0;
         self.checkpoints.is_versioned = writing.is_versioned;
+        self.on_live_set_written(context, writing.kept.0, writing.kept.1);
     }
 
     /// Lets a checkpoint that would only free space wait for a backlog of timers, and returns whether it does. It would

@@ -17,9 +17,9 @@ use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Purpose;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
-use crate::storage::record::{self, RecordView};
+use crate::storage::record::{self, RecordKind, RecordView};
 use crate::storage::{Disk, Lent, Loaded, StorageError};
-use margay_machine::{Answers, Host, Input, Recipient};
+use margay_machine::{Answers, Host, Input, InputError, KeepingEntry, Recipient, Stopped};
 use margay_raft::{Configuration, EntryKind, Position};
 use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
@@ -32,6 +32,8 @@ pub(super) enum Loading {
     No,
     /// Yes, or it waits for a place. Applying continues when the entries arrive.
     UnderWay,
+    /// No, but the machine must get its kept entries first.
+    Rebuilding,
 }
 
 impl Group {
@@ -230,7 +232,7 @@ impl Group {
                 .machine
                 .host
                 .apply(index, log_time, term, input, answers),
-            Err(_) => Err(self.machine.host.stop_unfit(index)),
+            Err(_) => apply_keeping(&mut self.machine.host, entry, answers),
         };
         match applied {
             Ok(()) => {
@@ -299,6 +301,34 @@ impl Group {
             }
         }
     }
+}
+
+/// Applies an entry that is no [`Input`]: one that may be kept, or one of a later version.
+#[inline(never)]
+fn apply_keeping(
+    host: &mut Host,
+    entry: &RecordView<'_>,
+    answers: &mut Answers,
+) -> Result<(), Stopped> {
+    match keeping_entry(entry) {
+        Ok(entry) => host.apply_keeping(&entry, answers),
+        Err(_) => Err(host.stop_unfit(entry.index())),
+    }
+}
+
+/// Decodes an entry that may be kept.
+pub(crate) fn keeping_entry<'a>(record: &RecordView<'a>) -> Result<KeepingEntry<'a>, InputError> {
+    let kind = record.kind();
+    let time = record
+        .log_time()
+        .filter(|_| kind == RecordKind::Entry(EntryKind::CommandKeeping));
+    let place = (
+        record.index(),
+        time.ok_or(InputError::Kind(kind.number()))?,
+        record.term(),
+    );
+    let bytes = u32::try_from(record.bytes().len()).expect("a record is small");
+    KeepingEntry::decode(place, (record.checksum(), bytes), record.payload())
 }
 
 /// What a client receives when an entry has opened its session. The attachment number is set later, when the session is

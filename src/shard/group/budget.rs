@@ -38,6 +38,15 @@ impl Budget {
         self.ns_left = APPLY_NS_PER_TURN;
     }
 
+    /// Counts work of a machine that has taken this long.
+    pub(crate) fn spend(&mut self, took_ns: u64, bytes: usize) {
+        self.ns_left = self.ns_left.saturating_sub(took_ns);
+        self.bytes_left = match self.ns_left {
+            0 => 0,
+            _ => self.bytes_left.saturating_sub(bytes),
+        };
+    }
+
     /// May no more entries be applied in this turn?
     pub(crate) fn is_spent(&self) -> bool {
         self.bytes_left == 0

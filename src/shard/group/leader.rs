@@ -12,6 +12,7 @@
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::catch_up::CatchUps;
 use crate::shard::checkpoint::{Checkpoints, Streams};
+use crate::shard::cleaning::KeptEntries;
 use crate::shard::context::ShardContext;
 use crate::shard::divergence::ChainReports;
 use crate::shard::group::agenda::OnAgenda;
@@ -45,6 +46,7 @@ pub(crate) struct Leader<'a> {
     pub(crate) state: &'a mut LeaderState,
     pub(crate) replica: LeadingCore<'a>,
     pub(crate) machine: &'a mut MachineInstance,
+    pub(crate) kept: &'a KeptEntries,
     pub(crate) checkpoints: &'a Checkpoints,
     pub(crate) identity: &'a Identity,
     members: &'a Members,
@@ -133,6 +135,7 @@ impl Group {
                 tail: &mut self.tail,
                 listeners: &mut self.listeners,
                 on_agenda: &mut self.on_agenda,
+                kept: &self.kept,
             }),
             None => Err(self.routing().not_leader()),
         }

@@ -104,6 +104,7 @@ impl Group {
         self.look_at_listeners(context);
         self.skips.announce(&mut self.machine.host);
         self.replica.set_applies(Applies::Yes);
+        self.on_new_machine(context);
         context.drop_apart(before.host, bytes_before);
     }
 
@@ -115,6 +116,9 @@ impl Group {
         }
         if stopped.reason == StopReason::SkipCameLate {
             self.give_up_checkpoint(context);
+        }
+        if self.machine.host.stopped().is_some() {
+            context.dismantle(&mut self.machine.host);
         }
         self.machine.stopped = Some(Box::new(stopped));
         self.replica.set_applies(Applies::Stopped);
@@ -156,16 +160,21 @@ impl Group {
 
 impl<S: Seams> ShardContext<S> {
     /// Drops a state. A frozen copy shares its data, so a large state can be freed on another thread.
-    pub(super) fn drop_apart(&mut self, host: Host, bytes: u64) {
-        if bytes < DROPPED_AT_ONCE_BYTES_MAX {
-            return;
-        }
-        if let Ok(frozen) = host.freeze() {
-            drop(host);
+    pub(super) fn drop_apart(&mut self, mut host: Host, bytes: u64) {
+        let frozen =
+            (bytes >= DROPPED_AT_ONCE_BYTES_MAX).then(|| (host.freeze(), host.live().cloned()));
+        self.dismantle(&mut host);
+        drop(host);
+        self.drop_aside(frozen, bytes);
+    }
+
+    /// Drops a value of about this size, on another thread if it is large.
+    pub(crate) fn drop_aside(&self, value: impl Send + 'static, bytes: u64) {
+        if bytes >= DROPPED_AT_ONCE_BYTES_MAX {
             let disk = self.log.disk().clone();
             self.log.disk().spawn(Box::pin(async move {
                 // Without a thread it is dropped here.
-                let _ = disk.aside(Box::new(move || drop(frozen))).await;
+                let _ = disk.aside(Box::new(move || drop(value))).await;
             }));
         }
     }

@@ -31,6 +31,7 @@ pub(crate) mod sessions;
 pub(crate) mod timers;
 
 use crate::shard::checkpoint::Checkpoints;
+use crate::shard::cleaning::KeptEntries;
 use crate::shard::context::ShardContext;
 use crate::shard::group::events::listeners::Listeners;
 use crate::shard::health::Overruns;
@@ -87,6 +88,7 @@ pub(crate) struct Group {
     pub(crate) quiescence: Quiescence,
     listeners: Listeners,
     pub(crate) skips: Skips,
+    pub(crate) kept: KeptEntries,
 }
 
 /// The end of the group's log on this shard.
@@ -129,6 +131,7 @@ impl Group {
             quiescence: Quiescence::default(),
             listeners: Listeners::default(),
             skips: Skips::default(),
+            kept: KeptEntries::default(),
             replica,
             identity,
         }
@@ -163,7 +166,7 @@ impl Group {
         self.leave(context);
         self.drop_checkpoint_work(context);
         self.on_agenda = OnAgenda::default();
-        self.loading = Loading::No;
+        self.suspend_applying(self.is_rebuilding());
 
         self.upkeep_ns = upkeep::NEVER;
         self.stamps.set_aside();
@@ -195,7 +198,15 @@ impl Group {
 
     /// Are committed entries being read from disk for the machine?
     pub(crate) fn is_loading(&self) -> bool {
-        self.loading != Loading::No
+        self.loading == Loading::UnderWay
+    }
+
+    /// A new machine applies nothing for as long as it is rebuilt.
+    pub(crate) fn suspend_applying(&mut self, is_rebuilding: bool) {
+        self.loading = match is_rebuilding {
+            true => Loading::Rebuilding,
+            false => Loading::No,
+        };
     }
 
     /// The core's log was replaced by a checkpoint of another replica.

@@ -21,7 +21,7 @@ use margay_machine::{CommandView, Outcome, SKIP};
 use margay_raft::{EntryKind, ProposeError};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, SequenceNumber, SessionId};
+use margay_types::{Index, Rules, SequenceNumber, SessionId};
 use margay_wire::refusal::Refusal;
 
 impl Group {
@@ -85,7 +85,7 @@ impl Leader<'_> {
         {
             return Err(Refusal::BadOperation);
         }
-        self.append_for(context, to, EntryKind::CommandPlain, payload)?;
+        self.append_for(context, to, self.kind_of(&header)?, payload)?;
         self.state.door.on_taken();
 
         Ok(())
@@ -136,7 +136,7 @@ impl Leader<'_> {
             return Err(Refusal::WindowFull);
         }
         self.admit_output(session, &command, context.now_ns)?;
-        self.append_for(context, to, EntryKind::CommandPlain, payload)?;
+        self.append_for(context, to, self.kind_of(header)?, payload)?;
         let output_bytes_max = command.cached_bytes_max;
         self.state
             .sequencing
@@ -144,6 +144,17 @@ impl Leader<'_> {
         self.state.door.on_taken();
 
         Ok(())
+    }
+
+    /// The kind of a command's entry. Members with older rules could not keep one.
+    #[inline]
+    fn kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
+        let host = &self.machine.host;
+        match host.keeps(command.operation) {
+            false => Ok(EntryKind::CommandPlain),
+            true if host.rules() >= Rules::KEEPING => Ok(EntryKind::CommandKeeping),
+            true => Err(Refusal::BadOperation),
+        }
     }
 
     /// Appends an entry, and answers the request when it is applied.

@@ -52,7 +52,9 @@ impl Group {
         if self.replica.standing() != Standing::Whole || self.replica.leader().is_none() {
             return Err(self.routing().not_leader());
         }
-        let is_behind = self.is_far_behind(self.reads.leader_commit) || self.is_being_refilled();
+        let is_behind = self.is_far_behind(self.reads.leader_commit)
+            || self.is_being_refilled()
+            || self.is_rebuilding();
         if is_behind && !self.is_leading() {
             let retry_after_ms = NOT_READY_RETRY_MS;
             return Err(Refusal::NotReady { retry_after_ms });

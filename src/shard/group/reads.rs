@@ -128,7 +128,7 @@ impl Reads {
         term: Term,
         context: &mut ShardContext<S>,
     ) -> bool {
-        if self.confirmed.is_empty() {
+        if self.confirmed.is_empty() || host.next_to_reinstate().is_some() {
             return true;
         }
         let behind = (host.applied_index().next(), ReadId(0));

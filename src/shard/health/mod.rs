@@ -34,6 +34,7 @@ use surveys::Surveys;
 
 pub use news::News;
 pub(crate) use news::Notices;
+pub(crate) use news::lost_in_words;
 pub(crate) use reason::reason;
 pub(crate) use slow_machine::{BUDGET_NS, Overruns, SLOW_APPLY_NS, SlowEntries};
 
@@ -80,7 +81,11 @@ impl<S: Seams> Shard<S> {
         let forgot = self.groups.values();
         let forgot = forgot.filter_map(|group| group.news_of_standing());
         let forgot = forgot.chain(self.groups.values().flat_map(|it| it.news_of_losses()));
-        for news in damaged.chain(stopped).chain(slow).chain(forgot) {
+        let lost = self
+            .groups
+            .values()
+            .filter_map(|it| it.news_of_lost_entries(now_ns));
+        for news in damaged.chain(lost).chain(stopped).chain(slow).chain(forgot) {
             reasons.push(reason(own, news.code, news.group, news.text));
         }
         if self.is_stopping() {

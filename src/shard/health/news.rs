@@ -24,6 +24,21 @@ pub struct News {
     pub text: String,
 }
 
+/// Names kept entries that are lost, the first few by their indexes.
+pub(crate) fn lost_in_words(lost: &[Index]) -> String {
+    const NAMED_MAX: usize = 8;
+    let named: Vec<String> = lost.iter().take(NAMED_MAX).map(Index::to_string).collect();
+    let more = if lost.len() > NAMED_MAX {
+        " and more"
+    } else {
+        ""
+    };
+    format!(
+        "kept entries are damaged, and no member has sent them: {}{more}",
+        named.join(", ")
+    )
+}
+
 impl News {
     /// The machine of a group stopped applying.
     pub(crate) fn of_stopped(group: GroupId, stopped: &Stopped) -> Self {
@@ -43,6 +58,16 @@ impl News {
             StopReason::Diverged => Code::ReplicaDiverged,
         };
         let (group, text) = (Some(group), stopped.to_string());
+        Self { code, group, text }
+    }
+
+    /// A machine runs, although entries that it keeps are lost.
+    pub(crate) fn of_lost_entries(group: GroupId, lost: &[Index]) -> Self {
+        let text = format!(
+            "{}; the machine still has their effect, but a restart of this node would stop it until they are released",
+            lost_in_words(lost)
+        );
+        let (code, group) = (Code::DamageFound, Some(group));
         Self { code, group, text }
     }
 

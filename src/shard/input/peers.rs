@@ -82,6 +82,7 @@ impl<S: Seams> Shard<S> {
             PeerFrame::Removals(body) => self.on_removal_word(peer, body),
             PeerFrame::Lineage(body) => self.on_lineage(peer, body),
             PeerFrame::Missing(body) => self.on_missing(peer, body),
+            PeerFrame::Kept(body) => self.on_kept_word(peer, body),
             // Clippy names a frame that has no arm.
             _ => {}
         }

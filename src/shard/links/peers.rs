@@ -13,9 +13,9 @@ use margay_raft::{AppendEntries, Message};
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::MapNode;
 use margay_wire::peer::{
-    AppendHead, ChainWord, Envelope, Invitation, MessagesWriter, Missing, Plea, RestWord,
-    StreamWord, write_chains, write_invitation, write_missing, write_pleas, write_rest, write_room,
-    write_stream,
+    AppendHead, ChainWord, Envelope, Invitation, KeptSays, MessagesWriter, Missing, Plea, RestWord,
+    StreamWord, write_chains, write_invitation, write_kept, write_missing, write_pleas, write_rest,
+    write_room, write_stream,
 };
 
 /// An open connection to a peer.
@@ -333,6 +333,20 @@ impl Peers {
         if self.link(peer).is_some() {
             self.scratch.clear();
             write_missing(&mut self.scratch, missing, records);
+            outbox.send_peer(peer, &self.scratch);
+        }
+    }
+
+    /// Asks a member for kept entries, or sends it some.
+    pub(crate) fn send_kept(
+        &mut self,
+        (peer, envelope): (PeerId, Envelope),
+        says: &KeptSays<'_>,
+        outbox: &mut impl Outbox,
+    ) {
+        if self.link(peer).is_some() {
+            self.scratch.clear();
+            write_kept(&mut self.scratch, envelope, says);
             outbox.send_peer(peer, &self.scratch);
         }
     }

@@ -6,7 +6,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::{Description, Identity, NewReplica, is_tombstone};
 use crate::shard::shard::Shard;
 use crate::storage::payload::Created;
-use margay_machine::{Host, HostError, Registry, Stream};
+use margay_machine::{Host, HostError, LiveSet, Registry, Stream};
 use margay_raft::Replica;
 use margay_types::{GroupId, Term};
 use std::collections::VecDeque;
@@ -38,7 +38,20 @@ impl<S: Seams> Shard<S> {
         }
         let machine = found.created.machine.clone();
         let new_replica = (&found.created, &found.description);
+        let spare = found
+            .host
+            .as_ref()
+            .filter(|_| self.context.log.last_kept(id).is_some());
+        let spare = spare.cloned();
         let host = host_of(&self.context.registry, new_replica, found.host);
+        // A binary that refuses the group must not free its entries.
+        let live = match (&host, spare) {
+            (Ok(host), _) => Some(host.live().cloned().unwrap_or_default()),
+            (Err(_), Some(pieces)) => {
+                LiveSet::of_checkpoint(&mut Stream::new(pieces.into_iter())).ok()
+            }
+            (Err(_), None) => None,
+        };
         // If this binary lacks what the group needs, it refuses only this group and serves the others. The replica
         // still stores entries and votes.
         let host =
@@ -69,6 +82,8 @@ impl<S: Seams> Shard<S> {
         group
             .checkpoints
             .on_restored(checkpoint, found.checkpoint_bytes);
+        group.on_live_set_found(&mut self.context, live);
+        group.on_new_machine(&mut self.context);
         self.add_group(group);
     }
 

@@ -74,6 +74,15 @@ impl<S: Seams> Shard<S> {
         }
     }
 
+    /// Kept entries in these segments could not be read.
+    pub(crate) fn doubt_segments(&mut self, segments: &[SegmentName]) {
+        for segment in segments {
+            if !self.context.log.is_doubtful(*segment) {
+                self.on_damaged_segment(*segment);
+            }
+        }
+    }
+
     fn on_damaged_segment(&mut self, segment: SegmentName) {
         self.context.news.tell(News::of_damaged_segment(segment));
         self.context.log.doubt(segment);

@@ -13,10 +13,10 @@ use crate::shard::disk::recovery::{RecoveredReplica, ReplicaError};
 use crate::shard::links::address::PeerId;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
-use crate::storage::{Disk, Loaded, SegmentName, StorageError};
+use crate::storage::{Disk, Loaded, LoadedKept, SegmentName, StorageError};
 use margay_raft::AppendEntries;
-use margay_types::{GroupId, ReplicaNumber};
-use margay_wire::peer::Missing;
+use margay_types::{GroupId, Index, ReplicaNumber};
+use margay_wire::peer::{Envelope, Missing};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -42,6 +42,24 @@ pub(crate) enum LoadFor {
         /// The number of the chunk.
         number: u32,
     },
+}
+
+/// The number of a rebuild, and the last entry of one of its pieces.
+pub(crate) type PieceId = (u64, Index);
+
+/// What the work on kept entries has waited for.
+#[derive(Debug)]
+pub(crate) enum Cleaned {
+    /// The next turn.
+    Step,
+    /// The end of a pause.
+    Pause,
+    /// Entries of the segment that is being emptied.
+    ToCopy(Vec<(GroupId, LoadedKept)>),
+    /// Entries for a member, with the envelope of the answer.
+    ToLend((PeerId, Envelope), LoadedKept),
+    /// Entries for a machine that is rebuilt.
+    ToReinstate(GroupId, PieceId, LoadedKept),
 }
 
 /// The result of a cold task.
@@ -115,6 +133,8 @@ pub(crate) enum ColdDone<D: Disk> {
         /// The piece, or the end of the stream.
         piece: Piece,
     },
+    /// The work on kept entries can go on.
+    Cleaning(Cleaned),
     /// The pause between two pieces for followers that are far behind is over.
     CatchUpsDue,
     /// The log can grow by this many bytes.

@@ -59,6 +59,8 @@ pub enum RunClass {
     Other = 5,
     /// What is remembered of other members. Without it, an older memory counts, which says less.
     Recollections = 6,
+    /// Copies of kept entries. The live set of a checkpoint shows whether one is missed.
+    Copies = 7,
 }
 
 impl RunClass {
@@ -87,12 +89,12 @@ impl RunClass {
             RecordKind::Marks
             | RecordKind::CheckpointChunk
             | RecordKind::CheckpointPointer
-            | RecordKind::Copy
             | RecordKind::Witness
             | RecordKind::Restart
             | RecordKind::Accepted
             | RecordKind::Recovered => Self::Other,
             RecordKind::Recollections => Self::Recollections,
+            RecordKind::Copy => Self::Copies,
         }
     }
 
@@ -101,7 +103,11 @@ impl RunClass {
     pub const fn is_entries(self) -> bool {
         match self {
             Self::Plain | Self::Configuration | Self::Keeping => true,
-            Self::HardState | Self::Truncation | Self::Other | Self::Recollections => false,
+            Self::HardState
+            | Self::Truncation
+            | Self::Other
+            | Self::Recollections
+            | Self::Copies => false,
         }
     }
 
@@ -116,6 +122,7 @@ impl RunClass {
             Self::Truncation => "truncation",
             Self::Other => "other",
             Self::Recollections => "recollections",
+            Self::Copies => "copies",
         }
     }
 
@@ -136,6 +143,7 @@ impl RunClass {
             4 => Self::Truncation,
             5 => Self::Other,
             6 => Self::Recollections,
+            7 => Self::Copies,
             _ => return None,
         })
     }

@@ -12,6 +12,7 @@
 //!  marks              0             greatest `released by`   items: index u64 · released by u64 · part u16 · zero 6
 //!  checkpoint chunk   0             C                stream epoch u64 · number u32 · zero u32 · bytes
 //!  checkpoint pointer term at C     C                see [`CheckpointPointer`]
+//!  copy               0             0                the records of kept entries
 //!  group removed      0             0                nothing
 //!  recollections      0             0                encoded by `raft`
 //!  restart            0             last kept batch  its header's hash 16 · process life u64 · recovery epoch u64

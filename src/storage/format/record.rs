@@ -165,6 +165,12 @@ impl<'a> RecordView<'a> {
         fits.then(|| Index::new(header.index.get()))
     }
 
+    /// Does the header at the start of `bytes` name this group and kind? Nothing else is checked.
+    pub(crate) fn claims(bytes: &[u8], group: GroupId, kind: RecordKind) -> bool {
+        let header = Header::ref_from_prefix(bytes);
+        header.is_ok_and(|(it, _)| (it.group.get(), it.kind) == (group.number(), kind.number()))
+    }
+
     /// Reads the record at the start of `bytes` without checking the checksum. All records in `bytes` must have been
     /// checked or created by this process.
     ///

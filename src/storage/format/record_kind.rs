@@ -25,7 +25,7 @@ pub enum RecordKind {
     Adopt,
     /// The replica is removed for good.
     GroupRemoved,
-    /// Another record, copied to the tail with its origin.
+    /// Whole entries that a machine keeps, written again.
     Copy,
     /// Which batches became durable recently; see [`super::witness`].
     Witness,

@@ -13,8 +13,8 @@ use crate::storage::format::payload::{Created, Mark};
 use crate::storage::format::record;
 use crate::storage::format::record::{RecordFields, RecordKind, RecordView};
 use crate::storage::log::Log;
-use crate::storage::memory::group_log::GroupLog;
 use crate::storage::memory::index::{IndexItem, TailIndex};
+use crate::storage::memory::kept_places::{EntryId, KeptPlaces};
 use crate::storage::memory::ledger::Use;
 use crate::storage::options::{Sequence, Waiter};
 use margay_raft::{EntryKind, HardState, Position, WriteId};
@@ -199,7 +199,7 @@ impl<D: Disk> Log<D> {
             replica: created.replica,
             recovery_number: created.recovery_number,
         };
-        let born = GroupLog::new(GroupContents {
+        self.add_group(GroupContents {
             group,
             identity,
             hard_state: HardState::default(),
@@ -213,10 +213,8 @@ impl<D: Disk> Log<D> {
                 chunks: Vec::new(),
             },
             tail: TailIndex::default(),
+            kept: KeptPlaces::default(),
         });
-        self.ledger.add(Use::Checkpoint, born.checkpoint_segments());
-        self.checkpoint_bytes += born.bytes_of_checkpoints();
-        self.groups.insert(group, born);
         self.note_group_count();
         Ok(Sequence(place.sequence))
     }
@@ -266,6 +264,7 @@ impl<D: Disk> Log<D> {
         let place = self.append_own(own, &[], Waiter::Nobody)?;
         self.keep_dead();
         self.ledger.forget_pointers(group);
+        self.kept.remove(group, place.sequence, &mut self.ledger);
         if let Some(mut gone) = self.groups.remove(group) {
             self.checkpoint_bytes -= gone.bytes_of_checkpoints();
             let checkpoints = gone.checkpoint_segments();
@@ -329,9 +328,6 @@ impl<D: Disk> Log<D> {
             term: fields.term,
             index: fields.index,
         };
-        if fields.kind == RecordKind::Entry(EntryKind::Configuration) {
-            group.configurations.push(fields.index);
-        }
         let last_run = std::mem::replace(&mut group.last_run, placed.run);
         let grows = |item: &IndexItem| {
             last_run != NO_RUN && item.sequence == place.sequence && item.term == fields.term
@@ -358,11 +354,28 @@ impl<D: Disk> Log<D> {
                 self.ledger.add(Use::Entries, [place.segment]);
             }
         }
-        if fields.kind == RecordKind::Entry(EntryKind::Configuration) {
-            self.keep_dead();
+        if fields.kind != RecordKind::Entry(EntryKind::CommandPlain) {
+            self.on_other_entry(fields, placed);
         }
         self.note(fields.group, write);
         Sequence(place.sequence)
+    }
+
+    /// Notes the entries that stay when a checkpoint replaces their neighbours.
+    #[inline(never)]
+    fn on_other_entry(&mut self, fields: &RecordFields, placed: Placed) {
+        if fields.kind == RecordKind::Entry(EntryKind::Configuration) {
+            let group = self.groups.expect_mut(fields.group);
+            group.configurations.push(fields.index);
+            self.keep_dead();
+        } else if fields.kind == RecordKind::Entry(EntryKind::CommandKeeping) {
+            let open = self.open.as_ref().expect("the entry is in it");
+            let bytes = open.batch.lend(placed.offset, placed.bytes);
+            let record = record::lent_records(&bytes)
+                .next()
+                .expect("it was just placed");
+            self.on_keeping(fields.group, EntryId::of(&record), self.place_of(placed));
+        }
     }
 
     /// Notes that the open batch holds a record of `write`, so that the write is reported when this batch is durable.

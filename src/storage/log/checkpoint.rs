@@ -256,6 +256,12 @@ impl<D: Disk> Log<D> {
         self.retire_entries(sequence, gone);
     }
 
+    /// The batch with the pointer of the group's newest checkpoint.
+    #[must_use]
+    pub fn pointer_sequence(&self, group: GroupId) -> Sequence {
+        Sequence(self.groups.expect(group).checkpoint.place.sequence)
+    }
+
     /// The pointer of the group's newest checkpoint, durable or not. `None` while the `created` record is the
     /// checkpoint.
     #[must_use]

@@ -1,5 +1,6 @@
 //! Segments whose data is damaged although the replicas are whole. They are emptied like any others: new checkpoints
-//! take the place of what is there, and members that need old entries get the state. Then the file is written anew.
+//! take the place of what is there, and members that need old entries get the state. Kept entries are copied out, and
+//! damaged ones come from other members. Then the file is written anew.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -52,6 +53,12 @@ impl<D: Disk> Log<D> {
         if segments.any(|segment| segment.live.name == name) {
             self.doubtful.insert(name.number);
         }
+    }
+
+    /// Is this segment known to be damaged?
+    #[must_use]
+    pub fn is_doubtful(&self, name: SegmentName) -> bool {
+        self.doubtful.contains(&name.number)
     }
 
     /// The damaged segment that made a read fail, unless it is known already.

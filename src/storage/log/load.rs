@@ -35,17 +35,29 @@ pub struct Loaded {
 
 /// A part of a segment. It keeps the file from being reused.
 #[derive(Clone)]
-struct Span<F> {
+pub(super) struct Span<F> {
     file: F,
     segment: u32,
-    offset: u32,
-    length: u32,
+    pub(super) offset: u32,
+    pub(super) length: u32,
     _pin: Rc<()>,
 }
 
-impl<F> Span<F> {
+impl<F: Clone> Span<F> {
+    /// Another part of the same segment.
+    pub(super) fn part(&self, offset: u32, length: u32) -> Self {
+        Self {
+            offset,
+            length,
+            ..self.clone()
+        }
+    }
+
     /// Reads the span. Returns a block and the offset in it at which the span starts, because reads are aligned.
-    async fn read<D: Disk<File = F>>(&self, disk: &D) -> Result<(Block, usize), StorageError> {
+    pub(super) async fn read<D: Disk<File = F>>(
+        &self,
+        disk: &D,
+    ) -> Result<(Block, usize), StorageError> {
         let unit = WRITE_UNIT_BYTES as u64;
         let start = u64::from(self.offset) / unit * unit;
         let end = (u64::from(self.offset) + u64::from(self.length)).next_multiple_of(unit);
@@ -99,15 +111,6 @@ impl<F: Clone> Stretch<F> {
         true
     }
 
-    /// The span of a single item.
-    fn part(&self, item: &IndexItem) -> Span<F> {
-        Span {
-            offset: item.offset,
-            length: item.length,
-            ..self.span.clone()
-        }
-    }
-
     /// Reads the wanted entries. Returns whether there may be more. If the whole stretch cannot be read, each item is
     /// read alone: an unreadable sector must damage only the records on it.
     async fn load<D: Disk<File = F>>(
@@ -118,7 +121,7 @@ impl<F: Clone> Stretch<F> {
     ) -> Result<bool, StorageError> {
         let whole = self.span.read(disk).await;
         for item in &self.items {
-            let part = self.part(item);
+            let part = self.span.part(item.offset, item.length);
             let alone = match (&whole, self.items.len()) {
                 (Ok(_), _) => None,
                 (Err(error), 1) => return Err(error.clone()),
@@ -356,7 +359,7 @@ impl<D: Disk> Log<D> {
         self.span(place.segment, place.offset, place.length)
     }
 
-    fn span(&self, number: u32, offset: u32, length: u32) -> Span<D::File> {
+    pub(super) fn span(&self, number: u32, offset: u32, length: u32) -> Span<D::File> {
         let segment = self
             .segments
             .iter()

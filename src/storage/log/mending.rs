@@ -9,8 +9,6 @@ use crate::storage::format::payload;
 use crate::storage::format::record::{RecordKind, RecordView};
 use crate::storage::log::Log;
 use crate::storage::log::append::OwnRecord;
-use crate::storage::memory::group_log::GroupLog;
-use crate::storage::memory::ledger::Use;
 use crate::storage::options::Waiter;
 use margay_raft::{EntryKind, HardState};
 use margay_types::{GroupId, Index, Term};
@@ -95,16 +93,8 @@ impl<D: Disk> Log<D> {
     /// If the log already has its group.
     pub(in crate::storage) fn take_up(&mut self, contents: GroupContents) {
         let id = contents.group;
-        let recollections = contents.recollections.len();
-        self.recollection_bytes_max = self.recollection_bytes_max.max(recollections);
-        let mut group = GroupLog::new(contents);
-        group.found_up_to = self.commit.durable();
-        self.ledger.add(Use::Entries, group.entry_segments());
-        self.ledger
-            .add(Use::Checkpoint, group.checkpoint_segments());
-        self.index_items += group.tail.len();
-        self.checkpoint_bytes += group.bytes_of_checkpoints();
-        self.groups.insert(id, group);
+        self.add_group(contents);
+        self.groups.expect_mut(id).found_up_to = self.commit.durable();
         self.note_group_count();
         // No segment has a head record of it yet, and its term and vote may be in the oldest one.
         for segment in &mut self.segments {

@@ -14,19 +14,22 @@
 //! Invariants:
 //! * The records of a group are in the order in which they were appended. Batches are in order of their sequence.
 //! * A batch never spans segments. The place of every batch is known when it opens.
-//! * Nothing is written before the restart batch of this process life is durable. [`LogContents`] exist only then.
+//! * Nothing is written before the restart batch of this process life is durable. [`LogContents`](super::LogContents) exist only then.
 //! * After a failed write, nothing more is written, and every call returns the cause.
 //!
 //! The other methods of the log are in `append`, `checkpoint`, `tail`, `heads`, `room`, `space`, `lent`, `load`,
-//! `pinned`, `mending` and `doubtful`.
+//! `pinned`, `kept`, `copying`, `mending` and `doubtful`.
 
 pub(crate) mod append;
 pub(crate) mod checkpoint;
+pub(crate) mod copying;
 pub(crate) mod doubtful;
 pub(crate) mod heads;
+pub(crate) mod kept;
 pub(crate) mod lent;
 pub(crate) mod load;
 pub(in crate::storage) mod mending;
+mod opening;
 pub(crate) mod pinned;
 pub(crate) mod room;
 pub(crate) mod space;
@@ -35,19 +38,18 @@ pub(crate) mod tail;
 use crate::limits;
 use crate::storage::batches::group_commit::{GroupCommit, WriteKind};
 use crate::storage::batches::open_batch::{Lead, OpenBatch};
-use crate::storage::contents::{LiveSegment, LogContents};
+use crate::storage::contents::LiveSegment;
 use crate::storage::device::block::{Block, Pool};
 use crate::storage::device::disk::{Disk, WriteToken};
 use crate::storage::error::StorageError;
-use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
 use crate::storage::format::names::{HeaderHash, SegmentName};
 use crate::storage::format::payload;
 use crate::storage::format::record;
 use crate::storage::memory::batch_memory::BatchMemory;
-use crate::storage::memory::group_log::{GroupLog, GroupLogs};
-use crate::storage::memory::ledger::{Ledger, Use};
+use crate::storage::memory::group_log::GroupLogs;
+use crate::storage::memory::kept::KeptEntries;
+use crate::storage::memory::ledger::Ledger;
 use crate::storage::options::{LogOptions, Sequence};
-use crate::storage::segments::spare_state::SpareState;
 use crate::storage::segments::spares::Spares;
 use margay_raft::{Position, WriteId};
 use margay_types::{GroupId, Index, Term};
@@ -92,6 +94,11 @@ pub struct Log<D: Disk> {
     pub(super) segments: VecDeque<Segment<D::File>>,
     pub(super) spares: Spares<D>,
     pub(super) ledger: Ledger,
+    pub(super) kept: KeptEntries,
+    /// Spares that kept entries add to the reserve.
+    pub(super) kept_reserve: usize,
+    /// Bytes that were copied to free segments, in this process life.
+    pub(super) copied_bytes: u64,
     /// Recovery found damage, so segments are freed oldest first for the rest of this process life.
     pub(super) frees_in_order: bool,
     /// Numbers of segments with damaged data.
@@ -129,117 +136,6 @@ pub struct Log<D: Disk> {
 }
 
 impl<D: Disk> Log<D> {
-    /// Continues the log from the state that recovery returns.
-    ///
-    /// # Panics
-    /// If the head records of all groups would exceed their share of a segment, or if `contents` contradicts itself.
-    #[must_use]
-    pub fn with_contents(disk: D, options: LogOptions, contents: LogContents<D>) -> Self {
-        let options = options.fitted_to(contents.segment_bytes);
-        options.check();
-        assert!(
-            contents
-                .segments
-                .last()
-                .is_some_and(|last| last.name == contents.restart.segment),
-            "the restart batch stands in the last segment"
-        );
-        assert!(
-            contents.groups.len() <= groups_max(contents.segment_bytes),
-            "the heads of {} groups take too much of a segment",
-            contents.groups.len()
-        );
-        let spares = Self::spares_of(&disk, &options, &contents);
-        let mut groups = GroupLogs::default();
-        let mut ledger = Ledger::default();
-        let (mut index_items, mut checkpoint_bytes) = (0, 0);
-        let recollections = contents.groups.iter().map(|it| it.recollections.len());
-        let recollection_bytes_max = recollections.max().unwrap_or(0);
-        for group in contents.groups {
-            let id = group.group;
-            let group = GroupLog::new(group);
-            ledger.add(Use::Entries, group.entry_segments());
-            ledger.add(Use::Checkpoint, group.checkpoint_segments());
-            index_items += group.tail.len();
-            checkpoint_bytes += group.bytes_of_checkpoints();
-            groups.insert(id, group);
-        }
-        let restart = contents.restart;
-        let segments = contents.segments.into_iter();
-        let mut log = Self {
-            pool: Pool::new(options.block_bytes(), options.pool_bytes),
-            log_id: contents.log_id,
-            recovery_epoch: contents.recovery_epoch,
-            segment_bytes: contents.segment_bytes,
-            groups,
-            segments: segments.map(Segment::new).collect(),
-            spares,
-            ledger,
-            frees_in_order: contents.is_damaged,
-            doubtful: BTreeSet::new(),
-            lost: contents.held.iter().map(|it| it.name.number).collect(),
-            checkpoint_bytes,
-            recollection_bytes_max,
-            index_items,
-            index_items_max: limits::INDEX_ITEMS_MAX,
-            next_sequence: restart.sequence + 1,
-            tail_offset: u64::from(restart.offset) + u64::from(restart.length),
-            written_bytes: 0,
-            last_hash: restart.hash,
-            commit: GroupCommit::new(options.writes_in_flight, restart, contents.covered_sequence),
-            memory: BatchMemory::default(),
-            blocks_kept_back: 0,
-            unasked_bytes: 0,
-            open: None,
-            full: VecDeque::new(),
-            rest: None,
-            heads_from: Some(GroupId::SYSTEM),
-            failure: None,
-            reported: Vec::new(),
-            options,
-            disk,
-        };
-        log.note_group_count();
-        log.note_full_segments();
-        log.spares.wake();
-        log.finish_heads();
-        log
-    }
-
-    fn spares_of(disk: &D, options: &LogOptions, contents: &LogContents<D>) -> Spares<D> {
-        let in_use = contents
-            .segments
-            .split_last()
-            .map_or(&[][..], |(_, full)| full);
-        let mut entries: Vec<_> = in_use
-            .iter()
-            .map(|live| SegmentEntry {
-                name: live.name,
-                full: Some(FullSegment::new(
-                    live.first_sequence,
-                    live.last_sequence,
-                    live.last_hash,
-                )),
-            })
-            .collect();
-        let blank = |name| SegmentEntry { name, full: None };
-        entries.extend(contents.segments.last().map(|live| blank(live.name)));
-        entries.extend(contents.held.iter().copied());
-        entries.extend(contents.spares.iter().map(|spare| blank(spare.name)));
-        let wanted = options.spares + limits::RESERVE_SEGMENTS;
-        let ready = contents.spares.clone();
-        let state = SpareState::new(entries, ready, wanted, options.segments_max);
-        let numbers = (contents.log_id, contents.segment_bytes, options.fill_pause);
-        let directory = contents.directory.clone();
-        Spares::new(
-            disk.clone(),
-            directory,
-            contents.manifest.clone(),
-            numbers,
-            state,
-        )
-    }
-
     /// Id of this log.
     #[must_use]
     pub fn id(&self) -> u32 {

@@ -9,6 +9,8 @@
 //!   0           reserve   the reserve is in use for hard states, heads, checkpoints and restarts
 //! ```
 //!
+//! With kept entries the soft mark comes earlier, so that there is room to release them, and to copy the rest.
+//!
 //! The index of entries has its own limit. While a member is away, the index grows with every batch, and it must fit
 //! into memory again at the next start. Near its limit, the log also reports the soft mark, and then the hard one.
 
@@ -75,7 +77,7 @@ impl<D: Disk> Log<D> {
         match spares.ready_count() {
             0 => Room::Reserve,
             1 => Room::Hard,
-            2 => Room::Soft,
+            ready if ready <= 2 + self.kept_reserve => Room::Soft,
             _ => Room::Free,
         }
     }

@@ -26,8 +26,7 @@
 //! a segment that is otherwise dead. [`Log::scattered_checkpoints`] names the groups whose checkpoints should be
 //! written again, close together.
 //!
-//! Not done: copying live records out of a mostly dead segment. Until then, a checkpoint must replace everything up
-//! to its index, including kept entries.
+//! Entries that a machine keeps hold their segments, too, until they are swept or copied: see `kept` and `copying`.
 
 use crate::limits;
 use crate::storage::contents::LiveSegment;
@@ -128,7 +127,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// The segments that take no more batches, oldest first, each with its uses.
-    fn full_segments(&self) -> impl Iterator<Item = (&LiveSegment<D::File>, Uses)> {
+    pub(super) fn full_segments(&self) -> impl Iterator<Item = (&LiveSegment<D::File>, Uses)> {
         let full = self.segments.len().saturating_sub(1);
         let full = self.segments.iter().take(full);
         full.map(|own| (&own.live, self.ledger.uses(own.live.name.number)))
@@ -185,7 +184,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Segments that are unused but must wait for older ones: their number, and the uses of those older ones.
-    fn waiting(&self) -> (usize, BTreeMap<u32, Uses>) {
+    pub(super) fn waiting(&self) -> (usize, BTreeMap<u32, Uses>) {
         let (mut waiting, mut in_front, mut older) = (0, 0, Vec::new());
         for (live, uses) in self.full_segments() {
             let waits = live.keeps_dead || self.frees_in_order;
@@ -290,10 +289,13 @@ impl<D: Disk> Log<D> {
         groups.map(|(_, group)| group.bytes_of_checkpoints()).sum()
     }
 
-    /// Bytes of the segments in use, without the bytes of checkpoints.
+    /// Bytes of the segments in use, without checkpoints and without the segments that only kept entries hold.
     #[must_use]
     pub fn entry_bytes(&self) -> u64 {
-        self.used_bytes().saturating_sub(self.checkpoint_bytes)
+        let is_kept = |uses: &Uses| uses.kept > 0 && uses.entries == 0;
+        let kept = self.full_segments().filter(|(_, uses)| is_kept(uses));
+        let others = self.checkpoint_bytes + kept.count() as u64 * self.segment_bytes;
+        self.used_bytes().saturating_sub(others)
     }
 
     /// Number of segments that hold batches.
@@ -369,6 +371,7 @@ impl<D: Disk> Log<D> {
                 pin: freed.pin,
             });
         }
+        self.adjust_reserve();
         self.spares.state().borrow_mut().try_again();
         self.spares.wake();
     }
@@ -416,6 +419,9 @@ impl<D: Disk> Log<D> {
                 let group = self.groups.expect_mut(id);
                 group.checkpoint_covered = group.checkpoint_covered.max(at);
             }
+        }
+        if self.kept.has_uncovered_copies() {
+            self.kept.on_covered(covered, &mut self.ledger);
         }
         self.ledger.drop_retired(covered);
     }

@@ -14,6 +14,8 @@ pub(in crate::storage) enum Use {
     Entries,
     /// It holds chunks or the pointer of a checkpoint, or a `created` record.
     Checkpoint,
+    /// It holds entries that a machine may keep.
+    Kept,
 }
 
 /// How many uses one segment has.
@@ -21,6 +23,7 @@ pub(in crate::storage) enum Use {
 pub(in crate::storage) struct Uses {
     pub(in crate::storage) entries: u64,
     pub(in crate::storage) checkpoints: u64,
+    pub(in crate::storage) kept: u64,
 }
 
 impl Uses {
@@ -28,6 +31,7 @@ impl Uses {
         match what {
             Use::Entries => &mut self.entries,
             Use::Checkpoint => &mut self.checkpoints,
+            Use::Kept => &mut self.kept,
         }
     }
 }
@@ -82,6 +86,12 @@ impl Ledger {
         }
     }
 
+    /// Keeps a segment in use until `sequence` is covered.
+    pub(in crate::storage) fn hold(&mut self, sequence: u64, what: Use, segment: u32) {
+        self.add(what, [segment]);
+        self.retire(sequence, what, [segment]);
+    }
+
     /// Remembers a checkpoint until `sequence` is covered.
     pub(in crate::storage) fn expect_pointer(&mut self, sequence: u64, group: GroupId, at: Index) {
         let latest = self.pointers.back().map_or(0, |(latest, ..)| *latest);
@@ -131,6 +141,7 @@ mod tests {
         let uses = |entries, checkpoints| Uses {
             entries,
             checkpoints,
+            kept: 0,
         };
         ledger.drop_retired(4);
         assert_eq!((ledger.uses(1), ledger.uses(2)), (uses(1, 1), uses(1, 0)));

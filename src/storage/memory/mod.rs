@@ -4,4 +4,6 @@ pub(crate) mod batch_memory;
 pub(crate) mod group_log;
 pub(crate) mod group_table;
 pub mod index;
+pub(crate) mod kept;
+pub(crate) mod kept_places;
 pub(crate) mod ledger;

@@ -116,6 +116,11 @@ impl<F: Clone> SpareState<F> {
         };
     }
 
+    /// From now on `now` spares are wanted beyond the usual ones, instead of `before`.
+    pub(crate) fn want_more(&mut self, before: usize, now: usize) {
+        self.wanted = self.wanted - before + now;
+    }
+
     /// Number of segments that can be taken now.
     pub(crate) fn ready_count(&self) -> usize {
         self.ready.len()

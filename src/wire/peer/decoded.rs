@@ -48,6 +48,8 @@ pub enum PeerFrame<'a> {
     Lineage(&'a [u8]),
     /// Entries that a damaged replica lacks.
     Missing(&'a [u8]),
+    /// Kept entries that a member lacks.
+    Kept(&'a [u8]),
 }
 
 impl<'a> PeerFrame<'a> {
@@ -82,6 +84,7 @@ impl<'a> PeerFrame<'a> {
             AnyKind::PeerRemovals => Self::Removals(body),
             AnyKind::PeerLineage => Self::Lineage(body),
             AnyKind::PeerMissing => Self::Missing(body),
+            AnyKind::PeerKept => Self::Kept(body),
             other => return Err(other.unexpected()),
         })
     }
@@ -106,6 +109,7 @@ impl<'a> PeerFrame<'a> {
             | Self::Lineage(_)
             | Self::Steps(_)
             | Self::Removals(_)
+            | Self::Kept(_)
             | Self::Missing(_) => None,
         }
     }

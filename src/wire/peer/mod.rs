@@ -19,6 +19,7 @@
 //!   PeerSteps      │ header 24 │ encoded word │
 //!   PeerRemovals   │ header 24 │ encoded word │
 //!   PeerMissing    │ header 24 │ fixed struct │ records as they stand in the log, or nothing
+//!   PeerKept       │ header 24 │ fixed struct │ ids of entries, or their records
 //!   PeerLineage    │ header 24 │ fixed struct │ terms of a log, or where it ended, or nothing
 //! ```
 //!
@@ -31,6 +32,7 @@ mod decoded;
 mod envelope;
 mod histories;
 mod invitation;
+mod kept;
 mod lineage;
 mod messages;
 mod missing;
@@ -50,6 +52,7 @@ pub use decoded::PeerFrame;
 pub use envelope::Envelope;
 pub use histories::{HistoryWord, history, write_history};
 pub use invitation::{Invitation, invitation, write_invitation};
+pub use kept::{KeptSays, kept, write_kept};
 pub use lineage::{lineage, write_lineage};
 pub use messages::{Messages, MessagesWriter, messages};
 pub use missing::{Missing, missing, write_missing};

@@ -216,9 +216,12 @@ fn detail(content: &Content) -> String {
             size(pointer.stream_bytes),
             pointer.floor.index
         ),
-        Content::Entry(_) | Content::Configuration(_) | Content::Removed | Content::Other => {
-            String::new()
-        }
+        Content::Entry(_)
+        | Content::Keeping(_)
+        | Content::Copies(_)
+        | Content::Configuration(_)
+        | Content::Removed
+        | Content::Other => String::new(),
     }
 }
 

@@ -11,6 +11,7 @@
 //! | hard state | the last standing and the greatest term count, and in it a vote; two votes are corruption |
 //! | checkpoint pointer | the last of the greatest (stream epoch, index) counts; a stream's replaces older entries |
 //! | group removed | removes everything that came before |
+//! | keeping entry, copy | gives its entry a place, whatever becomes of the tail; the last one counts |
 //! | recollections | replace earlier ones |
 //! | accepted | excuses every loss before it |
 //! | head | repeats the state of the group, and so shows what was lost |
@@ -22,6 +23,7 @@ use crate::storage::contents::{RecordPlace, ReplicaIdentity};
 use crate::storage::format::directory::RunClass;
 use crate::storage::format::payload::{CheckpointPointer, Created, Head, Tail};
 use crate::storage::memory::index::IndexItem;
+use crate::storage::memory::kept_places::{EntryId, KeptPlace, KeptPlaces};
 use crate::storage::recovery::judging::held::{Faulty, Held};
 use crate::storage::recovery::reading::fact::{Between, EntryRun, Fact, Origin, Place};
 use crate::storage::recovery::reading::runs::{BadRecords, Content, FoundRecord};
@@ -75,6 +77,7 @@ pub(crate) struct Merged {
     pub(crate) hard_state: HardState,
     pub(crate) recollections: Vec<u8>,
     pub(crate) entries: Held,
+    pub(crate) kept: KeptPlaces,
     pub(crate) configurations: BTreeMap<Index, Vec<u8>>,
     pub(crate) checkpoint: Option<FoundCheckpoint>,
     pub(crate) losses: Vec<(Origin, Loss)>,
@@ -134,6 +137,7 @@ fn merge(groups: &mut BTreeMap<GroupId, Merged>, group: GroupId, origin: Origin,
     let merged = groups.entry(group).or_default();
     match fact {
         Fact::Entries(run, place, between) => merged.store(&run, place, between),
+        Fact::Keeping(id, place) => merged.keep(id, place),
         Fact::Record(record, place) => merged.apply(origin, record, place),
         Fact::Bad(bad) => merged.lose(origin, &bad),
     }
@@ -146,6 +150,24 @@ impl Merged {
         } = record;
         match content {
             Content::Entry(_) => self.store(&EntryRun::one(&fields), place, Between::Damaged),
+            Content::Keeping(checksum) => {
+                self.store(&EntryRun::one(&fields), place, Between::Damaged);
+                let index = fields.index;
+                self.keep(EntryId { index, checksum }, place);
+            }
+            Content::Copies(copies) => {
+                for copy in copies {
+                    let (offset, bytes) = (place.offset + copy.offset, copy.bytes);
+                    self.keep(
+                        copy.id,
+                        Place {
+                            offset,
+                            bytes,
+                            ..place
+                        },
+                    );
+                }
+            }
             Content::Configuration(payload) => {
                 self.store(&EntryRun::one(&fields), place, Between::Damaged);
                 self.configurations.insert(fields.index, payload);
@@ -180,6 +202,11 @@ impl Merged {
             Content::Recovered(number) => self.recover(number),
             Content::Removed | Content::Other => {}
         }
+    }
+
+    fn keep(&mut self, id: EntryId, at: Place) {
+        self.kept
+            .put(KeptPlace::new(id, at.segment.number, at.offset, at.bytes));
     }
 
     fn recover(&mut self, number: u32) {
@@ -375,7 +402,7 @@ impl Merged {
             }
             RunClass::HardState => self.losses.push((origin, Loss::HardState)),
             RunClass::Truncation => self.losses.push((origin, Loss::Truncation(bad.first))),
-            RunClass::Recollections => {}
+            RunClass::Recollections | RunClass::Copies => {}
             RunClass::Other => self.losses.push((origin, Loss::Other(bad.first))),
         }
     }

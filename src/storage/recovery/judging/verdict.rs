@@ -6,6 +6,7 @@
 use crate::storage::contents::ReplicaIdentity;
 use crate::storage::format::payload::{Created, Head};
 use crate::storage::memory::index::TailIndex;
+use crate::storage::memory::kept_places::KeptPlaces;
 use crate::storage::recovery::judging::held::Span;
 use crate::storage::recovery::judging::merge::{FoundCheckpoint, Loss, Merged};
 use crate::storage::recovery::judging::wound::Wound;
@@ -126,6 +127,8 @@ pub struct RecoveredGroup {
     /// The places of the good entries: those after the floor, and earlier ones that are contiguous with them. The log
     /// takes over this index.
     pub(crate) index: TailIndex,
+    /// The places of all entries that may be kept. The log takes them over, too.
+    pub(crate) kept: KeptPlaces,
     /// Whether the group may act.
     pub status: GroupStatus,
     /// What a repair needs, if it is damaged.
@@ -179,6 +182,7 @@ pub(crate) fn judge(group: GroupId, mut merged: Merged, unnamed: &[u64]) -> Reco
         configurations: in_force.into_iter().chain(above).collect(),
         checkpoint: merged.checkpoint,
         index,
+        kept: merged.kept,
         status,
         wound: wound.map(Box::new),
     }

@@ -3,6 +3,7 @@
 use crate::storage::contents::RecordPlace;
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::record::RecordFields;
+use crate::storage::memory::kept_places::EntryId;
 use crate::storage::recovery::reading::runs::{BadRecords, Content, FoundRecord};
 use margay_types::{GroupId, Index, Term};
 
@@ -45,6 +46,8 @@ impl Place {
 pub(crate) enum Fact {
     /// Good entries and their place.
     Entries(EntryRun, Place, Between),
+    /// One of those entries may be kept.
+    Keeping(EntryId, Place),
     /// Another good record and its place.
     Record(FoundRecord, Place),
     /// Damaged records that are known only from a directory.
@@ -91,7 +94,7 @@ impl EntryRun {
 
     /// A run of one entry. `None` if the record is not an entry, or is one that recovery must interpret.
     pub(crate) fn of(record: &FoundRecord) -> Option<Self> {
-        matches!(record.content, Content::Entry(_)).then_some(Self {
+        matches!(record.content, Content::Entry(_) | Content::Keeping(_)).then_some(Self {
             offset: record.offset,
             bytes: record.bytes,
             ..Self::one(&record.fields)

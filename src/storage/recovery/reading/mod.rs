@@ -7,6 +7,7 @@
 //! ```
 
 pub(crate) mod check;
+pub(crate) mod copies;
 pub(crate) mod fact;
 pub(crate) mod read;
 pub(crate) mod runs;

@@ -19,6 +19,7 @@ use crate::storage::format::payload::{
 use crate::storage::format::record::{
     RECORD_ALIGNMENT, RecordFields, RecordKind, RecordView, records,
 };
+use crate::storage::recovery::reading::copies::{FoundKept, copies_in};
 use margay_raft::{EntryKind, HardState};
 use margay_types::{GroupId, Index, Term};
 
@@ -52,6 +53,10 @@ impl FoundRecord {
 pub(crate) enum Content {
     /// An entry. Recovery does not need its payload.
     Entry(EntryKind),
+    /// An entry that may be kept, with its checksum.
+    Keeping(u32),
+    /// Copies of such entries.
+    Copies(Box<[FoundKept]>),
     /// An entry that changes the members, with its payload.
     Configuration(Vec<u8>),
     /// A replica was created.
@@ -85,7 +90,9 @@ impl Content {
             RecordKind::Entry(EntryKind::Configuration) => {
                 Self::Configuration(record.payload().to_vec())
             }
+            RecordKind::Entry(EntryKind::CommandKeeping) => Self::Keeping(record.checksum()),
             RecordKind::Entry(kind) => Self::Entry(kind),
+            RecordKind::Copy => Self::Copies(copies_in(record.bytes(), record.group())),
             RecordKind::Created => Self::Created(Box::new(Created::parse(record)?)),
             RecordKind::HardState => Self::HardState(parse_hard_state(record)?),
             RecordKind::Head => Self::Head(Box::new(Head::parse(record)?)),
@@ -98,11 +105,9 @@ impl Content {
             RecordKind::GroupRemoved => Self::Removed,
             RecordKind::Accepted => Self::Accepted,
             RecordKind::Recovered => Self::Recovered(record.term().number()),
-            RecordKind::Marks
-            | RecordKind::Adopt
-            | RecordKind::Copy
-            | RecordKind::Witness
-            | RecordKind::Restart => Self::Other,
+            RecordKind::Marks | RecordKind::Adopt | RecordKind::Witness | RecordKind::Restart => {
+                Self::Other
+            }
         })
     }
 }
@@ -120,6 +125,8 @@ impl Content {
             | Self::Other => true,
             Self::Pointer(pointer) => pointer.first_origin > 0,
             Self::Entry(_)
+            | Self::Keeping(_)
+            | Self::Copies(_)
             | Self::Created(_)
             | Self::HardState(_)
             | Self::Head(_)
@@ -206,6 +213,9 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
     if index > last && at == bytes.len() {
         return;
     }
+    if run.class == RunClass::Copies {
+        into.good.push(salvaged(bytes, run, sequence));
+    }
     let suffix = resume(bytes, run, at, index);
     let bad_last = suffix
         .first()
@@ -225,6 +235,22 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
             offset: record.offset.saturating_add(run.offset),
             ..record
         }));
+}
+
+/// The intact entries in a damaged record of copies.
+fn salvaged(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
+    FoundRecord {
+        fields: RecordFields {
+            kind: RecordKind::Copy,
+            group: run.group,
+            term: run.term,
+            index: run.first,
+            time: sequence,
+        },
+        offset: run.offset,
+        bytes: run.bytes,
+        content: Content::Copies(copies_in(bytes, run.group)),
+    }
 }
 
 /// The records after the bad one at `at`, if they end exactly where the run ends. Offsets count from the start of the

@@ -10,8 +10,10 @@
 //!
 //! All other records are rare, and are kept as they were found.
 
+use crate::storage::memory::kept_places::EntryId;
+use crate::storage::recovery::reading::copies::FoundKept;
 use crate::storage::recovery::reading::fact::{Between, EntryRun, Fact, Origin, Place};
-use crate::storage::recovery::reading::runs::{BadRecords, FoundRecord, FoundRecords};
+use crate::storage::recovery::reading::runs::{BadRecords, Content, FoundRecord, FoundRecords};
 use margay_types::GroupId;
 
 /// The records of one batch.
@@ -19,6 +21,8 @@ use margay_types::GroupId;
 pub(crate) struct Summary {
     /// Runs of entries, encoded.
     entries: Box<[u8]>,
+    /// Those that may be kept. Their offsets count from the start of the batch.
+    keeping: Box<[(GroupId, FoundKept)]>,
     /// All other good records, in order.
     rare: Box<[FoundRecord]>,
     /// The damaged records, in order.
@@ -28,9 +32,14 @@ pub(crate) struct Summary {
 impl Summary {
     /// Compresses the records of a batch.
     pub(crate) fn of(records: FoundRecords) -> Self {
-        let (mut entries, mut rare) = (Vec::new(), Vec::new());
+        let (mut entries, mut keeping, mut rare) = (Vec::new(), Vec::new(), Vec::new());
         let (mut before, mut open) = (EntryRun::default(), None::<EntryRun>);
         for record in records.good {
+            if let Content::Keeping(checksum) = record.content {
+                let (index, offset, bytes) = (record.fields.index, record.offset, record.bytes);
+                let id = EntryId { index, checksum };
+                keeping.push((record.fields.group, FoundKept { id, offset, bytes }));
+            }
             let Some(run) = EntryRun::of(&record) else {
                 rare.push(record);
                 continue;
@@ -48,6 +57,7 @@ impl Summary {
         }
         Self {
             entries: entries.into(),
+            keeping: keeping.into(),
             rare: rare.into(),
             bad: records.bad.into(),
         }
@@ -90,7 +100,11 @@ impl Summary {
         });
         let bad = self.bad.into_iter();
         let bad = bad.map(move |bad| (bad.group, origin(bad.offset), Fact::Bad(bad)));
-        entries.chain(rare).chain(bad)
+        let keeping = self.keeping.into_iter().map(move |(group, it)| {
+            let fact = Fact::Keeping(it.id, place(it.offset, it.bytes));
+            (group, origin(it.offset), fact)
+        });
+        entries.chain(keeping).chain(rare).chain(bad)
     }
 }
 
@@ -100,7 +114,6 @@ mod tests {
     use crate::storage::format::names::SegmentName;
     use crate::storage::format::record::RecordFields;
     use crate::storage::format::record::RecordKind;
-    use crate::storage::recovery::reading::runs::Content;
     use margay_raft::EntryKind;
     use margay_types::{Index, Term};
     use proptest::prelude::*;

@@ -20,6 +20,7 @@ pub(crate) fn contents_of(group: &mut RecoveredGroup) -> Option<GroupContents> {
             configurations: configurations(group),
             checkpoint: checkpoint(group)?,
             tail: std::mem::take(&mut group.index),
+            kept: std::mem::take(&mut group.kept),
         }),
     }
 }

@@ -1,0 +1,149 @@
+//! Empties one segment at a time of its kept entries: search, read, check, write at the tail. The log says which one.
+
+use crate::limits::{
+    COPY_CHECKPOINT_PAUSE_NS, COPY_CHECKPOINT_WAIT_NS, COPY_PAUSE_NS, COPY_RETRY_NS,
+    SOURCE_LOOKS_PER_STEP,
+};
+use crate::shard::cleaning::Next;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::Cleaned;
+use crate::shard::shard::Shard;
+use crate::storage::record::{self, RecordView};
+use crate::storage::{Copied, EntryId, LoadedKept, SegmentName, Source};
+use margay_types::GroupId;
+use std::collections::BTreeMap;
+
+/// The copying of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Copier {
+    source: Option<Source>,
+    /// The entries for the next read, and their size.
+    found: BTreeMap<GroupId, Vec<EntryId>>,
+    found_bytes: usize,
+    is_reading: bool,
+    /// The next read begins no earlier.
+    next_ns: u64,
+    /// Segments that were a source a moment ago, and until when they are passed over. One that is still in use has
+    /// damaged entries, or found no room.
+    resting: BTreeMap<SegmentName, u64>,
+    /// The groups that were asked for a checkpoint, so that what they have released is not copied.
+    asked: Vec<GroupId>,
+    asked_ns: Option<u64>,
+}
+
+impl Copier {
+    pub(super) fn waits_for(&self, group: GroupId) -> bool {
+        self.asked.contains(&group)
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// Bytes of kept entries that were copied to free segments, since the start of the process.
+    pub fn copied_bytes(&self) -> u64 {
+        self.context.log.copied_bytes()
+    }
+
+    /// Begins with the next segment, if the log has one to clean.
+    pub(super) fn choose_source(&mut self) {
+        let (log, now_ns) = (&self.context.log, self.context.now_ns);
+        let copier = &mut self.context.cleaner.copier;
+        let since_ns = copier.asked_ns.map_or(u64::MAX, |at_ns| now_ns - at_ns);
+        if copier.source.is_some() || since_ns < COPY_CHECKPOINT_WAIT_NS {
+            return;
+        }
+        copier.asked.clear();
+        copier.resting.retain(|_, until_ns| *until_ns > now_ns);
+        let is_swept = |(id, _): (GroupId, u64)| {
+            let group = self.groups.get(&id).filter(|it| !it.is_set_aside());
+            group.is_some_and(|it| it.kept.sweeps.are_done())
+        };
+        let is_ready = |name: SegmentName| {
+            let is_damaged = log.is_doubtful(name);
+            !copier.resting.contains_key(&name)
+                && (is_damaged || log.keepers_of(name).all(is_swept))
+        };
+        let Some(source) = log.segment_to_clean(is_ready) else {
+            return;
+        };
+        if since_ns >= COPY_CHECKPOINT_PAUSE_NS {
+            let may_save = |(id, bytes): &(GroupId, u64)| {
+                let group = self.groups.get(id);
+                group.is_some_and(|it| it.unswept_bytes().min(*bytes) > it.checkpoints.bytes())
+            };
+            let keepers = log.keepers_of(source.name).filter(may_save);
+            copier.asked = keepers.map(|(id, _)| id).collect();
+        }
+        match copier.asked.is_empty() {
+            true => copier.source = Some(source),
+            false => copier.asked_ns = Some(now_ns),
+        }
+    }
+
+    /// Searches the next entries of the source, and reads them when they are enough.
+    pub(super) fn step_copying(&mut self) -> Next {
+        let (log, now_ns) = (&self.context.log, self.context.now_ns);
+        let copier = &mut self.context.cleaner.copier;
+        let Some(source) = copier.source.as_mut().filter(|_| !copier.is_reading) else {
+            return Next::Never;
+        };
+        if now_ns < copier.next_ns {
+            return Next::Soon;
+        }
+        let piece_bytes = log.kept_piece_bytes();
+        log.search_source(source, SOURCE_LOOKS_PER_STEP, |group, id, bytes| {
+            copier.found.entry(group).or_default().push(id);
+            copier.found_bytes += bytes;
+            copier.found_bytes < piece_bytes
+        });
+        if copier.found_bytes < piece_bytes && !source.is_searched() {
+            return Next::Soon;
+        }
+        (copier.found_bytes, copier.is_reading) = (0, true);
+        let found = std::mem::take(&mut copier.found).into_iter();
+        let found = found.filter(|(id, _)| log.last_kept(*id).is_some());
+        let loads: Vec<_> = found
+            .map(|(id, ids)| (id, log.load_kept(id, &ids)))
+            .collect();
+        self.context.for_cleaning(async move {
+            let mut loaded = Vec::new();
+            for (group, load) in loads {
+                loaded.push((group, load.await.ok()?));
+            }
+            Some(Cleaned::ToCopy(loaded))
+        });
+        Next::Later
+    }
+
+    /// Writes the intact entries. Damaged ones stay where they are, until a member has sent them.
+    pub(super) fn on_source_read(&mut self, loaded: Vec<(GroupId, LoadedKept)>) {
+        self.context.cleaner.copier.is_reading = false;
+        let Some(source) = self.context.cleaner.copier.source else {
+            return;
+        };
+        let mut has_room = true;
+        for (id, loaded) in loaded {
+            self.doubt_segments(&loaded.damaged);
+            let context = &mut self.context;
+            let Some(group) = self.groups.get_mut(&id) else {
+                continue;
+            };
+            group.on_kept_read(context, &loaded);
+            let is_needed =
+                |it: &RecordView<'_>| context.log.kept_bytes(id, EntryId::of(it)).is_some();
+            let entries: Vec<_> = record::lent_records(&loaded.bytes)
+                .filter(is_needed)
+                .collect();
+            let written = context
+                .log
+                .write_copies(id, &entries, Copied::From(source.name));
+            has_room &= written.as_ref().is_ok_and(|count| *count == entries.len());
+            context.note(written);
+        }
+        let (copier, now_ns) = (&mut self.context.cleaner.copier, self.context.now_ns);
+        copier.next_ns = now_ns + if source.is_urgent { 0 } else { COPY_PAUSE_NS };
+        if source.is_searched() || !has_room {
+            copier.source = None;
+            copier.resting.insert(source.name, now_ns + COPY_RETRY_NS);
+        }
+    }
+}

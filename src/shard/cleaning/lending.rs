@@ -1,0 +1,229 @@
+//! Members send each other kept entries: for a state that comes in, and in the place of damaged ones.
+//!
+//! ```text
+//!   cannot be read ──> lacking ── asks all members, again and again ──> one sends it ──> a copy in the log
+//! ```
+//!
+//! No leader is needed. An entry that nobody has stays lacking until the machine releases it.
+
+use crate::limits::{
+    KEPT_IDS_MAX, KEPT_LENDINGS_MAX, KEPT_READS_MAX, LAG_SEGMENTS_MIN, MENDING_PATIENCE_NS,
+    STREAM_REPEAT_NS,
+};
+use crate::shard::cleaning::Next;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
+use crate::shard::health::News;
+use crate::shard::links::address::PeerId;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::Cleaned;
+use crate::shard::shard::Shard;
+use crate::storage::record::{self, RecordKind, RecordView};
+use crate::storage::{Copied, EntryId, LoadedKept, Room};
+use margay_raft::EntryKind;
+use margay_types::{Index, ReplicaNumber};
+use margay_wire::peer::{self, Envelope, KeptSays};
+use std::collections::{BTreeSet, VecDeque};
+
+/// The kept entries that a replica cannot read. Further ones are found again when these are mended.
+#[derive(Debug, Default)]
+pub(super) struct Lacking {
+    ids: BTreeSet<EntryId>,
+    /// Since when none has arrived.
+    since_ns: u64,
+    /// When the members are asked next.
+    ask_ns: u64,
+}
+
+/// What members have asked of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Lendings {
+    /// With the envelope for the answer.
+    waiting: VecDeque<((PeerId, Envelope), Vec<EntryId>)>,
+    reads: usize,
+}
+
+impl Group {
+    /// Some kept entries were read, or could not be.
+    pub(super) fn on_kept_read<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        loaded: &LoadedKept,
+    ) {
+        let lacking = &mut self.kept.lacking;
+        if lacking.ids.is_empty() {
+            lacking.since_ns = context.now_ns;
+        } else {
+            for record in record::lent_records(&loaded.bytes) {
+                lacking.ids.remove(&EntryId::of(&record));
+            }
+        }
+        lacking.ids.extend(&loaded.lacking);
+        while lacking.ids.len() > KEPT_IDS_MAX {
+            lacking.ids.pop_last();
+        }
+        if !loaded.lacking.is_empty() {
+            context.clean(self.id());
+        }
+    }
+
+    /// The entries that no member has sent, although all were asked for a while.
+    pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
+        let lacking = &self.kept.lacking;
+        let is_late = now_ns - lacking.since_ns >= MENDING_PATIENCE_NS;
+        let lost = lacking.ids.iter().filter(|_| is_late);
+        lost.map(|id| id.index).collect()
+    }
+
+    /// Says that the machine runs on entries that a restart would not find.
+    pub(crate) fn news_of_lost_entries(&self, now_ns: u64) -> Option<News> {
+        let lost = self.lost_entries(now_ns);
+        (!lost.is_empty() && !self.is_rebuilding()).then(|| News::of_lost_entries(self.id(), &lost))
+    }
+
+    pub(super) fn ask_for_lacking<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Next {
+        let (group, kept) = (self.id(), &mut self.kept);
+        if kept.lacking.ids.is_empty() {
+            return Next::Never;
+        }
+        if kept.lacking.ask_ns <= context.now_ns {
+            kept.lacking.ask_ns = context.now_ns + STREAM_REPEAT_NS;
+            let is_needed =
+                |id: &EntryId| kept.sweeps.has(*id) || context.log.kept_bytes(group, *id).is_some();
+            kept.lacking.ids.retain(is_needed);
+            let ids: Vec<EntryId> = kept.lacking.ids.iter().copied().collect();
+            self.ask_for_kept(context, None, &ids);
+        }
+        Next::Later
+    }
+
+    /// Asks one member for entries, or else all.
+    pub(crate) fn ask_for_kept<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        member: Option<ReplicaNumber>,
+        ids: &[EntryId],
+    ) {
+        let says = KeptSays::Wants(ids.iter().map(|id| (id.index, id.checksum)).collect());
+        let all = self.replica.configuration().members().map(|it| it.number);
+        let others = all.filter(|it| member.is_none() && *it != self.replica.number());
+        // A new replica may not have the configuration that names its leader.
+        let mut asked: Vec<ReplicaNumber> =
+            others.chain(member.or(self.replica.leader())).collect();
+        asked.sort_unstable();
+        asked.dedup();
+        for to in asked.into_iter().filter(|it| *it != self.replica.number()) {
+            if let Some(node) = self.routing().node_of(to) {
+                let to = (
+                    context.peers.peer_of(node, self.id()),
+                    self.routing().envelope(to),
+                );
+                context.peers.send_kept(to, &says, &mut context.outbox);
+            }
+        }
+    }
+
+    fn on_kept_entries<S: Seams>(&mut self, context: &mut ShardContext<S>, records: &[u8]) {
+        let (group, kind) = (self.id(), RecordKind::Entry(EntryKind::CommandKeeping));
+        let entries = record::records(records).map_while(Result::ok);
+        let entries = entries.filter(|it| it.group() == group && it.kind() == kind);
+        let (mended, others): (Vec<RecordView<'_>>, _) =
+            entries.partition(|it| self.kept.lacking.ids.contains(&EntryId::of(it)));
+        self.on_fetched(context, others);
+        let written = context.log.write_copies(group, &mended, Copied::ForRepair);
+        let count = *written.as_ref().unwrap_or(&0);
+        context.note(written);
+        let lacking = &mut self.kept.lacking;
+        for entry in &mended[..count] {
+            lacking.ids.remove(&EntryId::of(entry));
+        }
+        if count > 0 {
+            (lacking.since_ns, lacking.ask_ns) = (context.now_ns, context.now_ns);
+            self.retry_rebuild(context);
+            // It may have died meanwhile.
+            self.sweep_again(context);
+        }
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// A member wants kept entries, or sends some.
+    pub(crate) fn on_kept_word(&mut self, peer: PeerId, body: &[u8]) {
+        let Ok((envelope, says)) = peer::kept(body) else {
+            return;
+        };
+        let context = &mut self.context;
+        let Some(group) = self.groups.get_mut(&envelope.group) else {
+            return;
+        };
+        let is_its_way = context.peers.peer_of(peer.node, envelope.group) == peer;
+        if !is_its_way || !group.accepts(&envelope, peer.node) {
+            return;
+        }
+        match says {
+            KeptSays::Sends(records) => group.on_kept_entries(context, records),
+            KeptSays::Wants(ids) if context.cleaner.lendings.waiting.len() < KEPT_LENDINGS_MAX => {
+                let ids = ids.into_iter().take(KEPT_IDS_MAX);
+                let ids = ids.map(|(index, checksum)| EntryId { index, checksum });
+                let to = (peer, group.routing().envelope(envelope.from));
+                context
+                    .cleaner
+                    .lendings
+                    .waiting
+                    .push_back((to, ids.collect()));
+                context.plan_cleaning(Next::Now);
+            }
+            // The member asks again.
+            _ => {}
+        }
+    }
+
+    /// Reads what members have asked for, at the pace of other catch-ups.
+    pub(super) fn step_lending(&mut self) -> Next {
+        let context = &mut self.context;
+        while context.cleaner.lendings.reads < KEPT_READS_MAX
+            && let Some((to, ids)) = context.cleaner.lendings.waiting.pop_front()
+        {
+            let (group, log, now_ns) = (to.1.group, &context.log, context.now_ns);
+            if !self.groups.contains_key(&group) {
+                continue;
+            }
+            // Behind a state, the log is kept and grows.
+            let is_hurried =
+                log.room() > Room::Free || log.segments_for_members(group) > LAG_SEGMENTS_MIN;
+            context.pacer.on_durable(log.durable(), now_ns);
+            let is_paced = !is_hurried && !context.pacer.is_idle(now_ns);
+            if is_paced && !context.pacer.try_take(now_ns) {
+                context.cleaner.lendings.waiting.push_front((to, ids));
+                return Next::Soon;
+            }
+            let (mut found, mut bytes) = (Vec::new(), 0);
+            for id in ids {
+                match log.kept_bytes(group, id) {
+                    Some(more) if bytes > 0 && bytes + more > log.kept_piece_bytes() => break,
+                    Some(more) => {
+                        found.push(id);
+                        bytes += more;
+                    }
+                    None => {}
+                }
+            }
+            context.pacer.on_piece_sent();
+            if is_paced {
+                context.pacer.on_sent(bytes);
+            }
+            let load = log.load_kept(group, &found);
+            context.cleaner.lendings.reads += 1;
+            context.for_cleaning(async move { Some(Cleaned::ToLend(to, load.await.ok()?)) });
+        }
+        Next::Never
+    }
+
+    pub(super) fn on_read_for_member(&mut self, to: (PeerId, Envelope), loaded: LoadedKept) {
+        self.doubt_segments(&loaded.damaged);
+        let context = &mut self.context;
+        context.cleaner.lendings.reads -= 1;
+        let says = KeptSays::Sends(&loaded.bytes);
+        context.peers.send_kept(to, &says, &mut context.outbox);
+    }
+}

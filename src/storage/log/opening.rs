@@ -1,0 +1,138 @@
+//! Makes a log of what recovery has found.
+
+use crate::limits;
+use crate::storage::batches::group_commit::GroupCommit;
+use crate::storage::contents::{GroupContents, LogContents};
+use crate::storage::device::block::Pool;
+use crate::storage::device::disk::Disk;
+use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
+use crate::storage::log::{Log, Segment, groups_max};
+use crate::storage::memory::batch_memory::BatchMemory;
+use crate::storage::memory::group_log::{GroupLog, GroupLogs};
+use crate::storage::memory::kept::KeptEntries;
+use crate::storage::memory::ledger::{Ledger, Use};
+use crate::storage::options::LogOptions;
+use crate::storage::segments::spare_state::SpareState;
+use crate::storage::segments::spares::Spares;
+use margay_types::GroupId;
+use std::collections::{BTreeSet, VecDeque};
+
+impl<D: Disk> Log<D> {
+    /// Continues the log from the state that recovery returns.
+    ///
+    /// # Panics
+    /// If the head records of all groups would exceed their share of a segment, or if `contents` contradicts itself.
+    #[must_use]
+    pub fn with_contents(disk: D, options: LogOptions, contents: LogContents<D>) -> Self {
+        let options = options.fitted_to(contents.segment_bytes);
+        options.check();
+        assert!(
+            contents
+                .segments
+                .last()
+                .is_some_and(|last| last.name == contents.restart.segment),
+            "the restart batch stands in the last segment"
+        );
+        assert!(
+            contents.groups.len() <= groups_max(contents.segment_bytes),
+            "the heads of {} groups take too much of a segment",
+            contents.groups.len()
+        );
+        let spares = Self::spares_of(&disk, &options, &contents);
+        let restart = contents.restart;
+        let segments = contents.segments.into_iter();
+        let mut log = Self {
+            pool: Pool::new(options.block_bytes(), options.pool_bytes),
+            log_id: contents.log_id,
+            recovery_epoch: contents.recovery_epoch,
+            segment_bytes: contents.segment_bytes,
+            groups: GroupLogs::default(),
+            segments: segments.map(Segment::new).collect(),
+            spares,
+            ledger: Ledger::default(),
+            kept: KeptEntries::default(),
+            kept_reserve: 0,
+            copied_bytes: 0,
+            frees_in_order: contents.is_damaged,
+            doubtful: BTreeSet::new(),
+            lost: contents.held.iter().map(|it| it.name.number).collect(),
+            checkpoint_bytes: 0,
+            recollection_bytes_max: 0,
+            index_items: 0,
+            index_items_max: limits::INDEX_ITEMS_MAX,
+            next_sequence: restart.sequence + 1,
+            tail_offset: u64::from(restart.offset) + u64::from(restart.length),
+            written_bytes: 0,
+            last_hash: restart.hash,
+            commit: GroupCommit::new(options.writes_in_flight, restart, contents.covered_sequence),
+            memory: BatchMemory::default(),
+            blocks_kept_back: 0,
+            unasked_bytes: 0,
+            open: None,
+            full: VecDeque::new(),
+            rest: None,
+            heads_from: Some(GroupId::SYSTEM),
+            failure: None,
+            reported: Vec::new(),
+            options,
+            disk,
+        };
+        contents.groups.into_iter().for_each(|it| log.add_group(it));
+        log.adjust_reserve();
+        log.note_group_count();
+        log.note_full_segments();
+        log.spares.wake();
+        log.finish_heads();
+        log
+    }
+
+    fn spares_of(disk: &D, options: &LogOptions, contents: &LogContents<D>) -> Spares<D> {
+        let in_use = contents
+            .segments
+            .split_last()
+            .map_or(&[][..], |(_, full)| full);
+        let mut entries: Vec<_> = in_use
+            .iter()
+            .map(|live| SegmentEntry {
+                name: live.name,
+                full: Some(FullSegment::new(
+                    live.first_sequence,
+                    live.last_sequence,
+                    live.last_hash,
+                )),
+            })
+            .collect();
+        let blank = |name| SegmentEntry { name, full: None };
+        entries.extend(contents.segments.last().map(|live| blank(live.name)));
+        entries.extend(contents.held.iter().copied());
+        entries.extend(contents.spares.iter().map(|spare| blank(spare.name)));
+        let wanted = options.spares + limits::RESERVE_SEGMENTS;
+        let ready = contents.spares.clone();
+        let state = SpareState::new(entries, ready, wanted, options.segments_max);
+        let numbers = (contents.log_id, contents.segment_bytes, options.fill_pause);
+        let directory = contents.directory.clone();
+        Spares::new(
+            disk.clone(),
+            directory,
+            contents.manifest.clone(),
+            numbers,
+            state,
+        )
+    }
+
+    /// Adds a replica with all that it has in the log.
+    pub(super) fn add_group(&mut self, mut contents: GroupContents) {
+        let id = contents.group;
+        let recollections = contents.recollections.len();
+        self.recollection_bytes_max = self.recollection_bytes_max.max(recollections);
+        let kept = std::mem::take(&mut contents.kept);
+        self.kept.take_up(id, kept, &mut self.ledger);
+        let group = GroupLog::new(contents);
+        self.ledger.add(Use::Entries, group.entry_segments());
+        self.ledger
+            .add(Use::Checkpoint, group.checkpoint_segments());
+        self.index_items += group.tail.len();
+        self.checkpoint_bytes += group.bytes_of_checkpoints();
+        self.groups.insert(id, group);
+    }
+}

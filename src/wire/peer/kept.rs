@@ -1,0 +1,115 @@
+//! A member asks for kept entries that it lacks, and gets those that the other one has.
+//!
+//! ```text
+//!   0       4      6    8      9      16
+//!   │ group │ from │ to │ says │ zero │ wanted: (index u64, checksum u32)*, or the records of the entries
+//! ```
+//!
+//! Index and checksum name an entry in every history, so any member may answer, in any term.
+
+use super::envelope::{Envelope, EnvelopeLayout};
+use crate::error::WireError;
+use crate::frame::{AnyKind, FrameWriter};
+use crate::layout;
+use margay_types::Index;
+use zerocopy::little_endian::{U32, U64};
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
+
+const WHAT: &str = "a word about kept entries";
+
+const WANTS: u8 = 1;
+const SENDS: u8 = 2;
+
+/// What a word about kept entries says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum KeptSays<'a> {
+    /// The member lacks these entries, each with its checksum.
+    Wants(Vec<(Index, u32)>),
+    /// Some of them, as they stand in the log. There may be none.
+    Sends(&'a [u8]),
+}
+
+/// The bytes before the list, as drawn above.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct Layout {
+    envelope: EnvelopeLayout,
+    says: u8,
+    zero: [u8; 7],
+}
+
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct Wanted {
+    index: U64,
+    checksum: U32,
+}
+
+/// Appends a frame with this word.
+pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
+    let head = Layout {
+        envelope: envelope.into(),
+        says: match says {
+            KeptSays::Wants(_) => WANTS,
+            KeptSays::Sends(_) => SENDS,
+        },
+        zero: [0; 7],
+    };
+    let mut frame = FrameWriter::begin(out, AnyKind::PeerKept, 0);
+    frame.body().extend_from_slice(head.as_bytes());
+    match says {
+        KeptSays::Wants(entries) => {
+            for (index, checksum) in entries {
+                let (index, checksum) = (U64::new(index.number()), U32::new(*checksum));
+                let wanted = Wanted { index, checksum };
+                frame.body().extend_from_slice(wanted.as_bytes());
+            }
+        }
+        KeptSays::Sends(records) => frame.body().extend_from_slice(records),
+    }
+    frame.finish();
+}
+
+/// Reads a frame's body.
+///
+/// # Errors
+/// When it is cut off, or says what this version does not know.
+pub fn kept(body: &[u8]) -> Result<(Envelope, KeptSays<'_>), WireError> {
+    let (head, behind) = layout::take::<Layout>(WHAT, body)?;
+    let says = match (head.says, <[Wanted]>::ref_from_bytes(behind)) {
+        (WANTS, Ok(wanted)) => {
+            let id = |it: &Wanted| (Index::new(it.index.get()), it.checksum.get());
+            KeptSays::Wants(wanted.iter().map(id).collect())
+        }
+        (SENDS, _) => KeptSays::Sends(behind),
+        _ => return Err(WireError::BadBody { what: WHAT }),
+    };
+    Ok((head.envelope.into(), says))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frame::HEADER_BYTES;
+    use margay_types::{GroupId, ReplicaNumber};
+
+    #[test]
+    fn words_are_read_as_they_were_written() {
+        let envelope = Envelope {
+            group: GroupId::new(7),
+            from: ReplicaNumber::new(1),
+            to: ReplicaNumber::new(2),
+        };
+        for says in [
+            KeptSays::Sends(b"records"),
+            KeptSays::Wants(vec![(Index::new(9), 5)]),
+        ] {
+            let mut frame = Vec::new();
+            write_kept(&mut frame, envelope, &says);
+            let body = &frame[HEADER_BYTES..];
+            assert_eq!(kept(body), Ok((envelope, says)));
+            assert!(kept(&body[..15]).is_err(), "cut off");
+        }
+    }
+}

@@ -42,7 +42,8 @@ pub(super) const FORMAT_2: u16 = 2;
 pub(super) const FORMAT_3: u16 = 3;
 /// Has the extension of sessions, and the base of serial numbers.
 pub(super) const FORMAT_4: u16 = 4;
-/// Has the set of kept entries. Only machines with kept commands write it.
+/// Has the set of kept entries. It is written from the first one on: until then, a binary whose machine has no kept
+/// command yet may run beside this one, and must write the same bytes.
 pub(super) const FORMAT_5: u16 = 5;
 
 /// A host as it was at one index, to be encoded wherever there is time for it.
@@ -58,7 +59,7 @@ pub struct FrozenHost {
     supplement: Option<Supplement>,
     /// `None` under rules without eras.
     serial_base: Option<u64>,
-    /// `None` unless entries can be kept.
+    /// `None` unless an entry has been kept.
     live: Option<LiveSet>,
     residual: Box<dyn Frozen>,
 }
@@ -139,7 +140,7 @@ impl Host {
             serial_base: (self.rules >= Rules::READERS).then_some(self.serial_base),
             live: self
                 .live()
-                .filter(|_| self.rules >= Rules::KEEPING)
+                .filter(|live| live.is_used() && self.rules >= Rules::KEEPING)
                 .cloned(),
             residual: residual.expect("a guard calls what it is given"),
         })

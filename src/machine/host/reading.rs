@@ -412,7 +412,7 @@ impl Host {
             machine.digest(&mut digest);
             let mut residual = Vec::new();
             machine.freeze(self.version).write(&mut residual);
-            if let Some(live) = self.live() {
+            if let Some(live) = self.live().filter(|live| live.is_used()) {
                 live.write(&mut residual);
             }
             digest.bytes(&residual);

@@ -143,6 +143,11 @@ impl LiveSet {
         self.parts.range(all).map(|(id, ())| id.part())
     }
 
+    /// Has an entry ever been kept?
+    pub(crate) fn is_used(&self) -> bool {
+        !self.versions.is_empty()
+    }
+
     /// The version of the machine that applied a kept entry.
     pub(crate) fn version_at(&self, index: Index) -> u32 {
         let run = self.versions.iter().rfind(|(first, _)| *first <= index);

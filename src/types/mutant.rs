@@ -197,6 +197,7 @@ mutants! {
     /// A stream is installed without the entries that live at its checkpoint.
     StreamWithoutEntries = "stream-without-entries",
     /// Raising the version of a machine drops its handles.
+    /// Test: `a_raise_keeps_the_handles`.
     RaiseDropsHandles = "raise-drops-handles",
     /// A replica takes part although one of its entries cannot be read.
     /// Test: `a_damaged_entry_comes_from_another_member`.

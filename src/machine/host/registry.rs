@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 use margay_types::{OperationId, Rules, SessionId};
 
 /// A machine of whichever type.
-pub(crate) trait AnyMachine {
+pub(crate) trait AnyMachine: core::any::Any {
     fn apply(
         &mut self,
         call: Call<'_>,

@@ -195,7 +195,26 @@ pub trait Apply<C>: Machine {
 /// Applies a command whose entry may stay in the log, so that no checkpoint has to write its effect again. List it as
 /// `kept` in [`operations!`](crate::operations).
 ///
-/// A machine is rebuilt from its residual, and then from each entry that it still keeps, in the order of the log.
+/// A machine is rebuilt from its residual, and then from each entry that it still keeps, in the order of the log. So a
+/// kept command does not compile without [`Self::reinstate`]:
+///
+/// ```compile_fail,E0046
+/// # use margay_machine::{ApplyKept, Commit, Context, Keep, Kept, Machine, Never};
+/// # struct Last(Option<Kept<u64>>);
+/// # impl Machine for Last {
+/// #     type Options = ();
+/// #     type Event = Never;
+/// #     fn new(_: ()) -> Self {
+/// #         Last(None)
+/// #     }
+/// # }
+/// impl ApplyKept<u64> for Last {
+///     type Output = ();
+///     fn apply(&mut self, commit: Commit<u64>, keep: Keep<'_>, _: &mut Context<Self>) {
+///         self.0 = Some(keep.with(commit.command));
+///     }
+/// }
+/// ```
 pub trait ApplyKept<C>: Machine {
     /// See [`Apply::Output`].
     type Output: Encode;

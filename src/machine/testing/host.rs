@@ -1,4 +1,4 @@
-//! A host that tests call directly, and the trait that supplies random operations.
+//! A host that tests call directly.
 
 use crate::encoding::codec::Decode;
 use crate::entries::command_header::CommandHeader;
@@ -13,57 +13,21 @@ use crate::interface::timers::TimerKey;
 use crate::kept::entry::KeepingEntry;
 use crate::results::answers::{Answers, Recipient};
 use crate::results::code::Code;
+use crate::testing::workload::{Drawn, DrawnQuery};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::any::Any;
 use core::marker::PhantomData;
 use core::time::Duration;
-use margay_types::{
-    ClientId, Index, LogTime, OperationId, Random, Rules, SequenceNumber, SessionId, Term,
-};
+use margay_types::{ClientId, Index, LogTime, OperationId, Rules, SequenceNumber, SessionId, Term};
 
 const NAME: &str = "tested";
 const TIMEOUT_MS: u32 = 5_000;
 const TERM: Term = Term::new(1);
 
-/// One command that a workload has drawn.
-pub struct Drawn<M> {
-    operation: OperationId,
-    bytes: Vec<u8>,
-    /// Whether bytes decode as its output.
-    is_output: fn(&[u8]) -> bool,
-    machine: PhantomData<fn(&M)>,
-}
-
-impl<M: Operations> Drawn<M> {
-    /// Draws this command.
-    #[must_use]
-    pub fn command<C: Command<M>>(command: &C) -> Self {
-        let mut bytes = Vec::new();
-        command.encode(&mut bytes);
-        Self {
-            operation: C::OPERATION,
-            bytes,
-            is_output: |bytes| C::Output::decode(bytes).is_ok(),
-            machine: PhantomData,
-        }
-    }
-}
-
-/// Random operations for testing a machine.
-pub trait Workload: Operations {
-    /// Whether each timer belongs to a session. If so, `check` demands that none is left when all sessions have ended.
-    const TIMERS_END_WITH_SESSIONS: bool = false;
-
-    /// Draws the next command. Few keys and values, so that commands meet each other.
-    fn draw(random: &mut Random) -> Drawn<Self>;
-
-    /// Draws the next command while this older version is in force. Implement it if a later version has added commands:
-    /// real groups refuse them until that version is in force.
-    fn draw_old(version: u32, random: &mut Random) -> Drawn<Self> {
-        let _ = version;
-        Self::draw(random)
-    }
-}
+/// Why a rebuilt machine can differ from the running one.
+pub(super) const LOST_STATE: &str = "`freeze` or `restore` misses a field, `reinstate` does not do what `apply` did, or \
+                                     there is state that neither the residual nor a kept entry has";
 
 /// A group of one machine, whose log is the calls made on it.
 pub struct Host<M> {
@@ -203,7 +167,20 @@ impl<M: Operations> Host<M> {
         self.apply(Input::Close(session));
     }
 
-    /// The leader proposes to expire a session; it has an effect if that is due.
+    /// A session's client falls silent: its timeout of five seconds passes, as by [`Self::pass`], and it expires. The
+    /// other sessions stay.
+    ///
+    /// # Panics
+    /// If the session is not open.
+    pub fn time_out(&mut self, session: SessionId) {
+        let is_open = self.host.session(session).is_some();
+        assert!(is_open, "session {session} is not open");
+        self.pass(Duration::from_millis(TIMEOUT_MS.into()));
+        self.expire(session);
+    }
+
+    /// The leader proposes to expire a session. This does nothing unless the session has been silent for five seconds:
+    /// see [`Self::time_out`].
     pub fn expire(&mut self, session: SessionId) {
         self.apply(Input::Expire(&[SessionNumber::new(session)]));
     }
@@ -280,13 +257,39 @@ impl<M: Operations> Host<M> {
         query: &Q,
         look: impl FnOnce(Q::Output<'_>) -> R,
     ) -> R {
-        let (mut bytes, mut answer) = (Vec::new(), Vec::new());
-        query.encode(&mut bytes);
-        let answered = self
-            .host
-            .answer(Q::OPERATION, &bytes, Some(session), &mut answer);
-        answered.unwrap_or_else(|error| panic!("the query came to {error:?}"));
+        let answer = answer(&self.host, &DrawnQuery::new(query), Some(session));
         look(Q::Output::decode(&answer).expect("an answer decodes as its own type"))
+    }
+
+    /// The indexes of the entries that the machine keeps, in ascending order.
+    #[must_use]
+    pub fn live(&self) -> Vec<Index> {
+        let entries = self.host.live().into_iter();
+        let entries = entries.flat_map(|live| live.from(Index::ZERO));
+        entries.map(|entry| entry.index).collect()
+    }
+
+    /// The parts that the machine keeps of the entry at `index`, in ascending order.
+    #[must_use]
+    pub fn live_parts(&self, index: Index) -> Vec<u16> {
+        let live = self.host.live().filter(|live| live.get(index).is_some());
+        live.map_or_else(Vec::new, |live| live.parts(index).collect())
+    }
+
+    /// The index of the last entry: that of a command, right after its call.
+    #[must_use]
+    pub fn index(&self) -> Index {
+        self.host.applied_index()
+    }
+
+    /// The machine as it is now.
+    ///
+    /// # Panics
+    /// If it has panicked before.
+    #[must_use]
+    pub fn machine(&self) -> &M {
+        let machine: &dyn Any = self.host.machine.as_deref().expect("it has not stopped");
+        machine.downcast_ref().expect("the host has no other type")
     }
 
     /// The host itself.
@@ -295,21 +298,18 @@ impl<M: Operations> Host<M> {
         &self.host
     }
 
-    /// Takes a checkpoint, restores a machine from it, and continues with the restored one.
+    /// Takes a checkpoint, restores a machine from it and from the entries that it keeps, and continues with that one.
     ///
     /// # Panics
     /// If the restored machine differs from the running one.
     pub fn rebuild(&mut self) {
-        let rebuilt = self.rebuilt();
-        assert!(
-            rebuilt.digest() == self.host.digest(),
-            "the machine rebuilt at {} differs from the running one: `freeze` or `restore` misses a field",
-            self.host.applied_index()
-        );
-        self.host = rebuilt;
+        self.host = self.rebuilt();
+        let live = self.host.live();
+        self.log
+            .retain(|index, _| live.is_some_and(|live| live.get(*index).is_some()));
     }
 
-    fn rebuilt(&self) -> crate::host::host::Host {
+    pub(super) fn rebuilt(&self) -> crate::host::host::Host {
         let frozen = self
             .host
             .freeze()
@@ -323,6 +323,11 @@ impl<M: Operations> Host<M> {
             host.reinstate(&keeping_entry(next.index, *time, payload))
                 .unwrap_or_else(|stopped| panic!("the rebuild has stopped: {}", stopped.message));
         }
+        assert!(
+            host.digest() == self.host.digest(),
+            "the machine rebuilt at {} differs from the running one: {LOST_STATE}",
+            self.index()
+        );
         host
     }
 
@@ -401,6 +406,23 @@ impl<M: Operations> Host<M> {
             self.rebuild();
         }
     }
+}
+
+/// The encoded answer to a query.
+pub(super) fn answer<M>(
+    host: &crate::host::host::Host,
+    DrawnQuery(query): &DrawnQuery<M>,
+    session: Option<SessionId>,
+) -> Vec<u8> {
+    let mut answer = Vec::new();
+    let answered = host.answer(query.operation, &query.bytes, session, &mut answer);
+    answered.unwrap_or_else(|error| panic!("the query came to {error:?}"));
+    assert!(
+        (query.is_output)(&answer),
+        "the answer to query {} does not read back",
+        query.operation
+    );
+    answer
 }
 
 fn keeping_entry(index: Index, time: LogTime, payload: &[u8]) -> KeepingEntry<'_> {

@@ -4,10 +4,12 @@ use crate::entries::limits::TIMER_NS_MAX;
 use crate::guard;
 use crate::host::reading::QueryError;
 use crate::interface::operations::Operations;
-use crate::testing::host::{Drawn, Host, Workload};
+use crate::testing::host::{Host, LOST_STATE, answer};
+use crate::testing::workload::{Drawn, Given, Past, Workload};
 use alloc::vec::Vec;
+use core::marker::PhantomData;
 use core::time::Duration;
-use margay_types::{OperationId, Random, SessionId};
+use margay_types::{Index, OperationId, Random, SessionId};
 use zerocopy::IntoBytes;
 
 const STEPS_PER_SEED: u64 = 120;
@@ -17,9 +19,11 @@ const FREEZE_TIME_MAX: Duration = Duration::from_millis(1);
 /// The fastest of so many tries counts, because the host may be busy.
 const FREEZE_TRIES: usize = 50;
 
-/// Why two hosts with the same log can differ.
-const CAUSES: &str =
-    "it uses the order of a hash map, a clock or a random number, or `freeze` misses a field";
+/// How many queries are drawn at each index.
+const QUERIES_PER_INDEX: usize = 2;
+
+/// Why two hosts with the same log can differ, if no state is lost.
+const CHANCE: &str = "it uses the order of a hash map, a clock or a random number";
 
 /// The first `count` seeds.
 #[must_use]
@@ -27,8 +31,8 @@ pub fn seeds(count: u64) -> core::ops::Range<u64> {
     0..count
 }
 
-/// Checks the law for each seed, with random sessions, commands, repetitions, times and rebuilds. If the machine
-/// supports older versions, a run can begin with one of them and raise it.
+/// Checks the law for each seed, with random sessions, commands, queries, repetitions, times and rebuilds. If the
+/// machine supports older versions, a run can begin with one of them and raise it.
 ///
 /// # Panics
 /// With the seed, when the law does not hold or the machine panics.
@@ -43,9 +47,14 @@ pub fn check<M: Workload>(seeds: impl IntoIterator<Item = u64>) {
 /// One seed: two hosts take the same steps, and one of them is rebuilt again and again.
 struct Run<M: Workload> {
     random: Random,
+    /// Queries have a source of their own, so that adding some does not change the commands of a seed.
+    asking: Random,
     running: Host<M>,
     rebuilt: Host<M>,
     sessions: Vec<SessionId>,
+    given: Vec<Given>,
+    /// The law is known to hold at this index.
+    checked: Option<Index>,
 }
 
 impl<M: Workload> Run<M> {
@@ -55,9 +64,12 @@ impl<M: Workload> Run<M> {
         let version = *random.pick(&versions);
         Self {
             random,
+            asking: Random::new(!seed),
             running: Host::of_version(version, &[]),
             rebuilt: Host::of_version(version, &[]),
             sessions: Vec::new(),
+            given: Vec::new(),
+            checked: None,
         }
     }
 
@@ -74,7 +86,7 @@ impl<M: Workload> Run<M> {
             };
             assert!(
                 self.running.host.digest() == self.rebuilt.host.digest(),
-                "the rebuilt machine differs {by} {}: {CAUSES}",
+                "the rebuilt machine differs {by} {}: {CHANCE}, or {LOST_STATE}",
                 self.running.host.applied_index()
             );
             if self.random.below(3) == 0 {
@@ -126,6 +138,32 @@ impl<M: Workload> Run<M> {
         }
     }
 
+    /// A machine that is rebuilt at this index must equal the running one, and answer as that one does.
+    fn demand_law(&mut self) {
+        let index = self.running.index();
+        if self.checked.replace(index) == Some(index) {
+            return;
+        }
+        let fresh = self.running.rebuilt();
+        for _ in 0..QUERIES_PER_INDEX {
+            let Some(query) = self.running.machine().draw_query(&mut self.asking) else {
+                continue;
+            };
+            let open: Vec<_> = fresh
+                .sessions()
+                .map(|(id, _)| Some(id))
+                .chain([None])
+                .collect();
+            let session = *self.asking.pick(&open);
+            let first = answer(&self.running.host, &query, session);
+            assert!(
+                first == answer(&fresh, &query, session),
+                "the machine rebuilt at {index} answers query {} otherwise: {CHANCE}, or {LOST_STATE}",
+                query.0.operation
+            );
+        }
+    }
+
     fn demand_open_receivers(&self) {
         if let Some(session) = self.running.missed() {
             panic!(
@@ -151,8 +189,12 @@ impl<M: Workload> Run<M> {
             }
             5 => self.both(Host::tick),
             6 if M::TAKES_LOOSE_COMMANDS => {
-                let drawn = self.draw();
-                self.both(|host| _ = host.apply_loose(&drawn));
+                let drawn = self.draw(None);
+                let output = self.running.apply_loose(&drawn);
+                self.rebuilt.apply_loose(&drawn);
+                self.note_output(&drawn, None, output);
+                self.demand_open_receivers();
+                self.demand_law();
             }
             _ => self.command(),
         }
@@ -162,6 +204,7 @@ impl<M: Workload> Run<M> {
         step(&mut self.running);
         step(&mut self.rebuilt);
         self.demand_open_receivers();
+        self.demand_law();
     }
 
     /// Any session, also one that has ended.
@@ -172,11 +215,22 @@ impl<M: Workload> Run<M> {
         }
     }
 
-    fn draw(&mut self) -> Drawn<M> {
-        match self.running.version() {
-            version if version < M::VERSION => M::draw_old(version, &mut self.random),
-            _ => M::draw(&mut self.random),
-        }
+    fn draw(&mut self, session: Option<SessionId>) -> Drawn<M> {
+        let past = Past {
+            version: self.running.version(),
+            session,
+            given: &self.given,
+            machine: PhantomData,
+        };
+        self.running.machine().draw_from(&past, &mut self.random)
+    }
+
+    fn note_output(&mut self, drawn: &Drawn<M>, session: Option<SessionId>, bytes: Vec<u8>) {
+        self.given.push(Given {
+            operation: drawn.operation,
+            session,
+            bytes,
+        });
     }
 
     fn command(&mut self) {
@@ -184,17 +238,21 @@ impl<M: Workload> Run<M> {
             return;
         }
         let session = *self.random.pick(&self.sessions);
-        let drawn = self.draw();
+        let drawn = self.draw(Some(session));
         let sequence = self.running.next_sequence(session);
         let first = self.running.call_drawn(session, sequence, &drawn);
         self.demand_open_receivers();
         let other = self.rebuilt.call_drawn(session, sequence, &drawn);
         assert!(
             first == other,
-            "the rebuilt machine answers otherwise at {sequence} of {session}: {CAUSES}"
+            "the rebuilt machine answers otherwise at {sequence} of {session}: {CHANCE}, or {LOST_STATE}"
         );
+        self.demand_law();
+        if let Ok(output) = &first {
+            self.note_output(&drawn, Some(session), output.clone());
+        }
         if self.random.below(5) == 0 {
-            let other = self.draw();
+            let other = self.draw(Some(session));
             let again = self.running.call_drawn(session, sequence, &other);
             assert!(
                 first == again,
@@ -203,6 +261,7 @@ impl<M: Workload> Run<M> {
             self.rebuilt.rebuild();
             let again = self.rebuilt.call_drawn(session, sequence, &other);
             assert!(first == again, "a repetition after a rebuild was executed");
+            self.demand_law();
         }
     }
 }

@@ -39,9 +39,10 @@
 //! testing::check::<Sum>(testing::seeds(20));
 //! ```
 //!
-//! The law: at every index, a machine rebuilt from its checkpoint equals the running one, in its
-//! digest and in all that it does from there on; and a command that is repeated gets its first
-//! output and changes nothing. A failure names its seed, and `check([seed])` repeats it.
+//! The law: at every index, a machine rebuilt from its checkpoint and from the entries that it keeps equals the running
+//! one: in its digest, in its answers to [queries](Workload::draw_query), and in all that it does from there on. And a
+//! command that is repeated gets its first output and changes nothing. A failure names its seed, and `check([seed])`
+//! repeats it.
 //!
 //! # Older versions
 //!
@@ -130,7 +131,9 @@ mod host;
 mod law;
 #[doc(hidden)]
 pub mod snapshot;
+mod workload;
 
-pub use host::{Drawn, Host, Workload};
+pub use host::Host;
 pub use law::{check, check_decoding, seeds};
 pub use margay_types::Random;
+pub use workload::{Drawn, DrawnQuery, Past, Workload};

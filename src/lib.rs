@@ -45,6 +45,11 @@ struct Readme;
 #[doc = include_str!("manual/machines.md")]
 struct MachinesChapter;
 
+/// The manual's map with expiry runs.
+#[cfg(doctest)]
+#[doc = include_str!("manual/keeping.md")]
+struct KeepingChapter;
+
 /// The manual's machine with two versions runs.
 #[cfg(doctest)]
 #[doc = include_str!("manual/changing.md")]

@@ -8,12 +8,13 @@
 //!
 //! Replicas are checked after each of their turns.
 
+use crate::checkers::keeping::KeptStates;
 use crate::faults::mistaken::{AS_CHARTED, Chart, Mistake};
 use crate::network::Place;
 use crate::node::seams::VirtualSeams;
 use margay::shard::{ReplicaView, Shard};
 use margay::storage::record;
-use margay_machine::{StopReason, Stopped};
+use margay_machine::{Host, StopReason, Stopped};
 use margay_raft::{Configuration, EntryKind, Member};
 use margay_types::{GroupId, Index, LogTime, NodeId, ReplicaNumber, Rules, SessionId, Term};
 use std::collections::BTreeMap;
@@ -45,6 +46,7 @@ pub struct Agreed {
     pub proposed_ns: BTreeMap<(Index, Term), u64>,
     /// The rules of a machine that had applied nothing yet.
     pub first_rules: Option<Rules>,
+    pub(crate) kept: KeptStates,
     chains: BTreeMap<Index, [u8; 16]>,
     /// The node of each replica that a committed configuration has named.
     homes: BTreeMap<ReplicaNumber, NodeId>,
@@ -54,6 +56,16 @@ impl Agreed {
     fn note_first_rules(&mut self, view: &ReplicaView<'_>) {
         if view.host.applied_index() == Index::ZERO {
             self.first_rules = self.first_rules.max(Some(view.host.rules()));
+        }
+    }
+
+    fn note_chain(&mut self, host: &Host) -> Result<(), String> {
+        let (applied, chain) = (host.applied_index(), host.chain());
+        match *self.chains.entry(applied).or_insert(chain) == chain {
+            true => Ok(()),
+            false => Err(format!(
+                "the effect chain at index {applied} differs from another replica's"
+            )),
         }
     }
 
@@ -114,6 +126,8 @@ struct Seen {
     applied: Index,
     /// The term in which it leads, if it does.
     led: Option<Term>,
+    /// The index at which its state was compared, if it keeps entries and is not being rebuilt.
+    compared: Option<Index>,
 }
 
 /// What all groups have shown, on all nodes.
@@ -290,24 +304,19 @@ impl Agreement {
             }
             index = index.next();
         }
-        let chain = view.host.chain();
         let chart = self.charts.get(&view.group);
-        let differs = chart.is_some_and(|chart| chart.is_at(Mistake::Differs, place));
-        let known = match differs {
-            true => chain,
-            false => *agreed.chains.entry(applied).or_insert(chain),
-        };
-        if known != chain {
-            return Err(format!(
-                "the effect chain at index {applied} differs from another replica's"
-            ));
+        if !chart.is_some_and(|chart| chart.is_at(Mistake::Differs, place)) {
+            agreed.note_chain(view.host)?;
         }
+        let is_known = seen.compared == Some(applied) && view.host.next_to_reinstate().is_none();
+        let compared = (is_known || agreed.kept.compare(view.host)?).then_some(applied);
         *seen = Seen {
             replica: number,
             commit,
             last,
             applied,
             led,
+            compared,
         };
         Ok(())
     }

@@ -5,5 +5,6 @@ pub mod durability;
 pub(crate) mod events;
 pub mod hearing;
 pub mod histories;
+pub(crate) mod keeping;
 pub mod replay;
 pub mod votes;

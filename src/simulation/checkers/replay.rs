@@ -1,7 +1,7 @@
 //! Replays the committed log of a group through a separate model, and compares every answer with it.
 //!
 //! The model knows sessions (open, replace, close, expire by log time, refresh), exactly-once by sequence number, and
-//! the machines `bench` and `map`. It shares no code with the product for them. A command that was answered at index i
+//! the machines that clients use. It shares no code with the product for them. A command that was answered at index i
 //! must be in the log at i, take effect there, and have the output of the model. A query that saw index i must have
 //! the answer that the model gives after i.
 //!
@@ -11,6 +11,7 @@
 
 use crate::checkers::agreement::{Agreed, KnownEntry};
 use crate::checkers::events::EventModel;
+use crate::checkers::keeping::KeeperModel;
 use crate::users::history::{AnsweredQuery, DoneCommand, GroupHistory, Question};
 use crate::users::workload::{MachineKind, bench_output};
 use margay_machine::{CommandView, Settings};
@@ -53,6 +54,8 @@ struct Model {
     keys: BTreeMap<Vec<u8>, (u64, Vec<u8>)>,
     /// It is judged only for the machine `herald`.
     events: EventModel,
+    /// `None` unless the machine keeps entries.
+    keeper: Option<KeeperModel>,
 }
 
 /// The effect of the command at an index.
@@ -78,6 +81,7 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
         total: 0,
         keys: BTreeMap::new(),
         events: EventModel::default(),
+        keeper: kind.keeper().map(KeeperModel::new),
     };
     let mut queries: Vec<&AnsweredQuery> = history.queries.iter().collect();
     queries.sort_by_key(|query| query.index);
@@ -100,6 +104,9 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
         };
         let before = ends_of(entry, &model);
         let effect = model.apply(*index, entry)?;
+        if let Some(keeper) = &model.keeper {
+            keeper.judge(*index, &agreed.kept)?;
+        }
         for ended in before
             .iter()
             .filter(|it| !model.sessions.contains_key(&it.0))
@@ -201,6 +208,9 @@ impl Model {
     fn apply(&mut self, index: Index, entry: &KnownEntry) -> Result<Option<Effect>, String> {
         let (now, payload) = (entry.log_time, entry.payload.as_slice());
         self.events.enter(index, now);
+        if let Some(keeper) = &mut self.keeper {
+            keeper.enter(now);
+        }
         let before = std::mem::replace(&mut self.time, now);
         match entry.kind {
             EntryKind::NoOp => {
@@ -210,7 +220,9 @@ impl Model {
                 }
                 Ok(None)
             }
-            EntryKind::CommandPlain => self.command(index, now, payload),
+            EntryKind::CommandPlain | EntryKind::CommandKeeping => {
+                self.command(index, now, payload)
+            }
             EntryKind::Open => {
                 self.open(index, now, payload);
                 Ok(None)
@@ -240,7 +252,7 @@ impl Model {
                 Ok(None)
             }
             EntryKind::Configuration | EntryKind::Tick | EntryKind::Checkpoint => Ok(None),
-            EntryKind::CommandKeeping | EntryKind::Skip => Err(format!(
+            EntryKind::Skip => Err(format!(
                 "nobody in this world appends {:?} entries",
                 entry.kind
             )),
@@ -280,6 +292,9 @@ impl Model {
     fn end(&mut self, id: SessionId) {
         if self.sessions.remove(&id).is_some() {
             self.events.on_ended(id);
+            if let Some(keeper) = &mut self.keeper {
+                keeper.on_ended(id);
+            }
         }
     }
 
@@ -321,6 +336,8 @@ impl Model {
         if self.kind == MachineKind::Herald {
             self.events.on_command(id, command.bytes);
         }
+        let operation = command.operation.number();
+        let undecodable = |error| format!("the operation at {index} does not decode: {error}");
         let output = match self.kind {
             MachineKind::Bench | MachineKind::Herald => {
                 self.total += 1;
@@ -333,8 +350,12 @@ impl Model {
                     .collect()
             }
             MachineKind::Map => self
-                .map_command(index.number(), command.operation.number(), command.bytes)
-                .map_err(|error| format!("the operation at {index} does not decode: {error}"))?,
+                .map_command(index.number(), operation, command.bytes)
+                .map_err(undecodable)?,
+            MachineKind::Keeper(_) => (self.keeper.as_mut())
+                .expect("a keeper has its model")
+                .on_command((index, now, id), operation, command.bytes)
+                .map_err(undecodable)?,
         };
         Ok(Some(Effect {
             session: id,
@@ -389,6 +410,7 @@ impl Model {
                     version: *version,
                     value,
                 });
+                let found = self.keeper.as_ref().map_or(found, |it| it.get(key));
                 postcard::to_allocvec(&found).expect("plain data encodes")
             }
         };

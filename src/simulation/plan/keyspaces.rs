@@ -5,16 +5,19 @@
 //!   larger than several segments.
 //! * `mistaken`: clients use it like any other, but its machine has a mistake.
 //! * `herald`: its machine has events and timers. Worlds have it that begin with the newest rules.
+//! * `shelf`, `pallets`, `rental`: their machines keep entries. Half of those worlds have some of them.
 
 use crate::faults::mistaken::{Chart, MISTAKEN, Mistake};
 use crate::faults::trials::Trial;
 use crate::network::between;
 use crate::plan::options::RunOptions;
+use crate::plan::rulebook::Rulebook;
 use crate::users::errand::Errand;
 use crate::users::herald::HERALD;
+use crate::users::keepers::Keeper;
 use crate::users::operator::Operator;
 use margay_machine::Encode;
-use margay_types::Random;
+use margay_types::{Random, Rules};
 use margay_wire::admin::KeyspaceCreate;
 
 /// The name of the keyspace that no client uses before the world is healed.
@@ -55,6 +58,8 @@ pub(crate) fn plan_usual(
 pub(crate) struct Others {
     idle: Option<Chart>,
     mistaken: Option<Chart>,
+    /// One bit for each of [`Keeper::ALL`].
+    keepers: u64,
 }
 
 impl Others {
@@ -75,6 +80,10 @@ impl Others {
             mistaken: has_mistaken
                 .then(|| draw_mistaken(&mut random, &mistakes, node_count))
                 .flatten(),
+            keepers: match Rulebook::draw(options).at_first() >= Rules::KEEPING {
+                true => random.below(2) * between(&mut random, 1, 7),
+                false => 0,
+            },
         }
     }
 
@@ -83,7 +92,17 @@ impl Others {
         self.mistaken.is_some() || self.idle.is_some_and(|chart| chart.ballast_kib > 0)
     }
 
+    /// Whether the world has machines that keep entries. Its segments are small then, so that entries are copied.
+    pub(crate) fn has_keepers(&self) -> bool {
+        self.keepers != 0
+    }
+
     pub(crate) fn plan(&self, operator: &mut Operator) {
+        for (bit, keeper) in Keeper::ALL.into_iter().enumerate() {
+            if self.keepers >> bit & 1 == 1 {
+                plan_plain(operator, keeper.name());
+            }
+        }
         for (name, chart) in [(IDLE, self.idle), (MISTAKEN, self.mistaken)] {
             let Some(chart) = chart else { continue };
             let mut options = Vec::new();
@@ -117,9 +136,14 @@ fn draw_mistaken(random: &mut Random, mistakes: &[Mistake], node_count: usize) -
 
 /// Plans the keyspace with events and timers.
 pub(crate) fn plan_herald(operator: &mut Operator) {
+    plan_plain(operator, HERALD);
+}
+
+/// Plans a keyspace of one group that is named like its machine, and has no options.
+fn plan_plain(operator: &mut Operator, machine: &str) {
     let create = KeyspaceCreate {
-        name: HERALD.to_owned(),
-        machine: HERALD.to_owned(),
+        name: machine.to_owned(),
+        machine: machine.to_owned(),
         machine_version: 1,
         options: Vec::new(),
         groups: 1,

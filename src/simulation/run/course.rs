@@ -9,6 +9,7 @@ use crate::run::making::make_world;
 use crate::trace::Trace;
 use crate::users::history::Readings;
 use crate::world::world::World;
+use margay::shard::Shard;
 use margay_raft::EntryKind;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,6 +35,10 @@ pub struct Report {
     pub checkpoints: u64,
     /// How many replicas got the state of another one. Those that were refilled more than once count as often.
     pub refills: u64,
+    /// How many of the committed entries are commands that may be kept.
+    pub keeping_entries: u64,
+    /// How many bytes of kept entries the present processes have copied.
+    pub copied_bytes: u64,
     /// How many replicas were found fenced after an older disk was put back.
     pub fences: u64,
     /// How often the term at an index fell.
@@ -77,8 +82,9 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
 
 fn report_of(world: &World, fences: u64) -> Report {
     let count = |of: fn(&Histories) -> u64| world.histories.as_ref().map_or(0, of);
-    let groups = world.agreement.groups.values();
-    let checkpoints = groups.map(|group| group.count_committed(EntryKind::Checkpoint));
+    let groups = || world.agreement.groups.values();
+    let committed = |kind| groups().map(|group| group.count_committed(kind)).sum();
+    let shards = world.nodes.iter().flat_map(Node::shards);
     Report {
         commands: world.history.done_count,
         queries: world.history.answered_count,
@@ -91,7 +97,9 @@ fn report_of(world: &World, fences: u64) -> Report {
             .values()
             .map(|group| group.commit_index().number())
             .sum(),
-        checkpoints: checkpoints.sum(),
+        checkpoints: committed(EntryKind::Checkpoint),
+        keeping_entries: committed(EntryKind::CommandKeeping),
+        copied_bytes: shards.map(Shard::copied_bytes).sum(),
         refills: world
             .nodes
             .iter()

@@ -52,7 +52,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     };
     let all_count = node_count + spare_count(options);
     let mut nodes = make_nodes(&mut random, all_count, options.shard_count);
-    if options.seed % 3 == 1 || others.wants_checkpoints() {
+    if options.seed % 3 == 1 || others.wants_checkpoints() || others.has_keepers() {
         let nodes = nodes.iter_mut();
         nodes.for_each(|node| node.log_options = small_log_options());
     }

@@ -1,5 +1,6 @@
 //! The end of a run: the world is healed, all work must end, and all answers must be right.
 
+use crate::checkers::keeping::absent_entry;
 use crate::checkers::replay::replay;
 use crate::faults::mistaken::Mistake;
 use crate::network::{Order, Place};
@@ -127,6 +128,9 @@ impl World {
                 if rules.is_some_and(|rules| rules != self.rulebook.at_last()) && hears_all {
                     left.push(format!("group {group} has {rules:?} on node {place}"));
                 }
+                if let Some(next) = view.as_ref().and_then(|it| it.host.next_to_reinstate()) {
+                    left.push(format!("node {place} rebuilds group {group}: {next:?}"));
+                }
                 let applied = view.map(|view| view.host.applied_index());
                 if applied != Some(agreed.commit_index()) {
                     left.push(format!(
@@ -135,6 +139,9 @@ impl World {
                     ));
                 }
             }
+        }
+        if self.limping.is_empty() {
+            left.extend(self.nodes.iter().filter_map(absent_entry));
         }
         left.extend(self.events_under_way());
         for client in &self.clients {

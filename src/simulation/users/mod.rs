@@ -13,6 +13,7 @@ pub mod errand;
 pub(crate) mod habits;
 pub mod herald;
 pub mod history;
+pub mod keepers;
 pub mod moving;
 pub(crate) mod news;
 pub mod operator;

@@ -3,6 +3,7 @@
 use crate::users::ears::Heard;
 use crate::users::history::History;
 use crate::users::history::{Asked, Question};
+use crate::users::keepers::{self, Keeper};
 use margay_client::{ReadAt, SessionKey, Strategy};
 use margay_machine::{Encode, OperationId};
 use margay_resources::bench;
@@ -24,6 +25,17 @@ pub enum MachineKind {
     Map,
     /// Like `bench`, with events and timers.
     Herald,
+    /// A machine that keeps entries.
+    Keeper(Keeper),
+}
+
+impl MachineKind {
+    pub(crate) fn keeper(self) -> Option<Keeper> {
+        match self {
+            Self::Keeper(keeper) => Some(keeper),
+            Self::Bench | Self::Map | Self::Herald => None,
+        }
+    }
 }
 
 /// The sizes and rates of a workload, drawn per seed.
@@ -247,6 +259,10 @@ pub fn draw_command(
     options: &WorkloadOptions,
     number: u64,
 ) -> (OperationId, Asked) {
+    if let Some(keeper) = machine.keeper() {
+        let (operation, bytes) = keeper.draw(random, options.key_count, number);
+        return (OperationId::new(operation), Asked::Map(operation, bytes));
+    }
     let filler = random.below(options.filler_bytes_max + 1);
     let mut value = number.to_le_bytes().to_vec();
     value.resize(8 + usize::try_from(filler).unwrap_or(0), 7);
@@ -298,8 +314,12 @@ pub fn draw_query(
         2 => QueryLevel::BoundedLinearizable,
         _ => QueryLevel::Linearizable,
     };
-    if machine == MachineKind::Map {
-        let key = draw_key(random, options);
+    let key = match machine {
+        MachineKind::Map => Some(draw_key(random, options)),
+        MachineKind::Keeper(_) => Some(vec![keepers::draw_key(random, options.key_count)]),
+        MachineKind::Bench | MachineKind::Herald => None,
+    };
+    if let Some(key) = key {
         let bytes = postcard::to_allocvec(&Get { key: &key }).expect("plain data encodes");
         return (OperationId::new(1), bytes, Question::Get(key), level);
     }

@@ -1,10 +1,12 @@
 //! The turns of nodes, and what the checkers see after each of them.
 
+use crate::checkers::keeping::absent_entry;
 use crate::disk::fault::{Fate, Loss};
 use crate::faults::mistaken::{MISTAKEN, Mistaken};
 use crate::network::Place;
 use crate::node::node::Phase;
 use crate::users::herald::{HERALD, Herald};
+use crate::users::keepers::Keeper;
 use crate::world::world::{Repair, World};
 use margay::admin::system::System;
 use margay_machine::Registry;
@@ -13,7 +15,7 @@ use margay_wire::admin::system::MACHINE;
 /// The machines that every simulated node has.
 #[must_use]
 pub fn registry() -> Registry {
-    margay_resources::ready_machines(Registry::new())
+    Keeper::register_all(margay_resources::ready_machines(Registry::new()))
         .machine::<System>(MACHINE)
         .machine::<Mistaken>(MISTAKEN)
         .machine::<Herald>(HERALD)
@@ -99,6 +101,10 @@ impl World {
         }
         for shard in self.nodes[place].shards().filter(|_| !self.has_gone_back) {
             self.agreement.look(place, shard)?;
+        }
+        let node = &self.nodes[place];
+        if let Some(what) = absent_entry(node).filter(|_| !node.is_flipped) {
+            return Err(what);
         }
         for end in std::mem::take(&mut self.agreement.ends) {
             let silence_ns = self

@@ -4,6 +4,7 @@ use crate::faults::mistaken::Chart;
 use crate::plan::keyspaces::IDLE;
 use crate::users::errand::Errand;
 use crate::users::herald::HERALD;
+use crate::users::keepers::Keeper;
 use crate::users::workload::MachineKind;
 use crate::world::world::World;
 use margay_machine::Decode;
@@ -22,7 +23,7 @@ impl World {
             let kind = match asked.machine.as_str() {
                 HERALD => MachineKind::Herald,
                 "map" => MachineKind::Map,
-                _ => MachineKind::Bench,
+                name => Keeper::named(name).map_or(MachineKind::Bench, MachineKind::Keeper),
             };
             let text = format!("keyspace {} is {:?}", asked.name, made.groups);
             self.trace.note(self.now_ns, &text);

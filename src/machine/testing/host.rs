@@ -26,8 +26,8 @@ const TIMEOUT_MS: u32 = 5_000;
 const TERM: Term = Term::new(1);
 
 /// Why a rebuilt machine can differ from the running one.
-pub(super) const LOST_STATE: &str = "`freeze` or `restore` misses a field, `reinstate` does not do what `apply` did, or \
-                                     there is state that neither the residual nor a kept entry has";
+pub(super) const LOST_STATE: &str = "`freeze` or `restore` misses a field, `reinstate` does not do what `apply` \
+                                     did, or there is state that neither the residual nor a kept entry has";
 
 /// A group of one machine, whose log is the calls made on it.
 pub struct Host<M> {

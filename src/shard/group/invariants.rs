@@ -102,8 +102,13 @@ impl Group {
             "group {group} has committed entries, and nobody applies them"
         );
         assert!(
-            self.loading == Loading::No || context.loads.count() > 0,
+            !self.is_loading() || context.loads.count() > 0,
             "group {group} waits for entries that nobody reads"
+        );
+        assert!(
+            (self.loading == Loading::Rebuilding) == self.is_rebuilding(),
+            "group {group} is {:?}, and its rebuild says otherwise",
+            self.loading
         );
     }
 

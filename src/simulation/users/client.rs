@@ -227,13 +227,19 @@ impl Client {
         if offered.is_empty() {
             return;
         }
-        if self.sessions.len() < self.options.sessions_per_client {
+        // Kept entries matter where segments fill up, so each such group gets one more session.
+        let keepers = || offered.iter().filter(|it| it.1.keeper().is_some());
+        if let Some(unused) = keepers().find(|it| self.sessions.iter().all(|own| own.group != it.0))
+        {
+            return self.open_one(*unused);
+        }
+        if self.sessions.len() < self.options.sessions_per_client + keepers().count() {
             let choice = self.random.below(offered.len() as u64);
-            // Events matter where sessions meet, and kept entries where segments fill up.
-            let wanted = offered.iter().rev().find(|it| {
-                (it.1 == MachineKind::Herald || it.1.keeper().is_some()) && self.random.chance(1, 2)
-            });
-            self.open_one(*wanted.unwrap_or(&offered[usize::try_from(choice).unwrap_or(0)]));
+            // Events matter where sessions meet.
+            let herald = offered
+                .iter()
+                .find(|it| it.1 == MachineKind::Herald && self.random.chance(1, 2));
+            self.open_one(*herald.unwrap_or(&offered[usize::try_from(choice).unwrap_or(0)]));
             return;
         }
         let choice = self.random.below(self.sessions.len() as u64);

@@ -11,7 +11,10 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// The options that describe a load. A file cannot say where the load goes, or which program runs.
-const KEYS: [&str; 16] = [
+const KEYS: [&str; 19] = [
+    "machine",
+    "batch",
+    "outstanding",
     "groups",
     "size",
     "clients",
@@ -31,9 +34,10 @@ const KEYS: [&str; 16] = [
 ];
 
 /// The workloads that need no file.
-const BUILT_IN: [(&str, &str); 3] = [
+const BUILT_IN: [(&str, &str); 4] = [
     ("one-client", include_str!("workloads/one-client.toml")),
     ("read-mostly", include_str!("workloads/read-mostly.toml")),
+    ("queue", include_str!("workloads/queue.toml")),
     ("failover", include_str!("workloads/failover.toml")),
 ];
 

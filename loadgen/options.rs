@@ -3,6 +3,7 @@
 use crate::plan::condition::{Condition, Metric};
 use crate::plan::fault::Fault;
 use crate::plan::rate::{Arrival, Rate};
+use crate::plan::target::Target;
 use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 use margay_client::ReadFrom;
 use margay_client::input::{Endpoint, size, time};
@@ -158,8 +159,8 @@ pub(crate) struct Run {
     #[arg(value_parser = value_parser!(u16).range(2..=999))]
     pub(crate) rounds: u16,
 
-    /// TOML file with options of the load, or one of one-client, read-mostly, failover (not for sweeps). Options
-    /// on the command line win
+    /// TOML file with options of the load, or one of one-client, read-mostly, queue, failover (not for sweeps).
+    /// Options on the command line win
     #[arg(long, value_name = "NAME|FILE")]
     workload: Option<PathBuf>,
 
@@ -167,9 +168,8 @@ pub(crate) struct Run {
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u16).range(1..=256))]
     pub(crate) threads: u16,
 
-    /// Keyspace to use; created if it does not exist
-    #[arg(long, default_value = "bench")]
-    pub(crate) keyspace: String,
+    #[command(flatten)]
+    pub(crate) target: Target,
 
     /// Groups of the keyspace, if it is created [default: 4]
     #[arg(long, value_parser = value_parser!(u32).range(1..=2_048))]
@@ -434,7 +434,7 @@ impl Run {
         if self.fault.iter().any(|fault| fault.at >= self.duration) {
             return Err("--fault would never happen: its at= must be less than --duration");
         }
-        Ok(())
+        self.target.contradiction(self.size, self.reads)
     }
 }
 
@@ -598,6 +598,10 @@ mod tests {
         assert_eq!(both, Err(ErrorKind::ArgumentConflict));
         for text in [
             "--level causal",
+            "--batch 4",
+            "--machine queue --reads 0.5",
+            "--machine queue --batch 1 --size 64KiB",
+            "--machine queue --batch 1024 --size 1KiB",
             "--duration 0s",
             "--clients 2 --connections 3",
             "--arrival poisson",

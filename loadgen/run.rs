@@ -16,6 +16,7 @@ use crate::load::measure::Measured;
 use crate::load::worker::Tallied;
 use crate::options::{Output, Run};
 use crate::plan::rate::Rate;
+use crate::plan::target::Target;
 use crate::plan::workload::Kind;
 use crate::reports::directory::Directory;
 use crate::reports::report::{
@@ -70,7 +71,7 @@ impl Testbed {
         console: Console,
         stop: &Stop,
     ) -> Result<(Report, Result<(), Failure>), Failure> {
-        let before = totals(&self.cluster, options.is_checked())?;
+        let before = totals(&self.cluster, options)?;
         let (load, tallied) = crew::drive(&mut self.cluster, options, console, stop)?;
         let newest = tallied.as_ref().ok().and_then(|it| it.map.as_ref());
         if let Some(newest) = newest.filter(|_| self.cluster.processes().is_none()) {
@@ -111,7 +112,7 @@ fn prove(
     if cluster.directory().is_some() {
         await_catching_up(cluster, &tallied.seen, stop)?;
     }
-    let after = totals(cluster, true)?;
+    let after = totals(cluster, options)?;
     judge(cluster, &mut tallied, (before, &after), stop).map(Some)
 }
 
@@ -212,10 +213,10 @@ fn since(started_ns: u64) -> Duration {
     Duration::from_nanos(now_ns().saturating_sub(started_ns))
 }
 
-/// The total of every group; empty if the run is not checked.
-fn totals(cluster: &Cluster, is_checked: bool) -> Result<BTreeMap<GroupId, u64>, Failure> {
+/// The total of every group; empty if the run is not checked, or its machine has none.
+fn totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u64>, Failure> {
     let mut totals = BTreeMap::new();
-    if !is_checked {
+    if !options.is_checked() || options.target.is_queue() {
         return Ok(totals);
     }
     let failed = |error| Failure::of_client("read the totals", &error);
@@ -266,6 +267,7 @@ fn judge(
     })?;
     Ok(Checked {
         commands: tallied.counted.values().sum(),
+        items: tallied.items,
         applied_exactly_once: true,
         replicas_agree: true,
         index: agreed.index.number(),
@@ -341,7 +343,7 @@ fn topology(cluster: &Cluster, facts: &NodeFacts) -> Topology {
         nodes: cluster.map().nodes.len(),
         shards: facts.shards,
         groups: cluster.groups().len(),
-        machine: cluster::MACHINE,
+        machine: cluster.machine(),
     }
 }
 
@@ -355,7 +357,10 @@ fn operations(options: &Run, load: &Measured) -> Operations {
 }
 
 fn shape(options: &Run) -> Shape {
+    let queue = Some(&options.target).filter(|it| it.is_queue());
     Shape {
+        batch: queue.map(Target::batch),
+        outstanding: queue.map(Target::outstanding),
         clients: options.clients,
         in_flight: options.in_flight,
         size_bytes: options.size,

@@ -8,6 +8,7 @@
 //! Only the first broken rule is reported, because later ones are mostly its consequences.
 
 use crate::checks::chain::Chain;
+use crate::checks::items::Breach;
 use crate::checks::totals::{Totals, TotalsFault};
 use crate::failure::{Exit, Failure};
 use margay_machine::Decode;
@@ -237,6 +238,15 @@ impl Check {
                 .with("total", got.total);
             self.broken = Some(failure);
         }
+    }
+
+    /// Reports a rule of queues that was broken.
+    pub(crate) fn on_breach(&mut self, place: Place, breach: Breach) {
+        let failure = broken_at(breach.rule, place);
+        self.broken.get_or_insert(match breach.item {
+            Some(item) => failure.with("item", item),
+            None => failure,
+        });
     }
 
     /// Reports a session that ended although its client had not closed it.

@@ -4,12 +4,15 @@
 //!   each answer ──────────────> check ──> chain     the expected count and hash of the session
 //!   repeat ──second answers──>    └─────> totals    the order of all commands of the group
 //!
+//!   each answer of a queue ──> items                pushed, taken and acknowledged, each once
+//!
 //!   end of the run ──> agreement                    all replicas have the same effect chain
 //! ```
 
 pub(crate) mod agreement;
 pub(crate) mod chain;
 pub(crate) mod check;
+pub(crate) mod items;
 pub(crate) mod repeat;
 pub(crate) mod repeat_link;
 pub(crate) mod totals;

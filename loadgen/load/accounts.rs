@@ -11,6 +11,7 @@ use crate::checks::check::{Check, Place, Seen};
 use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
 use crate::load::pacer::Pacer;
+use crate::load::queues::Queues;
 use crate::plan::workload::{Kind, Workload};
 use margay_client::{Completion, Outcome, QueryKey, SessionKey};
 use margay_machine::Decode;
@@ -66,6 +67,8 @@ pub(crate) struct Accounts {
     pub(crate) clients: Vec<Account>,
     pub(crate) workload: Workload,
     pub(crate) check: Check,
+    /// `None` if the machine is `bench`.
+    pub(crate) queues: Option<Queues>,
     /// Records latencies; `None` outside the measured time.
     pub(crate) recorder: Option<Recorder>,
     /// Operations that count from an earlier time are not measured. In an open loop, these are the operations of the
@@ -142,6 +145,7 @@ impl Accounts {
             clients,
             workload,
             check,
+            queues: None,
             recorder: None,
             measured_from_ns: 0,
             errors: Errors::default(),
@@ -309,6 +313,17 @@ impl Accounts {
         let issued_ns = issued_ns.expect("a command completes after it was issued");
         account.seen = account.seen.max(index);
         self.free.push(client);
+        if let Some(queues) = &mut self.queues {
+            // The chain only counts the commands here.
+            account.chain.advance(&[]);
+            match queues.on_outcome(client, outcome) {
+                Ok(true) => return self.record(Kind::Write, (issued_ns, now_ns)),
+                Ok(false) => {}
+                Err(breach) => self.check.on_breach(account.place(sequence, index), breach),
+            }
+            self.errors.writes += u64::from(self.is_measured(issued_ns));
+            return;
+        }
         if matches!(outcome, Outcome::Done(_) | Outcome::NoOutput(_)) {
             self.scratch.clear();
             self.workload

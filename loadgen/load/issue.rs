@@ -118,7 +118,14 @@ impl Worker<'_> {
     }
 
     fn write(&mut self, client: usize, from_ns: u64) -> bool {
-        let account = &self.accounts.clients[client];
+        let account = &mut self.accounts.clients[client];
+        if let Some(queues) = &mut self.accounts.queues {
+            let is_issued = queues.issue(client, (&mut self.driver.protocol, account.key));
+            if is_issued {
+                account.on_write_issued(from_ns);
+            }
+            return is_issued;
+        }
         let sequence = account.next_sequence();
         let workload = &self.accounts.workload;
         let submitted = self

@@ -109,7 +109,7 @@ impl Worker<'_> {
 
     /// Waits until all operations that are due or under way are answered, as long as answers arrive. A cluster that is
     /// far behind may take long, and the report shows how long.
-    fn await_answers(&mut self) -> Result<(), Failure> {
+    pub(crate) fn await_answers(&mut self) -> Result<(), Failure> {
         loop {
             let (queued, outstanding) = self.unanswered();
             let left = queued + outstanding;

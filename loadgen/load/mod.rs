@@ -6,6 +6,7 @@
 //!   worker ──> issue ──────> the cluster ──────> accounts     what each client has in flight
 //!     │          ▲
 //!     │        pacer         when to send, in an open loop
+//!     │        queues        what to send, if the machine is `queue`
 //!     └──> measure           what is recorded, and when the measured time ends
 //! ```
 
@@ -15,4 +16,5 @@ pub(crate) mod gate;
 pub(crate) mod issue;
 pub(crate) mod measure;
 pub(crate) mod pacer;
+pub(crate) mod queues;
 pub(crate) mod worker;

@@ -18,6 +18,7 @@ use crate::failure::{Exit, Failure};
 use crate::load::accounts::{Account, Accounts};
 use crate::load::gate::Gate;
 use crate::load::pacer::Pacer;
+use crate::load::queues::{Phase, Queues};
 use crate::options::{Readers, Run};
 use crate::plan::schedule::Schedule;
 use crate::plan::workload::{Workload, mix};
@@ -99,6 +100,8 @@ pub(crate) struct Tallied {
     /// The highest index that was seen, by group.
     pub(crate) seen: BTreeMap<GroupId, Index>,
     pub(crate) check: Check,
+    /// How many items were acknowledged; `None` without queues.
+    pub(crate) items: Option<u64>,
     /// The newest map that a client has seen.
     pub(crate) map: Option<Map>,
 }
@@ -114,6 +117,7 @@ impl Tallied {
             *known = index.max(*known);
         }
         self.check.add(other.check);
+        self.items = self.items.zip(other.items).map(|(own, other)| own + other);
         self.map = self
             .map
             .into_iter()
@@ -173,6 +177,9 @@ impl<'a> Worker<'a> {
             let is_linearizable = level >= QueryLevel::BoundedLinearizable;
             worker.accounts.read_totals(is_linearizable);
         }
+        if options.target.is_queue() {
+            worker.accounts.queues = Some(Queues::new(options, &assignment.groups, seed));
+        }
         worker.await_sessions()?;
         Ok(worker)
     }
@@ -231,8 +238,31 @@ impl<'a> Worker<'a> {
         Ok(start_ns)
     }
 
+    /// Acknowledges all items that are left, and deletes the queues.
+    fn end_queues(&mut self) -> Result<(), Failure> {
+        for phase in [Phase::Drain, Phase::Delete] {
+            let Some(queues) = &mut self.accounts.queues else {
+                return Ok(());
+            };
+            queues.phase = phase;
+            loop {
+                self.accounts.free = (0..self.accounts.clients.len()).collect();
+                // One round at a time, so that a cluster which stands still is noticed.
+                self.is_issuing = true;
+                self.issue_due(self.driver.now_ns())?;
+                self.is_issuing = false;
+                if self.accounts.outstanding() == 0 {
+                    break;
+                }
+                self.await_answers()?;
+            }
+        }
+        Ok(())
+    }
+
     /// Closes all sessions. No operation is under way any more (see `measure`).
     pub(crate) fn finish(mut self) -> Result<Tallied, Failure> {
+        self.end_queues()?;
         // A repeat without an answer proves nothing. The first outputs were checked in any case.
         self.turn_until(REPEATS_TIME, |worker| worker.repeats_pending() == 0)?;
         let keys: Vec<_> = self
@@ -249,6 +279,11 @@ impl<'a> Worker<'a> {
         Ok(Tallied {
             counted: self.accounts.counted(),
             seen: self.accounts.seen(),
+            items: self
+                .accounts
+                .queues
+                .as_ref()
+                .map(Queues::acknowledged_count),
             check: self.accounts.check,
             map: self.driver.protocol.map().cloned(),
         })
@@ -357,9 +392,9 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// Starts the repeater, if the run is checked.
+/// Starts the repeater, if the run is checked. It knows only the outputs of `bench`.
 fn repeater(assignment: &Assignment) -> Result<Option<Repeater>, Failure> {
-    if !assignment.options.is_checked() {
+    if !assignment.options.is_checked() || assignment.options.target.is_queue() {
         return Ok(None);
     }
     Repeater::start(assignment.members.clone())

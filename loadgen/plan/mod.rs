@@ -4,4 +4,5 @@ pub(crate) mod condition;
 pub(crate) mod fault;
 pub(crate) mod rate;
 pub(crate) mod schedule;
+pub(crate) mod target;
 pub(crate) mod workload;

@@ -127,6 +127,12 @@ pub(crate) struct Shape {
     pub(crate) patience_s: Option<f64>,
     /// The faults that were asked for.
     pub(crate) fault: Vec<String>,
+    /// The items of one command to a queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) batch: Option<u16>,
+    /// The unacknowledged items at which takes begin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) outstanding: Option<u32>,
 }
 
 /// The results for each kind of operation.
@@ -179,6 +185,9 @@ pub(crate) struct FloorUs {
 pub(crate) struct Checked {
     /// How many commands were checked, including the warm-up.
     pub(crate) commands: u64,
+    /// How many items they pushed into queues. Each was acknowledged exactly once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) items: Option<u64>,
     pub(crate) applied_exactly_once: bool,
     pub(crate) replicas_agree: bool,
     /// The index at which the replicas were compared, in the group where it is highest.

@@ -51,6 +51,7 @@ pub(crate) fn report() -> Report {
         durable: Some("proven"),
         check: Some(Checked {
             commands: 1_200_345,
+            items: None,
             applied_exactly_once: true,
             replicas_agree: true,
             index: 300_112,
@@ -93,6 +94,8 @@ fn workload() -> Shape {
         threads: 1,
         patience_s: None,
         fault: Vec::new(),
+        batch: None,
+        outstanding: None,
     }
 }
 

@@ -222,10 +222,13 @@ pub(crate) fn progress(second: Second, errors: u64) -> String {
 /// The result of the check.
 pub(crate) fn checked(check: &Checked) -> String {
     let digits = check.effect_chain.get(..CHAIN_DIGITS);
+    let (commands, items) = (count(check.commands), check.items.map(count));
+    let each = match items {
+        Some(items) => format!("{items} items: each acknowledged exactly once"),
+        None => format!("{commands} commands: each applied exactly once, in order"),
+    };
     format!(
-        "checked  {} commands: each applied exactly once, in order; {} of {} \
-         replicas agree at index {} (effect chain {}..)",
-        count(check.commands),
+        "checked  {each}; {} of {} replicas agree at index {} (effect chain {}..)",
         check.replicas,
         check.members,
         count(check.index),

@@ -20,9 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-/// The machine that the generator can drive.
-pub(crate) const MACHINE: &str = "bench";
-
 /// The version of the machine that new groups start with.
 const MACHINE_VERSION: u32 = 1;
 
@@ -58,6 +55,7 @@ pub(crate) struct Cluster {
     /// Where each node of the map answers from here.
     addresses: BTreeMap<NodeId, String>,
     keyspace: String,
+    machine: &'static str,
     groups: Vec<GroupId>,
 }
 
@@ -137,7 +135,8 @@ impl Cluster {
             addresses: BTreeMap::new(),
             endpoints,
             processes,
-            keyspace: options.keyspace.clone(),
+            keyspace: options.target.keyspace().to_owned(),
+            machine: options.target.machine(),
             groups,
         };
         cluster.wait_for_leaders(stop)?;
@@ -148,6 +147,11 @@ impl Cluster {
     /// The addresses that clients connect to first.
     pub(crate) fn endpoints(&self) -> &[String] {
         &self.endpoints
+    }
+
+    /// The machine of the keyspace.
+    pub(crate) const fn machine(&self) -> &'static str {
+        self.machine
     }
 
     /// The groups of the keyspace that the run uses.
@@ -296,26 +300,26 @@ fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
     let known = list
         .keyspaces
         .into_iter()
-        .find(|keyspace| keyspace.name == options.keyspace);
+        .find(|keyspace| keyspace.name == options.target.keyspace());
     let Some(known) = known else {
         return create_keyspace(endpoints, options);
     };
-    if known.machine == MACHINE {
+    if known.machine == options.target.machine() {
         return Ok(known.groups);
     }
     Err(
         Failure::new(Exit::Refused, "the keyspace has another machine")
-            .with("keyspace", &options.keyspace)
+            .with("keyspace", options.target.keyspace())
             .with("machine", known.machine)
-            .with("needed", MACHINE)
+            .with("needed", options.target.machine())
             .remedy("choose another keyspace with --keyspace; it is created if it does not exist"),
     )
 }
 
 fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
     let request = KeyspaceCreate {
-        name: options.keyspace.clone(),
-        machine: MACHINE.to_owned(),
+        name: options.target.keyspace().to_owned(),
+        machine: options.target.machine().to_owned(),
         machine_version: MACHINE_VERSION,
         options: Vec::new(),
         groups: options.groups(),
@@ -326,20 +330,20 @@ fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
         Ok(KeyspaceCreated::Created(made) | KeyspaceCreated::Existed(made)) => Ok(made.groups),
         Ok(KeyspaceCreated::Refused(refusal)) => {
             Err(Failure::new(Exit::Refused, "cannot create the keyspace")
-                .with("keyspace", &options.keyspace)
-                .with("reason", refusal_text(&refusal)))
+                .with("keyspace", options.target.keyspace())
+                .with("reason", refusal_text(&refusal, &request.machine)))
         }
         Err(error) => Err(Failure::of_operator("create the keyspace", &error)),
     }
 }
 
-fn refusal_text(refusal: &KeyspaceRefusal) -> String {
+fn refusal_text(refusal: &KeyspaceRefusal, machine: &str) -> String {
     match refusal {
         KeyspaceRefusal::Exists => {
             "a keyspace with this name exists, but was created differently".to_owned()
         }
         KeyspaceRefusal::BadName => "a name has 1 to 64 of a-z A-Z 0-9 . _ -".to_owned(),
-        KeyspaceRefusal::UnknownMachine => format!("no server knows the machine `{MACHINE}`"),
+        KeyspaceRefusal::UnknownMachine => format!("no server knows the machine `{machine}`"),
         KeyspaceRefusal::BadOptions => "the machine does not accept its options".to_owned(),
         KeyspaceRefusal::BadGroupCount { max } => {
             format!("the cluster has room for 1 to {max} groups")
@@ -402,11 +406,12 @@ pub(crate) fn announce(console: Console, cluster: &Cluster, facts: &NodeFacts, t
         None => "durability unknown",
     };
     let line = format!(
-        "{verb} {nodes} node{} x {shards} shard{}, 1 keyspace `{}` of {groups} group{}, machine {MACHINE}, {durable}",
+        "{verb} {nodes} node{} x {shards} shard{}, 1 keyspace `{}` of {groups} group{}, machine {}, {durable}",
         s(nodes),
         s(shards),
         cluster.keyspace,
         s(groups),
+        cluster.machine,
     );
     console.stage(&format!("{line:<92} [{:.1} s]", took.as_secs_f64()));
 }

@@ -66,6 +66,23 @@ fn two_threads_lose_nothing_when_the_leader_is_killed() {
     assert!(report["verdict"]["text"].is_string(), "{report}");
 }
 
+#[test]
+fn each_item_of_a_queue_is_acknowledged_once_when_the_leader_is_killed() {
+    let desk = Desk::new();
+    let workload = "machine = 'queue'\ngroups = 2\nsize = '4KiB'\nbatch = 20\nclients = 4\nrate = 100\n\
+        fault = ['at=1s kill-leader for=1s']";
+    fs::write(desk.path("load.toml"), workload).expect("it can be written");
+    let line = "run --workload load.toml --threads 2 --warmup 0s --duration 4s -o json";
+    let report = desk.run(line, &[0, INVALID]);
+    assert_eq!(report["operations"]["write"]["count"], 400, "{report}");
+    assert_eq!(report["check"]["replicas"], 3, "{report}");
+    assert!(report["check"]["items"].as_u64() >= Some(1_024), "{report}");
+    let line = "run --workload queue --check --spawn 1 --warmup 0s --duration 300ms -o json";
+    let report = desk.run(line, &[0]);
+    assert_eq!(report["cluster"]["machine"], "queue", "{report}");
+    assert!(report["check"]["items"].as_u64() >= Some(512), "{report}");
+}
+
 /// The last node comes back with the end of the measured time, and is compared with the others.
 #[test]
 fn nothing_is_lost_when_nodes_are_paused_or_a_follower_is_killed() {

@@ -1,0 +1,133 @@
+//! Checks that each item of one queue is taken once and acknowledged once.
+//!
+//! Each item begins with its number. It is listed here from its push until its acknowledgement, so memory does not grow
+//! with the run. No lease ends during a run, so an item that comes a second time is a mistake of the cluster.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// A rule that was broken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Breach {
+    pub(crate) rule: &'static str,
+    /// The number of the item, if it is known.
+    pub(crate) item: Option<u64>,
+}
+
+impl Breach {
+    pub(crate) const fn new(rule: &'static str, item: Option<u64>) -> Self {
+        Self { rule, item }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Pushed,
+    Taken,
+}
+
+/// The items that are not acknowledged yet.
+#[derive(Debug, Default)]
+pub(crate) struct Items {
+    open: BTreeMap<u64, Stage>,
+    next: u64,
+    acknowledged_count: u64,
+}
+
+impl Items {
+    pub(crate) fn open_count(&self) -> usize {
+        self.open.len()
+    }
+
+    pub(crate) const fn acknowledged_count(&self) -> u64 {
+        self.acknowledged_count
+    }
+
+    /// The numbers for a push of so many items.
+    pub(crate) const fn next_numbers(&self, count: u64) -> Range<u64> {
+        self.next..self.next + count
+    }
+
+    /// A push was issued. Another session may take its items before it is answered.
+    pub(crate) fn on_push(&mut self, numbers: Range<u64>) {
+        self.next = numbers.end;
+        self.open.extend(numbers.map(|it| (it, Stage::Pushed)));
+    }
+
+    /// These items must not come any more.
+    pub(crate) fn forget(&mut self, numbers: impl Iterator<Item = u64>) {
+        for number in numbers {
+            self.open.remove(&number);
+        }
+    }
+
+    pub(crate) fn on_taken(&mut self, number: u64) -> Result<(), Breach> {
+        let stage = self.open.get_mut(&number);
+        let rule = match stage.map(|it| std::mem::replace(it, Stage::Taken)) {
+            Some(Stage::Pushed) => return Ok(()),
+            Some(Stage::Taken) => "an item was taken twice",
+            None => "an item was taken that is acknowledged, or was never pushed",
+        };
+        Err(Breach::new(rule, Some(number)))
+    }
+
+    /// `was_leased` is what the queue has answered.
+    pub(crate) fn on_acknowledged(&mut self, number: u64, was_leased: bool) -> Result<(), Breach> {
+        let rule = match (self.open.remove(&number), was_leased) {
+            (Some(Stage::Taken), true) => {
+                self.acknowledged_count += 1;
+                return Ok(());
+            }
+            (_, true) => "an item was acknowledged twice",
+            (_, false) => "an item had lost its lease when it was acknowledged",
+        };
+        Err(Breach::new(rule, Some(number)))
+    }
+
+    /// The queue was drained, and had so many items when it was deleted.
+    pub(crate) fn on_end(&self, left_count: u64) -> Result<(), Breach> {
+        match (self.open.keys().next(), left_count) {
+            (None, 0) => Ok(()),
+            (None, _) => Err(Breach::new(
+                "items are left after all were acknowledged",
+                None,
+            )),
+            (lost, _) => Err(Breach::new("an item was never acknowledged", lost.copied())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Item 0 is acknowledged, 1 is taken, and 2 waits.
+    fn three() -> Items {
+        let mut items = Items::default();
+        items.on_push(items.next_numbers(3));
+        items.on_taken(0).unwrap();
+        items.on_taken(1).unwrap();
+        items.on_acknowledged(0, true).unwrap();
+        items
+    }
+
+    #[test]
+    fn an_item_comes_only_once() {
+        for number in [0, 1, 3] {
+            assert_eq!(three().on_taken(number).unwrap_err().item, Some(number));
+        }
+        assert!(three().on_acknowledged(0, true).is_err());
+        assert!(three().on_acknowledged(1, false).is_err());
+    }
+
+    #[test]
+    fn at_the_end_no_item_is_left_on_either_side() {
+        let mut items = three();
+        items.on_acknowledged(1, true).unwrap();
+        assert_eq!(items.on_end(0).unwrap_err().item, Some(2));
+        items.on_taken(2).unwrap();
+        items.on_acknowledged(2, true).unwrap();
+        assert!(items.on_end(1).is_err());
+        assert_eq!((items.on_end(0), items.acknowledged_count()), (Ok(()), 3));
+    }
+}

@@ -1,0 +1,228 @@
+//! The commands of a load on queues, and what their outputs mean.
+//!
+//! A thread has one queue in each of its groups, under a name of its own, which its clients there share. A client with
+//! room acknowledges what was taken; or else it takes, if enough items are outstanding; or else it pushes. A take asks
+//! only for items whose push is answered, so one that gets nothing shows a loss.
+
+use crate::checks::items::{Breach, Items};
+use crate::options::Run;
+use crate::plan::workload::Workload;
+use margay_client::{Outcome, Protocol, SessionKey};
+use margay_machine::{Command, Decode};
+use margay_resources::queue::{self, Acknowledge, Delete, Push, Receipt, Refused, Take, Taken};
+use margay_types::GroupId;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+/// Longer than any fault.
+const LEASE: Duration = Duration::from_secs(24 * 3_600);
+
+const BAD_OUTPUT: Breach = Breach::new("an output is not valid", None);
+
+/// A command that is under way.
+#[derive(Debug)]
+enum Step {
+    Push(Range<u64>),
+    Take(u32),
+    Acknowledge(Vec<u64>),
+    Delete,
+}
+
+/// What a thread does with its queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Load,
+    /// Nothing is pushed any more.
+    Drain,
+    Delete,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    items: Items,
+    /// Items whose push is answered, and for which no take has asked.
+    ready_count: u32,
+    /// The numbers and receipts of takes that nobody has begun to acknowledge.
+    taken: VecDeque<Vec<(u64, Receipt)>>,
+    is_deleted: bool,
+}
+
+/// The queues of one thread.
+#[derive(Debug)]
+pub(crate) struct Queues {
+    pub(crate) phase: Phase,
+    name: String,
+    batch: u32,
+    /// The outstanding items of each queue.
+    outstanding: usize,
+    workload: Workload,
+    queues: BTreeMap<GroupId, Queue>,
+    /// For each client, its group and its commands in their order.
+    clients: Vec<(GroupId, VecDeque<Step>)>,
+    scratch: Vec<u8>,
+}
+
+impl Queues {
+    /// `groups` has the group of each client.
+    pub(crate) fn new(options: &Run, groups: &[GroupId], seed: u64) -> Self {
+        let queues: BTreeMap<_, _> = groups.iter().map(|it| (*it, Queue::default())).collect();
+        let outstanding = options.target.outstanding() as usize;
+        Self {
+            phase: Phase::Load,
+            name: format!("loadgen-{seed:016x}"),
+            batch: options.target.batch().into(),
+            outstanding: outstanding.div_ceil(queues.len() * usize::from(options.threads)),
+            workload: Workload::new(options.size, 0.0, seed),
+            queues,
+            clients: groups.iter().map(|it| (*it, VecDeque::new())).collect(),
+            scratch: Vec::new(),
+        }
+    }
+
+    pub(crate) fn acknowledged_count(&self) -> u64 {
+        let counts = self.queues.values().map(|it| it.items.acknowledged_count());
+        counts.sum()
+    }
+
+    /// Issues the next command of a client. Returns whether there was one, and the session accepted it.
+    pub(crate) fn issue(&mut self, client: usize, to: (&mut Protocol, SessionKey)) -> bool {
+        let step = self.try_step(self.clients[client].0, to);
+        let is_issued = step.is_some();
+        self.clients[client].1.extend(step);
+        is_issued
+    }
+
+    fn try_step(&mut self, group: GroupId, to: (&mut Protocol, SessionKey)) -> Option<Step> {
+        let queue = self.queues.get_mut(&group)?;
+        if let Some(taken) = queue.taken.front() {
+            submit(to, &Acknowledge::new(taken.iter().map(|it| it.1)))?;
+            let numbers = queue.taken.pop_front()?.into_iter().map(|it| it.0);
+            return Some(Step::Acknowledge(numbers.collect()));
+        }
+        let is_filled = self.phase != Phase::Load || queue.items.open_count() >= self.outstanding;
+        if is_filled && queue.ready_count > 0 {
+            let count = queue.ready_count.min(self.batch);
+            submit(to, &Take::new(&self.name, count, LEASE))?;
+            queue.ready_count -= count;
+            return Some(Step::Take(count));
+        }
+        match self.phase {
+            Phase::Load => {
+                let numbers = queue.items.next_numbers(self.batch.into());
+                self.scratch.clear();
+                for number in numbers.clone() {
+                    self.workload.write_payload(0, number, &mut self.scratch);
+                }
+                let items = self
+                    .scratch
+                    .chunks(self.scratch.len() / self.batch as usize);
+                submit(to, &Push::new(&self.name, items))?;
+                queue.items.on_push(numbers.clone());
+                Some(Step::Push(numbers))
+            }
+            Phase::Delete if !queue.is_deleted => {
+                submit(to, &Delete::new(&self.name))?;
+                queue.is_deleted = true;
+                Some(Step::Delete)
+            }
+            Phase::Drain | Phase::Delete => None,
+        }
+    }
+
+    /// Takes in the outcome of the oldest command of a client. Returns whether the command has succeeded.
+    pub(crate) fn on_outcome(
+        &mut self,
+        client: usize,
+        outcome: Outcome<'_>,
+    ) -> Result<bool, Breach> {
+        let (group, steps) = &mut self.clients[client];
+        let step = steps.pop_front();
+        let step = step.expect("a command completes after it was issued");
+        let queue = self.queues.entry(*group).or_default();
+        let is_done = match outcome {
+            Outcome::Done(output) => {
+                queue.on_output(&step, output, (&self.workload, &mut self.scratch))?
+            }
+            Outcome::Refused(_) | Outcome::NoOutput(_) | Outcome::Unknown => false,
+        };
+        match step {
+            Step::Push(numbers) if !is_done => queue.items.forget(numbers),
+            Step::Take(count) if !is_done => queue.ready_count += count,
+            Step::Push(_) | Step::Take(_) | Step::Acknowledge(_) | Step::Delete => {}
+        }
+        Ok(is_done)
+    }
+}
+
+impl Queue {
+    fn on_output(
+        &mut self,
+        step: &Step,
+        output: &[u8],
+        payloads: (&Workload, &mut Vec<u8>),
+    ) -> Result<bool, Breach> {
+        match step {
+            Step::Push(numbers) => {
+                let is_done = decode::<Result<u64, Refused>>(output)?.is_ok();
+                self.ready_count += numbers.clone().map(|_| u32::from(is_done)).sum::<u32>();
+                Ok(is_done)
+            }
+            Step::Take(count) => match decode::<Result<Taken, Refused>>(output)? {
+                Ok(taken) => self.on_taken(*count, &taken, payloads).map(|()| true),
+                Err(_) => Ok(false),
+            },
+            Step::Acknowledge(numbers) => {
+                let answers = decode::<Result<Vec<bool>, Refused>>(output)?.ok();
+                let answers = answers.filter(|it| it.len() == numbers.len());
+                let answers = numbers.iter().zip(answers.ok_or(BAD_OUTPUT)?);
+                // A run that is not checked goes on after a breach, so each item is looked at.
+                let results = answers.map(|(number, it)| self.items.on_acknowledged(*number, it));
+                results.fold(Ok(()), Result::and).map(|()| true)
+            }
+            Step::Delete => {
+                let left_count = decode::<Option<u64>>(output)?.unwrap_or(0);
+                self.items.on_end(left_count).map(|()| true)
+            }
+        }
+    }
+
+    fn on_taken(
+        &mut self,
+        asked_count: u32,
+        taken: &Taken,
+        (workload, expected): (&Workload, &mut Vec<u8>),
+    ) -> Result<(), Breach> {
+        if taken.items.is_empty() {
+            return Err(Breach::new("a take got nothing: items were lost", None));
+        }
+        // An output has room for only so many.
+        let count = u32::try_from(taken.items.len()).map_err(|_| BAD_OUTPUT)?;
+        self.ready_count += asked_count.checked_sub(count).ok_or(BAD_OUTPUT)?;
+        let (mut receipts, mut result) = (Vec::new(), Ok(()));
+        for (item, receipt) in taken.items.iter().zip(taken.receipts()) {
+            let number = u64::from_le_bytes(*item.bytes.first_chunk().ok_or(BAD_OUTPUT)?);
+            expected.clear();
+            workload.write_payload(0, number, expected);
+            if item.bytes != *expected {
+                result = Err(Breach::new("an item was changed", Some(number)));
+            }
+            result = result.and(self.items.on_taken(number));
+            receipts.push((number, receipt));
+        }
+        self.taken.push_back(receipts);
+        result
+    }
+}
+
+fn submit<C: Command<queue::Queues>>(
+    (protocol, session): (&mut Protocol, SessionKey),
+    command: &C,
+) -> Option<()> {
+    let submitted = protocol.submit(session, C::OPERATION, u64::MAX, |out| command.encode(out));
+    submitted.ok().map(drop)
+}
+
+fn decode<'a, T: Decode<'a>>(output: &'a [u8]) -> Result<T, Breach> {
+    T::decode(output).map_err(|_| BAD_OUTPUT)
+}

@@ -2,8 +2,8 @@
 //! sees mounted.
 
 use crate::harness::{
-    Cluster, Load, Node, Shape, Verb, after, bytes_below, eventually, is_root, name_spaces, pass,
-    replica, skip, take_turn_alone, text,
+    Cluster, Load, Node, Queue, Shape, Verb, after, bytes_below, eventually, is_root, name_spaces,
+    pass, replica, skip, take_turn_alone, text,
 };
 use margay_types::GroupId;
 use margay_wire::admin::SpaceMark;
@@ -202,4 +202,38 @@ fn a_command_keeps_its_lock_while_the_disk_is_full() {
     pass(Duration::from_secs(5));
     holder.signal(Signal::USR1);
     holder.demand_exit(42);
+}
+
+/// Nothing else on the disk goes: the room comes from the items.
+#[test]
+fn a_full_disk_is_emptied_by_acknowledging() {
+    take_turn_alone();
+    let mut cluster = Cluster::one_with_locks();
+    Queue::create_keyspace(&cluster);
+    assert!(cluster.nodes[0].stop().success());
+    let Some(disk) = SmallDisk::under(&mut cluster.nodes[0]) else {
+        return;
+    };
+    cluster.nodes[0].start();
+    let mut pusher = Queue::open(&cluster, "jobs");
+    let mut pushed = 512;
+    pusher.push(0..pushed);
+    disk.fill(&cluster.nodes[0]);
+    while space(&cluster.nodes[0]) == Ok(SpaceMark::Free) {
+        let is_answered = pusher.try_push(pushed..pushed + 8, Duration::from_secs(1));
+        // One that is not answered waits for room, and later ones wait behind it.
+        pushed += 8;
+        assert!(is_answered || pushed < 4_000, "no mark is reached");
+    }
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    let (mut taker, mut drained) = (Queue::open(&cluster, "jobs"), 0);
+    eventually("all items, and room", || {
+        drained = taker.drain(drained).end;
+        let mark = space(&cluster.nodes[0]);
+        let is_done = drained == pushed && mark == Ok(SpaceMark::Free);
+        is_done.then_some(()).ok_or((drained, pushed, mark))
+    });
+    pusher.push(pushed..pushed + 128);
+    assert_eq!(taker.drain(pushed), pushed..pushed + 128);
 }

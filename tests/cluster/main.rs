@@ -34,6 +34,7 @@
 //! * `space` — much data, small segments, checkpoints.
 //! * `replacing` — replicas that are replaced.
 //! * `streams` — nodes that get the state of the others.
+//! * `kept` — the entries of a queue reach a new member, and are repaired.
 //! * `flips` — three nodes with a damaged byte each.
 //! * `older_disks` — a data directory that goes back in time.
 //! * `recovering` — groups that have lost their quorum for good.
@@ -63,6 +64,7 @@ mod half_open;
 mod health;
 mod hostile_peers;
 mod inspect;
+mod kept;
 mod keyed;
 mod lock_guards;
 mod lock_histories;

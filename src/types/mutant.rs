@@ -187,14 +187,19 @@ mutants! {
     /// Test: `a_state_is_installed_only_when_its_chunks_are_durable`.
     ChunksNotAwaited = "chunks-not-awaited",
     /// A kept entry is reclaimed because its index is below the checkpoint.
+    /// Test: `entries_below_the_checkpoint_come_back_after_a_power_cut`.
     KeptEntryReclaimed = "kept-entry-reclaimed",
     /// An entry is reclaimed although it was released above the checkpoint.
+    /// Test: `a_release_above_the_checkpoint_frees_nothing`.
     ReleaseActedOnEarly = "release-acted-on-early",
     /// A segment is used again before the copies of its entries are covered.
+    /// Test: `a_source_stays_until_its_copies_are_covered`.
     SourceReusedEarly = "source-reused-early",
     /// An entry of another history counts as the kept one with its index.
+    /// Test: `an_entry_of_another_history_is_not_taken`.
     EntryOfOtherHistory = "entry-of-other-history",
     /// A stream is installed without the entries that live at its checkpoint.
+    /// Test: `a_stream_brings_the_live_entries_that_the_member_lacks`.
     StreamWithoutEntries = "stream-without-entries",
     /// Raising the version of a machine drops its handles.
     /// Test: `a_raise_keeps_the_handles`.

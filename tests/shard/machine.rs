@@ -225,7 +225,7 @@ impl Residual for Counter {
     }
 }
 
-/// The machines of a binary, with or without the counter.
+/// The machines of a binary, with or without the counter and the shelf.
 pub(crate) fn registry(has_counter: bool) -> Registry {
     let mut limits = Limits {
         sessions_max: SESSIONS_MAX,
@@ -241,7 +241,9 @@ pub(crate) fn registry(has_counter: bool) -> Registry {
         .machine::<margay_resources::map::Map>("map")
         .machine::<Stranger>("stranger");
     match has_counter {
-        true => others.machine::<Counter>("counter"),
+        true => others
+            .machine::<Counter>("counter")
+            .machine::<crate::shelf::Shelf>("shelf"),
         false => others,
     }
 }

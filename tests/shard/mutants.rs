@@ -131,6 +131,26 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         Mutant::NoTicks,
         "events::a_timer_fires_without_traffic_and_survives_its_leader",
     ),
+    (
+        Mutant::KeptEntryReclaimed,
+        "keeping::entries_below_the_checkpoint_come_back_after_a_power_cut",
+    ),
+    (
+        Mutant::ReleaseActedOnEarly,
+        "keeping::a_release_above_the_checkpoint_frees_nothing",
+    ),
+    (
+        Mutant::SourceReusedEarly,
+        "keeping::a_source_stays_until_its_copies_are_covered",
+    ),
+    (
+        Mutant::EntryOfOtherHistory,
+        "keeping::an_entry_of_another_history_is_not_taken",
+    ),
+    (
+        Mutant::StreamWithoutEntries,
+        "keeping::a_stream_brings_the_live_entries_that_the_member_lacks",
+    ),
 ];
 
 #[test]

@@ -8,7 +8,7 @@ use margay_wire::Refusal;
 use margay_wire::admin::{GroupSkip, Intent, SkipState};
 
 /// Skips what has stopped the leader, twice. Returns the number of nodes that were not known to have stopped.
-fn skip(world: &mut World, up: &[usize]) -> usize {
+pub(crate) fn skip(world: &mut World, up: &[usize]) -> usize {
     world.steps(300);
     // The status of a stopped replica does not say that it leads.
     let leader = world.until("a leader", |world| {

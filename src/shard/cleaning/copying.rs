@@ -43,6 +43,11 @@ impl<S: Seams> Shard<S> {
         self.context.log.copied_bytes()
     }
 
+    /// The numbers of the segments with entries that may be kept. For simulators.
+    pub fn kept_segments(&self) -> Vec<u32> {
+        self.context.log.kept_segments().collect()
+    }
+
     /// Begins with the next segment, if the log has one to clean.
     pub(super) fn choose_source(&mut self) {
         let (log, now_ns) = (&self.context.log, self.context.now_ns);

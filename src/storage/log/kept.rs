@@ -61,6 +61,12 @@ impl<D: Disk> Log<D> {
         self.kept.groups().map(|(id, _)| id)
     }
 
+    /// The numbers of the segments that such entries hold.
+    pub fn kept_segments(&self) -> impl Iterator<Item = u32> {
+        let numbers = self.segments.iter().map(|own| own.live.name.number);
+        numbers.filter(|number| self.kept.load(*number).bytes > 0)
+    }
+
     fn kept_place(&self, group: GroupId, id: EntryId) -> Option<KeptPlace> {
         let places = self.kept.places(group)?;
         #[cfg(feature = "mutants")]

@@ -1,0 +1,368 @@
+//! Entries stay for as long as their machine keeps them, and no longer.
+
+use crate::client::{Client, GROUP};
+use crate::shelf::{Crash, LARGE_BYTES, Shelves, view};
+use crate::skips::skip;
+use margay::codes::Code;
+use margay::limits::REBUILDS_MAX;
+use margay::storage::Room;
+use margay_machine::StopReason;
+use margay_types::GroupId;
+use margay_wire::admin::StatusRequest;
+use margay_wire::refusal::Refusal;
+
+/// Each segment gets one small entry that stays.
+fn scatter(shelves: &mut Shelves, keys: std::ops::Range<u32>) {
+    for key in keys {
+        shelves.put(key, 1_000 + key as usize);
+        shelves.churn(1);
+    }
+}
+
+fn reasons(shelves: &mut Shelves, place: usize) -> Vec<String> {
+    let asked = StatusRequest {
+        from_group: GROUP,
+        groups_max: 1,
+    };
+    let number = shelves.world.now_ns;
+    let status =
+        Client::operate(&mut shelves.world, place, number).admin(&mut shelves.world, &asked);
+    let damage = status.reasons.into_iter();
+    let damage = damage.filter(|it| it.code == Code::DamageFound.number());
+    damage.map(|it| it.text).collect()
+}
+
+#[test]
+fn entries_below_the_checkpoint_come_back_after_a_power_cut() {
+    let mut shelves = Shelves::new(3, 1);
+    let last = (0..20).map(|key| shelves.put(key, 30_000)).last().unwrap();
+    shelves.remove(5, 10);
+    shelves.churn(8);
+    shelves.world.steps(50);
+    assert!(view(&mut shelves.world, 0).replica.log_floor().index > last);
+    shelves.restart();
+    assert!(
+        view(&mut shelves.world, 0)
+            .host
+            .next_to_reinstate()
+            .is_some()
+    );
+    let early = shelves.sizes(0).unwrap();
+    assert_eq!(early.range(..20).count(), 15, "no answer of half a machine");
+    shelves.demand_whole();
+}
+
+/// The log has at most 24 segments. Each start makes one that waits for all older ones.
+#[test]
+fn one_old_entry_holds_no_other_segment() {
+    let mut shelves = Shelves::new(1, 1);
+    shelves.put(0, 1_000);
+    shelves.churn(30);
+    assert_eq!(shelves.world.shard(0).copied_bytes(), 0);
+    for _ in 0..20 {
+        shelves.restart();
+        shelves.churn(2);
+        shelves.world.steps(60);
+    }
+    assert_eq!(shelves.world.shard(0).room(), Room::Free);
+    shelves.restart();
+    shelves.demand_whole();
+}
+
+#[test]
+fn scattered_entries_are_copied_together_and_then_left_alone() {
+    let mut shelves = Shelves::new(1, 1);
+    scatter(&mut shelves, 0..40);
+    shelves.world.steps(400);
+    let copied = shelves.world.shard(0).copied_bytes();
+    assert!((30_000..1_000_000).contains(&copied), "{copied}");
+    shelves.world.steps(600);
+    assert_eq!(shelves.world.shard(0).copied_bytes(), copied);
+    shelves.restart();
+    shelves.demand_whole();
+}
+
+#[test]
+fn a_source_stays_until_its_copies_are_covered() {
+    let mut shelves = Shelves::new(1, 1);
+    for key in 0..8 {
+        shelves.put(key, 1_000);
+        (0..9).for_each(|large| _ = shelves.put(100 + 10 * key + large, LARGE_BYTES));
+    }
+    shelves.remove(100, 200);
+    let mut cuts = 0;
+    for _ in 0..300 {
+        let before = shelves.world.shard(0).copied_bytes();
+        shelves.world.node(0).holds_writes = true;
+        shelves.world.step();
+        if shelves.world.shard(0).copied_bytes() > before {
+            let keepers = shelves.world.shard(0).kept_segments();
+            shelves.world.node(0).holds_writes = false;
+            shelves.world.step();
+            assert!(
+                shelves.world.shard(0).kept_segments() != keepers,
+                "the source was let go early"
+            );
+            cuts += 1;
+        }
+        shelves.world.node(0).holds_writes = false;
+        shelves.world.step();
+    }
+    assert!(cuts > 0);
+    shelves.restart();
+    shelves.demand_whole();
+}
+
+/// One command releases all, and then nobody writes.
+#[test]
+fn a_large_release_frees_the_log_of_a_quiet_node() {
+    let mut shelves = Shelves::new(3, 1);
+    (0..100).for_each(|key| _ = shelves.put(key, LARGE_BYTES));
+    shelves.world.steps(100);
+    assert!(shelves.world.shard(0).kept_segments().len() >= 10);
+    shelves.remove(0, 100);
+    shelves.world.steps(100);
+    for place in 0..3 {
+        assert_eq!(shelves.world.shard(place).kept_segments(), [0; 0]);
+    }
+}
+
+/// A skip takes back what a command has released, and a replay needs what later commands have released.
+#[test]
+fn a_release_above_the_checkpoint_frees_nothing() {
+    let mut shelves = Shelves::new(3, 1);
+    scatter(&mut shelves, 0..4);
+    for key in 0..3 {
+        // Checkpoints are covered while these are applied.
+        for _ in 0..30 {
+            shelves.put(500, LARGE_BYTES);
+            (0..3).for_each(|place| {
+                assert_eq!(shelves.world.shard(place).absent_kept_entries(GROUP), [])
+            });
+        }
+        shelves.remove(key, key + 1);
+    }
+    assert_eq!(shelves.call(3, &Crash), Err(Refusal::StoppedMachine));
+    skip(&mut shelves.world, &[0, 1, 2]);
+    shelves.world.steps(100);
+    shelves.demand_whole();
+    shelves.restart();
+    shelves.demand_whole();
+}
+
+/// Returns the node that was left behind, with this many large entries that it lacks.
+fn leave_behind(shelves: &mut Shelves, keys: std::ops::Range<u32>) -> usize {
+    let away = (shelves.leader() + 1) % 3;
+    shelves.world.isolate(away);
+    keys.for_each(|key| _ = shelves.put(key, LARGE_BYTES));
+    shelves.churn(8);
+    shelves.world.steps(50);
+    let (leader, last) = (
+        shelves.leader(),
+        view(&mut shelves.world, away).replica.last_index(),
+    );
+    assert!(view(&mut shelves.world, leader).replica.log_floor().index > last);
+    away
+}
+
+#[test]
+fn a_stream_brings_the_live_entries_that_the_member_lacks() {
+    let mut shelves = Shelves::new(3, 1);
+    (0..40).for_each(|key| _ = shelves.put(key, LARGE_BYTES));
+    let (away, leader) = (leave_behind(&mut shelves, 40..50), shelves.leader());
+    shelves.world.carried_bytes.clear();
+    shelves.world.cuts.clear();
+    shelves.world.until("the state is installed", |world| {
+        (view(world, away).refills > 0).then_some(())
+    });
+    assert_eq!(shelves.world.shard(away).absent_kept_entries(GROUP), []);
+    let carried = shelves.world.carried_bytes[&(leader, away)];
+    assert!(
+        (10 * LARGE_BYTES..20 * LARGE_BYTES).contains(&carried),
+        "{carried}"
+    );
+    shelves.demand_whole();
+    shelves.restart();
+    shelves.demand_whole();
+}
+
+#[test]
+fn a_stream_goes_on_through_power_cuts_of_both_sides() {
+    let mut shelves = Shelves::new(3, 1);
+    let away = leave_behind(&mut shelves, 0..60);
+    shelves.world.carried_bytes.clear();
+    shelves.world.cuts.clear();
+    let carried = |world: &crate::world::World| -> usize {
+        let lines = world.carried_bytes.iter();
+        lines
+            .filter(|((_, to), _)| *to == away)
+            .map(|(_, bytes)| bytes)
+            .sum()
+    };
+    for (entries, is_sender) in [(15, false), (30, true), (45, false)] {
+        let is_far = |world: &mut _| (carried(world) > entries * LARGE_BYTES).then_some(());
+        shelves.world.until("the stream goes on", is_far);
+        assert_eq!(view(&mut shelves.world, away).refills, 0);
+        let victim = if is_sender { shelves.leader() } else { away };
+        shelves.world.crash(victim);
+        shelves.world.start(victim);
+    }
+    shelves.demand_whole();
+    assert!(
+        carried(&shelves.world) < 120 * LARGE_BYTES,
+        "it began again"
+    );
+}
+
+/// A leader is cut off with entries that are never committed. Others get their indexes.
+#[test]
+fn an_entry_of_another_history_is_not_taken() {
+    let mut shelves = Shelves::new(3, 1);
+    shelves.put(0, 100);
+    let old = shelves.leader();
+    shelves.world.isolate(old);
+    shelves.put_unanswered(1..20, 77);
+    shelves.world.steps(200);
+    (1..20).for_each(|key| _ = shelves.put(key, 200));
+    shelves.churn(8);
+    shelves.world.steps(50);
+    shelves.world.cuts.clear();
+    shelves.demand_whole();
+    assert_eq!(view(&mut shelves.world, old).refills, 1);
+    shelves.restart();
+    shelves.demand_whole();
+}
+
+/// The first one is a copy by then, among others in one record.
+#[test]
+fn damaged_entries_come_from_other_members_at_a_start() {
+    let mut shelves = Shelves::new(3, 1);
+    let entries = [0, 1, 2].map(|key| shelves.put(key, 1_000));
+    scatter(&mut shelves, 3..12);
+    shelves.world.steps(300);
+    assert!(shelves.world.shard(0).copied_bytes() > 0);
+    (0..3).for_each(|place| shelves.damage(place, entries[place]));
+    shelves.restart();
+    shelves.demand_whole();
+    (0..3).for_each(|place| assert_eq!(view(&mut shelves.world, place).refills, 0));
+}
+
+#[test]
+fn the_scrubber_has_a_damaged_entry_replaced_while_the_machine_runs() {
+    let mut shelves = Shelves::new(3, 1);
+    let entry = shelves.put(0, 1_000);
+    shelves.churn(6);
+    for place in 0..3 {
+        shelves.damage(place, entry);
+        for _ in 0..8 {
+            shelves.world.shard(place).check_next_segment();
+            shelves.world.steps(20);
+        }
+        shelves.world.steps(300);
+        assert_eq!(reasons(&mut shelves, place), [""; 0]);
+    }
+    shelves.restart();
+    shelves.demand_whole();
+}
+
+#[test]
+fn an_entry_that_is_damaged_everywhere_is_named() {
+    let mut shelves = Shelves::new(3, 1);
+    let entry = shelves.put(0, 1_000);
+    shelves.churn(6);
+    (0..3).for_each(|place| shelves.damage(place, entry));
+    let leader = shelves.leader();
+    let (restarted, running) = ((leader + 1) % 3, (leader + 2) % 3);
+    shelves.world.crash(restarted);
+    shelves.world.start(restarted);
+    for _ in 0..8 {
+        shelves.world.shard(running).check_next_segment();
+        shelves.world.steps(50);
+    }
+    let stopped = view(&mut shelves.world, restarted)
+        .stopped
+        .cloned()
+        .unwrap();
+    assert_eq!(stopped.reason, StopReason::Unreadable);
+    let named = format!("no member has sent them: {entry}");
+    assert!(stopped.message.ends_with(&named), "{stopped}");
+    assert!(
+        reasons(&mut shelves, running)
+            .iter()
+            .any(|it| it.contains(&named))
+    );
+
+    // Once it is released, nobody needs it.
+    shelves.leave();
+    shelves.remove(0, 1);
+    shelves.churn(2);
+    shelves.world.steps(2_000);
+    shelves.demand_whole();
+    assert_eq!(reasons(&mut shelves, running), [""; 0]);
+}
+
+/// Every segment stays half alive, so only copying frees any.
+#[test]
+fn a_full_disk_is_emptied_by_releasing() {
+    for nodes in [1, 3] {
+        let mut shelves = Shelves::new(nodes, 1);
+        let refused = (0..).find_map(|key| Some((key, shelves.try_put(key, LARGE_BYTES).err()?)));
+        let (count, refusal) = refused.unwrap();
+        assert!(
+            matches!(refusal, Refusal::NoSpace { .. }) && count > 150,
+            "{count}: {refusal:?}"
+        );
+        shelves.restart();
+        (0..count)
+            .step_by(2)
+            .for_each(|key| shelves.remove(key, key + 1));
+        let has_room = |world: &mut crate::world::World| {
+            (0..nodes)
+                .all(|place| world.shard(place).room() == Room::Free)
+                .then_some(())
+        };
+        shelves.world.until("there is room", has_room);
+        shelves.leave();
+        shelves.put(0, LARGE_BYTES);
+        shelves.restart();
+        shelves.demand_whole();
+    }
+}
+
+#[test]
+fn many_groups_are_rebuilt_in_turn() {
+    let groups = 3 * u32::try_from(REBUILDS_MAX).unwrap();
+    let mut shelves = Shelves::new(1, groups);
+    for group in (1..=groups).rev() {
+        shelves.group = GroupId::new(group);
+        shelves.leave();
+        shelves.put(0, 1_000);
+    }
+    shelves.churn(10);
+    shelves.world.steps(100);
+    shelves.restart();
+    let rebuilding = |world: &mut crate::world::World| {
+        let replicas = world.shard(0).replicas();
+        replicas
+            .filter(|it| it.host.next_to_reinstate().is_some())
+            .count()
+    };
+    assert_eq!(rebuilding(&mut shelves.world), groups as usize);
+    shelves.world.until("all are rebuilt", |world| {
+        (rebuilding(world) == 0).then_some(())
+    });
+    shelves.demand_whole();
+}
+
+#[test]
+fn a_binary_without_the_machine_frees_none_of_its_entries() {
+    let mut shelves = Shelves::new(1, 1);
+    scatter(&mut shelves, 0..6);
+    for has_machine in [false, true] {
+        shelves.world.node(0).has_counter = has_machine;
+        shelves.restart();
+        shelves.world.steps(500);
+        assert_eq!(view(&mut shelves.world, 0).stopped.is_none(), has_machine);
+    }
+    shelves.demand_whole();
+}

@@ -23,6 +23,8 @@ pub const REBUILD_RETRY_NS: u64 = 1_000_000_000;
 pub const MENDING_PATIENCE_NS: u64 = 2_000_000_000;
 /// Entries of a state that did not arrive whole stay for this long, so that the next stream need not bring them again.
 pub const STREAM_RESUME_NS: u64 = 30_000_000_000;
+/// The log that stays for a member that is behind grows by this fraction of the kept entries: 1 in this many.
+pub const LAG_KEPT_SHARE: u64 = 4;
 /// Segments that kept entries may hold beyond twice their size, before any is copied.
 /// Test: `one_old_entry_holds_no_other_segment`.
 pub const KEPT_ALLOWANCE_SEGMENTS: usize = 2;

@@ -386,6 +386,7 @@ impl<S: Seams> Shard<S> {
     /// Hands over all leaderships of this shard, as far as other members can take them.
     pub(crate) fn hand_over_all(&mut self) {
         for group in self.groups.values_mut() {
+            group.hand_over(&mut self.context, |member| member.applies);
             group.hand_over(&mut self.context, |_| true);
         }
     }

@@ -27,7 +27,7 @@ fn reasons(shelves: &mut Shelves, place: usize) -> Vec<String> {
     let number = shelves.world.now_ns;
     let status =
         Client::operate(&mut shelves.world, place, number).admin(&mut shelves.world, &asked);
-    let damage = status.reasons.into_iter();
+    let damage = status.health.into_iter();
     let damage = damage.filter(|it| it.code == Code::DamageFound.number());
     damage.map(|it| it.text).collect()
 }
@@ -327,6 +327,43 @@ fn a_full_disk_is_emptied_by_releasing() {
         shelves.restart();
         shelves.demand_whole();
     }
+}
+
+/// It takes no more entries, so it cannot learn from them that the others have released what fills it.
+#[test]
+fn a_follower_that_is_full_of_kept_entries_gets_the_smaller_state() {
+    let mut shelves = Shelves::new(3, 1);
+    let full = (shelves.leader() + 1) % 3;
+    shelves.put(0, 100);
+    shelves.world.steps(20);
+    shelves.world.node(full).disk.set_capacity_bytes(9 << 20);
+    (1..130).for_each(|key| _ = shelves.put(key, LARGE_BYTES));
+    assert!(shelves.world.shard(full).room() >= Room::Hard);
+    shelves.remove(1, 130);
+    shelves.world.steps(500);
+    shelves.demand_whole();
+    assert_eq!(shelves.world.shard(full).room(), Room::Free);
+}
+
+/// Otherwise the sessions of clients that waited for it would expire under the next leader.
+#[test]
+fn no_log_time_passes_while_the_leader_is_rebuilt() {
+    let mut shelves = Shelves::new(3, 1);
+    let entry = shelves.put(0, 1_000);
+    shelves.churn(6);
+    shelves.world.steps(50);
+    let before = view(&mut shelves.world, 0).host.log_time();
+    // The only member that has the entry is away for a while.
+    (0..2).for_each(|place| shelves.damage(place, entry));
+    shelves.restart();
+    shelves.world.isolate(2);
+    shelves.world.steps(900);
+    assert!((0..2).any(|place| view(&mut shelves.world, place).replica.is_leader()));
+    shelves.world.cuts.clear();
+    shelves.demand_whole();
+    shelves.put(1, 10);
+    let passed_ns = view(&mut shelves.world, 0).host.log_time().since_ns(before);
+    assert!(passed_ns < 3_000_000_000, "{passed_ns}");
 }
 
 #[test]

@@ -132,6 +132,15 @@ impl Group {
         mut entries: Vec<RecordView<'_>>,
     ) {
         let (group, now_ns) = (self.id(), context.now_ns);
+        let fetch = self
+            .checkpoints
+            .incoming
+            .as_ref()
+            .and_then(|it| it.fetch.as_ref());
+        let why = match fetch.is_some_and(|it| self.may_shrink_by(context, it.live.bytes())) {
+            true => Copied::ForRepair,
+            false => Copied::ForStream,
+        };
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
@@ -144,7 +153,7 @@ impl Group {
             fetch.live.get(id.index).map(id_of) == Some(id)
                 && context.log.kept_bytes(group, id).is_none()
         });
-        let written = context.log.write_copies(group, &entries, Copied::ForStream);
+        let written = context.log.write_copies(group, &entries, why);
         let count = *written.as_ref().unwrap_or(&0);
         context.note(written);
         if count > 0 {

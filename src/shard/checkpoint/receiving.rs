@@ -90,11 +90,12 @@ impl Group {
             return;
         }
         let now_ns = context.now_ns;
+        let is_full = context.log.room() >= Room::Hard && !self.may_shrink_by(context, offer.bytes);
         match &mut self.checkpoints.incoming {
             Some(incoming) if incoming.is_of(at, &offer) => incoming.ask_again(now_ns),
             Some(incoming) if !incoming.is_replaceable(now_ns) => return,
             // No chunk would find space, and a checkpoint of the present state may be about to free some.
-            None if context.log.room() >= Room::Hard => return,
+            None if is_full => return,
             Some(_) | None => {
                 self.drop_incoming(context);
                 if self.is_writing_checkpoint() {
@@ -106,6 +107,14 @@ impl Group {
         }
         self.ask_for_chunks(context);
         context.upkeep.add(self.id());
+    }
+
+    /// May a state of this size use the reserve of a full log? Such a log takes no entries, so only a state can tell it
+    /// that its kept entries were released.
+    pub(super) fn may_shrink_by<S: Seams>(&self, context: &ShardContext<S>, bytes: u64) -> bool {
+        let segment_bytes = context.log.segment_bytes();
+        let kept_bytes = self.kept.live_at_checkpoint().bytes();
+        kept_bytes > segment_bytes + bytes && context.log.room() >= Room::Hard
     }
 
     /// Discards what has arrived of a stream.
@@ -136,6 +145,8 @@ impl Group {
         (number, bytes): (u32, &[u8]),
     ) {
         let (group, now_ns) = (self.id(), context.now_ns);
+        let offered = self.checkpoints.incoming.as_ref().map(|it| it.offer.bytes);
+        let may_shrink = offered.is_some_and(|bytes| self.may_shrink_by(context, bytes));
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
@@ -145,7 +156,11 @@ impl Group {
             return;
         }
         let needed = record::record_bytes(CHUNK_HEADER_BYTES + bytes.len());
-        if context.log.room() >= Room::Hard || !context.log.make_room(needed) {
+        let has_room = match may_shrink {
+            true => context.log.make_room_for_mending(needed),
+            false => context.log.room() < Room::Hard && context.log.make_room(needed),
+        };
+        if !has_room {
             incoming.without_space_ns.get_or_insert(now_ns);
             return;
         }

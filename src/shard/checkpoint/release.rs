@@ -3,8 +3,9 @@
 //! Entries are kept until they are durable on every member, unless they take more space than the state: then members
 //! that lack them get the state as a stream.
 
-use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
+use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_KEPT_SHARE, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
 use crate::shard::checkpoint::Checkpoints;
+use crate::shard::cleaning::KeptEntries;
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
@@ -68,7 +69,7 @@ impl Group {
         let held = context.log.segments_for_members(self.id());
         let is_short = context.log.room() > Room::Free || context.log.segments_left() < 2 * held;
         let is_needed = is_short || context.log.is_in_doubt(self.id());
-        self.checkpoints.lag_of(context, held) > Lag::Usual || (held > 0 && is_needed)
+        self.checkpoints.lag_of(context, &self.kept, held) > Lag::Usual || (held > 0 && is_needed)
     }
 }
 
@@ -114,15 +115,20 @@ impl<S: Seams> Shard<S> {
 impl Leader<'_> {
     /// How much of the log is there only for members that lack it.
     pub(super) fn lag<S: Seams>(&self, context: &ShardContext<S>) -> Lag {
-        self.checkpoints
-            .lag_of(context, context.log.segments_for_members(self.id()))
+        self.checkpoints.lag_of(
+            context,
+            self.kept,
+            context.log.segments_for_members(self.id()),
+        )
     }
 }
 
 impl Checkpoints {
-    fn lag_of<S: Seams>(&self, context: &ShardContext<S>, held: usize) -> Lag {
+    fn lag_of<S: Seams>(&self, context: &ShardContext<S>, kept: &KeptEntries, held: usize) -> Lag {
         let segment_bytes = context.log.segment_bytes();
-        let state = self.newest_bytes * LAG_CHECKPOINT_FACTOR / segment_bytes;
+        // A member has most kept entries already, but it would have to reinstate them all.
+        let kept_bytes = kept.live_at_checkpoint().bytes() / LAG_KEPT_SHARE;
+        let state = (self.newest_bytes * LAG_CHECKPOINT_FACTOR + kept_bytes) / segment_bytes;
         let usual = LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state).unwrap_or(usize::MAX));
         match held {
             _ if held <= usual => Lag::Usual,

@@ -84,7 +84,10 @@ impl Leader<'_> {
             // This state may be wrong.
             return self.end_all_streams(context);
         }
-        let members: Vec<MemberProgress> = self.replica.progress().collect();
+        let mut members: Vec<MemberProgress> = self.replica.progress().collect();
+        for member in &mut members {
+            member.applies |= self.state.kept.is_rebuilding(member.number, context.now_ns);
+        }
         let (commit, newest) = (self.replica.commit_index(), self.checkpoints.newest);
         let is_streaming = !self.state.streams.outgoing.is_empty();
         let lag = if is_streaming {

@@ -103,6 +103,7 @@ impl Group {
             && !self.is_rebuilding();
         let would_take_it =
             is_current && self.machine.stopped.is_none() && !self.is_writing_checkpoint();
+        self.machine.triggers.needs_newer_state &= self.machine.stopped.is_some();
         let is_wanted = (holds_space && would_take_it) || self.machine.triggers.needs_newer_state;
         self.replica.set_wants_checkpoint(is_wanted);
     }

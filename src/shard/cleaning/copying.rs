@@ -58,9 +58,10 @@ impl<S: Seams> Shard<S> {
         }
         copier.asked.clear();
         copier.resting.retain(|_, until_ns| *until_ns > now_ns);
+        // Of a group that cannot be swept, everything is copied: later segments may wait for this one.
         let is_swept = |(id, _): (GroupId, u64)| {
             let group = self.groups.get(&id).filter(|it| !it.is_set_aside());
-            group.is_some_and(|it| it.kept.sweeps.are_done())
+            group.is_none_or(|it| !it.kept.sweeps.are_pending())
         };
         let is_ready = |name: SegmentName| {
             let is_damaged = log.is_doubtful(name);
@@ -129,10 +130,9 @@ impl<S: Seams> Shard<S> {
         for (id, loaded) in loaded {
             self.doubt_segments(&loaded.damaged);
             let context = &mut self.context;
-            let Some(group) = self.groups.get_mut(&id) else {
-                continue;
-            };
-            group.on_kept_read(context, &loaded);
+            if let Some(group) = self.groups.get_mut(&id) {
+                group.on_kept_read(context, &loaded);
+            }
             let is_needed =
                 |it: &RecordView<'_>| context.log.kept_bytes(id, EntryId::of(it)).is_some();
             let entries: Vec<_> = record::lent_records(&loaded.bytes)

@@ -112,14 +112,21 @@ impl Group {
             others.chain(member.or(self.replica.leader())).collect();
         asked.sort_unstable();
         asked.dedup();
-        for to in asked.into_iter().filter(|it| *it != self.replica.number()) {
-            if let Some(node) = self.routing().node_of(to) {
-                let to = (
-                    context.peers.peer_of(node, self.id()),
-                    self.routing().envelope(to),
-                );
-                context.peers.send_kept(to, &says, &mut context.outbox);
-            }
+        for to in asked {
+            self.send_kept(context, to, &says);
+        }
+    }
+
+    pub(super) fn send_kept<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        says: &KeptSays<'_>,
+    ) {
+        let routing = self.routing();
+        if let Some(node) = routing.node_of(to).filter(|_| to != self.replica.number()) {
+            let to = (context.peers.peer_of(node, self.id()), routing.envelope(to));
+            context.peers.send_kept(to, says, &mut context.outbox);
         }
     }
 
@@ -162,6 +169,12 @@ impl<S: Seams> Shard<S> {
         }
         match says {
             KeptSays::Sends(records) => group.on_kept_entries(context, records),
+            KeptSays::Rebuilds(bytes) if let Some(leader) = group.as_leader() => {
+                leader
+                    .state
+                    .kept
+                    .on_rebuilding(envelope.from, bytes, context.now_ns);
+            }
             KeptSays::Wants(ids) if context.cleaner.lendings.waiting.len() < KEPT_LENDINGS_MAX => {
                 let ids = ids.into_iter().take(KEPT_IDS_MAX);
                 let ids = ids.map(|(index, checksum)| EntryId { index, checksum });
@@ -223,6 +236,13 @@ impl<S: Seams> Shard<S> {
         self.doubt_segments(&loaded.damaged);
         let context = &mut self.context;
         context.cleaner.lendings.reads -= 1;
+        if let Some(leader) = self
+            .groups
+            .get_mut(&to.1.group)
+            .and_then(|it| it.as_leader())
+        {
+            leader.state.kept.on_sent(to.1.to, loaded.bytes.len());
+        }
         let says = KeptSays::Sends(&loaded.bytes);
         context.peers.send_kept(to, &says, &mut context.outbox);
     }

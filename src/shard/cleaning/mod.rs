@@ -12,6 +12,7 @@
 
 mod copying;
 mod lending;
+mod progress;
 mod rebuilding;
 mod sweeping;
 
@@ -30,6 +31,8 @@ use rebuilding::Rebuild;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use sweeping::Sweeps;
+
+pub(crate) use progress::KeptProgress;
 
 /// The pause between two steps that leave the disk and the processor to others.
 const STEP_PAUSE: Duration = Duration::from_millis(1);
@@ -131,6 +134,7 @@ impl<S: Seams> Shard<S> {
         for id in self.context.cleaner.busy.clone() {
             if let Some(group) = self.groups.get_mut(&id).filter(|it| it.is_rebuilding()) {
                 group.hand_over(&mut self.context, |member| member.applies);
+                group.report_rebuild(&mut self.context);
             }
         }
         self.choose_source();

@@ -8,7 +8,7 @@
 //! Meanwhile the replica votes and stores. It applies nothing, answers no query, takes no checkpoint, and leads only
 //! if nobody else can.
 
-use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS};
+use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS, STREAM_REPEAT_NS};
 use crate::shard::cleaning::lending::Lacking;
 use crate::shard::cleaning::{Next, id_of};
 use crate::shard::context::ShardContext;
@@ -22,6 +22,7 @@ use crate::storage::{LoadedKept, Sequence, record};
 use margay_machine::{StopReason, Stopped};
 use margay_raft::Applies;
 use margay_types::Index;
+use margay_wire::peer::KeptSays;
 use std::collections::VecDeque;
 
 /// A rebuild under way.
@@ -38,6 +39,10 @@ pub(super) struct Rebuild {
     pieces: VecDeque<Piece>,
     /// Was the replica stopped because entries are lost?
     is_stopped: bool,
+    /// The size of the entries that are reinstated.
+    done_bytes: u64,
+    /// When the leader is told of that next.
+    report_ns: u64,
     /// Does it go on without what cannot be read?
     gives_up: bool,
 }
@@ -82,6 +87,8 @@ impl Group {
                 pieces: VecDeque::new(),
                 is_stopped: false,
                 gives_up: false,
+                done_bytes: 0,
+                report_ns: 0,
             })
         });
         self.suspend_applying(self.is_rebuilding());
@@ -97,6 +104,17 @@ impl Group {
             (rebuild.gives_up, rebuild.again_ns) = (true, None);
             self.machine.triggers.on_skip();
             context.clean(self.id());
+        }
+    }
+
+    /// Tells the leader now and then that this replica needs no state, although it does not apply.
+    pub(super) fn report_rebuild<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let rebuild = self.kept.rebuild.as_mut();
+        let rebuild = rebuild.filter(|it| !it.is_stopped && it.report_ns <= context.now_ns);
+        if let (Some(rebuild), Some(leader)) = (rebuild, self.replica.leader()) {
+            rebuild.report_ns = context.now_ns + STREAM_REPEAT_NS;
+            let says = KeptSays::Rebuilds(rebuild.done_bytes);
+            self.send_kept(context, leader, &says);
         }
     }
 
@@ -139,6 +157,7 @@ impl Group {
         }
         self.kept.lacking = Lacking::default();
         self.suspend_applying(false);
+        self.resume_log_time(context);
         if self.machine.stopped.is_none() {
             self.replica.set_applies(Applies::Yes);
         }
@@ -202,6 +221,7 @@ impl Group {
                         return Pause::Stopped(stopped);
                     }
                     piece.at += entry.bytes as usize;
+                    rebuild.done_bytes += u64::from(entry.bytes);
                 }
                 Some(Err(_)) => return Pause::Stopped(self.machine.host.stop_unfit(next.index)),
                 None if rebuild.gives_up => self.machine.host.give_up_entry(),

@@ -44,9 +44,9 @@ impl Sweeps {
         self.live.get(id.index).map(id_of) == Some(id)
     }
 
-    /// Does the log know which entries are dead?
-    pub(super) fn are_done(&self) -> bool {
-        !self.is_unknown && !self.is_wanted && self.next.is_none()
+    /// Is the log about to learn of dead entries?
+    pub(super) fn are_pending(&self) -> bool {
+        !self.is_unknown && (self.is_wanted || self.next.is_some())
     }
 
     pub(super) fn on_new_machine(&mut self) {
@@ -124,7 +124,7 @@ impl Group {
         let (group, log) = (self.id(), &context.log);
         let is_being_refilled = self.is_being_refilled();
         let sweeps = &mut self.kept.sweeps;
-        if sweeps.are_done() || sweeps.is_unknown {
+        if !sweeps.are_pending() {
             return Next::Never;
         }
         if is_being_refilled {

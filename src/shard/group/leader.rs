@@ -12,10 +12,11 @@
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::catch_up::CatchUps;
 use crate::shard::checkpoint::{Checkpoints, Streams};
-use crate::shard::cleaning::KeptEntries;
+use crate::shard::cleaning::{KeptEntries, KeptProgress};
 use crate::shard::context::ShardContext;
 use crate::shard::divergence::ChainReports;
 use crate::shard::group::agenda::OnAgenda;
+use crate::shard::group::applying::Loading;
 use crate::shard::group::events::listeners::{Listeners, Way};
 use crate::shard::group::lease::RoundStarts;
 use crate::shard::group::machine::MachineInstance;
@@ -113,6 +114,7 @@ pub(crate) struct LeaderState {
     committed: Committed,
     pub(crate) catch_ups: CatchUps,
     pub(crate) streams: Streams,
+    pub(crate) kept: KeptProgress,
     pub(crate) chains: ChainReports,
     pub(crate) skips: AppendedSkips,
     pub(crate) reconfiguration: Reconfiguration,
@@ -143,10 +145,21 @@ impl Group {
 
     /// The view of a leader that can serve commands: its machine applies.
     pub(crate) fn serving(&mut self) -> Result<Leader<'_>, Refusal> {
+        let loading = self.loading;
         let leader = self.leading()?;
-        match leader.machine.stopped {
-            None => Ok(leader),
-            Some(_) => Err(Refusal::StoppedMachine),
+        match (&leader.machine.stopped, loading) {
+            (Some(_), _) => Err(Refusal::StoppedMachine),
+            (None, Loading::Rebuilding) => Err(Refusal::NotReady {
+                retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
+            }),
+            (None, Loading::No | Loading::UnderWay) => Ok(leader),
+        }
+    }
+
+    /// The time of a rebuild is no log time, just as the time without a leader: no client could be heard meanwhile.
+    pub(crate) fn resume_log_time<S: Seams>(&mut self, context: &ShardContext<S>) {
+        if let Some(state) = &mut self.leader {
+            state.clock = LogClock::new(self.tail.time_max, context.observed);
         }
     }
 
@@ -397,6 +410,7 @@ impl LeaderState {
             committed: Committed::new(commit),
             catch_ups: CatchUps::default(),
             streams: Streams::default(),
+            kept: KeptProgress::default(),
             chains: ChainReports::default(),
             skips: AppendedSkips::default(),
             round_starts: RoundStarts::default(),

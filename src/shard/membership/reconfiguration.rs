@@ -437,8 +437,9 @@ impl Leader<'_> {
             .find(|it| it.number == member.number);
         let has = known.map_or(Index::ZERO, |it| it.match_index);
         let floor = self.replica.log_floor().index;
+        let live_bytes = self.kept.live_at_checkpoint().bytes();
         let state_bytes = match floor > Index::ZERO {
-            true => self.checkpoints.bytes(),
+            true => self.checkpoints.bytes() + live_bytes,
             false => 0,
         };
         let bytes_up_to = |index: Index| {
@@ -450,7 +451,10 @@ impl Leader<'_> {
         let runs = known.is_some_and(|it| it.applies) || self.machine.stopped.is_some();
         filling.done_bytes = match has >= floor && runs {
             true => bytes_up_to(has),
-            false => self.streamed_bytes(member.number),
+            false => {
+                self.streamed_bytes(member.number)
+                    + self.state.kept.done_bytes(member.number, live_bytes)
+            }
         };
         let all_bytes = bytes_up_to(self.replica.commit_index());
         filling.left_bytes = all_bytes.saturating_sub(filling.done_bytes);

@@ -30,6 +30,9 @@ use margay_types::mutant::{self, Mutant};
 /// About what a kept entry adds to a checkpoint.
 const CHECKPOINT_BYTES_PER_ENTRY: u64 = 8;
 
+/// While space is short, so many segments are copied to free one that waits for them. At the hard mark, any number.
+const WAITING_COST_MAX: u64 = 4;
+
 /// A segment whose kept entries should be copied out.
 #[derive(Clone, Copy, Debug)]
 pub struct Source {
@@ -56,7 +59,7 @@ pub enum Copied {
     From(SegmentName),
     /// They belong to a state that is coming in. They must leave the reserve alone.
     ForStream,
-    /// They take the place of damaged ones.
+    /// They take the place of damaged ones, or of a state that is much larger. They may use half of the reserve.
     ForRepair,
 }
 
@@ -74,6 +77,11 @@ impl<D: Disk> Log<D> {
         if self.kept.has_uncovered_copies() || self.keeping_groups().next().is_none() {
             return None;
         }
+        let room = self.upkeep_bytes_left();
+        let room = room.saturating_sub(self.largest_live_set_bytes());
+        let is_ready = |name: SegmentName| {
+            self.copying_bytes(self.kept.load(name.number).bytes) <= room && is_ready(name)
+        };
         let (mut sources, mut damaged) = (Vec::new(), None);
         for (live, uses) in self.full_segments().filter(|(live, _)| !live.is_held) {
             let load = self.kept.load(live.name.number);
@@ -86,25 +94,27 @@ impl<D: Disk> Log<D> {
         }
         let is_short = self.room() > Room::Free;
         let live_bytes: u64 = sources.iter().map(|(_, load)| load.bytes).sum();
-        let held = (sources.len() + self.waiting().0).saturating_sub(KEPT_ALLOWANCE_SEGMENTS);
+        let waiting = self.waiting().0;
+        let held = (sources.len() + waiting).saturating_sub(KEPT_ALLOWANCE_SEGMENTS);
         let excess = (held as u64 * self.segment_bytes).saturating_sub(2 * live_bytes);
-        let is_needed = is_short || excess > 0;
-        let best = || self.best_source(&sources, is_short, &is_ready);
+        // To reach one waiting segment, all kept entries may have to be copied.
+        let is_cheap = live_bytes <= (waiting as u64 + 1) * self.segment_bytes * WAITING_COST_MAX;
+        let is_worth_all = excess > 0 || (is_short && is_cheap) || self.room() >= Room::Hard;
+        let best =
+            || (is_short || excess > 0).then(|| self.best_source(&sources, is_short, is_ready))?;
         let oldest = || {
-            self.source_in_front(&sources, is_needed)
+            self.source_in_front(&sources, is_worth_all)
                 .filter(|it| is_ready(*it))
         };
-        let name = damaged.or_else(|| is_needed.then(best)?).or_else(oldest)?;
-        let needed = self.copying_bytes(self.kept.load(name.number).bytes);
-        let has_room = needed + self.largest_live_set_bytes() <= self.upkeep_bytes_left();
-        has_room.then_some(Source {
-            name,
+        Some(Source {
+            name: damaged.or_else(best).or_else(oldest)?,
             is_urgent: is_short || excess > self.segment_bytes + live_bytes / 16,
             next: Some((GroupId::SYSTEM, EntryId::default())),
         })
     }
 
-    /// The source with the most garbage times age for what it costs. Without space, only one that is free at once.
+    /// The source with the most garbage times age for what it costs. Without space, one that is not free at once
+    /// must be nearly empty.
     fn best_source(
         &self,
         sources: &[(&LiveSegment<D::File>, Load)],
@@ -112,7 +122,9 @@ impl<D: Disk> Log<D> {
         is_ready: impl Fn(SegmentName) -> bool,
     ) -> Option<SegmentName> {
         let gaining = sources.iter().filter(|(live, load)| {
-            self.is_gain(*load, is_short) && !(is_short && self.waits_for_older(live))
+            let is_loss =
+                is_short && self.waits_for_older(live) && load.bytes > self.segment_bytes / 8;
+            self.is_gain(*load, is_short) && !is_loss
         });
         let scored = gaining.map(|(live, load)| {
             let garbage = u128::from(self.segment_bytes - load.bytes);

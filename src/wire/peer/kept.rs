@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   0       4      6    8      9      16
-//!   │ group │ from │ to │ says │ zero │ wanted: (index u64, checksum u32)*, or the records of the entries
+//!   │ group │ from │ to │ says │ zero │ wanted: (index u64, checksum u32)*, or their records, or a size u64
 //! ```
 //!
 //! Index and checksum name an entry in every history, so any member may answer, in any term.
@@ -19,6 +19,7 @@ const WHAT: &str = "a word about kept entries";
 
 const WANTS: u8 = 1;
 const SENDS: u8 = 2;
+const REBUILDS: u8 = 3;
 
 /// What a word about kept entries says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +29,8 @@ pub enum KeptSays<'a> {
     Wants(Vec<(Index, u32)>),
     /// Some of them, as they stand in the log. There may be none.
     Sends(&'a [u8]),
+    /// The member has all entries, and its machine has got back so many bytes of them.
+    Rebuilds(u64),
 }
 
 /// The bytes before the list, as drawn above.
@@ -53,6 +56,7 @@ pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
         says: match says {
             KeptSays::Wants(_) => WANTS,
             KeptSays::Sends(_) => SENDS,
+            KeptSays::Rebuilds(_) => REBUILDS,
         },
         zero: [0; 7],
     };
@@ -67,6 +71,7 @@ pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
             }
         }
         KeptSays::Sends(records) => frame.body().extend_from_slice(records),
+        KeptSays::Rebuilds(bytes) => frame.body().extend_from_slice(&bytes.to_le_bytes()),
     }
     frame.finish();
 }
@@ -83,6 +88,9 @@ pub fn kept(body: &[u8]) -> Result<(Envelope, KeptSays<'_>), WireError> {
             KeptSays::Wants(wanted.iter().map(id).collect())
         }
         (SENDS, _) => KeptSays::Sends(behind),
+        (REBUILDS, _) if let Ok(bytes) = U64::read_from_bytes(behind) => {
+            KeptSays::Rebuilds(bytes.get())
+        }
         _ => return Err(WireError::BadBody { what: WHAT }),
     };
     Ok((head.envelope.into(), says))
@@ -103,6 +111,7 @@ mod tests {
         };
         for says in [
             KeptSays::Sends(b"records"),
+            KeptSays::Rebuilds(8),
             KeptSays::Wants(vec![(Index::new(9), 5)]),
         ] {
             let mut frame = Vec::new();

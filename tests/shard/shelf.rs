@@ -151,7 +151,7 @@ impl Shelves {
             let leader = self.leader();
             let mut client = self.connect(leader);
             let session = client.open(&mut self.world);
-            self.writer = Some((client, session, 0));
+            self.writer = Some((client, session, session.attached.next.number() - 1));
         }
         let (client, session, last) = self.writer.as_mut().unwrap();
         let (next, bytes) = (*last + 1, postcard::to_allocvec(command).unwrap());

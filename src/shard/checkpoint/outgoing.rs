@@ -2,7 +2,7 @@
 
 use crate::limits::{
     GROUND_LOOK_NS, LATECOMER_PAUSE_MAX_NS, LATECOMER_PAUSE_MIN_NS, STREAM_PATIENCE_NS,
-    STREAM_REPEAT_NS,
+    STREAM_REPEAT_NS, STREAM_WITHOUT_ROOM_NS,
 };
 use crate::storage::PinnedCheckpoint;
 use margay_machine::LiveSet;
@@ -107,6 +107,13 @@ impl Outgoing {
             self.offered_ns = Some(now_ns);
         }
         is_due
+    }
+
+    /// May a newer checkpoint take the place of this one? Not while the member receives it. One that has broken off
+    /// loses none of the kept entries that it has got, and a newer state may need less space.
+    pub(super) fn may_change(&self, now_ns: u64) -> bool {
+        let has_broken_off = now_ns - self.asked_ns >= STREAM_WITHOUT_ROOM_NS;
+        !self.is_taken || (has_broken_off && self.live.count() > 0)
     }
 
     /// The member wants these chunks. It asks in order, and begins again where something was lost.

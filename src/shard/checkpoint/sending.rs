@@ -142,7 +142,7 @@ impl Leader<'_> {
         let newest = self.checkpoints.newest;
         let mut begun_ns = now_ns;
         self.end_streams(context, |stream, _| {
-            let is_old = stream.to == to && !stream.is_taken && stream.at.index < newest;
+            let is_old = stream.to == to && stream.may_change(now_ns) && stream.at.index < newest;
             if is_old {
                 begun_ns = stream.begun_ns;
             }

@@ -21,6 +21,8 @@ pub(super) struct Copier {
     found: BTreeMap<GroupId, Vec<EntryId>>,
     found_bytes: usize,
     is_reading: bool,
+    /// Is the next source chosen as soon as the copies of the last one are covered?
+    goes_on: bool,
     /// The next read begins no earlier.
     next_ns: u64,
     /// Segments that were a source a moment ago, and until when they are passed over. One that is still in use has
@@ -58,19 +60,17 @@ impl<S: Seams> Shard<S> {
         }
         copier.asked.clear();
         copier.resting.retain(|_, until_ns| *until_ns > now_ns);
-        // Of a group that cannot be swept, everything is copied: later segments may wait for this one.
-        let is_swept = |(id, _): (GroupId, u64)| {
-            let group = self.groups.get(&id).filter(|it| !it.is_set_aside());
-            group.is_none_or(|it| !it.kept.sweeps.are_pending())
-        };
-        let is_ready = |name: SegmentName| {
-            let is_damaged = log.is_doubtful(name);
-            !copier.resting.contains_key(&name)
-                && (is_damaged || log.keepers_of(name).all(is_swept))
-        };
-        let Some(source) = log.segment_to_clean(is_ready) else {
+        let Some(source) = log.segment_to_clean(|name| !copier.resting.contains_key(&name)) else {
             return;
         };
+        // Of a group that cannot be swept, everything is copied: later segments may wait for this one.
+        let is_being_swept = |(id, _): (GroupId, u64)| {
+            let group = self.groups.get(&id).filter(|it| !it.is_set_aside());
+            group.is_some_and(|it| it.kept.sweeps.are_pending())
+        };
+        if !source.is_urgent && log.keepers_of(source.name).any(is_being_swept) {
+            return;
+        }
         if since_ns >= COPY_CHECKPOINT_PAUSE_NS {
             let may_save = |(id, bytes): &(GroupId, u64)| {
                 let group = self.groups.get(id);
@@ -87,6 +87,13 @@ impl<S: Seams> Shard<S> {
 
     /// Searches the next entries of the source, and reads them when they are enough.
     pub(super) fn step_copying(&mut self) -> Next {
+        if self.context.cleaner.copier.goes_on {
+            if self.context.log.has_uncovered_copies() {
+                return Next::Soon;
+            }
+            self.context.cleaner.copier.goes_on = false;
+            self.choose_source();
+        }
         let (log, now_ns) = (&self.context.log, self.context.now_ns);
         let copier = &mut self.context.cleaner.copier;
         let Some(source) = copier.source.as_mut().filter(|_| !copier.is_reading) else {
@@ -147,7 +154,7 @@ impl<S: Seams> Shard<S> {
         let (copier, now_ns) = (&mut self.context.cleaner.copier, self.context.now_ns);
         copier.next_ns = now_ns + if source.is_urgent { 0 } else { COPY_PAUSE_NS };
         if source.is_searched() || !has_room {
-            copier.source = None;
+            (copier.source, copier.goes_on) = (None, has_room);
             copier.resting.insert(source.name, now_ns + COPY_RETRY_NS);
         }
     }

@@ -134,10 +134,10 @@ impl Group {
         let may_resume = context.now_ns < sweeps.resume_until_ns
             && log.last_kept(group) > Some(log.last(group).index)
             && log.room() == Room::Free;
-        if may_resume || sweeps.after > Some(log.covered()) {
+        if may_resume {
             return Next::Later;
         }
-        if std::mem::take(may_sweep) {
+        if sweeps.after <= Some(log.covered()) && std::mem::take(may_sweep) {
             let first = sweeps.next.unwrap_or_else(|| {
                 sweeps.is_wanted = false;
                 EntryId::default()

@@ -38,7 +38,7 @@ const WAITING_COST_MAX: u64 = 4;
 pub struct Source {
     /// The segment.
     pub name: SegmentName,
-    /// Does garbage grow faster than it is cleaned, or is space short?
+    /// Does garbage grow faster than it is cleaned, is space short, or is the segment damaged?
     pub is_urgent: bool,
     /// Where the search for its entries goes on. `None` at the end.
     next: Option<(GroupId, EntryId)>,
@@ -74,7 +74,7 @@ impl<D: Disk> Log<D> {
     /// The next segment to copy out, among those that `is_ready`. `None` if there is no need, or no room.
     #[must_use]
     pub fn segment_to_clean(&self, is_ready: impl Fn(SegmentName) -> bool) -> Option<Source> {
-        if self.kept.has_uncovered_copies() || self.keeping_groups().next().is_none() {
+        if self.keeping_groups().next().is_none() {
             return None;
         }
         let room = self.upkeep_bytes_left();
@@ -108,7 +108,9 @@ impl<D: Disk> Log<D> {
         };
         Some(Source {
             name: damaged.or_else(best).or_else(oldest)?,
-            is_urgent: is_short || excess > self.segment_bytes + live_bytes / 16,
+            is_urgent: is_short
+                || damaged.is_some()
+                || excess > self.segment_bytes + live_bytes / 16,
             next: Some((GroupId::SYSTEM, EntryId::default())),
         })
     }
@@ -303,6 +305,12 @@ impl<D: Disk> Log<D> {
             self.tend();
         }
         Ok(())
+    }
+
+    /// Are there copies that do not count yet?
+    #[must_use]
+    pub fn has_uncovered_copies(&self) -> bool {
+        self.kept.has_uncovered_copies()
     }
 
     /// Bytes that were copied to free segments since the start of the process.

@@ -7,6 +7,7 @@ use margay::codes::Code;
 use margay::limits::REBUILDS_MAX;
 use margay::storage::Room;
 use margay_machine::StopReason;
+use margay_simulation::disk_fault::{FaultPlan, Loss};
 use margay_types::GroupId;
 use margay_wire::admin::StatusRequest;
 use margay_wire::refusal::Refusal;
@@ -111,6 +112,41 @@ fn a_source_stays_until_its_copies_are_covered() {
     assert!(cuts > 0);
     shelves.restart();
     shelves.demand_whole();
+}
+
+/// The power fails at each operation of the disk, while segments are swept, copied, freed and used again.
+#[test]
+fn no_power_cut_during_cleaning_loses_a_kept_entry() {
+    let mut shelves = Shelves::new(1, 1);
+    for key in 0..6 {
+        shelves.put(key, 1_000);
+        (0..9).for_each(|large| _ = shelves.put(100 + 10 * key + large, LARGE_BYTES));
+    }
+    shelves.remove(100, 200);
+    shelves.world.crash(0);
+    let before = shelves.world.node(0).disk.fork();
+    let mut cuts_behind_copies = 0;
+    for crash_after in 0.. {
+        shelves.world.node(0).disk = before.fork();
+        shelves.world.start(0);
+        let disk = shelves.world.node(0).disk.clone();
+        disk.set_plan(FaultPlan::crash_at(disk.operation_count() + crash_after));
+        let mut has_copied = false;
+        let is_cut = (0..200).any(|_| {
+            has_copied = shelves.world.shard(0).copied_bytes() > 0;
+            shelves.world.step();
+            shelves.world.node(0).shard.is_none()
+        });
+        if !is_cut {
+            break;
+        }
+        cuts_behind_copies += u32::from(has_copied);
+        shelves.world.node(0).disk = disk.crash(&Loss::Drawn(crash_after));
+        shelves.world.start(0);
+        shelves.demand_whole();
+        shelves.world.crash(0);
+    }
+    assert!(cuts_behind_copies > 2, "{cuts_behind_copies}");
 }
 
 /// One command releases all, and then nobody writes.

@@ -1,12 +1,11 @@
 //! The asynchronous calls of a session.
 
 use super::session::Session;
-use super::sessions::left;
 use crate::calls::answered::Answered;
 use crate::calls::fate::Fate;
 use crate::calls::fate::{Delivered, loose_output};
 use crate::calls::request::Wish;
-use crate::clock::now_ns;
+use crate::clock::{left, now_ns};
 use crate::drivers::tokio::Events;
 use crate::drivers::tokio::typed;
 use crate::error::ClientError;

@@ -1,7 +1,7 @@
 //! The sessions of a client: one for each group, opened by the first call that needs it.
 
 use crate::calls::standing::Standing;
-use crate::clock::now_ns;
+use crate::clock::left;
 use crate::drivers::tokio::{Client, Session};
 use crate::error::ClientError;
 use crate::protocol::SessionKey;
@@ -9,7 +9,6 @@ use margay_types::GroupId;
 use std::collections::BTreeMap;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 use tokio::time::timeout;
 
 /// The place for a group's session, which is empty until the session is open. The task that opens the session holds the
@@ -69,8 +68,4 @@ impl Own {
         let standing = session.standing().expect("it was asked for").clone();
         Ok(Self { session, standing })
     }
-}
-
-pub(super) fn left(until_ns: u64) -> Duration {
-    Duration::from_nanos(until_ns.saturating_sub(now_ns()))
 }

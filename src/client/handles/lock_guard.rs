@@ -8,7 +8,7 @@
 use super::own_session::OwnSession;
 use super::session::Session;
 use super::waits::{self, Events};
-use crate::clock::now_ns;
+use crate::clock::{left, nanoseconds, now_ns};
 use crate::error::{ClientError, EventError};
 use crate::lock_state::{LockError, LockLoss, LockState, judge};
 use crate::strategy::{ReadAt, Renewal};
@@ -208,14 +208,6 @@ const fn ended(why: Refusal) -> LockError {
     LockError::Lost(LockLoss::SessionEnded(why))
 }
 
-fn nanoseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
-}
-
 fn after(time: Duration) -> u64 {
     now_ns().saturating_add(nanoseconds(time))
-}
-
-fn left(until_ns: u64) -> Duration {
-    Duration::from_nanos(until_ns.saturating_sub(now_ns()))
 }

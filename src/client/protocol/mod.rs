@@ -125,7 +125,7 @@ pub struct Protocol {
     /// What the tokens demand that this client was given.
     floors: BTreeMap<GroupId, (u32, Index)>,
     /// What sessions had seen that have ended, and requests without a session.
-    seen_by_ended: BTreeMap<GroupId, (u32, Index)>,
+    seen_elsewhere: BTreeMap<GroupId, (u32, Index)>,
 }
 
 impl Protocol {
@@ -176,7 +176,7 @@ impl Protocol {
             strange_since_ns: None,
             changed: BTreeSet::new(),
             floors: BTreeMap::new(),
-            seen_by_ended: BTreeMap::new(),
+            seen_elsewhere: BTreeMap::new(),
         }
     }
 

@@ -35,7 +35,7 @@ impl Protocol {
     /// The recovery number and the greatest index that this client has seen or was given, for each group that exists.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<GroupId, (u32, Index)> {
-        let mut positions = self.seen_by_ended.clone();
+        let mut positions = self.seen_elsewhere.clone();
         for (group, floor) in &self.floors {
             raise(&mut positions, *group, *floor);
         }
@@ -61,13 +61,13 @@ impl Protocol {
 
     /// What a session has seen outlives it.
     pub(super) fn keep_position(&mut self, ended: &Session) {
-        note_seen(&mut self.seen_by_ended, ended);
+        note_seen(&mut self.seen_elsewhere, ended);
     }
 
     /// A request without a session was answered. Such an answer names no history, so that of the map counts.
     pub(super) fn keep_answered(&mut self, group: GroupId, index: Index) {
         let recovery = self.recovery_in_map(group);
-        raise(&mut self.seen_by_ended, group, (recovery, index));
+        raise(&mut self.seen_elsewhere, group, (recovery, index));
     }
 
     /// The index that answers from a group must reflect. `recovery` is that of the asking session, if there is one.

@@ -13,7 +13,7 @@ use crate::calls::request::{Command, Wish};
 use crate::calls::request::{Hold, Release, Request};
 use crate::calls::standing::ClientState;
 use crate::calls::watched::Watched;
-use crate::clock::now_ns;
+use crate::clock::{nanoseconds, now_ns};
 use crate::drivers::start::start;
 use crate::error::{ClientError, SubmitError, not_reached};
 use crate::options::Options;
@@ -434,8 +434,4 @@ impl Post for Client {
     fn wishes(&self) -> (ReadAt, u64) {
         (self.strategy.read_at, self.deadline_ns())
     }
-}
-
-fn nanoseconds(timeout: Duration) -> u64 {
-    u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX)
 }

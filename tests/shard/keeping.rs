@@ -250,6 +250,26 @@ fn a_stream_goes_on_through_power_cuts_of_both_sides() {
     );
 }
 
+/// The member is gone again, and nobody writes when its pin ends.
+#[test]
+fn what_only_a_pinned_checkpoint_needs_goes_with_the_pin() {
+    let mut shelves = Shelves::new(3, 1);
+    let (away, leader) = (leave_behind(&mut shelves, 0..40), shelves.leader());
+    shelves.world.carried_bytes.clear();
+    shelves.world.cuts.clear();
+    shelves.world.until("entries are sent", |world| {
+        (*world.carried_bytes.get(&(leader, away))? > LARGE_BYTES).then_some(())
+    });
+    shelves.world.isolate(away);
+    shelves.remove(0, 40);
+    shelves.world.steps(70);
+    let follower = 3 - away - leader;
+    assert_eq!(shelves.world.shard(follower).kept_segments().len(), 1);
+    assert!(shelves.world.shard(leader).kept_segments().len() > 4);
+    shelves.world.steps(200);
+    assert_eq!(shelves.world.shard(leader).kept_segments().len(), 1);
+}
+
 /// A leader is cut off with entries that are never committed. Others get their indexes.
 #[test]
 fn an_entry_of_another_history_is_not_taken() {

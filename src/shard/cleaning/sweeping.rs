@@ -91,11 +91,11 @@ impl Group {
         self.sweep_again(context);
     }
 
-    /// Asks for a sweep, once all that is written now is covered.
+    /// Asks for a sweep, once the checkpoint and the copies that are written now are covered.
     pub(crate) fn sweep_again<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let has_any = context.log.last_kept(self.id()).is_some();
         if has_any || self.is_being_refilled() {
-            self.kept.sweeps.after = Some(context.log.newest());
+            self.kept.sweeps.after = Some(context.log.newest_for_kept(self.id()));
             self.kept.sweeps.is_wanted = true;
             context.clean(self.id());
         }

@@ -13,6 +13,7 @@ use crate::storage::format::record::RecordView;
 use crate::storage::log::Log;
 use crate::storage::log::load::Span;
 use crate::storage::memory::kept_places::{EntryId, KeptPlace};
+use crate::storage::options::Sequence;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
@@ -65,6 +66,13 @@ impl<D: Disk> Log<D> {
     pub fn kept_segments(&self) -> impl Iterator<Item = u32> {
         let numbers = self.segments.iter().map(|own| own.live.name.number);
         numbers.filter(|number| self.kept.load(*number).bytes > 0)
+    }
+
+    /// The last batch with the pointer of this group or with copies. Unlike an idle witness, it will be covered.
+    #[must_use]
+    pub fn newest_for_kept(&self, group: GroupId) -> Sequence {
+        let copies = Sequence(self.kept.newest_copies().unwrap_or(0));
+        copies.max(self.pointer_sequence(group))
     }
 
     fn kept_place(&self, group: GroupId, id: EntryId) -> Option<KeptPlace> {

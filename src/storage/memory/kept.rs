@@ -164,6 +164,11 @@ impl KeptEntries {
         !self.copies.is_empty()
     }
 
+    /// The batch with the last copies that are not covered.
+    pub(in crate::storage) fn newest_copies(&self) -> Option<u64> {
+        self.copies.back().map(|copies| copies.sequence)
+    }
+
     /// Covered copies take over. An entry that has died since it was read stays dead.
     pub(in crate::storage) fn on_covered(&mut self, covered: u64, ledger: &mut Ledger) {
         while let Some(copies) = self.copies.pop_front_if(|it| it.sequence <= covered) {

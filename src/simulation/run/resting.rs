@@ -1,7 +1,9 @@
 //! Checks a cluster at rest. Clients keep their sessions but send no requests. The nodes must write almost nothing,
 //! and no log may grow.
 
+use crate::node::node::Node;
 use crate::world::world::World;
+use margay_machine::LiveSet;
 
 const MS: u64 = 1_000_000;
 /// How long earlier work may still cause writes: checkpoints, segments, leaders that move home.
@@ -22,6 +24,9 @@ const SEGMENTS_KEPT: u64 = 10;
 /// How much room a large state may take, in multiples of its size. It is stored once, written again, and both copies
 /// leave parts of segments unused.
 const STATES_KEPT: u64 = 4;
+/// How many more segments a shard with kept entries may have, beyond twice their size: the cleaner's allowance, and the
+/// reserve for its copies.
+const SEGMENTS_FOR_KEEPING: u64 = 3;
 
 /// What a node has written so far, and what it stores.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +34,8 @@ struct Measure {
     written_bytes: u64,
     used_bytes: u64,
     entries: u64,
+    /// The room that its kept entries may take. Copying them may also write that much.
+    keeping_bytes: u64,
 }
 
 impl World {
@@ -47,14 +54,18 @@ impl World {
             let written_bytes = after.written_bytes - before.written_bytes;
             let entries = after.entries - before.entries;
             let states_bytes = STATES_WRITTEN * self.state_bytes();
-            let allowed_bytes =
-                entries * ENTRY_BYTES + SEGMENTS_WRITTEN * segments_bytes + states_bytes;
+            let allowed_bytes = entries * ENTRY_BYTES
+                + SEGMENTS_WRITTEN * segments_bytes
+                + states_bytes
+                + before.keeping_bytes;
             if written_bytes > allowed_bytes {
                 return Err(format!(
                     "node {place} has written {written_bytes} bytes at rest, for {entries} entries"
                 ));
             }
-            let kept_bytes = SEGMENTS_KEPT * segments_bytes + STATES_KEPT * self.state_bytes();
+            let kept_bytes = SEGMENTS_KEPT * segments_bytes
+                + STATES_KEPT * self.state_bytes()
+                + after.keeping_bytes;
             if after.used_bytes > kept_bytes && !self.agreement.may_keep_entries() {
                 return Err(format!(
                     "node {place} keeps {} bytes at rest; {kept_bytes} should do",
@@ -83,6 +94,7 @@ impl World {
         let measure = self.nodes.iter().map(|node| Measure {
             written_bytes: node.disk.written_bytes(),
             used_bytes: node.disk.used_bytes(),
+            keeping_bytes: keeping_bytes(node),
             entries: node
                 .replicas()
                 .map(|it| it.replica.last_index().number())
@@ -90,4 +102,13 @@ impl World {
         });
         measure.collect()
     }
+}
+
+fn keeping_bytes(node: &Node) -> u64 {
+    let of_shards = node.shards().filter_map(|shard| {
+        let live = shard.replicas().filter_map(|it| it.host.live());
+        let live_bytes = live.map(LiveSet::bytes).reduce(u64::saturating_add)?;
+        Some(2 * live_bytes + SEGMENTS_FOR_KEEPING * node.log_options.segment_bytes)
+    });
+    of_shards.sum()
 }

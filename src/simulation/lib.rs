@@ -29,6 +29,7 @@ pub mod world;
 // Tests and benchmarks of other crates use these.
 pub use disk::fault as disk_fault;
 pub use node::booting;
+pub use plan::keepers::keepers_of;
 #[cfg(feature = "mutants")]
 pub use run::finder;
 pub use run::making;

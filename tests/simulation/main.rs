@@ -1,6 +1,7 @@
 //! A hundred seeds of the whole product, each of them short; `margay-simulation` runs more, and longer ones.
 
 mod births;
+mod keeping;
 mod room;
 mod seeds;
 mod successions;

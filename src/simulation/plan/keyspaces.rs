@@ -5,19 +5,19 @@
 //!   larger than several segments.
 //! * `mistaken`: clients use it like any other, but its machine has a mistake.
 //! * `herald`: its machine has events and timers. Worlds have it that begin with the newest rules.
-//! * `shelf`, `pallets`, `rental`: their machines keep entries. Half of those worlds have some of them.
+//! * `shelf`, `pallets`, `rental`: their machines keep entries.
 
 use crate::faults::mistaken::{Chart, MISTAKEN, Mistake};
 use crate::faults::trials::Trial;
 use crate::network::between;
+use crate::plan::keepers::keepers_of;
 use crate::plan::options::RunOptions;
-use crate::plan::rulebook::Rulebook;
 use crate::users::errand::Errand;
 use crate::users::herald::HERALD;
 use crate::users::keepers::Keeper;
 use crate::users::operator::Operator;
 use margay_machine::Encode;
-use margay_types::{Random, Rules};
+use margay_types::Random;
 use margay_wire::admin::KeyspaceCreate;
 
 /// The name of the keyspace that no client uses before the world is healed.
@@ -54,12 +54,11 @@ pub(crate) fn plan_usual(
 }
 
 /// The options of the other keyspaces; `None` for one that the world does not have.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Others {
     idle: Option<Chart>,
     mistaken: Option<Chart>,
-    /// One bit for each of [`Keeper::ALL`].
-    keepers: u64,
+    keepers: Vec<Keeper>,
 }
 
 impl Others {
@@ -80,10 +79,7 @@ impl Others {
             mistaken: has_mistaken
                 .then(|| draw_mistaken(&mut random, &mistakes, node_count))
                 .flatten(),
-            keepers: match Rulebook::draw(options).at_first() >= Rules::KEEPING {
-                true => random.below(2) * between(&mut random, 1, 7),
-                false => 0,
-            },
+            keepers: keepers_of(options),
         }
     }
 
@@ -94,14 +90,12 @@ impl Others {
 
     /// Whether the world has machines that keep entries. Its segments are small then, so that entries are copied.
     pub(crate) fn has_keepers(&self) -> bool {
-        self.keepers != 0
+        !self.keepers.is_empty()
     }
 
     pub(crate) fn plan(&self, operator: &mut Operator) {
-        for (bit, keeper) in Keeper::ALL.into_iter().enumerate() {
-            if self.keepers >> bit & 1 == 1 {
-                plan_plain(operator, keeper.name());
-            }
+        for keeper in &self.keepers {
+            plan_plain(operator, keeper.name());
         }
         for (name, chart) in [(IDLE, self.idle), (MISTAKEN, self.mistaken)] {
             let Some(chart) = chart else { continue };

@@ -16,9 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Keys from here on are seldom used, so their entries outlive many segments and must be copied.
 const COLD_KEY_MIN: u8 = 16;
-const COLD_KEY_COUNT: u64 = 48;
-/// One key out of this many is a cold one.
-const COLD_EVERY: u64 = 12;
+const COLD_KEY_COUNT: u64 = 120;
 /// Segments must fill up during a run.
 const VALUE_BYTES_MAX: u64 = 16_000;
 
@@ -86,8 +84,9 @@ impl Keeper {
     }
 }
 
+/// All cold keys together are drawn as often as one of the others.
 pub(crate) fn draw_key(random: &mut Random, hot_count: u64) -> u8 {
-    let key = match random.chance(1, COLD_EVERY) {
+    let key = match random.chance(1, hot_count + 1) {
         true => u64::from(COLD_KEY_MIN) + random.below(COLD_KEY_COUNT),
         false => random.below(hot_count.max(1)),
     };

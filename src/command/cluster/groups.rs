@@ -104,7 +104,8 @@ impl<'a> GroupOverview<'a> {
     fn new(group: &'a MapGroup, keyspace: Option<&'a Keyspace>, told: &Told<'a>) -> Self {
         let leads = |(_, replica): &&(NodeId, &GroupStatus)| replica.role == ReplicaRole::Leader;
         let leader = told.iter().filter(leads).max_by_key(|(_, it)| it.term);
-        let best = leader.or_else(|| told.iter().max_by_key(|(_, it)| (it.term, it.commit)));
+        let members = told.iter().filter(|it| !is_removed(it, group, told));
+        let best = leader.or_else(|| members.max_by_key(|(_, it)| (it.term, it.commit)));
         let commit = told.iter().map(|(_, it)| it.commit).max();
         let commit = commit.unwrap_or_default();
         let mut members = match best {
@@ -184,19 +185,23 @@ impl GroupState {
     }
 }
 
+/// Has the group gone on without this replica, whether or not it knows? Then its voters are those of the past.
+fn is_removed((node, own): &(NodeId, &GroupStatus), group: &MapGroup, told: &Told<'_>) -> bool {
+    // Numbers only grow, so a configuration with a greater one is the later one.
+    let is_later = |other: &GroupStatus| {
+        let greatest = |it: &GroupStatus| it.members.iter().map(|it| it.replica).max();
+        greatest(other) > greatest(own).max(Some(own.replica))
+            && other.members.iter().all(|it| it.replica != own.replica)
+    };
+    !group.members.contains(node) || told.iter().any(|(_, other)| is_later(other))
+}
+
 /// The members according to a replica's configuration.
 fn members_by<'a>(best: &GroupStatus, told: &Told<'a>) -> Vec<MemberOverview<'a>> {
     let member = |member: &MemberStatus| {
-        // While a replica is replaced, its node is there twice.
-        let is_another = |own: &GroupStatus| {
-            let mut others = best
-                .members
-                .iter()
-                .filter(|it| it.replica != member.replica);
-            others.any(|other| (other.node, other.replica) == (member.node, own.replica))
-        };
-        let own = told.iter().find(|(node, _)| *node == member.node);
-        let own = own.filter(|(_, own)| !is_another(own));
+        // Its node may have another replica: the one that it replaces, or that replaces it.
+        let mut told = told.iter();
+        let own = told.find(|(node, own)| (*node, own.replica) == (member.node, member.replica));
         MemberOverview {
             node: member.node,
             replica: Some(member.replica),

@@ -76,3 +76,32 @@ fn keyspace_and_machine_are_those_of_the_map() {
     assert_eq!((groups[0].keyspace, groups[0].machine), ("", "system"));
     assert_eq!((groups[1].keyspace, groups[1].machine), ("orders", "map"));
 }
+
+/// Node 2 was away while its replica was replaced, and has stood for election since.
+#[test]
+fn a_replica_that_was_replaced_is_no_voter_and_names_none() {
+    let mut current = group(1, ReplicaRole::Candidate, 9, 9);
+    current.members[1].replica = ReplicaNumber::new(3);
+    let removed = GroupStatus {
+        term: Term::new(7),
+        ..group(1, ReplicaRole::Candidate, 5, 5)
+    };
+    let survey = survey(&[1], up(ONE, vec![current]), up(TWO, vec![removed]));
+    let group = &GroupOverview::all(&survey)[0];
+    assert_eq!(group.members[1].replica, Some(ReplicaNumber::new(3)));
+    assert_eq!(
+        (group.voters_present().count(), group.state),
+        (1, GroupState::NoQuorum)
+    );
+}
+
+#[test]
+fn a_replica_whose_group_has_moved_away_names_no_voters() {
+    let mut survey = survey(&[1], down(), up(TWO, replica(ReplicaRole::Follower)));
+    survey.map.groups[0].members = vec![ONE];
+    let group = &GroupOverview::all(&survey)[0];
+    assert_eq!(
+        (group.voters().count(), group.voters_present().count()),
+        (1, 0)
+    );
+}

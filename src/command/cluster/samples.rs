@@ -86,8 +86,11 @@ pub(crate) fn group(group: u32, role: ReplicaRole, commit: u64, applied: u64) ->
     }
 }
 
-/// A node that answers, with these replicas.
-pub(crate) fn up(node: NodeId, groups: Vec<GroupStatus>) -> Seen {
+/// A node that answers, with these replicas. Those with the number 1 get the number of the node.
+pub(crate) fn up(node: NodeId, mut groups: Vec<GroupStatus>) -> Seen {
+    for group in groups.iter_mut().filter(|it| it.replica.number() == 1) {
+        group.replica = ReplicaNumber::new(node.number());
+    }
     Seen::Up(Box::new(Status {
         version: "0.1.0".to_owned(),
         incarnation: Incarnation::new([1; 16]),

@@ -242,6 +242,8 @@ codes! {
     DiskHangs = 240, Done, "the disk does not answer";
     /// A group has fewer working replicas than it should have, although their nodes are up.
     TooFewReplicas = 241, Done, "a group lacks a replica";
+    /// A replica cannot read entries that its machine keeps, and no member has sent them.
+    KeptEntriesLost = 242, Done, "kept entries are lost";
 
     /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
     /// each other.

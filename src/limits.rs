@@ -288,6 +288,9 @@ pub const REFUSALS_COUNTED_NS: u64 = 100_000_000;
 pub const TAKEN_PER_REFUSAL: u64 = 4;
 /// Retry delay at a leader whose disks are full.
 pub const NO_SPACE_RETRY_MS: u32 = 500;
+/// `node stop-check` does not count on a log for this long after it was full.
+/// Test: `a_log_that_has_room_again_counts_as_full_for_a_while`.
+pub const LATELY_FULL_NS: u64 = 10_000_000_000;
 
 // What a shard applies in one turn.
 

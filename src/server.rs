@@ -13,7 +13,7 @@
 use crate::admin::system::System;
 use crate::codes::Exit;
 use crate::command::Program;
-use crate::shard::refusal_of;
+use crate::shard::trial_of;
 use crate::{command, service};
 use margay_machine::{Operations, Registry};
 use margay_resources::ready_machines;
@@ -64,7 +64,7 @@ impl Server {
         let machines = self.machines.machine::<System>(system::MACHINE);
         let program = Program {
             serve: &|start| service::run(&machines, start),
-            judge: &|group, created, stream| refusal_of(&machines, group, created, stream),
+            judge: &|group, created, stream| trial_of(&machines, group, created, stream),
         };
         command::main(arguments, program)
     }

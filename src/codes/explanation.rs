@@ -106,6 +106,7 @@ impl Code {
             Self::CommandsMayBeLost => &forgetting::COMMANDS_MAY_BE_LOST,
             Self::DiskHangs => &log::DISK_HANGS,
             Self::TooFewReplicas => &whole::TOO_FEW_REPLICAS,
+            Self::KeptEntriesLost => &log::KEPT_ENTRIES_LOST,
             Self::DirectoryGone => &log::DIRECTORY_GONE,
             Self::DamageFound => &log::DAMAGE_FOUND,
             Self::DamagedReplica => &log::DAMAGED_REPLICA,

@@ -94,6 +94,11 @@ impl<S: Seams> Shard<S> {
             Err(refusal) => return Ok(Err(refusal)),
         };
         self.demand_system_leader()?;
+        // Its kept commands would be refused.
+        let version = Settings::decode(&settings).map_or(1, |it| it.machine_version);
+        if self.rules() < Rules::KEEPING && self.context.registry.keeps(&asked.machine, version) {
+            return Ok(Err(KeyspaceRefusal::UnknownMachine));
+        }
         if self.find_other_replicas(&asked)? {
             return Ok(Err(KeyspaceRefusal::Exists));
         }

@@ -83,6 +83,6 @@ pub use links::outbox::Outbox;
 pub use links::seams::Seams;
 pub use links::{clock, message as siblings, outbox};
 pub use membership::NodeCopy;
-pub use membership::refusal_of;
+pub use membership::trial_of;
 pub use shard::{Shard, ShardError};
 pub(crate) use timing::timeout_ticks;

@@ -8,6 +8,7 @@
 //! Before rules 2, nodes do not exchange these reports, and a leader considers only its own log.
 
 use crate::codes::Code;
+use crate::limits::LATELY_FULL_NS;
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
@@ -25,11 +26,16 @@ use margay_wire::peer::room;
 #[derive(Debug)]
 pub(crate) struct Space {
     is_free: bool,
+    /// When that last changed.
+    changed_ns: Option<u64>,
 }
 
 impl Default for Space {
     fn default() -> Self {
-        Self { is_free: true }
+        Self {
+            is_free: true,
+            changed_ns: None,
+        }
     }
 }
 
@@ -78,6 +84,7 @@ impl<S: Seams> Shard<S> {
         let has_space = takes_commands(&self.context.log);
         if has_space != self.space.is_free {
             self.space.is_free = has_space;
+            self.space.changed_ns = Some(self.context.now_ns);
             self.send_space(None);
             self.context.news.tell(News {
                 code: Code::LittleSpace,
@@ -95,6 +102,13 @@ impl<S: Seams> Shard<S> {
                 }
             }
         }
+    }
+
+    /// Is the log full, or was it a moment ago? On a full disk it has room whenever it reuses a segment.
+    pub(crate) fn was_lately_full(&self) -> bool {
+        let is_recent = |at_ns: u64| self.context.now_ns - at_ns < LATELY_FULL_NS;
+        let is_full = !self.space.is_free || !takes_commands(&self.context.log);
+        is_full || self.space.changed_ns.is_some_and(is_recent)
     }
 
     /// Tells one peer, or all, whether the log here accepts commands.

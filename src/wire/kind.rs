@@ -206,6 +206,10 @@ kinds! {
         PeerKept = 0x011B, Peer;
         /// Acknowledges what a replica may have lost (`admin::GroupAcknowledge`). Since rules version 6.
         GroupAcknowledge = 0x042A, Operator;
+        /// The entries that a replica keeps (`admin::KeptRequest`). Since protocol 8.
+        Kept = 0x042B, Operator;
+        /// The logs of a node (`admin::LogsRequest`). Since protocol 8.
+        Logs = 0x042C, Operator;
         /// Asks to be told when the log has refreshed a session (`client::Renew`). Since protocol 7.
         Renew = 0x020A, Client;
         /// Binds a session to this connection for queries and events, at any replica (`client`). Since protocol 7.

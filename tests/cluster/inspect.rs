@@ -16,7 +16,7 @@ use std::process::{Command, Output};
 const VERBS: [&str; 3] = ["manifest", "log", "verify"];
 
 /// Large commands, so that segments fill and checkpoints are taken.
-const LARGE: Shape = Shape {
+pub(crate) const LARGE: Shape = Shape {
     sessions_per_group: 4,
     in_flight: 8,
     command_bytes: 64 << 10,
@@ -33,7 +33,7 @@ fn inspect(verb: &str, data: &Path, options: &[&str]) -> Output {
 }
 
 /// The report of a verb that ends with `exit`.
-fn json(verb: &str, data: &Path, exit: i32) -> Value {
+pub(crate) fn json(verb: &str, data: &Path, exit: i32) -> Value {
     let output = inspect(verb, data, &["-o", "json"]);
     assert_eq!(output.status.code(), Some(exit), "{output:?}");
     serde_json::from_slice(&output.stdout).expect("JSON")
@@ -48,20 +48,20 @@ fn list(value: &Value) -> &[Value] {
     value.as_array().expect("a list")
 }
 
-fn number(value: &Value) -> u64 {
+pub(crate) fn number(value: &Value) -> u64 {
     value
         .as_u64()
         .unwrap_or_else(|| panic!("no number: {value}"))
 }
 
 /// All batches of the one log of a node, in order.
-fn batches(data: &Path) -> Vec<Value> {
+pub(crate) fn batches(data: &Path) -> Vec<Value> {
     let report = json("log", data, 0);
     list(&report["logs"][0]["batches"]).to_vec()
 }
 
 /// All records of a group that have a kind, with the batch of each.
-fn records<'a>(
+pub(crate) fn records<'a>(
     batches: &'a [Value],
     group: GroupId,
     kind: &'a str,
@@ -74,7 +74,7 @@ fn records<'a>(
 }
 
 /// Flips a bit of the byte at `offset` of a segment.
-fn flip(data: &Path, segment: &Value, offset: u64) {
+pub(crate) fn flip(data: &Path, segment: &Value, offset: u64) {
     let name = format!("log-0/{:08}.segment", number(segment));
     let file = OpenOptions::new()
         .read(true)

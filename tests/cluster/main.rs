@@ -70,6 +70,7 @@ mod lock_guards;
 mod lock_histories;
 mod lock_wrapper;
 mod locks;
+mod lost_entries;
 mod manual;
 mod many_groups;
 mod measurements;

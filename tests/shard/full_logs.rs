@@ -2,13 +2,14 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, formed_by, leader_of};
 use crate::deletions::delete;
+use crate::histories::ask;
 use crate::machine::break_at;
 use crate::world::World;
 use margay::codes::Code;
-use margay::limits::HOMING_TICKS;
+use margay::limits::{HOMING_TICKS, LATELY_FULL_NS, TICK_NS};
 use margay::storage::Room;
 use margay_types::Rules;
-use margay_wire::admin::StatusRequest;
+use margay_wire::admin::{LogsRequest, StatusRequest};
 use margay_wire::refusal::Refusal;
 
 const LARGE_BYTES: usize = 200 << 10;
@@ -219,4 +220,24 @@ fn while_a_node_is_away_its_leaders_say_how_long_there_is_room() {
     let node = away + 1;
     assert!(told.contains(&format!("node {node} still needs")), "{told}");
     assert!(told.contains("it is full in"), "{told}");
+}
+
+/// On a full disk, the mark is `free` whenever a segment is reused. A single look would often see that.
+#[test]
+fn a_log_that_has_room_again_counts_as_full_for_a_while() {
+    let mut world = formed(1, 1);
+    let is_full = |world: &mut World| !ask(world, 0, &LogsRequest).lately_full.is_empty();
+    let mut client = Client::connect(&mut world, 0, 1);
+    let session = client.open(&mut world);
+    assert!(!is_full(&mut world));
+    world.nodes[0].disk.set_capacity_bytes(0);
+    write_until_refused(&mut world, &mut client, session);
+    world.steps(20);
+    world.nodes[0].disk.set_capacity_bytes(u64::MAX);
+    world.until("it has room", |world| {
+        (world.shard(0).room() == Room::Free).then_some(())
+    });
+    assert!(is_full(&mut world));
+    world.steps(usize::try_from(LATELY_FULL_NS / TICK_NS).unwrap() + 100);
+    assert!(!is_full(&mut world));
 }

@@ -29,7 +29,7 @@ fn reasons(shelves: &mut Shelves, place: usize) -> Vec<String> {
     let status =
         Client::operate(&mut shelves.world, place, number).admin(&mut shelves.world, &asked);
     let damage = status.health.into_iter();
-    let damage = damage.filter(|it| it.code == Code::DamageFound.number());
+    let damage = damage.filter(|it| it.code == Code::KeptEntriesLost.number());
     damage.map(|it| it.text).collect()
 }
 

@@ -30,6 +30,7 @@ mod histories;
 mod keeping;
 mod leases;
 mod lineages;
+mod lost_entries;
 mod machine;
 mod moving;
 #[cfg(feature = "mutants")]

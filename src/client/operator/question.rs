@@ -8,7 +8,9 @@ use margay_wire::admin::{
     NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover, ReplicaReplace, Request,
     SettingsRequest, SlotMapRequest, StatusRequest, TimingRequest, UpgradeRequest,
 };
-use margay_wire::admin::{GroupsCountOn, RecoveryPromise, RecoveryRestart, RecoveryStep};
+use margay_wire::admin::{
+    GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
+};
 
 /// Whether a request changes the cluster. If it does, a missing answer leaves the outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +139,16 @@ impl Question for KeyspaceDelete {
 impl Question for GroupSkip {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::EVENTS;
+}
+
+impl Question for KeptRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::KEEPING;
+}
+
+impl Question for LogsRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::KEEPING;
 }
 
 /// Safe to repeat.

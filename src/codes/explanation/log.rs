@@ -57,10 +57,11 @@ pub(super) const DAMAGE_FOUND: Explanation = Explanation {
               disk has lost or changed data, or the memory of this computer is faulty.",
     danger: "None while the node runs: its replicas have everything in memory. If it restarts before the repair is \
              done, they lack what was damaged.",
-    done: "Each group with data in that segment writes its state again, elsewhere. Then the file is written anew.",
+    done: "Each group with data in that segment writes its state again, elsewhere, and gets damaged entries that \
+           its machine keeps from other members. Then the file is written anew.",
     remedy: "Look for the cause: SMART data, memory, `dmesg`. Replace the disk if it happens again.",
-    avoid: "Do not restart the node in the next few minutes, unless you must.",
-    concerns: &["data", "margay health", "M210"],
+    avoid: "Do not restart the node in the next few minutes, unless you must, nor while it reports M242.",
+    concerns: &["data", "margay health", "M210", "M242"],
 };
 
 pub(super) const DAMAGED_REPLICA: Explanation = Explanation {
@@ -102,6 +103,22 @@ pub(super) const STOPPED_MACHINE: Explanation = Explanation {
     avoid: "Do not restart with the same binary and expect another result: the entry is in the log and is applied \
             again. Do not delete data to get past it.",
     concerns: &["margay status", "LAG", "M210", "M214"],
+};
+
+pub(super) const KEPT_ENTRIES_LOST: Explanation = Explanation {
+    meaning: "A machine keeps entries in the log in the place of a checkpoint of their data. Some of them are damaged \
+              on this node, and no member that it reaches has sent them. The text names the first ones, and says \
+              whether the machine still runs.",
+    danger: "A machine that runs has their effect only in memory. After a restart it cannot be rebuilt, and stops. \
+             When that has happened on all members, the group stands still, and the data of these entries is lost.",
+    done: "Goes on asking all members. A stopped replica takes the state of another one as soon as that needs none of \
+           these entries.",
+    remedy: "Bring back all nodes of the group. While a machine runs, read the data, then overwrite or delete it: that \
+             releases the entries. If none runs, `margay recover plan GROUP` shows how to go on without them. Look for \
+             the cause: SMART data, memory, `dmesg`.",
+    avoid: "Do not restart, upgrade or replace a node whose machine still runs, and do not skip a callback of the \
+            group: each makes the machine forget what only it has. `margay node stop-check` objects to the stop.",
+    concerns: &["margay group show", "margay recover plan", "M207"],
 };
 
 pub(super) const LITTLE_SPACE: Explanation = Explanation {
@@ -210,7 +227,8 @@ pub(super) const MEMBER_BEHIND: Explanation = Explanation {
     meaning: "A node answers, but lacks entries that were committed seconds ago. It was away and is catching up, or \
               its disk is slower than those of the others. The text gives the number of entries and, if it is \
               catching up, the time that is left. Or the state that its leader sent cannot be used there; the text \
-              has the reason.",
+              has the reason. Or a machine is being rebuilt from the entries that it keeps, as after each start: its \
+              replica votes and stores, but serves no client yet.",
     danger: "Until it has caught up, it cannot replace another member. In a cluster of three, do not stop another \
              node before that: commands would have to wait for this one.",
     done: "Sends the missing entries, at a pace that leaves room for clients.",

@@ -3,6 +3,7 @@
 //! Every later keyspace gets the same version, until an operator raises it. So a node that happens to be away must not
 //! decide it.
 
+use super::logs::logs_of;
 use super::named_node::node_names;
 use super::parallel::at_once;
 use crate::codes::program;
@@ -69,6 +70,26 @@ impl<'a> MachineOffers<'a> {
             )),
             Some(_) | None => None,
         }
+    }
+
+    /// Does the machine keep entries, which the rules in force do not allow yet?
+    pub(crate) fn waits_for_rules(&self, machine: &str, endpoints: &[String]) -> bool {
+        if self
+            .told
+            .iter()
+            .any(|it| it.rules_in_force >= Rules::KEEPING)
+        {
+            return false;
+        }
+        let addresses = locate(endpoints, &self.map.nodes, Deadline::after(PATIENCE_MIN));
+        let told = self
+            .told
+            .iter()
+            .map(|it| (it.node, addresses[&it.node].as_str()));
+        let logs = logs_of(told, Deadline::after(PATIENCE_MIN));
+        logs.values()
+            .flat_map(|it| &it.keeping_machines)
+            .any(|it| it == machine)
     }
 
     /// The names of the machines that any node has.

@@ -3,17 +3,19 @@
 //! Before `finalize`, nodes write nothing that older binaries cannot read. So each node can go back to its previous
 //! binary.
 
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Named, NamedNode, at_once, node_name, node_names, operator_failure};
+use crate::codes::{Code, Exit, Failure, program};
+use crate::command::cluster::{
+    Named, NamedNode, at_once, logs_of, node_name, node_names, operator_failure,
+};
 use crate::command::terminal::{Console, Globals, Outcome, table};
 use clap::{Args, Subcommand};
 use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster, locate, newest_rules};
-use margay_types::{NodeId, Rules};
+use margay_types::{GroupId, NodeId, Rules};
 use margay_wire::admin::{
-    MachineOffer, Map, MapNode, MapRequest, Raise, Upgrade as Versions, UpgradeRequest,
+    LogsReport, MachineOffer, Map, MapNode, MapRequest, Raise, Upgrade as Versions, UpgradeRequest,
 };
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Show the versions of a cluster, or put new ones in force
 #[derive(Args, Debug)]
@@ -54,6 +56,8 @@ struct Report {
     rules_offered: u16,
     nodes: Vec<ReportNode>,
     machines: Vec<ReportMachine>,
+    /// The machines whose kept commands are refused, because the rules in force are too old.
+    waiting_for_rules: BTreeSet<String>,
 }
 
 /// The versions of a node.
@@ -79,7 +83,10 @@ struct ReportMachine {
     newest: Option<u32>,
     /// Addresses of the nodes that do not have that version.
     lacked_by: Vec<String>,
-    /// The same nodes, for people.
+    /// The oldest version that applied an entry which still lives on a node that answers, and a group with one.
+    oldest_live: Option<u32>,
+    oldest_live_group: Option<GroupId>,
+    /// The nodes of `lacked_by`, for people.
     #[serde(skip)]
     lacking: Vec<String>,
 }
@@ -104,6 +111,7 @@ enum Unseen {
 struct Survey {
     map: Map,
     seen: Vec<Seen>,
+    logs: BTreeMap<NodeId, LogsReport>,
 }
 
 impl Upgrade {
@@ -137,12 +145,13 @@ impl Survey {
             true => Err(Unseen::PassedOver),
             false => versions_of(&addresses[&node.node], reach),
         });
+        let told = versions.iter().zip(&map.nodes).filter(|(it, _)| it.is_ok());
+        let told = told.map(|(_, it)| (it.node, addresses[&it.node].as_str()));
+        let logs = logs_of(told, deadline.share(2));
         let seen = map.nodes.iter().cloned().zip(versions);
         let seen = seen.map(|(node, versions)| Seen { node, versions });
-        Ok(Self {
-            seen: seen.collect(),
-            map,
-        })
+        let seen = seen.collect();
+        Ok(Self { map, seen, logs })
     }
 
     fn waited_for(&self) -> impl Iterator<Item = &Seen> {
@@ -208,8 +217,12 @@ impl Survey {
         let newest_of = |seen: &Seen| seen.machine(name).map(|offer| offer.newest);
         let newest = reporting().filter_map(newest_of).max();
         let lacking = || reporting().filter(|seen| newest_of(seen) < newest);
+        let live = self.logs.values().flat_map(|it| &it.oldest_versions);
+        let oldest = live.filter(|it| it.0 == name).min();
         ReportMachine {
             name: name.to_owned(),
+            oldest_live: oldest.map(|it| it.1),
+            oldest_live_group: oldest.map(|it| it.2),
             offered: offers.iter().map(|offer| offer.newest).min(),
             in_force: offers.iter().map(|offer| offer.in_force).min().flatten(),
             newest,
@@ -226,8 +239,10 @@ impl Survey {
         let nodes: Vec<ReportNode> = self.seen.iter().map(report_node).collect();
         let is_raised = |it: &ReportMachine| it.in_force >= it.offered && it.lacked_by.is_empty();
         let are_raised = machines.iter().all(is_raised);
+        let waiting = self.logs.values().filter(|_| in_force < Rules::KEEPING);
         Report {
             schema: 1,
+            waiting_for_rules: waiting.flat_map(|it| it.keeping_machines.clone()).collect(),
             is_current: are_raised && self.has_followed(offered) && self.behind().is_empty(),
             rules_in_force: in_force.number(),
             rules_offered: offered.number(),
@@ -453,85 +468,31 @@ fn text(report: &Report) -> String {
             node.reason.clone().unwrap_or_default(),
         ]
     });
-    let nodes = table(&header, nodes);
-    if report.machines.is_empty() {
-        return nodes;
-    }
+    let mut parts = vec![table(&header, nodes)];
     let machines = report.machines.iter().map(|machine| {
+        let oldest = machine.oldest_live.zip(machine.oldest_live_group);
         vec![
             machine.name.clone(),
             or_dash(machine.offered.map(|it| it.to_string())),
             or_dash(machine.in_force.map(|it| it.to_string())),
+            or_dash(oldest.map(|(version, group)| format!("{version} (group {group})"))),
             machine.lack().unwrap_or_default(),
         ]
     });
-    let machines = table(&["MACHINE", "OFFERED BY ALL", "IN FORCE", ""], machines);
-    format!("{nodes}\n\n{machines}")
+    if !report.machines.is_empty() {
+        let header = ["MACHINE", "OFFERED BY ALL", "IN FORCE", "OLDEST LIVE", ""];
+        parts.push(table(&header, machines));
+    }
+    if !report.waiting_for_rules.is_empty() {
+        let machines = Vec::from_iter(report.waiting_for_rules.iter().cloned()).join(", ");
+        let (rules, raise) = (Rules::KEEPING, program::commands("margay upgrade finalize"));
+        parts.push(format!(
+            "kept commands of {machines} are refused until rules {rules} are in force: {raise}"
+        ));
+    }
+    parts.join("\n\n")
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::command::cluster::samples;
-
-    /// Two nodes with the newest rules, whose binaries have these versions of the machine `map`, if they have it.
-    fn survey(offers: [Option<u32>; 2]) -> Survey {
-        let mut map = samples::map(&[0, 1]);
-        map.keyspaces = vec![samples::keyspace("kv", &[1])];
-        let versions = |node, newest: Option<u32>| Versions {
-            node,
-            binary: "0.1.0".to_owned(),
-            rules_newest: Rules::NEWEST,
-            rules_in_force: Rules::NEWEST,
-            machines: newest
-                .map(|newest| MachineOffer {
-                    name: "map".to_owned(),
-                    oldest: 1,
-                    newest,
-                    in_force: Some(1),
-                })
-                .into_iter()
-                .collect(),
-            groups_behind: 0,
-            lacking: Vec::new(),
-        };
-        let seen = map.nodes.iter().cloned().zip(offers);
-        let seen = seen.map(|(node, newest)| Seen {
-            versions: Ok(versions(node.node, newest)),
-            node,
-        });
-        Survey {
-            seen: seen.collect(),
-            map,
-        }
-    }
-
-    #[test]
-    fn a_node_with_an_older_machine_is_named_and_nothing_is_raised_without_it() {
-        for old in [Some(1), None] {
-            let report = survey([Some(2), old]).report();
-            assert!(!report.is_current);
-            let lack = "version 2 is missing on node 2 (n2:7400)";
-            assert!(text(&report).contains(lack), "{}", text(&report));
-            let refused = demand_same_machines(&report).expect_err("they differ");
-            assert_eq!(refused.exit(), Exit::Refused);
-            assert!(refused.to_string().contains(lack), "{refused}");
-        }
-    }
-
-    #[test]
-    fn a_machine_that_all_nodes_have_alike_can_be_raised() {
-        let report = survey([Some(2), Some(2)]).report();
-        assert_eq!(demand_same_machines(&report), Ok(()));
-        assert!(!report.is_current);
-        assert_eq!(wanted(&report), "machine map to version 2");
-        assert!(survey([Some(1), Some(1)]).report().is_current);
-    }
-
-    #[test]
-    fn a_node_that_is_not_waited_for_blocks_no_machine() {
-        let mut survey = survey([Some(2), Some(1)]);
-        survey.seen[1].versions = Err(Unseen::PassedOver);
-        assert_eq!(demand_same_machines(&survey.report()), Ok(()));
-    }
-}
+#[path = "upgrade_tests.rs"]
+mod tests;

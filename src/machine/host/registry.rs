@@ -436,6 +436,15 @@ impl Registry {
         machine.is_ok_and(|machine| machine.can_begin_with(version))
     }
 
+    /// Has this version of a machine a command that keeps its entry?
+    #[must_use]
+    pub fn keeps(&self, name: &str, version: u32) -> bool {
+        self.lookup(name).is_ok_and(|machine| {
+            let mut commands = (machine.outputs)().into_iter();
+            commands.any(|(id, _)| (machine.keeps)(id) && (machine.since)(id) <= version)
+        })
+    }
+
     /// Could a group be created with these options? Asked before one is.
     ///
     /// # Errors

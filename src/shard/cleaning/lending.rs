@@ -8,9 +8,9 @@
 
 use crate::limits::{
     KEPT_IDS_MAX, KEPT_LENDINGS_MAX, KEPT_READS_MAX, LAG_SEGMENTS_MIN, MENDING_PATIENCE_NS,
-    STREAM_REPEAT_NS,
+    SOURCE_LOOKS_PER_STEP, STREAM_REPEAT_NS,
 };
-use crate::shard::cleaning::Next;
+use crate::shard::cleaning::{Next, id_of};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::health::News;
@@ -33,6 +33,8 @@ pub(super) struct Lacking {
     since_ns: u64,
     /// When the members are asked next.
     ask_ns: u64,
+    /// A rebuild has listed what the log lacks of its live set up to here.
+    searched: Index,
 }
 
 /// What members have asked of a shard.
@@ -60,7 +62,8 @@ impl Group {
         }
         lacking.ids.extend(&loaded.lacking);
         while lacking.ids.len() > KEPT_IDS_MAX {
-            lacking.ids.pop_last();
+            let dropped = lacking.ids.pop_last().unwrap_or_default();
+            lacking.searched = lacking.searched.min(dropped.index.previous());
         }
         if !loaded.lacking.is_empty() {
             context.clean(self.id());
@@ -71,8 +74,44 @@ impl Group {
     pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
         let lacking = &self.kept.lacking;
         let is_late = now_ns - lacking.since_ns >= MENDING_PATIENCE_NS;
-        let lost = lacking.ids.iter().filter(|_| is_late);
+        let is_known = is_late && !self.has_to_search();
+        let lost = lacking.ids.iter().filter(|_| is_known);
         lost.map(|id| id.index).collect()
+    }
+
+    /// Has the log this entry, or a machine that has not stopped its effect?
+    pub(crate) fn holds<S: Seams>(&self, context: &ShardContext<S>, index: Index) -> bool {
+        let live = self.kept.live_at_checkpoint().get(index).map(id_of);
+        let is_readable = |id: EntryId| {
+            context.log.kept_bytes(self.id(), id).is_some() && !self.kept.lacking.ids.contains(&id)
+        };
+        let is_applied =
+            self.machine.stopped.is_none() && index <= self.machine.host.applied_index();
+        let is_in_tail = self.checkpoints.index() < index && index <= self.replica.last_index();
+        is_applied || is_in_tail || live.is_some_and(is_readable)
+    }
+
+    fn has_to_search(&self) -> bool {
+        let lacking = &self.kept.lacking;
+        let mut rest = self.kept.live_at_checkpoint().from(lacking.searched.next());
+        self.is_rebuilding() && lacking.ids.len() < KEPT_IDS_MAX && rest.next().is_some()
+    }
+
+    /// A rebuild does not read past an entry that it lacks. Members must be asked for later ones, too, before an
+    /// operator gives any up.
+    fn search_lacking<S: Seams>(&mut self, context: &ShardContext<S>) {
+        let (group, mut lacking) = (self.id(), std::mem::take(&mut self.kept.lacking));
+        let rest = self.kept.live_at_checkpoint().from(lacking.searched.next());
+        for id in rest.take(SOURCE_LOOKS_PER_STEP / 8).map(id_of) {
+            if lacking.ids.len() >= KEPT_IDS_MAX {
+                break;
+            }
+            if context.log.kept_bytes(group, id).is_none() && lacking.ids.insert(id) {
+                lacking.since_ns = context.now_ns;
+            }
+            lacking.searched = id.index;
+        }
+        self.kept.lacking = lacking;
     }
 
     /// Says that the machine runs on entries that a restart would not find.
@@ -82,10 +121,15 @@ impl Group {
     }
 
     pub(super) fn ask_for_lacking<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Next {
-        let (group, kept) = (self.id(), &mut self.kept);
-        if kept.lacking.ids.is_empty() {
+        if self.kept.lacking.ids.is_empty() {
             return Next::Never;
         }
+        let mut next = Next::Later;
+        if self.has_to_search() {
+            self.search_lacking(context);
+            next = Next::Soon;
+        }
+        let (group, kept) = (self.id(), &mut self.kept);
         if kept.lacking.ask_ns <= context.now_ns {
             kept.lacking.ask_ns = context.now_ns + STREAM_REPEAT_NS;
             let is_needed =
@@ -94,7 +138,7 @@ impl Group {
             let ids: Vec<EntryId> = kept.lacking.ids.iter().copied().collect();
             self.ask_for_kept(context, None, &ids);
         }
-        Next::Later
+        next
     }
 
     /// Asks one member for entries, or else all.

@@ -77,6 +77,7 @@ impl Group {
     /// The replica has a machine that was just made. Begins a rebuild if that lacks its kept entries.
     pub(crate) fn on_new_machine<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         self.kept.sweeps.on_new_machine();
+        self.kept.lacking = Lacking::default();
         context.cleaner.rebuilds += 1;
         self.kept.rebuild = self.machine.host.next_to_reinstate().map(|first| {
             Box::new(Rebuild {

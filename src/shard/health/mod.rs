@@ -3,6 +3,7 @@
 //! ```text
 //!   over time    hung_disk, space_forecast, laggards, slow_machine     warn before anything stops
 //!   on request   surveys ─> status of each shard ─> one for the node
+//!                kept                                                  live entries, and the versions that they need
 //!   as it comes  news                                                  a line in the log, and a reason while it lasts
 //!                losses                                                a reason until an operator acknowledges it
 //! ```
@@ -10,6 +11,7 @@
 //! The texts name the group, the range and the member.
 
 mod hung_disk;
+mod kept;
 mod laggards;
 mod losses;
 mod news;
@@ -81,10 +83,10 @@ impl<S: Seams> Shard<S> {
         let forgot = self.groups.values();
         let forgot = forgot.filter_map(|group| group.news_of_standing());
         let forgot = forgot.chain(self.groups.values().flat_map(|it| it.news_of_losses()));
-        let lost = self
-            .groups
-            .values()
-            .filter_map(|it| it.news_of_lost_entries(now_ns));
+        let lost = self.groups.values().filter_map(|it| {
+            it.news_of_lost_entries(now_ns)
+                .or_else(|| it.news_of_rebuilding())
+        });
         for news in damaged.chain(lost).chain(stopped).chain(slow).chain(forgot) {
             reasons.push(reason(own, news.code, news.group, news.text));
         }

@@ -24,6 +24,9 @@ pub struct News {
     pub text: String,
 }
 
+/// How the text about lost entries begins. It tells that cause of a stop from other unreadable entries.
+const LOST: &str = "kept entries are damaged, and no member has sent them";
+
 /// Names kept entries that are lost, the first few by their indexes.
 pub(crate) fn lost_in_words(lost: &[Index]) -> String {
     const NAMED_MAX: usize = 8;
@@ -33,10 +36,7 @@ pub(crate) fn lost_in_words(lost: &[Index]) -> String {
     } else {
         ""
     };
-    format!(
-        "kept entries are damaged, and no member has sent them: {}{more}",
-        named.join(", ")
-    )
+    format!("{LOST}: {}{more}", named.join(", "))
 }
 
 impl News {
@@ -45,6 +45,14 @@ impl News {
         if stopped.awaits_state() {
             let (code, group) = (Code::MemberBehind, Some(group));
             let text = stopped.message.clone();
+            return Self { code, group, text };
+        }
+        if stopped.reason == StopReason::Unreadable && stopped.message.starts_with(LOST) {
+            let text = format!(
+                "{}; the machine has stopped: see `margay recover plan {group}`",
+                stopped.message
+            );
+            let (code, group) = (Code::KeptEntriesLost, Some(group));
             return Self { code, group, text };
         }
         let code = match stopped.reason {
@@ -64,10 +72,10 @@ impl News {
     /// A machine runs, although entries that it keeps are lost.
     pub(crate) fn of_lost_entries(group: GroupId, lost: &[Index]) -> Self {
         let text = format!(
-            "{}; the machine still has their effect, but a restart of this node would stop it until they are released",
+            "{}; the machine still has their effect, so do not restart this node before it has released them",
             lost_in_words(lost)
         );
-        let (code, group) = (Code::DamageFound, Some(group));
+        let (code, group) = (Code::KeptEntriesLost, Some(group));
         Self { code, group, text }
     }
 

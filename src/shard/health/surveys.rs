@@ -10,7 +10,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use margay_types::ShardId;
-use margay_wire::admin::{HealthReason, StatusRequest};
+use margay_wire::admin::{HealthReason, LogsRequest, StatusRequest};
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
@@ -118,6 +118,7 @@ impl<S: Seams> Shard<S> {
             Question::Status(asked) => Part::Status(self.status_part(asked)),
             Question::Leaders => Part::Leaders(self.leader_hints()),
             Question::Behind => Part::Behind(self.count_behind()),
+            Question::Logs => Part::Logs(Box::new(self.logs_part())),
         }
     }
 
@@ -163,7 +164,7 @@ impl<S: Seams> Shard<S> {
             Question::Status(asked) => {
                 let parts = survey.parts.into_values().filter_map(|part| match part {
                     Part::Status(part) => Some(part),
-                    Part::Leaders(_) | Part::Behind(_) => None,
+                    Part::Leaders(_) | Part::Behind(_) | Part::Logs(_) => None,
                 });
                 let status = self.merge_status(&asked, parts.collect(), silent);
                 self.send_answer::<StatusRequest>(to, &status)
@@ -171,7 +172,7 @@ impl<S: Seams> Shard<S> {
             Question::Leaders => {
                 let parts = survey.parts.into_values().flat_map(|part| match part {
                     Part::Leaders(hints) => hints,
-                    Part::Status(_) | Part::Behind(_) => Vec::new(),
+                    Part::Status(_) | Part::Behind(_) | Part::Logs(_) => Vec::new(),
                 });
                 let hints = parts.collect();
                 let map = self.map(&hints);
@@ -180,12 +181,20 @@ impl<S: Seams> Shard<S> {
             Question::Behind => {
                 let parts = survey.parts.into_values().map(|part| match part {
                     Part::Behind(count) => count,
-                    Part::Status(_) | Part::Leaders(_) => 0,
+                    Part::Status(_) | Part::Leaders(_) | Part::Logs(_) => 0,
                 });
                 // A silent shard may still have replicas that are behind, so it counts as one.
                 let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
                 let behind = parts.fold(silent, u32::saturating_add);
                 self.answer_versions(to, behind, Vec::new())
+            }
+            Question::Logs => {
+                let parts = survey.parts.into_values().filter_map(|part| match part {
+                    Part::Logs(part) => Some(*part),
+                    Part::Status(_) | Part::Leaders(_) | Part::Behind(_) => None,
+                });
+                let logs = self.merge_logs(parts.collect());
+                self.send_answer::<LogsRequest>(to, &logs)
             }
         };
         if let Err(refusal) = answered {

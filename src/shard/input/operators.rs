@@ -33,6 +33,8 @@ impl<S: Seams> Shard<S> {
             }
             OperatorRequest::KeyspaceList(asked) => self.answer_with(to, asked, Self::keyspaces),
             OperatorRequest::Status(asked) => self.survey(to, Question::Status(asked)),
+            OperatorRequest::Logs(_) => self.survey(to, Question::Logs),
+            OperatorRequest::Kept(asked) => self.answer_with(to, asked, Self::report_kept),
             OperatorRequest::Chain(asked) => {
                 self.answer_with(to, asked, |shard, asked| shard.chain(asked.group))
             }

@@ -1,7 +1,9 @@
 //! Questions of shard 0 to the other shards of its node, and their answers.
 
 use margay_types::GroupId;
-use margay_wire::admin::{GroupStatus, HealthReason, LeaderHint, ShardStatus, StatusRequest};
+use margay_wire::admin::{
+    GroupStatus, HealthReason, LeaderHint, LogsReport, ShardStatus, StatusRequest,
+};
 
 /// A question to every shard.
 #[derive(Clone, Copy, Debug)]
@@ -12,6 +14,8 @@ pub(crate) enum Question {
     Leaders,
     /// The number of replicas whose versions are behind the versions that they should have.
     Behind,
+    /// The state of the log.
+    Logs,
 }
 
 /// The answer of one shard.
@@ -23,6 +27,8 @@ pub(crate) enum Part {
     Leaders(Vec<(GroupId, LeaderHint)>),
     /// The number of its replicas that are behind.
     Behind(u32),
+    /// The state of its log.
+    Logs(Box<LogsReport>),
 }
 
 /// The state of one shard.

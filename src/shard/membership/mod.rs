@@ -62,7 +62,7 @@ pub(crate) use identity::{Description, Identity, NewReplica};
 pub use node_table::NodeCopy;
 pub(crate) use node_table::NodeStates;
 pub(crate) use reconfiguration::Reconfiguration;
-pub use restart::refusal_of;
+pub use restart::trial_of;
 pub(crate) use stamps::PeerStamps;
 pub(crate) use steps::Steps;
 

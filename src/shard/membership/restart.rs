@@ -1,14 +1,16 @@
 //! Replicas from an earlier life of the process. Each continues where it ended, or is refused by name.
 
+use crate::shard::cleaning::id_of;
 use crate::shard::disk::recovery::{Base, RecoveredReplica};
 use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::{Description, Identity, NewReplica, is_tombstone};
 use crate::shard::shard::Shard;
+use crate::storage::EntryId;
 use crate::storage::payload::Created;
 use margay_machine::{Host, HostError, LiveSet, Registry, Stream};
 use margay_raft::Replica;
-use margay_types::{GroupId, Term};
+use margay_types::{GroupId, Index, Term};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -129,23 +131,34 @@ fn host_of(
     }
 }
 
-/// Why this binary would refuse an undamaged group, if it would. Checks the stream of its checkpoint or, without one,
-/// its creation.
+/// Why this binary would refuse an undamaged group, if it would, and the entries that live at its checkpoint.
 #[must_use]
-pub fn refusal_of(
+pub fn trial_of(
     registry: &Registry,
     group: GroupId,
     created: Option<Created>,
     checkpoint: Option<VecDeque<Vec<u8>>>,
-) -> Option<String> {
+) -> (Option<String>, Vec<EntryId>) {
     let base = match checkpoint {
         Some(chunks) => Base::of_checkpoint(group, chunks),
         None => Base::of_birth(group, created),
     };
-    let host = match base {
-        Ok(base) if is_tombstone(&base.created) => return None,
-        Ok(base) => host_of(registry, (&base.created, &base.description), base.host),
-        Err(error) => return Some(error.to_string()),
+    let base = match base {
+        Ok(base) if is_tombstone(&base.created) => return (None, Vec::new()),
+        Ok(base) => base,
+        Err(error) => return (Some(error.to_string()), Vec::new()),
     };
-    host.err().map(|error| error.to_string())
+    let pieces = base.host.map(Arc::new);
+    // The set comes before the state, so only the first pieces are copied.
+    let live = pieces.clone().and_then(|pieces| {
+        let copies = (0..pieces.len()).map(move |at| pieces[at].clone());
+        LiveSet::of_checkpoint(&mut Stream::new(copies)).ok()
+    });
+    let live = live.iter().flat_map(|it| it.from(Index::ZERO)).map(id_of);
+    let host = host_of(
+        registry,
+        (&base.created, &base.description),
+        pieces.map(Arc::unwrap_or_clone),
+    );
+    (host.err().map(|error| error.to_string()), live.collect())
 }

@@ -13,7 +13,7 @@ use crate::shard::shard::Shard;
 use crate::storage::record;
 use crate::storage::recovery::{GroupStatus, Wound};
 use margay_raft::{Member, Standing};
-use margay_types::{Ballot, GroupId, NodeId, Random, ReplicaNumber, Rules};
+use margay_types::{Ballot, GroupId, Index, NodeId, Random, ReplicaNumber, Rules};
 use margay_wire::admin::{
     LogEnd, RecoverStep, RecoveryAction, RecoveryAnswer, RecoveryStep, RemainsState,
     ReplicaRecover, ReplicaRecovered, Survivor,
@@ -34,7 +34,12 @@ pub(super) struct TakeOver {
     last: LogEnd,
     /// New replicas get numbers above this one.
     greatest: ReplicaNumber,
+    /// The first of the kept entries that are given up.
+    lost: Option<Index>,
 }
+
+/// Who tells a replica a step: the ballot of the run, and the first of the kept entries that it gives up.
+type Order = (Option<Ballot>, Option<Index>);
 
 impl<S: Seams> Shard<S> {
     /// What the node has of a group, or does about it, for a run with a ballot.
@@ -74,7 +79,10 @@ impl<S: Seams> Shard<S> {
             }
             (_, Some(greater)) => Ok(RecoveryAnswer::Outvoted(greater)),
             (RecoveryAction::Step(step), None) => {
-                self.take_recover_step(id, &survivor, step, Some(asked.run.ballot))
+                self.take_recover_step(id, &survivor, step, (Some(asked.run.ballot), None))
+            }
+            (RecoveryAction::StepWithout(lost, step), None) => {
+                self.take_recover_step(id, &survivor, step, (Some(asked.run.ballot), Some(lost)))
             }
             (_, None) => Err(Refusal::BadRequest),
         }
@@ -98,7 +106,8 @@ impl<S: Seams> Shard<S> {
             return Ok(ReplicaRecovered::NoReplica);
         };
         let again = self.answer_again(id, None, RecoveryAction::Step(step));
-        let answer = again.unwrap_or_else(|| self.take_recover_step(id, &survivor, step, None))?;
+        let answer =
+            again.unwrap_or_else(|| self.take_recover_step(id, &survivor, step, (None, None)))?;
         let RecoveryAnswer::Step(answer) = answer else {
             // Its history is full. No older answer comes nearer.
             return Ok(ReplicaRecovered::TooDamaged);
@@ -106,27 +115,35 @@ impl<S: Seams> Shard<S> {
         Ok(answer)
     }
 
-    /// The answer to a take-over that was accepted already. It is done when the new configuration is committed.
+    /// The answer to a take-over that was accepted already. It is done when the new configuration is committed. Only
+    /// then are lost entries given up.
     fn answer_again(
-        &self,
+        &mut self,
         id: GroupId,
         ballot: Option<Ballot>,
         action: RecoveryAction,
     ) -> Option<Result<RecoveryAnswer, Refusal>> {
-        let RecoveryAction::Step(RecoverStep::TakeOver { last, .. }) = action else {
+        let (RecoveryAction::Step(RecoverStep::TakeOver { last, .. })
+        | RecoveryAction::StepWithout(_, RecoverStep::TakeOver { last, .. })) = action
+        else {
             return None;
         };
         let accepted = self.repairs.pending.accepted.get(&id);
-        accepted.filter(|it| (it.ballot, it.last) == (ballot, last))?;
-        let replica = &self.groups.get(&id)?.replica;
+        let lost = accepted
+            .filter(|it| (it.ballot, it.last) == (ballot, last))?
+            .lost;
+        let group = self.groups.get_mut(&id)?;
+        let replica = &group.replica;
         // The first entry of its term comes before the configuration.
         let configuration = last.index.next().next();
         let is_led = replica.leader().is_some() && !replica.is_leader();
         Some(if replica.is_taking_over() {
             Err(NOT_READY)
-        } else if is_led && !self.groups.get(&id)?.was_recovered_at(last) {
+        } else if is_led && !group.was_recovered_at(last) {
             Ok(RecoveryAnswer::Step(ReplicaRecovered::Led))
-        } else if replica.commit_index() < configuration {
+        } else if replica.commit_index() < configuration
+            || lost.is_some_and(|entry| !group.go_on_without(&mut self.context, entry))
+        {
             Err(NOT_READY)
         } else {
             Ok(DONE)
@@ -138,11 +155,16 @@ impl<S: Seams> Shard<S> {
         id: GroupId,
         survivor: &Survivor,
         step: RecoverStep,
-        ballot: Option<Ballot>,
+        (ballot, lost): Order,
     ) -> Result<RecoveryAnswer, Refusal> {
         let remains = &survivor.remains;
         let is_alone = remains.voters == [(remains.replica.unwrap_or_default(), remains.node)]
             && remains.outgoing.is_empty();
+        let loser = lost.zip(self.groups.get(&id));
+        // The one that is kept waits until no other replica leads it.
+        let is_free = loser.is_some_and(|(_, group)| {
+            group.replica.is_leader() || matches!(step, RecoverStep::StandAside { .. })
+        });
         let answer = match step {
             RecoverStep::Look => ReplicaRecovered::Found(remains.clone()),
             _ if !self.context.format.knows(Rules::HEALING) => {
@@ -156,8 +178,13 @@ impl<S: Seams> Shard<S> {
             {
                 ReplicaRecovered::Done
             }
-            _ if remains.leader.is_some() => ReplicaRecovered::Led,
-            _ if self.may_back_lease(id) => return Err(NOT_READY),
+            _ if loser
+                .is_some_and(|(entry, group)| !group.may_lose(&self.context, entry, step)) =>
+            {
+                return Ok(RecoveryAnswer::NotLost);
+            }
+            _ if !is_free && remains.leader.is_some() => ReplicaRecovered::Led,
+            _ if !is_free && self.may_back_lease(id) => return Err(NOT_READY),
             RecoverStep::StandAside { kept } => return self.stand_aside_durably(id, kept),
             RecoverStep::TakeOver { last, .. } if last != remains.last => {
                 ReplicaRecovered::Changed(remains.clone())
@@ -167,6 +194,7 @@ impl<S: Seams> Shard<S> {
                     ballot,
                     last,
                     greatest,
+                    lost: loser.map(|(entry, _)| entry),
                 };
                 return match self.groups.contains_key(&id) {
                     true => self.take_over(id, take_over),

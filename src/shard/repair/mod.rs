@@ -5,10 +5,12 @@
 //!   missing_entries        a replica that lacks only entries gets them from any member
 //!   replacement_requests   any other damaged replica is replaced, if the others are a quorum
 //!   forced_recovery        no quorum is left: an operator lets the group continue with one replica
+//!   lost_entries           nobody has entries that the machine keeps: the same, and it goes on without them
 //!   skip                   a callback stops the machine on every replica: an operator has it skipped
 //! ```
 
 mod forced_recovery;
+mod lost_entries;
 mod missing_entries;
 mod pending;
 mod replacement_requests;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::storage::batches::open_batch::{OpenBatch, Stamp};
-use crate::storage::contents::SpareSegment;
+use crate::storage::contents::{LogContents, SpareSegment};
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::OpenMode;
 use crate::storage::device::test_disk::{TestDisk, run};

@@ -7,7 +7,7 @@
 use super::recovery::{LogEnd, RecoverStep, Remains, ReplicaRecovered};
 use super::system::{SystemCommand, SystemQuery};
 use margay_raft::Lineage;
-use margay_types::{Ballot, ClusterId, GroupId, History, OperationId, Stamp};
+use margay_types::{Ballot, ClusterId, GroupId, History, Index, OperationId, Stamp};
 use serde::{Deserialize, Serialize};
 
 /// One run of a recovery.
@@ -68,6 +68,9 @@ pub enum RecoveryAction {
     Step(RecoverStep),
     /// It is deleted, if it is set aside.
     Drop,
+    /// A step of a recovery that gives up kept entries, of which this is the first. It is taken although the group has
+    /// a leader, unless the replica knows who still has that entry or its effect. Since protocol 8.
+    StepWithout(Index, RecoverStep),
 }
 
 /// The answer to [`RecoveryStep`] and [`RecoveryRestart`].
@@ -86,6 +89,8 @@ pub enum RecoveryAnswer {
     InUse,
     /// The group has had as many recoveries as a history holds. Nothing was changed.
     HistoryFull,
+    /// The entry that was to be given up is not known to be lost. Nothing was changed.
+    NotLost,
 }
 
 /// What a node has of a group.

@@ -16,6 +16,7 @@ mod changes;
 mod claim;
 mod cluster_map;
 mod encoding;
+mod kept;
 mod kept_nodes;
 mod keyspace;
 mod losses;
@@ -49,6 +50,7 @@ pub use changes::{
 pub use claim::{Claim, Claimed};
 pub use cluster_map::{ClusterMap, MapFields};
 pub use encoding::{decode, encode};
+pub use kept::{KeptReport, KeptRequest, LiveCommands, LogsReport, LogsRequest};
 pub use kept_nodes::KeptNodes;
 pub use keyspace::{
     Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,

@@ -11,6 +11,7 @@ use super::changes::{Change, ChangeListRequest, ChangeRefusal, ChangeRequest, Mo
 use super::claim::{Claim, Claimed};
 use super::cluster_map::MapFields;
 use super::encoding::decode;
+use super::kept::{KeptReport, KeptRequest, LogsReport, LogsRequest};
 use super::keyspace::{
     KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
     KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest,
@@ -148,6 +149,8 @@ requests! {
     ChangeList(ChangeListRequest) = ChangeList -> Result<Vec<Change>, ChangeRefusal>, for Cluster;
     Settings(SettingsRequest) = Settings -> Result<Vec<(String, u64)>, ChangeRefusal>, for Cluster;
     Timing(TimingRequest) = Timing -> NodeTiming, for Cluster;
+    Logs(LogsRequest) = Logs -> LogsReport, for Cluster;
+    Kept(KeptRequest) = Kept -> KeptReport, for Group;
     Chain(ChainRequest) = Chain -> Chain, for Group;
     GroupTransfer(GroupTransfer) = GroupTransfer -> Transferred, for Group;
     ReplicaReplace(ReplicaReplace) = GroupMembers -> Replacement, for Group;

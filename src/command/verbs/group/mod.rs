@@ -2,6 +2,7 @@
 
 mod acknowledge;
 mod effect_chains;
+mod kept;
 mod moving;
 mod replace;
 mod show;

@@ -1,7 +1,8 @@
 //! `margay group show`: one group with its members. For each member: what its own node reports, what the leader knows,
-//! and whether all computed the same.
+//! and whether all computed the same. For a machine that keeps entries: how many live.
 
 use super::effect_chains::{Chains, Verdict};
+use super::kept::{Kept, Live};
 use crate::codes::{Code, Exit};
 use crate::command::cluster::{
     GroupOverview, GroupSummary, MemberOverview, Reason, Survey, UNTOLD, demand_known, member_word,
@@ -10,7 +11,7 @@ use crate::command::cluster::{
 use crate::command::terminal::{Console, Globals, Outcome, columns, counted, table, time};
 use clap::Args;
 use margay_client::operator::Deadline;
-use margay_types::{GroupId, NodeId};
+use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{GroupStatus, ReplicaRole};
 use serde::Serialize;
 
@@ -34,6 +35,8 @@ struct Report {
     chains_agree: Option<bool>,
     /// The index at which they were compared.
     chains_index: Option<u64>,
+    /// The entries that its machine keeps; null if it cannot keep any, or no node tells.
+    live: Option<Live>,
     reasons: Vec<Reason>,
 }
 
@@ -61,6 +64,14 @@ struct Member {
     chain: Option<String>,
     /// Why its machine has stopped; null if it is running.
     stopped: Option<String>,
+    /// The kept entry that its machine gets back next; null unless it is being rebuilt.
+    rebuilding_at: Option<Index>,
+    /// The kept entries that it cannot read, and that no member has sent.
+    lost_entries: Vec<Index>,
+    /// Bytes that the log of its shard has written for all groups, since its process started.
+    log_written_bytes: Option<u64>,
+    /// Those of them that are kept entries, copied to free segments.
+    log_copied_bytes: Option<u64>,
 }
 
 impl Show {
@@ -69,8 +80,9 @@ impl Show {
         let group = GroupId::new(self.group);
         let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
         demand_known(group, &survey.map)?;
+        let kept = Kept::of(&survey, group, deadline.share(2));
         let chains = Chains::of(&survey, group, deadline);
-        console.result(&Report::new(&survey, group, &chains), text);
+        console.result(&Report::new(&survey, group, &chains, &kept), text);
         Ok(Exit::Done)
     }
 }
@@ -78,12 +90,12 @@ impl Show {
 impl Report {
     /// # Panics
     /// When the map does not contain the group. The caller has checked that it does.
-    fn new(survey: &Survey, group: GroupId, chains: &Chains) -> Self {
+    fn new(survey: &Survey, group: GroupId, chains: &Chains, kept: &Kept) -> Self {
         let groups = GroupOverview::all(survey);
         let found = groups.iter().find(|known| known.group == group);
         let found = found.expect("the group is in the map");
         let members = found.members.iter();
-        let members = members.map(|member| Member::new(survey, found, member, chains));
+        let members = members.map(|member| Member::new(survey, found, member, chains, kept));
         let (chains_agree, chains_index) = match chains.verdict() {
             Verdict::Agree { index } => (Some(true), Some(index.number())),
             Verdict::Differ { index } => (Some(false), Some(index.number())),
@@ -96,6 +108,7 @@ impl Report {
             members: members.collect(),
             chains_agree,
             chains_index,
+            live: kept.live(found.members.iter().map(|it| it.node)),
             reasons: reasons_of(survey, found),
         }
     }
@@ -121,12 +134,14 @@ impl Member {
         group: &GroupOverview<'_>,
         member: &MemberOverview<'_>,
         chains: &Chains,
+        kept: &Kept,
     ) -> Self {
         let told = member.told;
         let is_leader = group.leader == Some(member.node);
         // For the leader itself, this is the durable index of its own log.
         let own = told.filter(|_| is_leader).map(|own| own.durable);
         let chain = chains.applied(member.node);
+        let kept = told.and(kept.0.get(&member.node));
         Self {
             replica: member.replica.map(|replica| replica.number()),
             node: member.node.number(),
@@ -149,6 +164,10 @@ impl Member {
             chain_index: chain.map(|link| link.index.number()),
             chain: chain.map(|link| hexadecimal(&link.hash)),
             stopped: told.and_then(|told: &GroupStatus| told.stopped.clone()),
+            rebuilding_at: kept.and_then(|it| it.rebuilding_at),
+            lost_entries: kept.map(|it| it.lost.clone()).unwrap_or_default(),
+            log_written_bytes: kept.map(|it| it.written_bytes),
+            log_copied_bytes: kept.map(|it| it.copied_bytes),
         }
     }
 }
@@ -189,10 +208,15 @@ fn text(report: &Report) -> String {
         table(&header, report.members.iter().map(row)),
         chains_line(report),
     ];
+    lines.extend(report.live.as_ref().map(Live::text));
     for member in &report.members {
+        let node = node_at(NodeId::new(member.node), &member.address);
         if let Some(stopped) = &member.stopped {
-            let node = node_at(NodeId::new(member.node), &member.address);
             lines.push(format!("stopped on {node}  {stopped}"));
+        } else if let Some(next) = member.rebuilding_at {
+            lines.push(format!(
+                "rebuilding on {node}  its machine has the kept entries before {next}"
+            ));
         }
     }
     if !report.reasons.is_empty() {

@@ -3,6 +3,7 @@
 use super::*;
 use crate::codes::Exit;
 use crate::command::cluster::samples::{ONE, Seen, TWO, down, group, keyspace, map, survey, up};
+use margay_wire::admin::{KeptReport, LiveCommands};
 
 fn leader() -> GroupStatus {
     let mut replica = group(1, ReplicaRole::Leader, 9, 9);
@@ -14,7 +15,12 @@ fn leader() -> GroupStatus {
 fn report(other: Seen) -> Report {
     let mut survey = survey(&[0, 1], up(ONE, vec![leader()]), other);
     survey.map.keyspaces.push(keyspace("orders", &[1]));
-    Report::new(&survey, GroupId::new(1), &Chains::default())
+    Report::new(
+        &survey,
+        GroupId::new(1),
+        &Chains::default(),
+        &Kept::default(),
+    )
 }
 
 #[test]
@@ -91,4 +97,35 @@ fn replicas_that_differ_are_told_with_the_code_of_that() {
         text.contains("M202 a replica diverged: effect chains differ at index 8"),
         "{text}"
     );
+}
+
+#[test]
+fn live_entries_are_those_of_the_furthest_member_and_a_rebuild_is_no_stop() {
+    let told = |applied: u64, count: u64| {
+        let (mut told, mut commands) = (KeptReport::default(), LiveCommands::default());
+        (commands.operation, commands.count, commands.bytes) = (3, count, count * 1_024);
+        (commands.oldest, commands.oldest_version) = (Index::new(4), 2);
+        (told.applied, told.live) = (Index::new(applied), Some(vec![commands]));
+        told
+    };
+    let mut rebuilding = told(6, 1);
+    rebuilding.rebuilding_at = Some(Index::new(4));
+    let kept = Kept([(ONE, told(9, 2)), (TWO, rebuilding)].into());
+    let follower = group(1, ReplicaRole::Follower, 7, 6);
+    let survey = survey(&[1], up(ONE, vec![leader()]), up(TWO, vec![follower]));
+    let text = text(&Report::new(
+        &survey,
+        GroupId::new(1),
+        &Chains::default(),
+        &kept,
+    ));
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    for said in [
+        "live entries 2 2.0 KiB at index 9",
+        "3 2 2.0 KiB 4 2",
+        "rebuilding on node 2",
+    ] {
+        assert!(words.contains(said), "{text}");
+    }
+    assert!(!text.contains("stopped"), "{text}");
 }

@@ -9,13 +9,14 @@
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::manifest_view::{SegmentView, counted, or_dash, segment_name, segment_table, size};
 use super::verdict::segments;
+use crate::command::cluster::entries_in_words;
 use crate::command::terminal::Output;
 use crate::storage::directory::RunClass;
 use crate::storage::log_manifest::LogManifest;
 use crate::storage::record::RecordKind;
 use crate::storage::recovery::inspecting::outline::{Outline, WitnessState};
 use crate::storage::recovery::reading::runs::{BadRecords, Content, FoundRecord};
-use margay_types::GroupId;
+use margay_types::{GroupId, Index};
 use serde::Serialize;
 use serde_json::to_string;
 use std::io::{self, Write};
@@ -132,6 +133,9 @@ pub(super) struct RecordRow {
     log_time_ns: Option<u64>,
     checksum: &'static str,
     detail: String,
+    /// The intact entries in a record of copies.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    copies: Vec<Index>,
 }
 
 impl RecordRow {
@@ -139,18 +143,20 @@ impl RecordRow {
     pub(super) fn good(base: u32, record: &FoundRecord) -> Self {
         let fields = &record.fields;
         let class = RunClass::of(fields.kind);
+        let copies = copies(&record.content);
         Self {
             offset: base.saturating_add(record.offset),
             kind: Some(fields.kind.name()),
             class: class.name(),
             group: group(fields.group),
             term: fields.term.number(),
-            index: fields.index.number(),
-            last_index: fields.index.number(),
+            index: copies.iter().min().unwrap_or(&fields.index).number(),
+            last_index: copies.iter().max().unwrap_or(&fields.index).number(),
             bytes: Some(record.bytes),
             log_time_ns: matches!(fields.kind, RecordKind::Entry(_)).then_some(fields.time),
             checksum: "ok",
             detail: detail(&record.content),
+            copies,
         }
     }
 
@@ -168,6 +174,7 @@ impl RecordRow {
             log_time_ns: None,
             checksum: "damaged",
             detail: format!("cannot be read; of class {}", bad.class.name()),
+            copies: Vec::new(),
         }
     }
 
@@ -182,6 +189,13 @@ impl RecordRow {
 
 fn group(id: GroupId) -> Option<u32> {
     (id != GroupId::LOG).then(|| id.number())
+}
+
+fn copies(content: &Content) -> Vec<Index> {
+    let Content::Copies(copies) = content else {
+        return Vec::new();
+    };
+    copies.iter().map(|it| it.id.index).collect()
 }
 
 /// The content of a record, if storage itself uses it.
@@ -216,9 +230,10 @@ fn detail(content: &Content) -> String {
             size(pointer.stream_bytes),
             pointer.floor.index
         ),
+        Content::Copies(found) if found.is_empty() => "no intact entry".to_owned(),
+        Content::Copies(_) => format!("kept {}", entries_in_words(&copies(content))),
         Content::Entry(_)
         | Content::Keeping(_)
-        | Content::Copies(_)
         | Content::Configuration(_)
         | Content::Removed
         | Content::Other => String::new(),

@@ -2,12 +2,14 @@
 
 use super::data_directory::LogDirectory;
 use super::manifest_view::{CopiesView, SegmentView, counted, or_dash, segment_name, size, span};
+use crate::command::cluster::entries_in_words;
 use crate::command::terminal::table;
+use crate::storage::EntryId;
 use crate::storage::recovery::inspecting::flaws::{Flaw, FlawKind};
 use crate::storage::recovery::inspecting::outline::{Fate, Outline};
 use crate::storage::recovery::reading::runs::BadRecords;
 use crate::storage::recovery::{FoundCheckpoint, GroupStatus, RecoveredGroup};
-use margay_types::GroupId;
+use margay_types::{GroupId, Index};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -69,6 +71,10 @@ pub(super) struct GroupView {
     pub(super) refused: Option<String>,
     damaged_from: Option<u64>,
     damaged_to: Option<u64>,
+    /// The number of entries that live at its checkpoint.
+    live_entries: usize,
+    /// Those of them of which the log has no intact record.
+    pub(super) lacking_entries: Vec<Index>,
 }
 
 /// The result of creating the group's machine, as a start does.
@@ -155,7 +161,9 @@ impl LogView {
 
     /// Whether the log has everything that was ever acknowledged.
     pub(super) fn is_clean(&self) -> bool {
-        let is_whole = |group: &GroupView| group.serves && group.has_intact_checkpoint();
+        let is_whole = |group: &GroupView| {
+            group.serves && group.has_intact_checkpoint() && group.lacking_entries.is_empty()
+        };
         let is_named = self.unnamed_batches == 0 && self.damage.is_empty();
         self.error.is_none() && is_named && self.groups.iter().all(is_whole)
     }
@@ -302,8 +310,9 @@ fn told_records(bad: &BadRecords) -> String {
 }
 
 impl GroupView {
-    /// A replica with its checkpoint, whose stream was read.
-    pub(super) fn new(group: &RecoveredGroup, tried: Tried) -> Self {
+    /// A replica with its checkpoint, whose stream was read, and the entries that live at it.
+    pub(super) fn new(group: &RecoveredGroup, tried: Tried, live: &[EntryId]) -> Self {
+        let lacking = live.iter().filter(|id| group.kept.get(**id).is_none());
         let is_intact = !matches!(tried, Tried::OtherCheckpoint);
         let (serves, reason, range) = match &group.status {
             GroupStatus::Serves => (true, None, None),
@@ -336,6 +345,8 @@ impl GroupView {
             },
             damaged_from: range.map(|range| range.start().number()),
             damaged_to: range.map(|range| range.end().number()),
+            live_entries: live.len(),
+            lacking_entries: lacking.map(|id| id.index).collect(),
         }
     }
 
@@ -358,6 +369,12 @@ impl GroupView {
             ),
             (None, _, _) if !self.has_intact_checkpoint() => {
                 "damaged: its checkpoint differs from what was written".to_owned()
+            }
+            (None, _, _) if !self.lacking_entries.is_empty() => {
+                format!(
+                    "damaged: lacks the kept {}",
+                    entries_in_words(&self.lacking_entries)
+                )
             }
             (None, _, _) => match &self.refused {
                 Some(reason) => format!("refused: {reason}"),

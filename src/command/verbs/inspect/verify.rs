@@ -16,6 +16,7 @@ use super::refusal::{demand_readable, unreadable};
 use super::verdict::{GroupView, LogView, Tried};
 use crate::codes::{Code, Exit, Failure};
 use crate::command::terminal::{Console, Globals, Outcome};
+use crate::storage::EntryId;
 use crate::storage::log_manifest::LogManifest;
 use crate::storage::payload::Created;
 use crate::storage::recovery::GroupStatus;
@@ -29,10 +30,12 @@ use margay_types::GroupId;
 use serde::Serialize;
 use std::collections::VecDeque;
 
-/// Why this binary refuses an undamaged group, because of its creation or the stream of its checkpoint. `None` if it
-/// can run it.
+/// Why this binary refuses an undamaged group, if it does, and the entries that live at its checkpoint.
+type Trial = (Option<String>, Vec<EntryId>);
+
+/// Makes the machine of a group, from its creation or the stream of its checkpoint.
 pub(crate) type Judge<'a> =
-    dyn Fn(GroupId, Option<Created>, Option<VecDeque<Vec<u8>>>) -> Option<String> + 'a;
+    dyn Fn(GroupId, Option<Created>, Option<VecDeque<Vec<u8>>>) -> Trial + 'a;
 
 /// Check all files, and say whether the node could start with all of its data
 #[derive(Args, Debug)]
@@ -61,7 +64,9 @@ struct StartView {
     without: Vec<u32>,
     /// Groups that this binary cannot run. Their replicas still store entries and vote.
     refused: Vec<u32>,
-    /// Why it cannot run them.
+    /// Groups whose machines would wait for kept entries from other members.
+    lacking_entries: Vec<u32>,
+    /// Why the node cannot start.
     reasons: Vec<String>,
 }
 
@@ -132,16 +137,18 @@ fn read(
     let groups = findings.groups.iter().map(|group| {
         let checkpoint = group.checkpoint.as_ref();
         let stream = checkpoint.map(|checkpoint| run(streams::read(checkpoint, &mut window)));
+        let mut live = Vec::new();
         let tried = match (&group.status, stream) {
             (_, Some(None)) => Tried::OtherCheckpoint,
             (GroupStatus::Damaged { .. }, _) => Tried::Runs,
             (GroupStatus::Serves, stream) => {
                 let created = group.created.as_ref().map(|(created, _)| created.clone());
-                let refusal = judge(group.group, created, stream.flatten());
+                let refusal;
+                (refusal, live) = judge(group.group, created, stream.flatten());
                 refusal.map_or(Tried::Runs, Tried::Refused)
             }
         };
-        GroupView::new(group, tried)
+        GroupView::new(group, tried, &live)
     });
     let groups = groups.collect();
     let damage = (&damage[..], &findings.unnamed[..]);
@@ -156,6 +163,8 @@ impl StartView {
         let refused = logs.iter().flat_map(|log| log.groups.iter());
         let refused = refused.filter(|group| group.refused.is_some());
         let refused = refused.map(|group| group.group).collect();
+        let lacking = logs.iter().flat_map(|log| log.groups.iter());
+        let lacking = lacking.filter(|group| !group.lacking_entries.is_empty());
         let is_unnamed =
             logs.iter().any(|log| log.unnamed_batches > 0) || lacks_group_0(found, logs);
         let reasons = reasons(found, logs, &without);
@@ -169,6 +178,7 @@ impl StartView {
             outcome,
             without,
             refused,
+            lacking_entries: lacking.map(|group| group.group).collect(),
             reasons,
         }
     }
@@ -188,6 +198,15 @@ impl StartView {
                 vec![self.without_text()],
                 "check that the other members of these groups are running: they have what is lost here; \
                  and check the device",
+            ),
+            StartOutcome::GoesOn if !self.lacking_entries.is_empty() => (
+                vec![format!(
+                    "the node can start, but {} cannot be rebuilt unless other members send kept entries ({})",
+                    counted(self.lacking_entries.len(), "machine", "machines"),
+                    Code::KeptEntriesLost
+                )],
+                "start the node, and restart no other member before `margay health` is well; if nobody has the \
+                 entries, `margay recover plan` shows how to go on; and check the device",
             ),
             StartOutcome::GoesOn if !self.refused.is_empty() => (
                 vec!["the node can start".to_owned()],

@@ -8,6 +8,7 @@ use crate::command::terminal::{Console, Globals, Outcome, argument_value, counte
 use crate::limits::GROUPS_PER_KEYSPACE_MAX;
 use clap::Args;
 use margay_client::operator;
+use margay_types::Rules;
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, SpreadCreated};
 use serde::Serialize;
 use std::ffi::OsString;
@@ -83,6 +84,12 @@ impl Create {
         let (keyspace, existed) = match answer {
             KeyspaceCreated::Created(keyspace) => (keyspace, false),
             KeyspaceCreated::Existed(keyspace) => (keyspace, true),
+            KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine)
+                if offers.waits_for_rules(&self.machine, &globals.addresses()) =>
+            {
+                let what = format!("`{}` keeps entries, and that", self.machine);
+                return Err(self.rules_needed(&what, Rules::KEEPING));
+            }
             KeyspaceCreated::Refused(refusal) => return Err(self.refused(&refusal, &offers)),
         };
         let remark = offers.remark(&self.machine, keyspace.machine_version);
@@ -110,14 +117,20 @@ impl Create {
         }
         match operator::keyspace_create_spread(&endpoints, request, timeout).map_err(failed)? {
             SpreadCreated::Answered(answer) => Ok(answer),
-            SpreadCreated::RulesNeeded(rules) => Err(Failure::new(Code::Refused)
-                .with("keyspace", &self.name)
-                .with(
-                    "reason",
-                    format!("--spread needs rules {rules}, but older ones are in force"),
-                )
-                .remedy("margay upgrade finalize   puts them in force once all nodes run the new version")),
+            SpreadCreated::RulesNeeded(rules) => Err(self.rules_needed("--spread", rules)),
         }
+    }
+
+    fn rules_needed(&self, what: &str, rules: Rules) -> Failure {
+        Failure::new(Code::Refused)
+            .with("keyspace", &self.name)
+            .with(
+                "reason",
+                format!("{what} needs rules {rules}, but older ones are in force"),
+            )
+            .remedy(
+                "margay upgrade finalize   puts them in force once all nodes run the new version",
+            )
     }
 
     fn unknown_machine(&self, failure: Failure, offers: &MachineOffers<'_>) -> Failure {

@@ -2,19 +2,21 @@
 //!
 //! ```text
 //!   exit 0    each group with a voter on these nodes keeps a quorum of voters that are up to date and can store
-//!   exit 10   some do not: each one is a line
+//!   exit 10   some do not, or a machine there has the only effect of lost entries: each group is a line
 //! ```
 //!
 //! Under load, a voter nearly always lacks the newest entries. So it is up to date if it has, at a second look, what
 //! was committed at the first.
 
 use crate::codes::{Code, Exit};
-use crate::command::cluster::{GroupOverview, MemberOverview, NamedNode, Survey, node_names};
+use crate::command::cluster::{
+    GroupOverview, MemberOverview, NamedNode, Survey, logs_of, node_names,
+};
 use crate::command::terminal::{Console, Globals, Outcome, counted, table};
 use clap::Args;
 use margay_client::operator::Deadline;
 use margay_types::{GroupId, Index, NodeId};
-use margay_wire::admin::{ReplicaRole, SpaceMark};
+use margay_wire::admin::{LogsReport, ReplicaRole, SpaceMark};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,6 +43,8 @@ struct Report {
     nodes: Vec<u16>,
     /// The groups that would stop.
     groups: Vec<Stopping>,
+    /// The groups with lost kept entries whose machines still run on these nodes.
+    unrebuildable: Vec<u32>,
 }
 
 /// A group that would lack a quorum.
@@ -65,16 +69,21 @@ impl StopCheck {
         nodes.sort_unstable();
         nodes.dedup();
         let commits = commits_of(&first);
-        let mut groups = stopping([&first, &first], &nodes, &commits);
-        if groups.iter().any(|it| !it.lacking.is_empty()) {
+        let up = first.up().map(|(node, _)| (node.node, first.reach(node)));
+        let logs = logs_of(up, Deadline::after(globals.timeout()));
+        let mut groups = stopping([&first, &first], &logs, &nodes, &commits);
+        // A node of an older version does not remember that its log was full.
+        if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {
             std::thread::sleep(LOOK_PAUSE);
-            groups = stopping([&first, &look()?], &nodes, &commits);
+            groups = stopping([&first, &look()?], &logs, &nodes, &commits);
         }
+        let unrebuildable = unrebuildable(&first, &nodes);
         let report = Report {
             schema: 1,
-            safe: groups.is_empty(),
+            safe: groups.is_empty() && unrebuildable.is_empty(),
             nodes: nodes.iter().map(|it| it.number()).collect(),
             groups,
+            unrebuildable,
         };
         console.result(&report, |report| text(report, &first));
         Ok(match report.safe {
@@ -91,6 +100,7 @@ fn commits_of(survey: &Survey) -> BTreeMap<GroupId, Index> {
 
 fn stopping(
     [first, survey]: [&Survey; 2],
+    logs: &BTreeMap<NodeId, LogsReport>,
     nodes: &[NodeId],
     commits: &BTreeMap<GroupId, Index>,
 ) -> Vec<Stopping> {
@@ -99,7 +109,10 @@ fn stopping(
         let others = || group.voters().filter(|it| !nodes.contains(&it.node));
         let numbers = |is_fit: bool| -> Vec<u16> {
             let counts = |it: &MemberOverview<'_>| {
-                is_up_to_date(it, commit) && !cannot_store(first, it) && !cannot_store(survey, it)
+                let log = logs.get(&it.node).zip(it.told);
+                let was_full = log.is_some_and(|(log, own)| log.lately_full.contains(&own.shard));
+                let can_store = !was_full && !cannot_store(first, it) && !cannot_store(survey, it);
+                is_up_to_date(it, commit) && can_store && !reports(survey, it, Code::MemberBehind)
             };
             let meant = others().filter(|it| counts(it) == is_fit);
             meant.map(|it| it.node.number()).collect()
@@ -116,6 +129,29 @@ fn stopping(
     };
     let groups = GroupOverview::all(survey).into_iter();
     groups.filter_map(of).collect()
+}
+
+/// A member that runs may not know yet that its own copy of a lost entry is damaged, so the word of any member counts.
+fn unrebuildable(survey: &Survey, nodes: &[NodeId]) -> Vec<u32> {
+    let runs_there = |it: &MemberOverview<'_>| {
+        nodes.contains(&it.node) && it.told.is_some_and(|own| own.stopped.is_none())
+    };
+    let has_lost = |it: &MemberOverview<'_>| reports(survey, it, Code::KeptEntriesLost);
+    let groups = GroupOverview::all(survey).into_iter();
+    let groups =
+        groups.filter(|it| it.members.iter().any(has_lost) && it.members.iter().any(runs_there));
+    groups.map(|it| it.group.number()).collect()
+}
+
+/// Does its node report this of the replica? One that is being rebuilt is reported as behind.
+fn reports(survey: &Survey, member: &MemberOverview<'_>, code: Code) -> bool {
+    let mut reasons = survey
+        .status(member.node)
+        .into_iter()
+        .flat_map(|it| &it.health);
+    member.told.is_some_and(|own| {
+        reasons.any(|it| (it.code, it.group) == (code.number(), Some(own.group)))
+    })
 }
 
 fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
@@ -153,17 +189,27 @@ fn text(report: &Report, survey: &Survey) -> String {
     if report.safe {
         return format!("safe to stop: yes   every group keeps its quorum without {nodes}");
     }
+    let forgetting = report.unrebuildable.iter().map(|group| {
+        format!(
+            "safe to stop: no   group {group} has lost kept entries ({}): its machine could not be rebuilt",
+            Code::KeptEntriesLost
+        )
+    });
+    let mut lines: Vec<String> = forgetting.collect();
     let rows = report.groups.iter().map(|it| {
         let (group, needed) = (it.group.to_string(), it.needed.to_string());
         let keyspace = it.keyspace.clone();
         vec![group, keyspace, needed, names(&it.left), names(&it.lacking)]
     });
     let header = ["GROUP", "KEYSPACE", "NEEDS", "LEFT", "DOWN, BEHIND OR FULL"];
-    format!(
-        "safe to stop: no   {} would have no quorum without {nodes}\n{}",
-        counted(report.groups.len(), "group"),
-        table(&header, rows)
-    )
+    if !report.groups.is_empty() {
+        lines.push(format!(
+            "safe to stop: no   {} would have no quorum without {nodes}\n{}",
+            counted(report.groups.len(), "group"),
+            table(&header, rows)
+        ));
+    }
+    lines.join("\n")
 }
 
 #[cfg(test)]
@@ -177,6 +223,8 @@ mod tests {
 
     /// The third voter, which is to stop.
     const THREE: NodeId = NodeId::new(3);
+
+    static NO_LOGS: BTreeMap<NodeId, LogsReport> = BTreeMap::new();
 
     /// Node 1 leads, and the replica of node 2 is like this.
     fn with(role: ReplicaRole, durable: u64) -> Survey {
@@ -221,7 +269,7 @@ mod tests {
             };
             change(status);
             let later = with(ReplicaRole::Follower, 9);
-            stopping([&survey, &later], &[THREE], &commits_of(&survey)).is_empty()
+            stopping([&survey, &later], &NO_LOGS, &[THREE], &commits_of(&survey)).is_empty()
         };
         for space in [SpaceMark::Soft, SpaceMark::Hard] {
             assert!(!is_safe(&|it| it.shards = vec![shard(0, space)]));
@@ -243,12 +291,66 @@ mod tests {
     #[test]
     fn a_voter_counts_only_if_it_has_what_was_committed_at_the_first_look() {
         let behind = with(ReplicaRole::Follower, 7);
-        let found = stopping([&behind; 2], &[THREE], &commits_of(&behind));
+        let found = stopping([&behind; 2], &NO_LOGS, &[THREE], &commits_of(&behind));
         assert_eq!((&found[0].left, &found[0].lacking), (&vec![1], &vec![2]));
         let earlier = BTreeMap::from([(GroupId::new(1), Index::new(7))]);
-        assert_eq!(stopping([&behind; 2], &[THREE], &earlier), []);
+        assert_eq!(stopping([&behind; 2], &NO_LOGS, &[THREE], &earlier), []);
         let forgot = with(ReplicaRole::Inactive, 9);
-        assert_eq!(stopping([&forgot; 2], &[THREE], &earlier).len(), 1);
-        assert_eq!(stopping([&forgot; 2], &[NodeId::new(4)], &earlier), []);
+        assert_eq!(
+            stopping([&forgot; 2], &NO_LOGS, &[THREE], &earlier).len(),
+            1
+        );
+        assert_eq!(
+            stopping([&forgot; 2], &NO_LOGS, &[NodeId::new(4)], &earlier),
+            []
+        );
+    }
+
+    #[test]
+    fn a_voter_whose_log_was_full_a_moment_ago_does_not_count_although_it_shows_free() {
+        let survey = with(ReplicaRole::Follower, 9);
+        for (shard, count) in [(0, 1), (1, 0)] {
+            let mut log = LogsReport::default();
+            log.lately_full.push(ShardId::new(shard));
+            let logs = BTreeMap::from([(TWO, log)]);
+            assert_eq!(
+                stopping([&survey; 2], &logs, &[THREE], &commits_of(&survey)).len(),
+                count
+            );
+        }
+    }
+
+    fn reporting(code: Code, stopped: Option<&str>) -> Survey {
+        let mut survey = with(ReplicaRole::Follower, 9);
+        let Some(Seen::Up(status)) = survey.seen.get_mut(&TWO) else {
+            unreachable!("it is up")
+        };
+        status.groups[0].stopped = stopped.map(str::to_owned);
+        status.health.push(HealthReason {
+            code: code.number(),
+            since_ms: 0,
+            shard: Some(ShardId::FIRST),
+            group: Some(GroupId::new(1)),
+            text: String::new(),
+        });
+        survey
+    }
+
+    #[test]
+    fn a_voter_that_is_being_rebuilt_does_not_count() {
+        let survey = reporting(Code::MemberBehind, None);
+        let found = stopping([&survey; 2], &NO_LOGS, &[THREE], &commits_of(&survey));
+        assert_eq!(found[0].lacking, [2]);
+    }
+
+    #[test]
+    fn a_machine_that_runs_on_lost_entries_must_not_stop() {
+        assert_eq!(
+            unrebuildable(&reporting(Code::KeptEntriesLost, None), &[TWO]),
+            [1]
+        );
+        let stopped = reporting(Code::KeptEntriesLost, Some("lost"));
+        assert_eq!(unrebuildable(&stopped, &[ONE]), [1]);
+        assert_eq!(unrebuildable(&stopped, &[TWO]), [0; 0]);
     }
 }

@@ -7,10 +7,10 @@ use super::scene::{GROUPS_AT_ONCE, Scene};
 use super::steps::{PAUSE, Runner, insist, judge, refused, unknown};
 use super::system::conclude;
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{NamedNode, at_once};
+use crate::command::cluster::{NamedNode, at_once, entries_in_words};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
-use margay_types::{GroupId, NodeId};
+use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{LogEnd, RecoveryAction, RecoveryRestart};
 use serde::Serialize;
 use std::str::FromStr;
@@ -34,7 +34,7 @@ pub(super) struct Apply {
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     lost: Vec<NamedNode>,
 
-    /// Keep a log even if another node has committed entries that it lacks
+    /// Keep a log although it lacks committed entries: those of another node, or lost ones
     #[arg(long)]
     lose_committed: bool,
 
@@ -79,6 +79,8 @@ struct Kept {
     last: u64,
     /// The node that it continues with.
     node: u16,
+    /// The kept entries that it goes on without.
+    lost_entries: Vec<Index>,
 }
 
 impl Kept {
@@ -89,14 +91,26 @@ impl Kept {
             Choice::Done => return None,
         };
         let group = scene.group.number();
-        Some(Self { group, last, node })
+        let lost_entries = scene.lost_entries.of(NodeId::new(node)).to_vec();
+        Some(Self {
+            group,
+            last,
+            node,
+            lost_entries,
+        })
     }
 
     fn text(&self, nodes: &Nodes) -> String {
         let (group, node) = (self.group, nodes.name(NodeId::new(self.node)));
         match self.last {
             0 => format!("group {group} continues with {node}, empty"),
-            last => format!("group {group} continues with {node}, up to entry {last}"),
+            last if self.lost_entries.is_empty() => {
+                format!("group {group} continues with {node}, up to entry {last}")
+            }
+            _ => format!(
+                "group {group} continues with {node}, without the kept {}",
+                entries_in_words(&self.lost_entries)
+            ),
         }
     }
 }
@@ -271,6 +285,15 @@ fn unconfirmed(scenes: &[Scene], kept: &[Kept], lost: &[NodeId], runner: &Runner
             failure = failure.with("beware", warning);
         }
     }
+    for scene in scenes.iter().filter(|it| it.is_starved()) {
+        for kept in kept.iter().filter(|it| it.group == scene.group.number()) {
+            let entries = scene.lost_entries.in_words(NodeId::new(kept.node));
+            failure = failure.with(
+                "would lose",
+                format!("of group {}, the {entries}", kept.group),
+            );
+        }
+    }
     if !lost.is_empty() {
         failure = failure.with("would give up", nodes.names(lost));
     }
@@ -300,7 +323,11 @@ fn take_over(
     last: LogEnd,
 ) -> Result<(), Failure> {
     for (told, stamp, step) in scene.steps_to_keep(node, last) {
-        if !runner.tell(told, (scene.group, stamp), RecoveryAction::Step(step))? && told == node {
+        let action = match scene.lost_entries.of(node).first() {
+            Some(lost) => RecoveryAction::StepWithout(*lost, step),
+            None => RecoveryAction::Step(step),
+        };
+        if !runner.tell(told, (scene.group, stamp), action)? && told == node {
             let reason = "the replica to keep has ended meanwhile";
             return Err(refused(scene.group, reason));
         }

@@ -44,6 +44,13 @@ impl Wishes {
         if scene.current().any(|it| it.is_taking_over) {
             return Err(refused("another run has just chosen a replica for it"));
         }
+        let running = scene.lost_entries.running();
+        if !scene.is_stuck() && !running.is_empty() {
+            let running = nodes.names(&running);
+            return Err(refused(&format!(
+                "its machine has not stopped on {running}: no entry is given up"
+            )));
+        }
         if !scene.is_stuck() {
             return match scene.leader().map(|leader| nodes.name(leader)) {
                 _ if scene.was_recovered() => Ok(Choice::Done),
@@ -93,6 +100,7 @@ impl Wishes {
             })?,
             Some(node) => named(scene, node, nodes)?,
         };
+        self.demand_consent(scene, kept, nodes)?;
         let ahead = scene.ahead_of(kept);
         if ahead.is_empty() || self.may_lose_committed {
             return Ok(kept);
@@ -106,6 +114,34 @@ impl Wishes {
             None => failure,
         };
         Err(failure.remedy("or accept the loss of answered commands: add --lose-committed"))
+    }
+
+    /// Kept entries are given up only if nobody has them or their effect, and the operator accepts that.
+    fn demand_consent(&self, scene: &Scene, kept: &Survivor, nodes: &Nodes) -> Result<(), Failure> {
+        let (node, entries) = (kept.remains.node, &scene.lost_entries);
+        let refused = |reason: String| refused(scene.group, reason);
+        if scene.has_lost_entries(kept) != scene.is_starved() {
+            let why = match scene.is_starved() {
+                true => "waits for something else than the lost entries",
+                false => "has lost kept entries, and another one may still run",
+            };
+            let failure = refused(format!("the machine on {} {why}", nodes.name(node)));
+            return Err(failure.remedy("leave out --keep"));
+        }
+        if !scene.is_starved() {
+            return Ok(());
+        }
+        if let Some(objection) = entries.objection(node, nodes) {
+            return Err(refused(objection));
+        }
+        if self.may_lose_committed {
+            return Ok(());
+        }
+        let failure = refused(format!(
+            "no node that answers has its {}",
+            entries.in_words(node)
+        ));
+        Err(failure.remedy("accept the loss of answered commands: add --lose-committed"))
     }
 
     fn home_of_empty(&self, group: GroupId, nodes: &Nodes) -> Result<NodeId, Failure> {

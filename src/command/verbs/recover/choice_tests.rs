@@ -1,6 +1,7 @@
 //! What `recover` makes of the answers of the nodes.
 
 use super::choice::{Choice, Wishes};
+use super::lost_entries::Told;
 use super::nodes::Nodes;
 use super::report::{Report, Summary};
 use super::scene::Scene;
@@ -234,4 +235,70 @@ fn a_group_starts_again_only_where_group_0_will_work() {
         let choice = wishes.choose(&Scene::new(group, Vec::new(), &nodes), &nodes);
         assert_eq!(choice.unwrap(), Choice::Empty(NodeId::new(2)));
     }
+}
+
+/// Node 1 leads, and the machines of all three have stopped for lack of entry 5, until `change` says otherwise.
+fn starved(change: impl FnOnce(&mut Told)) -> (Scene, Nodes) {
+    let mut replicas = [1, 2, 3].map(|node| replica(node, Whole, 9));
+    for it in &mut replicas {
+        it.remains.leader = Some(ReplicaNumber::new(1));
+    }
+    let (mut scene, nodes) = scene(&replicas);
+    let mut told = [(); 3].map(|()| Told {
+        lost: vec![Index::new(5)],
+        held: Some(Vec::new()),
+        ..Told::default()
+    });
+    change(&mut told[1]);
+    scene.lost_entries.0 = (1..).map(NodeId::new).zip(told).collect();
+    (scene, nodes)
+}
+
+fn losing() -> Wishes {
+    Wishes {
+        may_lose_committed: true,
+        ..Wishes::default()
+    }
+}
+
+#[test]
+fn lost_entries_are_named_and_given_up_only_on_the_word_of_the_operator() {
+    let (scene, nodes) = starved(|_| {});
+    let advice = Report::new(&scene, &nodes).advice;
+    assert!(
+        advice.contains("kept entry 5") && advice.ends_with("--keep 3 --lose-committed"),
+        "{advice}"
+    );
+    let refused = Wishes::default().choose(&scene, &nodes).unwrap_err();
+    assert!(
+        refused.to_string().contains("--lose-committed"),
+        "{refused}"
+    );
+    assert!(matches!(
+        losing().choose(&scene, &nodes),
+        Ok(Choice::Keep(..))
+    ));
+    let steps = scene.steps_to_keep(NodeId::new(3), LogEnd::default());
+    assert_eq!(
+        Vec::from_iter(steps.iter().map(|it| it.0.number())),
+        [2, 1, 3]
+    );
+}
+
+#[test]
+fn no_entry_is_given_up_while_a_member_has_it_or_its_effect() {
+    let refusal =
+        |(scene, nodes): (Scene, Nodes)| losing().choose(&scene, &nodes).unwrap_err().to_string();
+    let runs = starved(|it| (it.lost, it.runs_at) = (Vec::new(), Some(Index::new(9))));
+    assert!(refusal(runs).contains("has not stopped on node 2"));
+    for held in [Some(vec![Index::new(5)]), None] {
+        let holds = starved(|it| (it.lost, it.held) = (Vec::new(), held));
+        assert!(refusal(holds).contains("node 2 (n2:7400) may still have"));
+    }
+    let (mut scene, nodes) = starved(|_| {});
+    scene.replicas.remove(0);
+    assert!(
+        refusal((scene, nodes)).contains("are well"),
+        "a silent node leads"
+    );
 }

@@ -4,6 +4,7 @@
 //!   plan     what each node has of the group, and what each choice would cost
 //!   apply    all nodes promise a ballot ──> the other replicas stand aside ──> the chosen one leads alone
 //!            ──> group 0 gives up the lost nodes ──> the other nodes get new replicas
+//!            the same for a group whose kept entries no member has: the chosen one goes on without them
 //!   drop     deletes a replica that was set aside because it has more than the chosen one
 //! ```
 
@@ -13,6 +14,7 @@ mod choice;
 mod choice_tests;
 pub mod decisions;
 mod drop;
+mod lost_entries;
 mod nodes;
 mod report;
 mod scene;

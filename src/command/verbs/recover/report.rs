@@ -3,7 +3,7 @@
 use super::nodes::Nodes;
 use super::scene::{Scene, leads};
 use crate::command::terminal::table;
-use margay_types::{GroupId, NodeId, ReplicaNumber};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::admin::{RemainsState, Survivor};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -33,6 +33,8 @@ pub(super) struct Report<'a> {
     needed: usize,
     pub(super) advice: String,
     #[serde(skip)]
+    is_starved: bool,
+    #[serde(skip)]
     nodes: &'a Nodes,
 }
 
@@ -51,10 +53,12 @@ struct Replica {
     /// The ballots of the recoveries that it has gone through.
     history: Vec<String>,
     is_aside: bool,
+    /// The kept entries for lack of which its machine has stopped.
+    lost_entries: Vec<Index>,
 }
 
 impl Replica {
-    fn of(survivor: &Survivor, nodes: &Nodes) -> Self {
+    fn of(survivor: &Survivor, scene: &Scene, nodes: &Nodes) -> Self {
         let remains = &survivor.remains;
         let ballots = survivor.history.recoveries().iter();
         Self {
@@ -71,7 +75,11 @@ impl Replica {
             last_term: remains.last.term.number(),
             committed: remains.committed.number(),
             leads: leads(remains),
-            reason: remains.reason.clone(),
+            reason: remains.reason.clone().or_else(|| {
+                let lacks = || format!("lacks the {}", scene.lost_entries.in_words(remains.node));
+                scene.has_lost_entries(survivor).then(lacks)
+            }),
+            lost_entries: scene.lost_entries.of(remains.node).to_vec(),
             history: ballots.map(|it| it.ballot.to_string()).collect(),
             is_aside: survivor.is_aside,
         }
@@ -121,10 +129,14 @@ impl<'a> Summary<'a> {
             }
             false => "",
         };
+        let starved = self.groups.iter().filter(|it| it.is_starved);
+        let starved: String = starved
+            .map(|it| format!("\nGroup {}: {}", it.group, it.advice))
+            .collect();
         format!(
             "{}\n\n`margay recover plan GROUP` shows what each node has. Bring silent nodes back with their data if \
              you can: then nothing is lost.\nOtherwise each group can continue with its newest log:\n  \
-             margay recover apply --all{}{empty}",
+             margay recover apply --all{}{empty}{starved}",
             table(&header, rows),
             lost_option(&silent)
         )
@@ -134,7 +146,10 @@ impl<'a> Summary<'a> {
 impl<'a> Report<'a> {
     pub(super) fn new(scene: &Scene, nodes: &'a Nodes) -> Self {
         let (well, needed) = scene.quorum();
-        let replicas = scene.replicas.iter().map(|it| Replica::of(it, nodes));
+        let replicas = scene
+            .replicas
+            .iter()
+            .map(|it| Replica::of(it, scene, nodes));
         Self {
             schema: 1,
             group: scene.group.number(),
@@ -145,6 +160,7 @@ impl<'a> Report<'a> {
             well,
             needed,
             advice: advice(scene, nodes),
+            is_starved: scene.is_starved(),
             replicas: replicas.collect(),
             nodes,
         }
@@ -204,7 +220,14 @@ fn advice(scene: &Scene, nodes: &Nodes) -> String {
         );
     }
     let (well, needed) = scene.quorum();
+    let running = scene.lost_entries.running();
     let mut advice = match scene.leader() {
+        _ if scene.is_starved() => advice_when_starved(scene, nodes),
+        _ if !scene.is_stuck() && !running.is_empty() => format!(
+            "Its machine has not stopped on {}. If it is being rebuilt there, look again. Otherwise do not restart \
+             it: overwrite or delete the data of the lost entries, and the other replicas get its state.",
+            nodes.names(&running)
+        ),
         Some(leader) => format!(
             "{} leads the group: there is nothing to recover",
             nodes.name(leader)
@@ -223,6 +246,30 @@ fn advice(scene: &Scene, nodes: &Nodes) -> String {
         );
     }
     advice
+}
+
+fn advice_when_starved(scene: &Scene, nodes: &Nodes) -> String {
+    let Some(best) = scene.best().map(|it| it.remains.node) else {
+        return "no replica that answers can be kept: start another node".to_owned();
+    };
+    if let Some(objection) = scene.lost_entries.objection(best, nodes) {
+        return format!("No machine runs, but {objection}.");
+    }
+    let first = match scene.silent.is_empty() {
+        true => String::new(),
+        false => format!(
+            "First try to bring {} back, with the data.\n",
+            nodes.names(&scene.silent)
+        ),
+    };
+    format!(
+        "No machine runs, and no node that answers has the {}.\n{first}The group can continue without them, and \
+         loses their data; its sessions end, and all other replicas are replaced:\n  \
+         margay recover apply {} --keep {best}{} --lose-committed",
+        scene.lost_entries.in_words(best),
+        scene.group,
+        lost_option(&scene.silent)
+    )
 }
 
 fn advice_when_stuck(scene: &Scene, nodes: &Nodes) -> String {

@@ -1,5 +1,6 @@
 //! What all nodes have of one group. Each node is asked, because the group may have no leader that knows it.
 
+use super::lost_entries::LostEntries;
 use super::nodes::Nodes;
 use super::steps::{Runner, rules_needed};
 use crate::codes::Failure;
@@ -22,6 +23,7 @@ pub(super) struct Scene {
     pub(super) replicas: Vec<Survivor>,
     /// The nodes that may have a vote, and do not answer.
     pub(super) silent: Vec<NodeId>,
+    pub(super) lost_entries: LostEntries,
     /// The nodes that have said what they have.
     answered: BTreeSet<NodeId>,
 }
@@ -87,7 +89,12 @@ impl Scene {
                 replicas.push(*survivor);
             }
         }
-        Ok(Self::new(group, replicas, runner.nodes))
+        let mut scene = Self::new(group, replicas, runner.nodes);
+        if group != GroupId::SYSTEM {
+            let current: Vec<&Survivor> = scene.current().collect();
+            scene.lost_entries = LostEntries::ask(group, &current, runner)?;
+        }
+        Ok(scene)
     }
 
     pub(super) fn new(group: GroupId, replicas: Vec<Survivor>, nodes: &Nodes) -> Self {
@@ -95,6 +102,7 @@ impl Scene {
             group,
             replicas,
             silent: Vec::new(),
+            lost_entries: LostEntries::default(),
             answered: nodes.up.keys().copied().collect(),
         };
         scene.silent = scene.find_silent(nodes);
@@ -234,18 +242,38 @@ impl Scene {
     /// Can the group not go on by itself?
     pub(super) fn is_stuck(&self) -> bool {
         let (well, needed) = self.quorum();
-        self.leader().is_none() && well < needed
+        self.is_starved() || self.leader().is_none() && well < needed
+    }
+
+    /// Is no machine left that could go on, because kept entries are lost? A leader that does not answer may have one.
+    pub(super) fn is_starved(&self) -> bool {
+        let answers = |leader| self.current().any(|it| it.remains.replica == Some(leader));
+        self.lost_entries.first().is_some()
+            && self.lost_entries.running().is_empty()
+            && self
+                .current()
+                .filter_map(|it| it.remains.leader)
+                .all(answers)
+    }
+
+    /// Has its machine stopped for lack of kept entries?
+    pub(super) fn has_lost_entries(&self, it: &Survivor) -> bool {
+        !self.lost_entries.of(it.remains.node).is_empty()
     }
 
     /// The replica with the longest log of the latest term. Of two equal ones, the one that is well. A log that lacks
-    /// what another replica knows to be committed is not the best: old copies of disks can go on in later terms.
+    /// what another replica knows to be committed is not the best: old copies of disks can go on in later terms. A
+    /// replica that has lost kept entries is the best only if no machine runs, and then one whose entries nobody has.
     pub(super) fn best(&self) -> Option<&Survivor> {
-        let candidates = || self.replicas.iter().filter(|it| self.can_keep(it));
+        let is_fit =
+            |it: &&Survivor| self.can_keep(it) && self.has_lost_entries(it) == self.is_starved();
+        let candidates = || self.replicas.iter().filter(is_fit);
         let committed = candidates().map(|it| it.committed.index).max()?;
         let complete = candidates().filter(|it| it.remains.last.index >= committed);
         complete.max_by_key(|it| {
             let is_whole = it.remains.state == RemainsState::Whole;
-            (it.remains.last, is_whole, self.has_vote(it))
+            let is_unrivalled = self.lost_entries.holders(it.remains.node).is_empty();
+            (is_unrivalled, it.remains.last, is_whole, self.has_vote(it))
         })
     }
 
@@ -271,11 +299,16 @@ impl Scene {
             .at(node)
             .map_or((None, None), |it| (it.stamp, it.remains.replica));
         let is_same_group = |other: Option<_>| other.is_none() || stamp.is_none() || other == stamp;
-        let others = self
+        let mut others: Vec<&Survivor> = self
             .current()
-            .filter(|it| it.remains.node != node && is_same_group(it.stamp));
+            .filter(|it| it.remains.node != node && is_same_group(it.stamp))
+            .collect();
+        // Without their leader the others would elect a new one, and the log would grow.
+        others.sort_by_key(|it| leads(&it.remains));
         let (kept, greatest) = (kept.unwrap_or_default(), self.greatest());
-        let steps = others.map(|it| (it.remains.node, it.stamp, RecoverStep::StandAside { kept }));
+        let steps = others
+            .into_iter()
+            .map(|it| (it.remains.node, it.stamp, RecoverStep::StandAside { kept }));
         let steps = steps.chain([(node, stamp, RecoverStep::TakeOver { last, greatest })]);
         let steps = steps.map(|(node, stamp, step)| (node, stamp.unwrap_or_default(), step));
         steps.collect()

@@ -154,6 +154,9 @@ pub(super) fn judge(group: GroupId, node: &str, answer: &RecoveryAnswer) -> Resu
             format!("the replica on {node} is new, and may lack anything")
         }
         RecoveryAnswer::InUse => format!("the replica on {node} is not set aside"),
+        RecoveryAnswer::NotLost => {
+            format!("{node} has the lost entries by now, or knows a machine that runs")
+        }
         RecoveryAnswer::HistoryFull => "the group has had too many recoveries".to_owned(),
         RecoveryAnswer::Step(_) | RecoveryAnswer::Found(_) | RecoveryAnswer::OtherGroup | _ => {
             format!("the replica on {node} has changed meanwhile")

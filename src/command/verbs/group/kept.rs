@@ -1,0 +1,93 @@
+//! The entries that the machine of a group keeps. A command type whose oldest entry never changes may be a leak.
+
+use crate::command::cluster::{Survey, at_once};
+use crate::command::terminal::{rough_size, table};
+use margay_client::operator::{Deadline, ask};
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{KeptReport, KeptRequest};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// What the replica of each node keeps. Nodes of older versions do not tell.
+#[derive(Debug, Default)]
+pub(super) struct Kept(pub(super) BTreeMap<NodeId, KeptReport>);
+
+/// The live entries of a group, for programs.
+#[derive(Debug, Serialize)]
+pub(super) struct Live {
+    /// The node whose replica has counted them, and the last entry that it had applied.
+    node: u16,
+    index: u64,
+    entries: u64,
+    bytes: u64,
+    commands: Vec<Command>,
+}
+
+/// The live entries of one command type.
+#[derive(Debug, Serialize)]
+struct Command {
+    operation: u16,
+    entries: u64,
+    bytes: u64,
+    oldest_index: u64,
+    /// The version of the machine that applied the oldest one.
+    oldest_version: u32,
+}
+
+impl Kept {
+    /// Asks the nodes that answer and have a replica of the group.
+    pub(super) fn of(survey: &Survey, group: GroupId, deadline: Deadline) -> Self {
+        let nodes = survey
+            .up()
+            .filter(|(_, it)| it.groups.iter().any(|it| it.group == group));
+        let nodes: Vec<(NodeId, &str)> = nodes.map(|(it, _)| (it.node, survey.reach(it))).collect();
+        let asked = KeptRequest::new(group, Vec::new());
+        let told = at_once(&nodes, |(node, address)| {
+            Some((*node, ask(address, &asked, deadline).ok()?))
+        });
+        Self(told.into_iter().flatten().collect())
+    }
+
+    /// According to the member that has come furthest. `None` if the machine cannot keep entries.
+    pub(super) fn live(&self, members: impl Iterator<Item = NodeId>) -> Option<Live> {
+        let told = members.filter_map(|node| Some((node, self.0.get(&node)?)));
+        let told = told.filter(|(_, it)| it.live.is_some());
+        let (node, best) = told.max_by_key(|(_, it)| (!it.is_stopped, it.applied))?;
+        let commands = best.live.iter().flatten().map(|it| Command {
+            operation: it.operation,
+            entries: it.count,
+            bytes: it.bytes,
+            oldest_index: it.oldest.number(),
+            oldest_version: it.oldest_version,
+        });
+        let commands: Vec<Command> = commands.collect();
+        Some(Live {
+            node: node.number(),
+            index: best.applied.number(),
+            entries: commands.iter().map(|it| it.entries).sum(),
+            bytes: commands.iter().map(|it| it.bytes).sum(),
+            commands,
+        })
+    }
+}
+
+impl Live {
+    pub(super) fn text(&self) -> String {
+        let (entries, size, index) = (self.entries, rough_size(self.bytes), self.index);
+        let head = format!("live entries {entries}   {size}   at index {index}");
+        if self.commands.is_empty() {
+            return head;
+        }
+        let rows = self.commands.iter().map(|it| {
+            vec![
+                it.operation.to_string(),
+                it.entries.to_string(),
+                rough_size(it.bytes),
+                it.oldest_index.to_string(),
+                it.oldest_version.to_string(),
+            ]
+        });
+        let header = ["COMMAND", "LIVE", "SIZE", "OLDEST", "ITS VERSION"];
+        format!("{head}\n{}", table(&header, rows))
+    }
+}

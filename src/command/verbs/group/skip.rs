@@ -1,7 +1,8 @@
 //! `margay group skip`: skips the callback that stops a group's machine on all nodes.
 
+use super::kept::Kept;
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{ask_leader, demand_known, node_name, read_map};
+use crate::command::cluster::{Survey, ask_leader, demand_known, node_name, read_map};
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::{Deadline, PAUSE};
@@ -58,9 +59,10 @@ impl Skip {
             let deadline = Deadline::after(globals.timeout());
             ask_leader(globals, (&map, group), &asked, deadline)
         };
-        let mut state = ask((Index::ZERO, 0), Intent::Plan)?;
+        let plan = || self.with_rebuilds(ask((Index::ZERO, 0), Intent::Plan)?, globals);
+        let mut state = plan()?;
         while self.is_unsettled(&state) && deadline.pause(PAUSE) {
-            state = ask((Index::ZERO, 0), Intent::Plan)?;
+            state = plan()?;
         }
         let skipped = self.chosen(&state, &map)?;
         while let Some(callback) = skipped.filter(|callback| !is_past(&state, *callback)) {
@@ -87,6 +89,22 @@ impl Skip {
             text,
         );
         Ok(stopped_at.map_or(Exit::Done, |_| Exit::ConditionFalse))
+    }
+
+    /// To its leader, a machine that is being rebuilt looks stopped. But it has not come to the entry yet.
+    fn with_rebuilds(&self, mut state: SkipState, globals: &Globals) -> Result<SkipState, Failure> {
+        if let SkipState::Panicked { unsure, .. } = &mut state
+            && self.yes
+            && !self.force
+            && unsure.is_empty()
+        {
+            let (group, deadline) = (GroupId::new(self.group), Deadline::after(globals.timeout()));
+            let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
+            let told = Kept::of(&survey, group, deadline).0.into_iter();
+            let rebuilt = told.filter(|(_, it)| it.rebuilding_at.is_some() && !it.is_stopped);
+            unsure.extend(rebuilt.map(|(node, _)| node));
+        }
+        Ok(state)
     }
 
     /// Whether the leader has yet to reach the entry, or to hear that the others have stopped.

@@ -3,7 +3,7 @@
 //! ```text
 //!  0             8        12       14       16               24       28      32
 //!  ┌─────────────┬────────┬────────┬────────┬────────────────┬────────┬───────┬──────┬──────┐
-//!  │ magic       │checksum│ format │ kind   │ counter        │ length │ zero  │ body │ zero │
+//!  │ magic       │checksum│ format │ kind   │ counter        │ length │ zero  │ body │ any  │
 //!  │ "MARGAYMF"  │ u32    │ u16    │ u16    │ u64            │ u32    │ u32   │      │      │
 //!  └─────────────┴────────┴────────┴────────┴────────────────┴────────┴───────┴──────┴──────┘
 //! ```
@@ -286,6 +286,8 @@ pub struct ManifestFiles<D: Disk> {
     kind: ManifestKind,
     format: u16,
     counter: u64,
+    /// Both files were written in their whole size, so the next change of a log need only write what it uses.
+    is_whole: bool,
 }
 
 impl<D: Disk> ManifestFiles<D> {
@@ -305,6 +307,7 @@ impl<D: Disk> ManifestFiles<D> {
             kind,
             format: FORMAT_FIRST,
             counter: 0,
+            is_whole: false,
         };
         for path in paths(directory, kind) {
             let opened = files.disk.open(&path, OpenMode::New).await;
@@ -338,6 +341,7 @@ impl<D: Disk> ManifestFiles<D> {
             kind,
             format: first.format.max(second.format).unwrap_or(FORMAT_FIRST),
             counter: 0,
+            is_whole: false,
         };
         let before = first.copy.clone();
         let chosen = choose(first.copy, second.copy).map_err(|cause| StorageError::Manifest {
@@ -381,6 +385,7 @@ impl<D: Disk> ManifestFiles<D> {
             kind,
             format: FORMAT_FIRST,
             counter: chosen.as_ref().map_or(0, |chosen| chosen.copy.counter),
+            is_whole: false,
         };
         Ok((files, chosen))
     }
@@ -390,6 +395,7 @@ impl<D: Disk> ManifestFiles<D> {
     /// # Errors
     /// If the disk fails or is full. Then the files have the old content or the new one.
     pub async fn rewrite(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
+        self.is_whole = false;
         self.make_missing().await?;
         let mut copies = read_copies(&self.disk, &self.directory, self.kind).await?;
         // The best one is written last: it may be the only one.
@@ -428,16 +434,21 @@ impl<D: Disk> ManifestFiles<D> {
 
     async fn replace_in(&mut self, paths: &[PathBuf], body: Vec<u8>) -> Result<(), StorageError> {
         self.counter += 1;
-        let bytes = ManifestCopy {
+        let used_bytes = MANIFEST_HEADER_BYTES + body.len();
+        let mut bytes = ManifestCopy {
             counter: self.counter,
             body,
         }
         .encode_as(self.kind, self.format);
+        if self.is_whole {
+            bytes.truncate(used_bytes.next_multiple_of(crate::limits::WRITE_UNIT_BYTES));
+        }
         for path in paths {
             self.write(path, &bytes)
                 .await
                 .map_err(|error| StorageError::io("write", path, error))?;
         }
+        self.is_whole = self.kind == ManifestKind::Log;
         Ok(())
     }
 

@@ -10,7 +10,7 @@
 //! To add periodic work for a group, implement [`Task`] on the subject's state and name it in `tasks!`. Work for the
 //! whole shard goes into [`Shard::run_upkeep`].
 
-use crate::limits::HOUSE_TICKS;
+use crate::limits::{HOUSE_TICKS, TICK_NS};
 use crate::shard::checkpoint::Checkpoints;
 use crate::shard::context::ShardContext;
 use crate::shard::divergence::OwnChain;
@@ -25,6 +25,7 @@ use crate::shard::shard::Shard;
 use crate::shard::versions::Versions;
 use margay_types::GroupId;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// The periodic work of one subject for one group.
 pub(crate) trait Task {
@@ -94,6 +95,8 @@ impl<S: Seams> Shard<S> {
         self.look_at_kept_entries();
         self.visit_groups();
         self.retry_removals();
+        let elapsed = Duration::from_nanos(HOUSE_TICKS * TICK_NS);
+        self.context.log.on_time(elapsed);
         self.context.log.tend();
         self.retry_creations();
         self.end_late_surveys();

@@ -2,9 +2,9 @@
 
 use crate::client::{Client, GROUP, Told, create, formed, group, keyspace, leader_of};
 use crate::replacing::{begin, finish};
-use crate::world::World;
+use crate::world::{World, log_options};
 use margay::codes::Code;
-use margay::limits::STAMPS_PER_FRAME_MAX;
+use margay::limits::{RESERVE_SEGMENTS, STAMPS_PER_FRAME_MAX};
 use margay::storage::record::{RecordKind, RecordView};
 use margay_simulation::disk_fault::{Fate, Loss};
 use margay_types::{GroupId, Index, Rules, Stamp};
@@ -77,6 +77,23 @@ fn a_deleted_keyspace_ends_its_sessions_and_leaves_its_name() {
     let next = GroupId::new(3);
     world.until("the next number leads", |world| leader_of(world, next));
     assert!(is_gone(&mut world, GROUP).is_some());
+}
+
+/// The first segment also has entries of group 0, and nobody writes after the deletion.
+#[test]
+fn a_quiet_node_gives_back_the_room_of_a_deleted_keyspace() {
+    let mut world = formed(1, 1);
+    let mut client = Client::connect(&mut world, 0, 1);
+    let session = client.open(&mut world);
+    for sequence in 1..=12 {
+        let request = client.count_large(&mut world, session, sequence, 200 << 10);
+        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    }
+    let least = 1 + log_options().spares + RESERVE_SEGMENTS;
+    assert!(world.nodes[0].segments() > least + 1);
+    delete(&mut world);
+    world.steps(1_100);
+    assert_eq!(world.nodes[0].segments(), least);
 }
 
 /// Alone, the node cannot learn from group 0 that the keyspace was deleted. It must know it from its log.

@@ -234,6 +234,8 @@ impl<S: Seams> Shard<S> {
         match self.context.log.remove_group(group) {
             Ok(removed) => {
                 self.membership.inventory.removing.insert(group, removed);
+                let bytes = self.groups.get(&group).map_or(0, |it| it.state_bytes());
+                self.context.log.on_deleted(bytes);
                 self.drop_replica(group);
             }
             Err(error) => self.fail(error.into()),

@@ -54,6 +54,11 @@ impl<D: Disk> Log<D> {
         );
         let own = OwnRecord::new(RecordKind::CheckpointChunk, group).at(Term::ZERO, at);
         let place = self.append_own(own, &[&header.encode(), bytes], Waiter::Nobody)?;
+        self.spares
+            .state()
+            .borrow_mut()
+            .thrift
+            .on_chunk(bytes.len());
         let state = self.groups.expect_mut(group);
         let is_same =
             |next: &NextCheckpoint| next.at == at && next.stream_epoch == header.stream_epoch;

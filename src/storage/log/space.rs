@@ -42,6 +42,7 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::time::Duration;
 
 impl<D: Disk> Log<D> {
     /// Releases the group's entries up to `to`. The caller makes sure that every member it waits for has them, and
@@ -240,7 +241,10 @@ impl<D: Disk> Log<D> {
         applied: impl Fn(GroupId) -> Index,
     ) -> Vec<GroupId> {
         debug_assert_eq!(self.checkpoint_bytes, self.count_checkpoint_bytes());
+        let is_clearing_out = self.spares.state().borrow().thrift.is_clearing_out();
         let (enough, least_bytes) = match self.room() {
+            // A few entries of other groups must not keep the segments of deleted ones.
+            Room::Free if is_clearing_out => (1, self.checkpoint_bytes),
             // Segments with entries are also full of remains of earlier checkpoints.
             Room::Free => (
                 limits::SEGMENTS_BEFORE_CHECKPOINT,
@@ -348,6 +352,18 @@ impl<D: Disk> Log<D> {
             self.spares.state().borrow_mut().forget(&lost);
             self.spares.wake();
         }
+    }
+
+    /// Tells the log that more time has passed. A quiet log needs fewer spares.
+    pub fn on_time(&mut self, elapsed: Duration) {
+        let thrift = &mut self.spares.state().borrow_mut().thrift;
+        thrift.on_time(elapsed, self.written_bytes);
+    }
+
+    /// A group with about this many bytes was deleted, so its segments will not be needed again.
+    pub fn on_deleted(&mut self, bytes: u64) {
+        let thrift = &mut self.spares.state().borrow_mut().thrift;
+        thrift.on_deleted(bytes, self.segment_bytes);
     }
 
     /// Frees unused segments and has spares filled. Called now and then, and when room is short.

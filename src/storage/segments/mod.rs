@@ -4,3 +4,4 @@ pub(crate) mod filling;
 pub(crate) mod spare_state;
 pub(crate) mod spares;
 pub(crate) mod surplus;
+pub(crate) mod thrift;

@@ -6,6 +6,7 @@ use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
 use crate::storage::format::names::SegmentName;
 use crate::storage::segments::surplus::Surplus;
+use crate::storage::segments::thrift::Thrift;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
@@ -34,6 +35,7 @@ pub(crate) struct SpareState<F> {
     fewest_ready: usize,
     /// Number of spares that were not needed for a long time.
     pub(super) too_many: usize,
+    pub(crate) thrift: Thrift,
     /// The spare that is being removed, between two pieces.
     pub(super) surplus: Option<Surplus<F>>,
     /// The disk has so little room that the removal hurries.
@@ -78,6 +80,7 @@ impl<F: Clone> SpareState<F> {
             taken: 0,
             fewest_ready: ready.len(),
             too_many: 0,
+            thrift: Thrift::default(),
             surplus: None,
             is_room_missed: false,
             outrun_switches: 0,
@@ -178,7 +181,7 @@ impl<F: Clone> SpareState<F> {
     pub(super) fn has_work(&self) -> bool {
         self.is_stale
             || self.can_reuse()
-            || self.has_too_many()
+            || self.surplus_count() > 0
             || self.must_fill()
             || self.unfilled().is_some()
             || self.may_have_remains
@@ -191,8 +194,11 @@ impl<F: Clone> SpareState<F> {
         is_enough.then(unfilled).flatten()
     }
 
-    fn has_too_many(&self) -> bool {
-        self.too_many > 0 && self.ready.len() > self.wanted
+    /// Number of spares that are to be removed.
+    pub(super) fn surplus_count(&self) -> usize {
+        let by_time = self.thrift.surplus_count(self.entries.len(), self.wanted);
+        let unwanted = self.ready.len().saturating_sub(self.wanted);
+        self.too_many.max(by_time).min(unwanted)
     }
 
     /// Only the oldest freed segment may be reused. A later one may contain records that cancel records in an earlier
@@ -223,8 +229,9 @@ impl<F: Clone> SpareState<F> {
         if let Some(surplus) = self.surplus.take_if(|_| self.is_room_missed || !must_fill) {
             return Some(Step::Shrink(surplus));
         }
-        if self.has_too_many() {
-            self.too_many -= 1;
+        if self.surplus_count() > 0 {
+            self.too_many = self.too_many.saturating_sub(1);
+            self.thrift.on_removed();
             self.fewest_ready = self.fewest_ready.saturating_sub(1);
             let SpareSegment { name, file } = self.ready.pop_back()?;
             return Some(Step::Unlist(Surplus::new(name.number, file)));

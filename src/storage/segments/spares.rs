@@ -19,8 +19,9 @@
 //!
 //! The number of segments in use rises and falls with every checkpoint. So a spare is surplus only if it was not needed
 //! during many switches. If spares were removed as soon as there are more than wanted, they would soon have to be
-//! filled again, and every byte of the log would be written twice. A removal takes seconds, so other work goes on
-//! between its pieces: see [`super::surplus`].
+//! filled again, and every byte of the log would be written twice. A quiet log, and one whose groups were deleted,
+//! does not wait for switches: see [`super::thrift`]. A removal takes seconds, so other work goes on between its
+//! pieces: see [`super::surplus`].
 //!
 //! The log and a background task share [`SpareState`]. The task runs only while there is work.
 
@@ -193,14 +194,14 @@ impl<D: Disk> Spares<D> {
     /// Gives back a piece of a surplus spare, or removes its file after the last one.
     async fn shrink(&self, mut surplus: Surplus<D::File>) {
         let free_bytes = self.disk.free_bytes(&self.directory).await.unwrap_or(0);
-        let is_missed = {
+        let is_hurried = {
             let mut state = self.state.borrow_mut();
-            let surplus_bytes = (state.too_many as u64 + 1) * self.segment_bytes;
+            let surplus_bytes = (state.surplus_count() as u64 + 1) * self.segment_bytes;
             state.is_room_missed =
                 state.is_disk_full || surplus::is_missed(surplus_bytes, free_bytes);
-            state.is_room_missed
+            state.is_room_missed || state.thrift.is_clearing_out()
         };
-        let pause = surplus::pause_of(self.pause, is_missed);
+        let pause = surplus::pause_of(self.pause, is_hurried);
         if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
             self.state.borrow_mut().surplus = Some(surplus);
         } else if surplus.remove(&self.disk, &self.directory).await.is_err() {

@@ -2,9 +2,11 @@ use super::*;
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::OpenMode;
 use crate::storage::device::test_disk::{TestDisk, TestFile, run};
-use crate::storage::manifest::ManifestKind;
+use crate::storage::manifest::{FILE_NAMES, ManifestCopy, ManifestKind};
 use crate::storage::options::LogOptions;
 use crate::storage::segments::filling::format_log;
+use crate::storage::segments::thrift::QUIET_BYTES_PER_SECOND;
+use std::ops::Range;
 
 const DIRECTORY: &str = "data/log-1";
 const SEGMENT_BYTES: u64 = 128 << 10;
@@ -184,6 +186,100 @@ fn spares_that_nobody_needed_for_long_are_removed_piece_by_piece() {
     assert_eq!(spares.state().borrow().ready_count(), 2);
     assert_eq!(disk.names().len(), 2);
     assert_eq!(disk.punched.get(), 2 * (128 << 10));
+}
+
+/// A log that wants one spare, and has twelve after a burst.
+fn after_a_burst(disk: &TestDisk) -> Spares<TestDisk> {
+    let mut spares = spares(disk, 4, 12);
+    spares.wake();
+    disk.run_tasks();
+    let ready = spares.state().borrow().ready.iter().cloned().collect();
+    let state = SpareState::new(listed(disk), ready, 1, 16);
+    spares.state().replace(state);
+    spares.pause = Duration::from_millis(8);
+    disk.free.set(u64::MAX);
+    spares
+}
+
+/// Lets these seconds of the log's life pass. Returns the number of its segments after them.
+fn live(spares: &Spares<TestDisk>, disk: &TestDisk, seconds: Range<u64>, pace_bytes: u64) -> usize {
+    for second in seconds {
+        let mut state = spares.state().borrow_mut();
+        let written_bytes = (second + 1) * pace_bytes;
+        state.thrift.on_time(Duration::from_secs(1), written_bytes);
+        drop(state);
+        spares.wake();
+        disk.run_tasks();
+    }
+    disk.names().len()
+}
+
+fn delete(spares: &Spares<TestDisk>, bytes: u64) {
+    let thrift = &mut spares.state().borrow_mut().thrift;
+    thrift.on_deleted(bytes, SEGMENT_BYTES);
+}
+
+#[test]
+fn a_quiet_log_gives_back_what_a_burst_took() {
+    let (disk, pace) = (TestDisk::new(), QUIET_BYTES_PER_SECOND);
+    let spares = after_a_burst(&disk);
+    assert_eq!(live(&spares, &disk, 0..9, pace), 12);
+    let round = 1 + limits::SEGMENTS_BEFORE_CHECKPOINT + 2;
+    assert_eq!(live(&spares, &disk, 9..10, pace), round);
+    assert_eq!(disk.paused.get().as_millis(), 6 * 32, "slowly");
+    assert_eq!(live(&spares, &disk, 10..100, pace), round);
+}
+
+#[test]
+fn a_quiet_log_hurries_to_give_back_all_after_a_deletion() {
+    let disk = TestDisk::new();
+    let spares = after_a_burst(&disk);
+    live(&spares, &disk, 0..10, 0);
+    let before = disk.paused.get();
+    delete(&spares, SEGMENT_BYTES);
+    assert_eq!(live(&spares, &disk, 10..11, 0), 1);
+    assert_eq!((disk.paused.get() - before).as_millis(), 5 * 2);
+}
+
+#[test]
+fn a_checkpoint_does_not_make_a_log_busy() {
+    let disk = TestDisk::new();
+    let spares = after_a_burst(&disk);
+    live(&spares, &disk, 0..9, 0);
+    spares.state().borrow_mut().thrift.on_chunk(100 << 20);
+    assert!(live(&spares, &disk, 9..10, 10 << 20) < 12);
+}
+
+/// The file has room for all segments that a log may ever have, and changes with each one that is freed.
+#[test]
+fn a_change_of_the_manifest_writes_only_what_is_listed() {
+    let disk = TestDisk::new();
+    let spares = spares(&disk, 4, 1);
+    let path = Path::new(DIRECTORY).join(FILE_NAMES[0]);
+    let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
+    let unit = limits::WRITE_UNIT_BYTES;
+    let mark = Block::holding(&vec![7; unit]).whole();
+    run(disk.write(&file, unit as u64, mark)).unwrap();
+    switch(&spares, &disk, 1);
+    let bytes = disk.contents(&path).unwrap();
+    assert_eq!(
+        (bytes.len(), bytes[unit]),
+        (ManifestKind::Log.file_bytes(), 7)
+    );
+    assert!(ManifestCopy::parse(ManifestKind::Log, &bytes).is_ok());
+    assert!(listed(&disk).iter().any(|it| it.name.generation == 2));
+}
+
+#[test]
+fn a_busy_log_gives_back_once_what_deleted_groups_filled() {
+    let (disk, pace) = (TestDisk::new(), 2 * QUIET_BYTES_PER_SECOND);
+    let spares = after_a_burst(&disk);
+    assert_eq!(live(&spares, &disk, 0..100, pace), 12);
+    (0..7).for_each(|_| delete(&spares, SEGMENT_BYTES / 2));
+    assert_eq!(live(&spares, &disk, 100..101, pace), 9);
+    assert_eq!(live(&spares, &disk, 101..200, pace), 9);
+    delete(&spares, SEGMENT_BYTES / 2);
+    assert_eq!(live(&spares, &disk, 200..210, pace), 9, "an old half");
 }
 
 /// Four spares, of which two were not needed for long. The task has not begun to remove them.

@@ -34,7 +34,8 @@ struct Arguments {
     /// Nothing fails.
     #[arg(long)]
     calm: bool,
-    /// Adds a fault or a checker that not every run has; `all` for each but `recovery`. May be repeated.
+    /// A fault or a checker instead of those that each seed draws; `all` for each but `recovery`, or `none`. May be
+    /// repeated.
     #[arg(long = "try", value_name = "NAME")]
     tried: Vec<String>,
     /// Breaks this rule on purpose.
@@ -68,6 +69,7 @@ fn trials_of(names: &[String]) -> Option<Trials> {
     let mut trials = Trials::standing();
     for name in names {
         trials = match name.as_str() {
+            "none" => trials,
             "all" => Trial::ALL
                 .into_iter()
                 .filter(|it| *it != Trial::Recovery)
@@ -118,7 +120,10 @@ fn main() -> ExitCode {
             shard_count: None,
             faulty_ns: arguments.faulty_ms * 1_000_000,
             has_faults: !arguments.calm,
-            trials,
+            trials: match arguments.tried.is_empty() {
+                true => Trials::drawn(seed),
+                false => trials,
+            },
             echo,
         };
         let trace = Trace::new(options.echo);

@@ -6,8 +6,8 @@ use margay_simulation::trace::{Echo, Trace};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{iter, thread};
 
-/// Runs these seeds with the usual faults and those of `trials`, and fails if one of them breaks a promise. The reports
-/// come in any order.
+/// Runs these seeds with the usual faults and those of `trials`, and fails if one of them breaks a promise. Without
+/// `trials`, each seed draws its own. The reports come in any order.
 pub(crate) fn demand_kept(
     trials: &[Trial],
     faulty_ms: u64,
@@ -42,7 +42,10 @@ pub(crate) fn demand_kept(
 fn run_seed(trials: &[Trial], faulty_ms: u64, seed: u64) -> Result<Report, String> {
     let usual = RunOptions::of_seed(seed, faulty_ms);
     let options = RunOptions {
-        trials: trials.iter().copied().fold(usual.trials, Trials::with),
+        trials: match trials {
+            [] => Trials::drawn(seed),
+            named => named.iter().copied().fold(usual.trials, Trials::with),
+        },
         ..usual
     };
     let trace = Trace::new(Echo::Quiet);

@@ -1,4 +1,4 @@
-//! Faults that not every run has.
+//! Trials one by one. The ordinary seeds draw and mix them.
 
 use crate::seeds::demand_kept;
 use margay_simulation::faults::trials::Trial;
@@ -8,31 +8,31 @@ use margay_simulation::trace::{Echo, Trace};
 /// Each deletion of a keyspace reaches every node, and no promise is broken meanwhile.
 #[test]
 fn keyspaces_are_deleted_under_all_faults() {
-    demand_kept(&[Trial::Deleting], 2_000, 1..=40);
+    demand_kept(&[Trial::Deleting], 2_000, 1..=15);
 }
 
 /// Each replacement ends, and no promise is broken meanwhile.
 #[test]
 fn replicas_are_replaced_under_all_faults() {
-    demand_kept(&[Trial::Replacing], 2_000, 1..=40);
+    demand_kept(&[Trial::Replacing], 2_000, 1..=15);
 }
 
 /// Each change of members ends, cancelled or not, and no promise is broken meanwhile.
 #[test]
 fn replicas_are_moved_under_all_faults() {
-    demand_kept(&[Trial::Moving], 2_000, 1..=30);
+    demand_kept(&[Trial::Moving], 2_000, 1..=20);
 }
 
 /// Each change of the nodes ends, and no promise is broken meanwhile.
 #[test]
 fn nodes_come_and_go_under_all_faults() {
-    demand_kept(&[Trial::Nodes], 3_000, 1..=20);
+    demand_kept(&[Trial::Nodes], 3_000, 1..=10);
 }
 
 /// Damaged replicas are repaired by others, and nothing is lost.
 #[test]
 fn bits_that_flip_are_repaired_under_all_faults() {
-    demand_kept(&[Trial::Flips], 5_000, 1..=30);
+    demand_kept(&[Trial::Flips], 5_000, 1..=15);
     // Entries that were just repaired are still in memory, and another member asks for them.
     demand_kept(&[Trial::Flips], 20_000, [246]);
     // The node is paused from before its last batch has a witness until the flip.
@@ -45,9 +45,17 @@ fn bits_that_flip_are_repaired_under_all_faults() {
 /// Replicas that forgot get everything back, and nothing is lost.
 #[test]
 fn older_disks_are_put_back_under_all_faults() {
-    demand_kept(&[Trial::OlderDisk], 2_000, 1..=12);
+    demand_kept(&[Trial::OlderDisk], 2_000, 1..=6);
     // A mistake of a machine keeps a third replica behind.
     demand_kept(&[Trial::OlderDisk], 2_000, [1_489, 1_584]);
+    // The cluster has grown from one node, so some groups have no other voter.
+    demand_kept(&[Trial::OlderDisk, Trial::Nodes], 2_000, [500_062]);
+}
+
+/// Idle sessions cost few writes, and logs give back the segments that the faults made them take.
+#[test]
+fn logs_at_rest_write_and_keep_little() {
+    demand_kept(&[Trial::Rest], 2_000, 1..=8);
 }
 
 /// Two operators recover what is left of a cluster. No survivor loses committed entries, and all groups serve.

@@ -1,9 +1,10 @@
 //! Faults and checkers that can be turned on one by one.
 //!
-//! Every run has those of [`Trials::STANDING`]. The others make runs longer, and are off until they are named on the
-//! command line.
+//! Every run has those of [`Trials::STANDING`]. The others make runs longer, so each seed draws some of them, unless
+//! some are named on the command line.
 
 use crate::faults::mistaken::Mistake;
+use margay_types::Random;
 use std::fmt;
 
 /// A fault or a checker that can be turned on.
@@ -87,6 +88,19 @@ impl Trial {
         Self::ALL.into_iter().find(|trial| trial.name() == name)
     }
 
+    /// One seed in this many draws it. The dear ones are so rare that all add about half to the average run.
+    const fn rarity(self) -> u64 {
+        match self {
+            Self::Mistake(_) | Self::LargeState | Self::Heard => 1,
+            Self::Replacing | Self::Flips => 4,
+            Self::Moving => 5,
+            Self::Deleting => 8,
+            Self::Rest | Self::Nodes => 20,
+            Self::OlderDisk => 32,
+            Self::Recovery => 64,
+        }
+    }
+
     fn bit(self) -> u32 {
         let at = Self::ALL.iter().position(|it| *it == self);
         1 << at.expect("all are listed")
@@ -105,6 +119,15 @@ impl Trials {
     #[must_use]
     pub fn standing() -> Self {
         Self::STANDING.into_iter().fold(Self(0), Self::with)
+    }
+
+    /// The trials of an ordinary run of this seed. The random source is separate.
+    #[must_use]
+    pub fn drawn(seed: u64) -> Self {
+        let mut random = Random::new(seed ^ 0x7472_6961_6C73);
+        let all = Trial::ALL.into_iter();
+        let drawn = all.filter(|trial| random.below(trial.rarity()) == 0);
+        drawn.fold(Self(0), Self::with)
     }
 
     /// Adds a trial to the set.
@@ -148,6 +171,17 @@ mod tests {
             let alone = Trials::default().with(trial);
             let held = Trial::ALL.into_iter().filter(|it| alone.has(*it));
             assert!(held.eq([trial]));
+        }
+    }
+
+    #[test]
+    fn a_thousand_seeds_draw_each_trial_and_all_have_the_standing_ones() {
+        for trial in Trial::ALL {
+            let seeds = (1..=1_000).filter(|seed| Trials::drawn(*seed).has(trial));
+            match Trials::STANDING.contains(&trial) {
+                true => assert_eq!(seeds.count(), 1_000, "{trial:?}"),
+                false => assert!((5..300).contains(&seeds.count()), "{trial:?}"),
+            }
         }
     }
 }

@@ -25,8 +25,8 @@ pub struct RunOptions {
 }
 
 impl RunOptions {
-    /// The options that every test uses for a seed: everything is drawn, faults come for `faulty_ms`, and nothing is
-    /// printed.
+    /// The options that tests start from: the world is drawn, it has only the standing trials, faults come for
+    /// `faulty_ms`, and nothing is printed.
     #[must_use]
     pub fn of_seed(seed: u64, faulty_ms: u64) -> Self {
         Self {

@@ -77,6 +77,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     let (seed, kinds) = (options.seed, schedule.kinds());
     let nodes_and_faults = format!("seed {seed}: {node_count} nodes, {peer_order:?}, {kinds:?}");
     trace.note(0, &nodes_and_faults);
+    trace.note(0, &format!("trials {:?}", options.trials));
     trace.note(0, &format!("{rulebook:?} {network:?} {workload:?}"));
     let network = Network::new(network, random.next_number());
     let mut world = World::new(nodes, network, operator, (random, trace));

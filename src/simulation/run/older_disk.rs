@@ -5,16 +5,18 @@
 //! ```
 //!
 //! Only the others can tell a replica what it forgot. So they are well when the copy is put back, and stay so until
-//! they were asked. Otherwise a majority could forget, and an operator would have to decide.
+//! they were asked. Otherwise a majority could forget, and an operator would have to decide. A replica that is
+//! newer than the copy may be lost altogether: the node reports that, and the operator replaces it.
 
 use crate::disk::fault::{Fate, FaultPlan, Loss};
 use crate::faults::schedule::Schedule;
 use crate::network::Place;
 use crate::node::node::Node;
+use crate::users::errand::Errand;
 use crate::world::world::World;
 use margay::shard::Shard;
 use margay_raft::Standing;
-use margay_types::{GroupId, Index};
+use margay_types::{GroupId, Index, ReplicaNumber};
 use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
@@ -22,6 +24,8 @@ const MS: u64 = 1_000_000;
 const REMEMBERED_NS: u64 = 2_000 * MS;
 /// How long a calm world is given to reach a state.
 const PATIENCE_NS: u64 = 10_000 * MS;
+/// The pause between two looks of the operator at the node.
+const EXAMINED_NS: u64 = 500 * MS;
 
 impl World {
     /// Plays the schedule above, with faults for `faulty_ns` in each part. Returns the number of replicas that were
@@ -40,10 +44,12 @@ impl World {
         let commits = groups.map(|(group, it)| (*group, it.commit_index()));
         let commits = commits.collect();
         self.run_for(REMEMBERED_NS)?;
-        if !self.are_all_well() || !self.have_all_reached(&commits) {
+        if !self.are_all_well() || !self.have_all_reached(&commits) || !self.have_all_three_voters()
+        {
             return Ok(0);
         }
-        let groups = self.nodes[place].replicas().count();
+        let had = self.nodes[place].replicas();
+        let had = had.map(|it| (it.group, it.replica.number())).collect();
         self.crash(place, &Loss::All(Fate::Kept));
         self.durability.forget(place);
         self.nodes[place].disk.end();
@@ -54,7 +60,7 @@ impl World {
         self.nodes[place].start(self.now_ns);
         let text = format!("node {place} starts with an older copy of its disk");
         self.trace.note(self.now_ns, &text);
-        if self.run_until(|world| world.has_asked_all(place, groups))? {
+        if self.look_after(place, &had)? {
             self.schedule = faults;
         }
         let replicas = self.nodes[place].replicas();
@@ -68,17 +74,50 @@ impl World {
         self.nodes.iter().all(Node::is_well) && self.operator.is_idle()
     }
 
+    /// A cluster that has grown from one node has groups in which nobody else remembers.
+    fn have_all_three_voters(&self) -> bool {
+        let mut replicas = self.nodes.iter().flat_map(Node::replicas);
+        replicas.all(|view| view.replica.configuration().voters.len() >= 3)
+    }
+
     /// A replica whose machine has a mistake may stay behind for good. It could not stand in for one that forgets.
     fn have_all_reached(&self, commits: &BTreeMap<GroupId, Index>) -> bool {
         let mut replicas = self.nodes.iter().flat_map(Node::replicas);
         replicas.all(|view| Some(&view.replica.commit_index()) >= commits.get(&view.group))
     }
 
-    /// Whether the node has this many replicas again, and each of them knows if it forgot something.
-    fn has_asked_all(&self, place: Place, groups: usize) -> bool {
+    /// Replaces what the node reports as lost, until it has asked all. Returns whether that was in time.
+    fn look_after(
+        &mut self,
+        place: Place,
+        had: &BTreeMap<GroupId, ReplicaNumber>,
+    ) -> Result<bool, String> {
+        let end_ns = self.now_ns + 3 * PATIENCE_NS;
+        while self.now_ns < end_ns {
+            self.run_for(EXAMINED_NS)?;
+            if !self.operator.is_idle() {
+                continue;
+            }
+            if self.has_asked_all(place, had) {
+                return Ok(true);
+            }
+            if let Some((_, node)) = self.nodes[place].membership() {
+                self.operator.add(self.now_ns, Errand::Examine(place, node));
+                self.run_for(EXAMINED_NS / 5)?;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether the node has these replicas again, or later ones, and each of them knows if it forgot something.
+    fn has_asked_all(&self, place: Place, had: &BTreeMap<GroupId, ReplicaNumber>) -> bool {
         let node = &self.nodes[place];
         let mut replicas = node.replicas().map(|view| view.replica);
-        node.replicas().count() >= groups
+        let is_back = |(group, number): (&GroupId, &ReplicaNumber)| {
+            let view = self.replica(place, *group);
+            view.is_some_and(|it| it.replica.number() >= *number)
+        };
+        had.iter().all(is_back)
             && node.shards().all(Shard::repairs)
             && replicas.all(|it| it.has_asked_all() || it.standing() == Standing::Fenced)
     }

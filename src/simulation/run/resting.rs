@@ -50,6 +50,10 @@ impl World {
         let after = self.measure();
         for (place, (before, after)) in before.iter().zip(&after).enumerate() {
             let node = &self.nodes[place];
+            // The process of a node that is gone has ended, and its disk stays as it was.
+            if !node.is_listening() && self.dismissed.contains(&node.incarnation) {
+                continue;
+            }
             let segments_bytes = u64::from(node.shard_count) * node.log_options.segment_bytes;
             let written_bytes = after.written_bytes - before.written_bytes;
             let entries = after.entries - before.entries;

@@ -8,13 +8,14 @@ use crate::faults::mistaken::MISTAKEN;
 use crate::network::Place;
 use crate::users::moving::Moving;
 use crate::users::reshaping::Reshaping;
-use margay_types::{GroupId, Index};
+use margay::codes::Code;
+use margay_types::{GroupId, Index, NodeId};
 use margay_wire::WireError;
 use margay_wire::admin::{
-    Bootstrap, BootstrapAnswer, ChangeRefusal, ClusterSetting, KeyspaceCreate, KeyspaceCreated,
-    KeyspaceDelete, KeyspaceDeleted, KeyspaceListRequest, KeyspaceRefusal, Raise, ReplaceRefusal,
-    Replacement, ReplicaReplace, Request, SettingsRequest, Upgrade, UpgradeRequest, read_answer,
-    write_request,
+    Bootstrap, BootstrapAnswer, ChangeRefusal, ClusterSetting, Intent, KeyspaceCreate,
+    KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceListRequest, KeyspaceRefusal, Raise,
+    ReplaceRefusal, Replacement, ReplicaReplace, Request, SettingsRequest, StatusRequest, Upgrade,
+    UpgradeRequest, read_answer, write_request,
 };
 
 /// Under older rules, a keyspace is refused while some of its groups would have no quorum.
@@ -34,6 +35,8 @@ pub enum Errand {
     Raise(Raise),
     /// Give a node a new replica of a group.
     Replace(ReplicaReplace),
+    /// Ask the node at this place for its health, and replace a replica that it reports as lost.
+    Examine(Place, NodeId),
     /// Change the members of groups.
     Moving(Moving),
     /// Change the nodes of the cluster.
@@ -83,7 +86,7 @@ impl Errand {
     /// The node that must be asked; `None` if any node will do.
     pub(crate) fn place(&self) -> Option<Place> {
         match self {
-            Self::Bootstrap(node) => Some(*node),
+            Self::Bootstrap(node) | Self::Examine(node, _) => Some(*node),
             Self::Reshaping(reshaping) => reshaping.place(),
             Self::Keyspace(_)
             | Self::Doubted(_)
@@ -99,9 +102,11 @@ impl Errand {
     /// of three errands would always meet the same node.
     pub(crate) fn pause_ns(&self) -> u64 {
         match self {
-            Self::Bootstrap(_) | Self::Keyspace(_) | Self::Doubted(_) | Self::Raise(_) => {
-                50_000_000
-            }
+            Self::Bootstrap(_)
+            | Self::Examine(..)
+            | Self::Keyspace(_)
+            | Self::Doubted(_)
+            | Self::Raise(_) => 50_000_000,
             Self::Replace(replace) => {
                 let (group, node) = (replace.group.number(), replace.node.number());
                 (60 + 11 * u64::from(group) + 3 * u64::from(node)) * 1_000_000
@@ -126,6 +131,13 @@ impl Errand {
             Self::Keyspace(create) => write_request(out, 1, create),
             Self::Doubted(_) => write_request(out, 1, &KeyspaceListRequest),
             Self::Replace(replace) => write_request(out, 1, replace),
+            Self::Examine(..) => {
+                let request = StatusRequest {
+                    from_group: GroupId::SYSTEM,
+                    groups_max: 1,
+                };
+                write_request(out, 1, &request)
+            }
             Self::Moving(moving) => moving.write(out),
             Self::Passing(passing) => match passing.deletion() {
                 Some(delete) => write_request(out, 1, &delete),
@@ -194,6 +206,7 @@ impl Errand {
                 Some(Replacement::Refused(refusal)) => judge_refusal(refusal),
                 other => Verdict::Wrong(format!("a replacement is answered {other:?}")),
             },
+            Self::Examine(_, node) => judge_health(*node, output),
             Self::Moving(moving) => match moving.after(output) {
                 Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Moving(it))),
                 Err(what) => Verdict::Wrong(what),
@@ -253,6 +266,24 @@ fn judge_list(asked: &KeyspaceCreate, output: &[u8]) -> Verdict {
             asked: asked.clone(),
             groups: keyspace.groups,
         })
+    })
+}
+
+/// Group 0 comes first, as the manual says.
+fn judge_health(node: NodeId, output: &[u8]) -> Verdict {
+    let Some(status) = answer_of::<StatusRequest>(output) else {
+        return Verdict::Wrong("the status of a node cannot be read".to_owned());
+    };
+    let reasons = status.health.iter();
+    let lost = reasons.filter(|it| it.code == Code::LostReplica.number());
+    let first = lost.filter_map(|it| it.group).min();
+    first.map_or(Verdict::Done, |group| {
+        Verdict::Then(Errand::Replace(ReplicaReplace {
+            group,
+            node,
+            replica: None,
+            intent: Intent::Begin,
+        }))
     })
 }
 

@@ -10,7 +10,7 @@
 
 use crate::network::{ConnectionNumber, Keep, Network, Order, Parcel, Place};
 use crate::users::errand::{Errand, Made, Verdict};
-use margay_types::{ClusterId, GroupId};
+use margay_types::{ClusterId, GroupId, Random};
 use margay_wire::Refusal;
 use margay_wire::client::{Answer, response};
 use margay_wire::hello::HELLO_BYTES;
@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 
 /// How long the operator waits for an answer.
 const PATIENCE_NS: u64 = 1_500_000_000;
+/// The most that is added to the pause before a refused order is repeated.
+const JITTER_NS: u64 = 200_000_000;
 
 /// A connection with a request that has no answer yet.
 struct Call {
@@ -98,6 +100,11 @@ impl Operator {
         self.errands.retain(|_, errand| !is_meant(errand));
     }
 
+    /// Drops the errand for which it has just dialed.
+    pub fn withdraw(&mut self, now_ns: u64, network: &mut Network) {
+        self.hang_up(now_ns, network);
+    }
+
     /// Whether all errands are done.
     #[must_use]
     pub fn is_idle(&self) -> bool {
@@ -153,7 +160,12 @@ impl Operator {
 
     fn try_later(&mut self, now_ns: u64, network: &mut Network) {
         if let Some(errand) = self.hang_up(now_ns, network) {
-            self.add(now_ns + errand.pause_ns(), errand);
+            // At an equal pace, two orders for one keyspace would undo each other before either is confirmed.
+            let jitter_ns = match matches!(errand, Errand::Moving(_)) {
+                true => Random::new(self.errand_count).below(JITTER_NS),
+                false => 0,
+            };
+            self.add(now_ns + errand.pause_ns() + jitter_ns, errand);
         }
     }
 

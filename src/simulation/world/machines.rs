@@ -2,6 +2,7 @@
 
 use crate::disk::fault::{Fate, Loss};
 use crate::network::{Keep, Place};
+use crate::users::errand::Errand;
 use crate::users::reshaping::Step;
 use crate::world::world::World;
 use margay_wire::admin::{AddressesSet, NodeChange};
@@ -12,6 +13,20 @@ const MOVING_NS: u64 = 50_000_000;
 const DEAD_NS: u64 = 1_500_000_000;
 
 impl World {
+    /// Whether the step would take a node away for good while a group may lack another voter: one that is replaced,
+    /// damaged or fenced. Together they can be its majority. A removal is the last step, so nothing else is lost if
+    /// it is left out.
+    pub(crate) fn is_second_fault(&self, step: &Step) -> bool {
+        let Step::Remove(_, incarnation) = step else {
+            return false;
+        };
+        let left = self.operator.left();
+        let replaces = left.iter().any(|it| matches!(it, Errand::Replace(_)));
+        let mut nodes = self.nodes.iter();
+        let is_damaged = nodes.any(|it| (it.is_flipped || it.is_put_back) && !it.is_well());
+        !self.dismissed.contains(incarnation) && (replaces || is_damaged)
+    }
+
     /// Prepares the machines for a step of the operator. It is called again for each repeat of the step.
     pub(crate) fn prepare_for(&mut self, step: &Step) {
         match step {

@@ -14,7 +14,11 @@ impl World {
     pub(crate) fn drive_operator(&mut self) {
         if let Some((connection, node)) = self.operator.act(self.now_ns, &mut self.network) {
             if let Some(Errand::Reshaping(reshaping)) = self.operator.asked() {
-                self.prepare_for(&reshaping.step().clone());
+                let step = reshaping.step().clone();
+                if self.is_second_fault(&step) {
+                    return self.operator.withdraw(self.now_ns, &mut self.network);
+                }
+                self.prepare_for(&step);
             }
             self.connect(connection, node);
         }

@@ -25,3 +25,6 @@ pub use operations::{
     List, NAME_BYTES_MAX, Purge, Push, QUEUES_MAX, Read, Ready, Receipt, Refused, Retried, Retry,
     Summary, TAKERS_MAX, Take, Taken,
 };
+
+#[cfg(test)]
+mod queue_tests;

@@ -16,13 +16,18 @@ pub const NAME_BYTES_MAX: usize = 255;
 pub const BATCH_ITEMS_MAX: usize = 1_024;
 
 /// Queues of a group. Test: `a_group_has_only_so_many_queues_and_waiting_takers`.
-pub const QUEUES_MAX: usize = 65_536;
+pub const QUEUES_MAX: usize = scaled(65_536);
 
 /// Takers that wait, in all queues of a group. Test: `a_group_has_only_so_many_queues_and_waiting_takers`.
-pub const TAKERS_MAX: usize = 200_000;
+pub const TAKERS_MAX: usize = scaled(200_000);
 
 /// Items of a group that are leased at the same time. Test: `a_group_leases_only_so_many_items`.
-pub const LEASED_MAX: usize = 250_000;
+pub const LEASED_MAX: usize = scaled(250_000);
+
+/// The unit tests of this crate reach a limit by a command for each unit, so theirs are lower.
+const fn scaled(limit: usize) -> usize {
+    if cfg!(test) { limit / 32 } else { limit }
+}
 
 /// The options of a keyspace with queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

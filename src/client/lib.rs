@@ -37,6 +37,7 @@
 //! | other timeouts and limits | [`Options::builder`], `connect_with` |
 //! | making sure that it is the right cluster | `connect_to` |
 //! | locks | [`Keyspace::lock`], [`LockGuard`] |
+//! | work queues | [`Keyspace::queue`], [`Queue`], [`Taker`] |
 //! | your own machines | the crate `margay-machine`; their operations are called in the same way |
 //! | creating keyspaces, the state of a cluster | [`operator`] |
 //! | a session that says how it stands, many commands at once, cancelling one | [`Session::open`], [`OwnSession`] |
@@ -83,12 +84,15 @@ pub mod operator;
 mod option_builder;
 pub mod options;
 pub mod protocol;
+mod queue_error;
 mod strategy;
 pub mod sync;
 pub mod watch;
 
 #[cfg(feature = "tokio")]
-pub use asynchronous::{Client, Keyspace, LockGuard, LockRequest, OwnSession, Session, Watcher};
+pub use asynchronous::{
+    Client, Keyspace, LockGuard, LockRequest, OwnSession, Queue, Session, Taker, Watcher,
+};
 pub use calls::answered::Answered;
 pub use calls::fate::{Delivered, Fate, Reply};
 pub use calls::standing::{ClientState, SessionState};
@@ -102,6 +106,7 @@ pub use options::{Options, ReadFrom};
 pub use protocol::{
     Completion, ConnectionId, Contact, Dial, Outcome, Protocol, QueryKey, Question, SessionKey,
 };
+pub use queue_error::QueueError;
 pub use strategy::{ReadAt, Renewal, Strategy};
 
 /// Old names of `protocol::keys`, kept for programs that use them.

@@ -20,6 +20,10 @@ mod own;
 #[path = "../handles/own_session.rs"]
 mod own_session;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/queue.rs"]
+mod queue;
+mod queues;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/session.rs"]
 mod session;
 mod sessions;
@@ -31,6 +35,7 @@ pub use client::Client;
 pub use keyspace::Keyspace;
 pub use lock_guard::{LockGuard, LockRequest};
 pub use own_session::OwnSession;
+pub use queue::{Queue, Taker};
 pub use session::Session;
 pub use watcher::Watcher;
 

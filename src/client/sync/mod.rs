@@ -29,6 +29,9 @@ mod lock_guard;
 mod own;
 #[path = "../handles/own_session.rs"]
 mod own_session;
+#[path = "../handles/queue.rs"]
+mod queue;
+mod queues;
 #[path = "../handles/session.rs"]
 mod session;
 mod sessions;
@@ -42,6 +45,7 @@ pub use client::Client;
 pub use keyspace::Keyspace;
 pub use lock_guard::{LockGuard, LockRequest};
 pub use own_session::OwnSession;
+pub use queue::{Queue, Taker};
 pub use session::Session;
 pub use watcher::Watcher;
 

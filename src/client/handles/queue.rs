@@ -1,0 +1,249 @@
+//! A queue, and one who takes from it.
+//!
+//! `sync` and `asynchronous` both compile this file, each with its own `waits`. Their `queues.rs` add the public calls.
+
+use super::keyspace::Keyspace;
+use super::own_session::OwnSession;
+use super::session::Session;
+use super::waits::{self, Events};
+use crate::calls::standing::SessionState;
+use crate::error::{ClientError, EventError};
+use crate::operator::Deadline;
+use crate::queue_error::QueueError;
+use crate::strategy::ReadAt;
+use margay_machine::Command;
+use margay_resources::queue::{
+    BATCH_ITEMS_MAX, Delete, Extend, GiveBack, List, Purge, Push, Queues, Read, Ready, Receipt,
+    Refused, Retry, Summary, Take, Taken,
+};
+use margay_types::Overflow;
+use margay_wire::client::QueryLevel;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A queue. Clones are handles to the same one, so the items of one [`Taker`] can be acknowledged anywhere.
+#[derive(Clone, Debug)]
+pub struct Queue {
+    shared: Session<Queues>,
+    name: Arc<str>,
+}
+
+/// Takes items from a queue, in a session of its own. Dropping it ends their leases, and that counts as a try.
+#[derive(Debug)]
+pub struct Taker {
+    queue: Queue,
+    dead: bool,
+    /// It opens with the first take, and again after it has ended.
+    session: Option<OwnSession<Queues>>,
+}
+
+impl Keyspace<Queues> {
+    /// The queue with this name. It exists from its first push until it is deleted, and takers may wait before that.
+    #[must_use]
+    pub fn queue(&self, name: &str) -> Queue {
+        Queue {
+            shared: self.of(name),
+            name: name.into(),
+        }
+    }
+
+    pub(super) async fn summaries(&self) -> Result<Vec<Summary>, ClientError> {
+        let mut all = Vec::new();
+        for group in self.sessions() {
+            let mut from = String::new();
+            loop {
+                let page = page(&group, List::new(&from, u32::MAX)).await?;
+                let last_of_full = page.get(BATCH_ITEMS_MAX - 1);
+                let next = last_of_full.map(|last| format!("{}\0", last.name));
+                all.extend(page);
+                let Some(next) = next else { break };
+                from = next;
+            }
+        }
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(all)
+    }
+}
+
+async fn page(group: &Session<Queues>, list: List<'_>) -> Result<Vec<Summary>, ClientError> {
+    let answer = waits::read(group, &list, QueryLevel::Linearizable).await?;
+    answer.value()
+}
+
+impl Queue {
+    /// Its name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// A handle to the same queue whose calls wait for at most `timeout`.
+    #[must_use]
+    pub fn within(&self, timeout: Duration) -> Self {
+        Self {
+            shared: self.shared.within(timeout),
+            name: Arc::clone(&self.name),
+        }
+    }
+
+    /// A taker of the items that wait.
+    #[must_use]
+    pub fn taker(&self) -> Taker {
+        Taker {
+            queue: self.clone(),
+            dead: false,
+            session: None,
+        }
+    }
+
+    /// A taker of the dead items. Those that it does not acknowledge are dead again.
+    #[must_use]
+    pub fn taker_of_dead(&self) -> Taker {
+        Taker {
+            dead: true,
+            ..self.taker()
+        }
+    }
+
+    pub(super) async fn send(&self, items: Vec<&[u8]>, delay: Duration) -> Result<u64, QueueError> {
+        let mut push = Push::new(&self.name, items);
+        push.delay = delay;
+        Ok(waits::call(&self.shared, &push).await??)
+    }
+
+    /// Runs a command that ends the leases of these items.
+    pub(super) async fn settle<C>(
+        &self,
+        command: &C,
+        receipts: &[Receipt],
+    ) -> Result<(), QueueError>
+    where
+        C: Command<Queues, Output = Result<Vec<bool>, Refused>>,
+    {
+        let were_leased = waits::call(&self.shared, command).await??;
+        let ended = receipts.iter().zip(were_leased).filter(|(_, was)| !was);
+        let ended: Vec<Receipt> = ended.map(|(receipt, _)| *receipt).collect();
+        match ended.is_empty() {
+            true => Ok(()),
+            false => Err(QueueError::LeaseEnded(ended)),
+        }
+    }
+
+    /// Gives items back: with a delay after a try, or without either.
+    pub(super) async fn send_back(
+        &self,
+        receipts: Vec<Receipt>,
+        delay: Option<Duration>,
+    ) -> Result<(), QueueError> {
+        let mut back = GiveBack::new(receipts);
+        (back.delay, back.was_tried) = (delay.unwrap_or_default(), delay.is_some());
+        self.settle(&back, &back.receipts).await
+    }
+
+    pub(super) async fn prolong(&self, fence: u64, lease: Duration) -> Result<bool, ClientError> {
+        waits::call(&self.shared, &Extend::new(fence, lease)).await
+    }
+
+    /// It stops after as many items as were dead at first, because they may die again as fast as they return.
+    pub(super) async fn revive(&self) -> Result<Option<u64>, ClientError> {
+        let (mut moved, mut left) = (None, u64::MAX);
+        while left > 0
+            && let Some(batch) = waits::call(&self.shared, &Retry::new(&self.name, left)).await?
+        {
+            *moved.get_or_insert(0) += batch.moved;
+            left = left.saturating_sub(batch.moved).min(batch.left);
+        }
+        Ok(moved)
+    }
+
+    pub(super) async fn empty(&self, dead: bool) -> Result<Option<u64>, ClientError> {
+        let mut purge = Purge::waiting(&self.name);
+        purge.dead = dead;
+        waits::call(&self.shared, &purge).await
+    }
+
+    pub(super) async fn remove(&self) -> Result<Option<u64>, ClientError> {
+        waits::call(&self.shared, &Delete::new(&self.name)).await
+    }
+
+    pub(super) async fn look(&self) -> Result<Option<Summary>, ClientError> {
+        let first = page(&self.shared, List::new(&self.name, 1)).await?.pop();
+        Ok(first.filter(|it| it.name == *self.name))
+    }
+}
+
+impl Taker {
+    pub(super) async fn next_batch(
+        &mut self,
+        count: u32,
+        lease: Duration,
+        wait: Duration,
+    ) -> Result<Option<Taken>, QueueError> {
+        let (until, name) = (Deadline::after(wait), Arc::clone(&self.queue.name));
+        let mut take = Take::new(&name, count.max(1), lease);
+        take.dead = self.dead;
+        loop {
+            take.waits = until.left().is_some();
+            let session = self.open().await?;
+            let (taken, events) = waits::call_and_listen(session, &take).await?;
+            let taken = taken?;
+            if taken.items.is_empty() {
+                if !take.waits || !is_woken(events, until).await {
+                    return Ok(None);
+                }
+            } else if let Some(whole) = complete(session, taken).await? {
+                return Ok(Some(whole));
+            } else if !take.waits {
+                return Ok(None);
+            }
+        }
+    }
+
+    async fn open(&mut self) -> Result<&OwnSession<Queues>, ClientError> {
+        let has_ended = |it: &mut OwnSession<Queues>| matches!(it.state(), SessionState::Ended(_));
+        self.session.take_if(has_ended);
+        match &mut self.session {
+            Some(session) => Ok(session),
+            none => {
+                let shared = &self.queue.shared;
+                let client = shared.client.read_at(ReadAt::Leader);
+                let client = client.on_overflow(Overflow::LoseOldest);
+                Ok(none.insert(waits::open(&Session::new(client, shared.group)).await?))
+            }
+        }
+    }
+
+    pub(super) async fn end(self) -> Result<(), ClientError> {
+        match self.session {
+            Some(session) => waits::close(session).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns whether it is worth asking again before the time is over.
+async fn is_woken(mut events: Events<Ready>, until: Deadline) -> bool {
+    loop {
+        match waits::next_event(&mut events, until.left().unwrap_or_default()).await {
+            Err(EventError::TimedOut) => return false,
+            Err(EventError::Suspended | EventError::Resumed) => {}
+            Ok(_) | Err(_) => return true,
+        }
+    }
+}
+
+/// Fetches the items that were too large for the output. `None` if the lease has ended before that.
+async fn complete(
+    session: &Session<Queues>,
+    mut taken: Taken,
+) -> Result<Option<Taken>, ClientError> {
+    for item in taken.items.iter_mut().filter(|it| it.is_left_out) {
+        let read = Read::new(Receipt::new(taken.fence, item.id));
+        let answer = waits::read(session, &read, QueryLevel::Linearizable).await?;
+        let Some(content) = answer.value()? else {
+            return Ok(None);
+        };
+        (item.bytes, item.is_left_out) = (content.bytes.to_vec(), false);
+    }
+    Ok(Some(taken))
+}

@@ -180,7 +180,7 @@ codes! {
 
     /// `margay lock` cannot be sure of its lock any more.
     LockLost = 170, OutcomeUnknown, "the lock is lost";
-    /// The command of `margay lock` is not there, or cannot be run.
+    /// The command of `margay lock` or `margay queue work` is not there, or cannot be run.
     NotStarted = 171, Usage, "the command cannot be started";
 
     /// A durable write failed. Nothing in it was acknowledged.

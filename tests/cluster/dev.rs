@@ -61,6 +61,8 @@ fn a_cluster_in_the_foreground_serves_survives_a_node_and_leaves_nothing() {
         String::from_utf8_lossy(&listed.stdout).contains("kv"),
         "{listed:?}"
     );
+    let pushed = operator(&ready, &["queue", "push", "jobs", "hello"]);
+    assert!(pushed.status.success(), "{pushed:?}");
     let healthy = operator(&ready, &["health", "--wait"]);
     assert_eq!(healthy.status.code(), Some(0), "{healthy:?}");
 

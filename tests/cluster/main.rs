@@ -12,6 +12,7 @@
 //! * `events` — thousands of sessions that listen, while nodes and connections fail.
 //! * `locks`, `lock_histories` — commands under `margay lock`, and histories that Porcupine judges.
 //! * `lock_wrapper`, `lock_guards` — `margay lock` among terminals and other wrappers, and the lock of the library.
+//! * `queues` — work queues, from the shell and from both clients.
 //! * `read_histories`, `readers` — reads of all levels at all replicas under faults; passive replicas, and tokens.
 //! * `own_sessions` — sessions that tell how they stand, with threads and on Tokio.
 //! * `manual` — the client programs of the manual.
@@ -83,6 +84,7 @@ mod operators;
 mod other_sessions;
 mod own_sessions;
 mod pauses;
+mod queues;
 mod read_histories;
 mod readers;
 mod rebooting;

@@ -4,6 +4,7 @@ use crate::harness::{Cluster, PATIENCE};
 use margay_client::QueryLevel;
 use margay_client::resources::lock::{Acquired, Holder, Locks, Release};
 use margay_client::resources::map::{Get, Map, Put, Reach, Watch};
+use margay_client::resources::queue::Queues;
 use margay_client::sync::Client;
 use margay_client::{EventError, ReadAt};
 use std::error::Error;
@@ -109,6 +110,22 @@ fn with_lock(client: &Client, mut step: impl FnMut(u64)) -> Result<(), Box<dyn E
     Ok(())
 }
 
+fn send_mails(client: &Client, mut send: impl FnMut(&[u8]) -> bool) -> Result<(), Box<dyn Error>> {
+    let mails = client.keyspace::<Queues>("queues")?.queue("mails");
+    mails.push(b"welcome")?;
+    let (lease, wait) = (Duration::from_secs(30), Duration::from_millis(100));
+    let mut taker = mails.taker();
+    while let Some(taken) = taker.take(16, lease, wait)? {
+        for (item, receipt) in taken.items.iter().zip(taken.receipts()) {
+            match send(&item.bytes) {
+                true => mails.acknowledge([receipt])?,
+                false => mails.give_back([receipt], Duration::from_secs(60))?,
+            }
+        }
+    }
+    Ok(())
+}
+
 margay_machine::wire_snapshot! { published_bytes_stay for Locks {
     command Release { fence: 7 } => "2: 07";
     query Holder { name: "a" } => "1: 01 61";
@@ -120,6 +137,7 @@ fn the_programs_of_the_manual_run() -> Result<(), Box<dyn Error>> {
     let cluster = Cluster::with_groups(1);
     cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
     cluster.succeeds(&["keyspace", "create", "locks", "--machine", "lock"]);
+    cluster.succeeds(&["keyspace", "create", "queues", "--machine", "queue"]);
     cluster.succeeds(&["health", "--wait"]);
     let addresses = cluster.endpoints().join(",");
     greet(&addresses)?;
@@ -138,6 +156,9 @@ fn the_programs_of_the_manual_run() -> Result<(), Box<dyn Error>> {
     with_lock(&one, |fence| fences.push(fence))?;
     with_lock(&other, |fence| fences.push(fence))?;
     assert!(fences[2] < fences[3], "{fences:?}");
+    send_mails(&one, |mail| mail == b"welcome")?;
+    let listed = cluster.succeeds(&["queue", "list", "-o", "json"]);
+    assert!(listed.contains(r#""bytes":0"#), "{listed}");
     one.close()?;
     other.close()?;
     cluster.finish();

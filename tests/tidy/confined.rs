@@ -117,6 +117,7 @@ const CONFINED: [Confined; 13] = [
             "tests/cluster/watches.rs",
             "tests/cluster/lock_guards.rs",
             "tests/cluster/own_sessions.rs",
+            "tests/cluster/queues.rs",
             "tests/released/0c491be/",
             "tests/template/",
         ],

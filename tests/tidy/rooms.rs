@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 54] = [
+const ROOMS: [Room; 55] = [
     room("command", "arguments", &["verbs", "terminal"]),
     room("command", "verbs", &["cluster", "local", "terminal"]),
     room("command", "cluster", &["terminal"]),
@@ -46,6 +46,8 @@ const ROOMS: [Room; 54] = [
     room("command", "terminal", &[]),
     // A cluster on one machine is made of what operators do by hand for a real one.
     room("command/verbs", "dev", &["bootstrap", "format"]),
+    // A worker's command runs under the guard of `margay lock`.
+    room("command/verbs", "queue", &["lock"]),
     room("command/verbs", "*", &[]),
     // Subjects and the structs that hold their state call each other: `subjects` checks that the state is private.
     // The parts below them know no shard and no group, only the data of some subjects.

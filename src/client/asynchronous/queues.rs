@@ -129,8 +129,8 @@ impl Taker {
     /// for an event, for at most `wait`, and then returns `None`. With `Duration::MAX` it waits for ever.
     ///
     /// # Errors
-    /// `Refused` or `Call`. The taker can be used again. If the outcome is unknown or the future is dropped, items may have
-    /// been leased. They return when their lease ends, or this taker does.
+    /// `Refused` or `Call`. The taker can be used again. If the outcome is unknown or the future is dropped, items
+    /// may have been leased. They return when their lease ends, or this taker does.
     pub async fn take(
         &mut self,
         count: u32,

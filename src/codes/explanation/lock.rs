@@ -17,12 +17,12 @@ pub(super) const LOCK_LOST: Explanation = Explanation {
 };
 
 pub(super) const NOT_STARTED: Explanation = Explanation {
-    meaning: "The command to run was not found, or cannot be run. Like a shell, `margay lock` then ends with 127 \
+    meaning: "The command to run was not found, or cannot be run. Like a shell, Margay then ends with 127 \
               or 126. If a script exists and is not found, check its `#!` line, also for a carriage return.",
     danger: "None: the command has done nothing.",
-    done: "Released the lock.",
+    done: "Released the lock, or returned the item to its queue without counting a try.",
     remedy: "Check the name, the permissions and PATH, which is short under cron. For pipes and variables, \
              make a shell the command: `sh -c '...'`.",
     avoid: "Do not put the command and its arguments into one pair of quotes.",
-    concerns: &["margay lock"],
+    concerns: &["margay lock", "margay queue work"],
 };

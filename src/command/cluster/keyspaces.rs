@@ -1,12 +1,12 @@
 //! Finds keyspaces by name.
 
-use super::client_failure::client_failure;
+use super::client_failure::{call_failure, client_failure};
 use super::operator_failure::{Named, operator_failure};
 use crate::codes::{Code, Failure};
 use crate::command::terminal::{Console, Globals};
 use margay_client::operator::{Deadline, PAUSE, keyspace_list, slot_map};
-use margay_client::sync::Client;
-use margay_client::{ClientError, Options};
+use margay_client::sync::{self, Client};
+use margay_client::{ClientError, Machine, Options, Refusal};
 use margay_wire::admin::{Keyspace, SlotMap, Slots};
 
 /// The keyspace with this name.
@@ -71,6 +71,47 @@ pub(crate) fn connect(
         .remedy(format!(
             "name a keyspace with the machine `{machine}`: margay keyspace list"
         )))
+}
+
+/// The handle of a keyspace that [`connect`] has found.
+///
+/// # Errors
+/// It is gone, or runs another machine.
+pub(crate) fn typed<M: Machine>(
+    client: &Client,
+    endpoints: &[String],
+    name: &str,
+    deadline: Deadline,
+) -> Result<sync::Keyspace<M>, Failure> {
+    loop {
+        match client.keyspace(name) {
+            // The node of the client may learn of a new keyspace later than the one that has named it.
+            Err(ClientError::NoKeyspace(missing)) if missing == name && deadline.pause(PAUSE) => {}
+            found => return found.map_err(|error| call_failure(client.driver(), endpoints, error)),
+        }
+    }
+}
+
+/// Why a call of a ready machine in this keyspace has failed.
+pub(crate) fn failure(
+    client: &Client,
+    endpoints: &[String],
+    name: &str,
+    error: ClientError,
+) -> Failure {
+    if let ClientError::Refused(Refusal::BadOperation | Refusal::VersionRefused) = error {
+        return Failure::new(Code::Refused)
+            .with("keyspace", name)
+            .with(
+                "reason",
+                "the cluster cannot do this yet: an older version is in force",
+            )
+            .remedy(
+                "margay upgrade status   shows the versions; start the new binary on all nodes,",
+            )
+            .remedy("and put it in force: margay upgrade finalize");
+    }
+    call_failure(client.driver(), endpoints, error)
 }
 
 /// Finds a map with a keyspace. A node may learn of a new keyspace a little after the cluster confirmed its

@@ -89,6 +89,17 @@ impl Console {
         self.note_lost(printed.and_then(|()| out.flush()));
     }
 
+    /// Prints bytes that must not be lost. Even a closed pipe is an error.
+    ///
+    /// # Errors
+    /// Why they were not printed.
+    pub(crate) fn try_print(&self, bytes: &[u8]) -> Result<(), Failure> {
+        self.is_output_taken.set(true);
+        let mut out = stdout().lock();
+        let printed = out.write_all(bytes).and_then(|()| out.flush());
+        printed.map_err(|error| Failure::new(Code::ResultLost).with("reason", error))
+    }
+
     /// Remembers why a result could not be printed.
     fn note_lost(&self, printed: io::Result<()>) {
         self.is_output_taken.set(true);

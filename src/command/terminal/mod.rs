@@ -1,6 +1,7 @@
 //! The interface to the user: the options of all verbs, the format of values, and the output of results and messages.
 
 pub(crate) mod argument_value;
+mod bytes;
 mod console;
 mod globals;
 mod progress;
@@ -11,6 +12,7 @@ mod version;
 
 use crate::codes::{Exit, Failure};
 
+pub(crate) use bytes::Writing;
 pub(crate) use console::{Console, print_error_object};
 pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
 pub(crate) use progress::Progress;

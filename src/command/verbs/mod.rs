@@ -21,6 +21,7 @@ mod keyspace;
 mod kv;
 mod lock;
 mod node;
+mod queue;
 mod recover;
 mod run;
 mod status;
@@ -49,6 +50,7 @@ pub(crate) enum Verb {
     Dev(dev::Dev),
     Kv(kv::Kv),
     Lock(lock::Lock),
+    Queue(queue::Queue),
     Keyspace(keyspace::Keyspace),
     Status(status::Status),
     Health(health::Health),
@@ -81,6 +83,7 @@ impl Verb {
             Self::Keyspace(keyspace) => keyspace.execute(console, globals),
             Self::Kv(kv) => kv.execute(console, globals),
             Self::Lock(lock) => lock.execute(console, globals),
+            Self::Queue(queue) => queue.execute(console, globals),
             Self::Status(status) => status.execute(console, globals),
             Self::Health(health) => health.execute(console, globals),
             Self::Upgrade(upgrade) => upgrade.execute(console, globals),
@@ -105,6 +108,7 @@ impl Verb {
             Self::Bootstrap(_)
             | Self::Keyspace(_)
             | Self::Kv(_)
+            | Self::Queue(_)
             | Self::Lock(_)
             | Self::Status(_)
             | Self::Health(_)
@@ -124,6 +128,7 @@ impl Verb {
             Self::Lock(lock) => lock.asks_cluster(),
             Self::Keyspace(_)
             | Self::Kv(_)
+            | Self::Queue(_)
             | Self::Status(_)
             | Self::Health(_)
             | Self::Upgrade(_)

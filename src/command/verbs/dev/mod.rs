@@ -35,6 +35,8 @@ const CLUSTER_NAME: &str = "dev";
 const KEYS: (&str, &str, u32) = ("kv", "map", 4);
 /// The keyspace for `margay lock`.
 const LOCKS: (&str, &str, u32) = ("locks", "lock", 1);
+/// The keyspace for `margay queue`.
+const QUEUES: (&str, &str, u32) = ("queues", "queue", 1);
 /// The longest attempt of a stage. Signals and ended nodes are noticed between attempts.
 const ATTEMPT_TIME: Duration = Duration::from_secs(2);
 /// The longest time for all stages together, unless `--timeout` is longer.
@@ -75,6 +77,7 @@ struct Report {
     folder: String,
     keyspace: Option<&'static str>,
     locks: Option<&'static str>,
+    queues: Option<&'static str>,
     endpoints: Vec<String>,
     nodes: Vec<ReportNode>,
     elapsed_ms: u128,
@@ -171,6 +174,7 @@ impl Start<'_> {
         let cluster = formed.cluster().to_string();
         self.stage(&format!("cluster {CLUSTER_NAME} {cluster}"));
         let (keyspace, locks) = (self.create(KEYS)?, self.create(LOCKS)?);
+        let queues = self.create(QUEUES)?;
         self.insist(|start, attempt| demand_health(&start.endpoints, attempt))?;
         self.stage("all is well");
         Ok(Report {
@@ -180,6 +184,7 @@ impl Start<'_> {
             folder: folder.path().display().to_string(),
             keyspace,
             locks,
+            queues,
             nodes: self.nodes.iter().map(ReportNode::new).collect(),
             endpoints: self.endpoints,
             elapsed_ms: self.deadline.elapsed().as_millis(),
@@ -277,8 +282,8 @@ fn create_keyspace(
         KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine | KeyspaceRefusal::Exists) => {
             Ok(None)
         }
-        // An older folder, or a binary with its own machine `lock`, may use the name otherwise.
-        KeyspaceCreated::Refused(_) if name == LOCKS.0 => Ok(None),
+        // An older folder, or a binary with its own machine `lock` or `queue`, may use the name otherwise.
+        KeyspaceCreated::Refused(_) if name != KEYS.0 => Ok(None),
         KeyspaceCreated::Refused(refusal) => Err(Failure::new(Code::Refused)
             .with("keyspace", name)
             .with("reason", format!("{refusal:?}"))),
@@ -360,6 +365,10 @@ fn text(report: &Report, folder: &DevFolder) -> String {
     }
     if report.locks.is_some() {
         lines.push("  margay lock nightly -- printenv MARGAY_FENCE".to_owned());
+    }
+    if report.queues.is_some() {
+        lines.push("  margay queue push jobs hello".to_owned());
+        lines.push("  margay queue work jobs --count 1 -- cat".to_owned());
     }
     for verb in ["status", "health", "keyspace list", "group list"] {
         lines.push(format!("  margay {verb}"));

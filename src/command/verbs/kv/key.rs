@@ -1,7 +1,7 @@
 //! One key of a keyspace, as `get` and `delete` take it.
 
-use super::bytes::Writing;
 use crate::codes::Failure;
+use crate::command::terminal::Writing;
 use clap::Args;
 use std::ffi::OsString;
 

@@ -3,11 +3,10 @@
 //! Each group returns its keys in pages. The list is not a snapshot: a key that is written in the meantime may be
 //! missing.
 
-use super::bytes::Writing;
 use super::reading::Reading;
 use super::store::Store;
 use crate::codes::{Exit, Failure};
-use crate::command::terminal::{Console, Globals, Outcome, Output, table};
+use crate::command::terminal::{Console, Globals, Outcome, Output, Writing, table};
 use clap::Args;
 use margay_client::QueryLevel;
 use margay_client::sync::Session;

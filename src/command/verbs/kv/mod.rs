@@ -2,11 +2,9 @@
 //!
 //! ```text
 //!   get, put, delete, list, watch ──> store: which group has the key? ──> client
-//!                 ├──> reading: at which replica, and how fresh?
-//!                 └──> bytes: reads and prints keys and values
+//!                 └──> reading: at which replica, and how fresh?
 //! ```
 
-mod bytes;
 mod delete;
 mod get;
 mod key;

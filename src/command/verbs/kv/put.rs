@@ -1,18 +1,15 @@
 //! `margay kv put`: sets the value of a key, optionally only if the key has a certain version.
 
-use super::bytes::Writing;
 use super::store::{PrintToken, Store, is_full, text_or_token};
 use crate::codes::{Code, Exit, Failure, program};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::command::terminal::{Console, Globals, Outcome, Writing};
 use crate::limits::COMMAND_BYTES_MAX;
 use clap::Args;
 use margay_machine::{COMMAND_HEADER_BYTES, Encode};
 use margay_resources::map::{CompareAndSet, Compared, Put as Set, Written};
 use serde::Serialize;
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Set the value of a key
 #[derive(Args, Debug)]
@@ -162,33 +159,9 @@ impl Put {
     fn value(&self) -> Result<Option<Vec<u8>>, Failure> {
         match (&self.value, &self.file) {
             (Some(value), _) => self.writing.read("value", value).map(Some),
-            (None, Some(file)) => read(file, self.writing),
+            (None, Some(file)) => self.writing.read_path(file),
             (None, None) => unreachable!("the parser demands one of them"),
         }
-    }
-}
-
-/// Reads a value from a file. It stops after the longest form of the largest value, because a pipe may never end.
-fn read(file: &Path, writing: Writing) -> Result<Option<Vec<u8>>, Failure> {
-    const FILE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
-    let mut bytes = Vec::new();
-    let mut read = |source: &mut dyn Read| {
-        let limit = FILE_BYTES_MAX as u64 + 1;
-        source.take(limit).read_to_end(&mut bytes)
-    };
-    let (name, read) = if file.as_os_str() == "-" {
-        ("standard input".to_owned(), read(&mut io::stdin().lock()))
-    } else {
-        let opened = File::open(file);
-        let read = opened.and_then(|mut file| read(&mut file));
-        (file.display().to_string(), read)
-    };
-    match read {
-        Ok(read) if read > FILE_BYTES_MAX => Ok(None),
-        Ok(_) => writing.read_file(&name, bytes).map(Some),
-        Err(error) => Err(Failure::new(Code::FileUnreadable)
-            .with("file", name)
-            .with("reason", error)),
     }
 }
 

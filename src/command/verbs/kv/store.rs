@@ -1,12 +1,12 @@
 //! Finds the keys of a keyspace, in whichever groups they are.
 
 use crate::codes::{Code, Failure};
-use crate::command::cluster::{call_failure, keyspaces};
+use crate::command::cluster::keyspaces;
 use crate::command::terminal::{Console, Globals};
 use clap::Args;
-use margay_client::operator::{Deadline, PAUSE};
+use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace, OwnSession, Session};
-use margay_client::{ClientError, GroupId, Options, QueryLevel, Refusal};
+use margay_client::{ClientError, GroupId, Options, QueryLevel};
 use margay_machine::{Command, Query};
 use margay_resources::map::{Full, Map};
 use margay_wire::admin::{self, Slots};
@@ -40,17 +40,7 @@ impl Store {
         let (client, slots) =
             keyspaces::connect(console, globals, (name, MACHINE), options, deadline)?;
         let endpoints = globals.addresses();
-        let keyspace = loop {
-            match client.keyspace(name) {
-                // The node of the client may learn of a new keyspace later than the one that has named it.
-                Err(ClientError::NoKeyspace(missing))
-                    if missing == name && deadline.pause(PAUSE) => {}
-                found => {
-                    break found
-                        .map_err(|error| call_failure(client.driver(), &endpoints, error))?;
-                }
-            }
-        };
+        let keyspace = keyspaces::typed(&client, &endpoints, name, deadline)?;
         Ok(Self {
             client,
             keyspace,
@@ -173,14 +163,7 @@ impl Store {
     }
 
     pub(super) fn failure(&self, error: ClientError) -> Failure {
-        if let ClientError::Refused(Refusal::BadOperation | Refusal::VersionRefused) = error {
-            return Failure::new(Code::Refused)
-                .with("keyspace", &self.name)
-                .with("reason", "the cluster cannot do this yet: an older version is in force")
-                .remedy("margay upgrade status   shows the versions; start the new binary on all nodes,")
-                .remedy("and put it in force: margay upgrade finalize");
-        }
-        call_failure(self.client.driver(), &self.endpoints, error)
+        keyspaces::failure(&self.client, &self.endpoints, &self.name, error)
     }
 }
 

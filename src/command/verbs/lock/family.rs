@@ -18,7 +18,7 @@ pub(super) struct Family {
 
 /// What `/proc` has said of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Process {
+pub(crate) struct Process {
     pub(super) id: u64,
     pub(super) group: u64,
     pub(super) session: u64,

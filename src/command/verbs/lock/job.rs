@@ -1,4 +1,4 @@
-//! The command that runs under a lock, with all that it starts.
+//! The command that runs under a lock or a lease, with all that it starts.
 //!
 //! It stays in the process group of `margay lock`, so the terminal, the shell and the other programs of a pipeline
 //! treat it as if nothing stood between. Its processes are found by their descent instead.
@@ -12,6 +12,8 @@ use super::family::{self, Family, Process};
 use super::guard::{ALLOW, ENDED, EXPIRED, FAILED, READY, STARTED};
 use super::helper::{Heard, Helper, Role};
 use super::witness::{Witness, is_witness};
+use crate::codes::{Code, Failure};
+use crate::command::terminal::Console;
 use margay_client::clock::now_ns;
 use margay_client::operator::Deadline;
 use rustix::process::{
@@ -19,19 +21,23 @@ use rustix::process::{
 };
 use std::ffi::OsString;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 /// The pause between two looks at the command, the signals and the lock.
-pub(super) const LOOK: Duration = Duration::from_millis(10);
+pub(crate) const LOOK: Duration = Duration::from_millis(10);
 
 /// How long a process may take to die of SIGKILL. One that waits for a disk takes longer.
 const DYING_TIME: Duration = Duration::from_secs(5);
 
+/// What shells end with if a command is not found, or cannot be run.
+const NOT_FOUND: i32 = 127;
+const NOT_RUNNABLE: i32 = 126;
+
 /// A command and its guard. Dropping it ends the guard, and leaves the command alone.
-pub(super) struct Job {
+pub(crate) struct Job {
     guard: Helper,
     guarding: Guarding,
     witness: Witness,
@@ -40,13 +46,15 @@ pub(super) struct Job {
     guarded: Option<Family>,
     /// Where they are if the guard is killed.
     adopted: Family,
+    /// Takes the place of the standard input of this process.
+    input: Option<OwnedFd>,
     until_ns: u64,
     stage: Stage,
 }
 
 /// How far the command has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     NotStarted,
     /// It cannot be started, by the error of this number.
     Failed(i32),
@@ -60,17 +68,17 @@ pub(super) enum Stage {
 
 /// What has become of the guard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Guarding {
+pub(crate) struct Guarding {
     /// It has seen the deadline pass, and kills.
-    pub(super) has_expired: bool,
+    pub(crate) has_expired: bool,
     /// How it has ended. It ends well when no process of the command is left.
-    pub(super) end: Option<ExitStatus>,
+    pub(crate) end: Option<ExitStatus>,
     command: Option<u64>,
 }
 
 impl Job {
     /// Starts the guard, which starts the command after the first [`Self::allow`].
-    pub(super) fn prepare(words: &[OsString], variables: &[(&str, &str)]) -> io::Result<Self> {
+    pub(crate) fn prepare(words: &[OsString], variables: &[(&str, &str)]) -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
         let (this, witness) = (Process::this()?, Witness::start()?);
         let adopted = Family::below(this.id).without_present();
@@ -81,36 +89,44 @@ impl Job {
             this,
             guarded: None,
             adopted,
+            input: None,
             until_ns: 0,
             stage: Stage::NotStarted,
         })
     }
 
-    pub(super) const fn stage(&self) -> Stage {
+    /// The command gets this file as its standard input.
+    pub(crate) fn reading(mut self, input: OwnedFd) -> Self {
+        self.input = Some(input);
+        self
+    }
+
+    pub(crate) const fn stage(&self) -> Stage {
         self.stage
     }
 
-    pub(super) const fn guarding(&self) -> Guarding {
+    pub(crate) const fn guarding(&self) -> Guarding {
         self.guarding
     }
 
     /// Whether the command may have been started.
-    pub(super) const fn was_allowed(&self) -> bool {
+    pub(crate) const fn was_allowed(&self) -> bool {
         self.until_ns > 0
     }
 
     /// The command may run until this time. Does nothing before the guard is ready.
-    pub(super) fn allow(&mut self, until_ns: u64) {
+    pub(crate) fn allow(&mut self, until_ns: u64) {
         if self.guarded.is_some() && until_ns > self.until_ns.max(now_ns()) {
-            let input = io::stdin();
-            let input = (!self.was_allowed()).then(|| input.as_fd());
+            let own = io::stdin();
+            let input = self.input.as_ref().map_or(own.as_fd(), AsFd::as_fd);
+            let input = (!self.was_allowed()).then_some(input);
             self.guard.line.say(ALLOW, until_ns, input);
             self.until_ns = until_ns;
         }
     }
 
     /// Waits a moment for the guard, and takes in all that it has said.
-    pub(super) fn look(&mut self) {
+    pub(crate) fn look(&mut self) {
         if self.guarding.end.is_some() {
             return std::thread::sleep(LOOK);
         }
@@ -128,7 +144,7 @@ impl Job {
     }
 
     /// Passes on signals that this process has got, to those that have not got them. Returns who is out of reach.
-    pub(super) fn pass_on(&mut self, signals: &[Signal]) -> Vec<u64> {
+    pub(crate) fn pass_on(&mut self, signals: &[Signal]) -> Vec<u64> {
         let (seen, mut attached) = (self.witness.take_seen(), self.attached());
         // A nested `margay lock` asks its witness as soon as it has a signal.
         attached.sort_by_cached_key(|it| !is_witness(it));
@@ -142,12 +158,12 @@ impl Job {
     }
 
     /// Asks all its processes to end. Returns who is out of reach.
-    pub(super) fn terminate(&self) -> Vec<u64> {
+    pub(crate) fn terminate(&self) -> Vec<u64> {
         wake_with(Signal::TERM, &self.members())
     }
 
     /// Its processes, except daemons: those that it has put into sessions of their own.
-    pub(super) fn attached(&self) -> Vec<Process> {
+    pub(crate) fn attached(&self) -> Vec<Process> {
         let sessions = [Some(self.this.session), self.guarding.command];
         let mut members = self.members();
         members.retain(|it| sessions.contains(&Some(it.session)));
@@ -158,7 +174,7 @@ impl Job {
     ///
     /// # Errors
     /// Why some are left.
-    pub(super) fn kill(&mut self) -> Result<(), String> {
+    pub(crate) fn kill(&mut self) -> Result<(), String> {
         let deadline = Deadline::after(DYING_TIME);
         loop {
             let (end, members) = (self.guarding.end, self.members());
@@ -178,7 +194,7 @@ impl Job {
     }
 
     /// All its processes.
-    pub(super) fn members(&self) -> Vec<Process> {
+    pub(crate) fn members(&self) -> Vec<Process> {
         match (self.guarding.end, &self.guarded) {
             (None, Some(guarded)) => guarded.members(),
             (Some(end), _) if !end.success() => self.adopted.members(),
@@ -213,6 +229,16 @@ impl Job {
         if matches!(stopped, Ok(Some(_))) {
             let _ = kill_process(guard, Signal::CONT);
         }
+    }
+}
+
+/// Prints why a command cannot be started, and returns the exit code for that.
+pub(crate) fn not_started(console: &Console, words: &[OsString], error: &io::Error) -> i32 {
+    let failure = Failure::new(Code::NotStarted).with("command", words[0].display());
+    console.fail(&failure.with("reason", error));
+    match error.kind() == io::ErrorKind::NotFound {
+        true => NOT_FOUND,
+        false => NOT_RUNNABLE,
     }
 }
 

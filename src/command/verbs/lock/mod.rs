@@ -8,8 +8,8 @@ mod family;
 mod guard;
 mod helper;
 mod holding;
-mod job;
-mod signals;
+pub(super) mod job;
+pub(super) mod signals;
 mod witness;
 
 use crate::codes::{Code, Exit, Failure};
@@ -18,7 +18,7 @@ use crate::command::terminal::{Console, Globals, Outcome, argument_value};
 use clap::Args;
 use helper::Role;
 use holding::{End, Holding, NOT_STARTED};
-use job::{Job, LOOK};
+use job::{Job, LOOK, not_started};
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace, LockGuard};
 use margay_client::{LockError, Options};
@@ -27,7 +27,6 @@ use margay_resources::lock::Locks;
 use rustix::process::{Signal, getpid};
 use signals::Signals;
 use std::ffi::OsString;
-use std::io::ErrorKind;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::os::unix::process::ExitStatusExt;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -41,10 +40,6 @@ const WITHDRAWAL_TIME: Duration = Duration::from_millis(500);
 
 /// Shells report the end by a signal as this number plus that of the signal.
 const BY_SIGNAL: i32 = 128;
-
-/// What shells end with if a command is not found, or cannot be run.
-const NOT_FOUND: i32 = 127;
-const NOT_RUNNABLE: i32 = 126;
 
 /// Run a command while holding a lock
 #[derive(Args, Debug)]
@@ -181,16 +176,7 @@ impl Lock {
         let (code, signal) = match end {
             End::Ran(status) => (status.code(), status.signal()),
             End::Interrupted(signal) => (None, Some(signal.as_raw())),
-            End::NotRunnable(error) => {
-                let failure = Failure::new(Code::NotStarted);
-                let failure = failure.with("command", self.command[0].display());
-                console.fail(&failure.with("reason", &error));
-                let is_missing = error.kind() == ErrorKind::NotFound;
-                (
-                    Some(if is_missing { NOT_FOUND } else { NOT_RUNNABLE }),
-                    None,
-                )
-            }
+            End::NotRunnable(error) => (Some(not_started(console, &self.command, &error)), None),
             End::Lost { why, command } | End::Escaped { why, command } => {
                 return Err(self.lost(&why, &command));
             }

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The signals that ask for an end.
-pub(super) const ENDING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
+pub(crate) const ENDING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
 
 /// The signals that are caught, and whether each has come.
-pub(super) struct Signals(Vec<(Signal, Arc<AtomicBool>)>);
+pub(crate) struct Signals(Vec<(Signal, Arc<AtomicBool>)>);
 
 impl Signals {
     /// An ignored signal stays ignored, here and in the command. `nohup` relies on that.
-    pub(super) fn catch() -> Self {
+    pub(crate) fn catch() -> Self {
         // If this one were ignored, the kernel would drop the exit code of the command.
         signal_hook::flag::register(Signal::CHILD.as_raw(), Arc::default())
             .expect("it can be caught");
@@ -28,7 +28,7 @@ impl Signals {
         Self(caught.collect())
     }
 
-    pub(super) fn take(&self) -> Option<Signal> {
+    pub(crate) fn take(&self) -> Option<Signal> {
         let come = self
             .0
             .iter()
@@ -36,7 +36,7 @@ impl Signals {
         come.map(|(signal, _)| *signal)
     }
 
-    pub(super) fn take_all(&self) -> Vec<Signal> {
+    pub(crate) fn take_all(&self) -> Vec<Signal> {
         let come = self
             .0
             .iter()

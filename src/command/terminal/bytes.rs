@@ -1,30 +1,34 @@
-//! Reads and prints keys and values: as they are, with escapes, or as hexadecimal digits.
+//! Reads and prints keys, values and items: as they are, with escapes, or as hexadecimal digits.
 //!
 //! An argument or a file is used byte by byte, unless an option names another form. Lines and tables have escapes, so
 //! that different bytes never look the same. `--escaped` reads these back.
 
+use super::shell_word;
 use crate::codes::{Code, Failure};
-use crate::command::terminal::shell_word;
+use crate::limits::COMMAND_BYTES_MAX;
 use clap::Args;
 use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
-/// How keys and values are written.
-#[derive(Args, Clone, Copy, Debug)]
-pub(super) struct Writing {
-    /// Read and print keys and values as hexadecimal digits
+/// How bytes are written.
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub(crate) struct Writing {
+    /// Read and print bytes as hexadecimal digits
     #[arg(long)]
     hex: bool,
 
-    /// Read and print them with the escapes of `list` and `watch`
+    /// Read and print them with the escapes of `kv list` and `kv watch`
     #[arg(long, conflicts_with = "hex")]
     escaped: bool,
 }
 
 /// Bytes for programs: as text if they are valid text, otherwise as digits. The other field is null.
-pub(super) struct Told {
-    pub(super) text: Option<String>,
-    pub(super) hex: Option<String>,
+pub(crate) struct Told {
+    pub(crate) text: Option<String>,
+    pub(crate) hex: Option<String>,
 }
 
 impl Writing {
@@ -32,16 +36,40 @@ impl Writing {
     ///
     /// # Errors
     /// `ValueRefused` when it is not written as the options say.
-    pub(super) fn read(self, what: &'static str, argument: &OsStr) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn read(self, what: &'static str, argument: &OsStr) -> Result<Vec<u8>, Failure> {
         let decoded = self.decoded(argument.as_bytes());
         decoded.ok_or_else(|| self.refusal(what, &argument.to_string_lossy()))
+    }
+
+    /// Reads a file, or standard input for `-`. `None` if it is too long for any command: a pipe may never end.
+    pub(crate) fn read_path(self, file: &Path) -> Result<Option<Vec<u8>>, Failure> {
+        const FILE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
+        let mut bytes = Vec::new();
+        let mut read = |source: &mut dyn Read| {
+            let limit = FILE_BYTES_MAX as u64 + 1;
+            source.take(limit).read_to_end(&mut bytes)
+        };
+        let (name, read) = if file.as_os_str() == "-" {
+            ("standard input".to_owned(), read(&mut io::stdin().lock()))
+        } else {
+            let opened = File::open(file);
+            let read = opened.and_then(|mut file| read(&mut file));
+            (file.display().to_string(), read)
+        };
+        match read {
+            Ok(read) if read > FILE_BYTES_MAX => Ok(None),
+            Ok(_) => self.read_file(&name, bytes).map(Some),
+            Err(error) => Err(Failure::new(Code::FileUnreadable)
+                .with("file", name)
+                .with("reason", error)),
+        }
     }
 
     /// The bytes that the contents of a file stand for. Digits may be spread over lines, and a line may have its end.
     ///
     /// # Errors
     /// See [`Self::read`].
-    pub(super) fn read_file(self, name: &str, mut contents: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn read_file(self, name: &str, mut contents: Vec<u8>) -> Result<Vec<u8>, Failure> {
         if self.hex {
             contents.retain(|byte| !byte.is_ascii_whitespace());
         }
@@ -73,7 +101,7 @@ impl Writing {
     }
 
     /// The bytes for programs.
-    pub(super) fn told(self, bytes: &[u8]) -> Told {
+    pub(crate) fn told(self, bytes: &[u8]) -> Told {
         let text = std::str::from_utf8(bytes).ok().filter(|_| !self.hex);
         Told {
             text: text.map(str::to_owned),
@@ -82,7 +110,7 @@ impl Writing {
     }
 
     /// The bytes as one line for people. Characters that would disturb a terminal or cannot be seen are escaped.
-    pub(super) fn line(self, bytes: &[u8]) -> String {
+    pub(crate) fn line(self, bytes: &[u8]) -> String {
         if self.hex {
             return hex(bytes);
         }
@@ -101,7 +129,7 @@ impl Writing {
     }
 
     /// The bytes for a table, in which spaces also separate the columns.
-    pub(super) fn cell(self, bytes: &[u8]) -> String {
+    pub(crate) fn cell(self, bytes: &[u8]) -> String {
         let mut cell = self.line(bytes).replace("  ", r" \x20");
         if cell.starts_with(' ') {
             cell.replace_range(..1, r"\x20");
@@ -113,7 +141,7 @@ impl Writing {
     }
 
     /// The words that give these bytes to an option, for a shell.
-    pub(super) fn option(self, option: &str, bytes: &[u8]) -> String {
+    pub(crate) fn option(self, option: &str, bytes: &[u8]) -> String {
         let line = self.line(bytes);
         let needs_form = !self.escaped && line.contains('\\');
         let form = if needs_form { "--escaped " } else { "" };
@@ -121,7 +149,7 @@ impl Writing {
     }
 
     /// The bytes for a file or a pipe: unchanged, unless an option names another form.
-    pub(super) fn whole(self, bytes: &[u8]) -> Vec<u8> {
+    pub(crate) fn whole(self, bytes: &[u8]) -> Vec<u8> {
         match self.hex || self.escaped {
             true => self.line(bytes).into_bytes(),
             false => bytes.to_vec(),

@@ -1,0 +1,63 @@
+//! `margay queue list`: how many items the queues have.
+
+use super::place::{Place, queue_name};
+use crate::codes::Exit;
+use crate::command::terminal::{Outcome, Writing, rough_size, table};
+use clap::Args;
+use margay_resources::queue::Summary;
+use serde::Serialize;
+
+/// Count the items of one queue, or of all
+#[derive(Args, Debug)]
+#[command(after_help = "\
+WAITING includes items whose delay is not over. If the named queue does not exist, the exit code
+is 10.")]
+pub(super) struct List {
+    /// The queue [default: all]
+    #[arg(value_parser = queue_name)]
+    queue: Option<String>,
+}
+
+/// The result, for programs.
+#[derive(Serialize)]
+struct Report<'a> {
+    schema: u32,
+    keyspace: &'a str,
+    queues: Vec<Summary>,
+}
+
+impl List {
+    pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
+        let connected = place.connect()?;
+        let queues = match &self.queue {
+            Some(name) => connected.queues.queue(name).summary().map(Vec::from_iter),
+            None => connected.queues.list(),
+        };
+        let report = Report {
+            schema: 1,
+            keyspace: place.keyspace,
+            queues: queues.map_err(|error| connected.failure(error))?,
+        };
+        place.console.result(&report, |it| text(&it.queues));
+        Ok(match self.queue.is_some() && report.queues.is_empty() {
+            true => Exit::ConditionFalse,
+            false => Exit::Done,
+        })
+    }
+}
+
+fn text(queues: &[Summary]) -> String {
+    if queues.is_empty() {
+        return "no queue: the first push creates one".to_owned();
+    }
+    let rows = queues.iter().map(|queue| {
+        vec![
+            Writing::default().cell(queue.name.as_bytes()),
+            queue.waiting.to_string(),
+            queue.leased.to_string(),
+            queue.dead.to_string(),
+            rough_size(queue.bytes),
+        ]
+    });
+    table(&["QUEUE", "WAITING", "LEASED", "DEAD", "SIZE"], rows)
+}

@@ -1,0 +1,90 @@
+//! The keyspace of the queues, and its errors in the words of the command line.
+
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::keyspaces;
+use crate::command::terminal::{Console, Globals};
+use margay_client::operator::Deadline;
+use margay_client::sync::{Client, Keyspace};
+use margay_client::{Options, QueueError};
+use margay_resources::queue::{NAME_BYTES_MAX, Queues, Refused};
+use std::time::Duration;
+
+/// How long to wait until the sessions are closed. After that, they end by their timeout.
+const CLOSE_TIME: Duration = Duration::from_secs(1);
+
+/// Where a verb works, and where it prints.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    pub(super) console: &'a Console,
+    pub(super) globals: &'a Globals,
+    pub(super) keyspace: &'a str,
+}
+
+/// A client for the keyspace. Dropping it closes its sessions.
+pub(super) struct Connected<'a> {
+    place: Place<'a>,
+    client: Client,
+    pub(super) queues: Keyspace<Queues>,
+}
+
+/// Reads the name of a queue.
+pub(super) fn queue_name(text: &str) -> Result<String, String> {
+    match text.len() {
+        1..=NAME_BYTES_MAX => Ok(text.to_owned()),
+        _ => Err(Refused::BadName.to_string()),
+    }
+}
+
+impl<'a> Place<'a> {
+    pub(super) fn connect(self) -> Result<Connected<'a>, Failure> {
+        let deadline = Deadline::after(self.globals.timeout());
+        let (wanted, options) = ((self.keyspace, "queue"), Options::default());
+        let found = keyspaces::connect(self.console, self.globals, wanted, options, deadline);
+        let (client, _) = found.map_err(|failure| match failure.exit() == Exit::Refused {
+            true => failure.remedy("to create one: margay keyspace create queues --machine queue"),
+            false => failure,
+        })?;
+        let endpoints = self.globals.addresses();
+        let queues = keyspaces::typed(&client, &endpoints, self.keyspace, deadline)?;
+        Ok(Connected {
+            place: self,
+            client,
+            queues,
+        })
+    }
+}
+
+impl Connected<'_> {
+    pub(super) fn failure(&self, error: impl Into<QueueError>) -> Failure {
+        let (keyspace, endpoints) = (self.place.keyspace, self.place.globals.addresses());
+        let refused = |why| {
+            Failure::new(Code::Refused)
+                .with("keyspace", keyspace)
+                .with("reason", why)
+                .with("changed", "nothing")
+        };
+        let create =
+            |option| format!("margay keyspace create NAME --machine queue --options {option}");
+        match error.into() {
+            QueueError::Call(error) => {
+                keyspaces::failure(&self.client, &endpoints, keyspace, error)
+            }
+            QueueError::Refused(why @ Refused::ItemTooLarge { .. }) => refused(why)
+                .remedy("store it elsewhere and push its address, or allow larger items:")
+                .remedy(create("item_bytes_max=SIZE")),
+            QueueError::Refused(why @ Refused::Full { .. }) => refused(why)
+                .remedy("margay queue list   shows its items; take or purge some, or allow more:")
+                .remedy(create("queue_items_max=N")),
+            QueueError::Refused(why) => refused(why),
+            error @ (QueueError::LeaseEnded(_) | _) => Failure::new(Code::OutcomeUnknown)
+                .with("reason", error)
+                .remedy("they may be taken again; give a slow reader a longer --lease"),
+        }
+    }
+}
+
+impl Drop for Connected<'_> {
+    fn drop(&mut self) {
+        let _ = self.client.within(CLOSE_TIME).close();
+    }
+}

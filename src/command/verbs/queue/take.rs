@@ -1,0 +1,116 @@
+//! `margay queue take`: prints items, and then acknowledges them.
+
+use super::place::{Place, queue_name};
+use crate::codes::{Exit, Failure};
+use crate::command::terminal::{Outcome, Output, Writing, argument_value};
+use clap::{Args, value_parser};
+use margay_resources::queue::{Item, Receipt};
+use serde::Serialize;
+use std::io::{IsTerminal, stdout};
+use std::time::Duration;
+
+/// Print the next item, and acknowledge it
+#[derive(Args, Debug)]
+#[command(after_help = "\
+One item is printed as it is. With --count, each is a line with escapes, which --escaped reads back.
+An item that cannot be printed stays in its queue. Without any item, the exit code is 10.")]
+pub(super) struct Take {
+    /// The queue
+    #[arg(value_parser = queue_name)]
+    queue: String,
+
+    /// Take up to N items: those that are ready
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    count: Option<u32>,
+
+    /// Wait this long for the first item [default: not at all]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    wait: Option<Duration>,
+
+    /// Items return if they are not printed within this time
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time, default_value = "30s")]
+    lease: Duration,
+
+    /// Take dead items
+    #[arg(long)]
+    dead: bool,
+
+    #[command(flatten)]
+    writing: Writing,
+}
+
+/// One item, for programs. Each is a line.
+#[derive(Serialize)]
+struct Report<'a> {
+    schema: u32,
+    keyspace: &'a str,
+    queue: &'a str,
+    id: u64,
+    fence: u64,
+    tries: u32,
+    item: Option<String>,
+    item_hex: Option<String>,
+}
+
+impl Take {
+    pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
+        let connected = place.connect()?;
+        let failed = |error| connected.failure(error);
+        let queue = connected.queues.queue(&self.queue);
+        let mut taker = match self.dead {
+            true => queue.taker_of_dead(),
+            false => queue.taker(),
+        };
+        let (count, mut wait) = (self.count.unwrap_or(1), self.wait.unwrap_or_default());
+        let mut left = count;
+        while left > 0
+            && let Some(taken) = taker.take(left, self.lease, wait).map_err(failed)?
+        {
+            let (mut printed, mut items) = (0, taken.items.iter());
+            let all = items.try_for_each(|item| {
+                self.print(place, taken.fence, item)?;
+                (printed, left) = (printed + 1, left - 1);
+                Ok(())
+            });
+            let receipts: Vec<Receipt> = taken.receipts().collect();
+            let (done, rest) = receipts.split_at(printed);
+            let acknowledged = queue.acknowledge(done.iter().copied());
+            if !rest.is_empty() {
+                // If this fails, they return with the end of the session.
+                let _ = queue.put_back(rest.iter().copied());
+            }
+            all.and(acknowledged.map_err(failed))?;
+            wait = Duration::ZERO;
+        }
+        if left == count {
+            let text = format!("no item is ready in {}", self.queue);
+            place.console.note(&text);
+            return Ok(Exit::ConditionFalse);
+        }
+        Ok(Exit::Done)
+    }
+
+    fn print(&self, place: Place<'_>, fence: u64, item: &Item) -> Result<(), Failure> {
+        let (mut bytes, is_line) = match (place.console.output(), self.count) {
+            (Output::Json, _) => {
+                let told = self.writing.told(&item.bytes);
+                let report = Report {
+                    schema: 1,
+                    keyspace: place.keyspace,
+                    queue: &self.queue,
+                    id: item.id,
+                    fence,
+                    tries: item.tries,
+                    item: told.text,
+                    item_hex: told.hex,
+                };
+                let object = serde_json::to_vec(&report).expect("reports have keys of text");
+                (object, true)
+            }
+            (Output::Table, Some(_)) => (self.writing.line(&item.bytes).into_bytes(), true),
+            (Output::Table, None) => (self.writing.whole(&item.bytes), stdout().is_terminal()),
+        };
+        bytes.extend(is_line.then_some(b'\n'));
+        place.console.try_print(&bytes)
+    }
+}

@@ -1,0 +1,299 @@
+//! `margay queue work`: runs a command for each item of a queue.
+//!
+//! ```text
+//!   take ──> the job runs, and its lease is extended ──┬── exit 0 ──────────> acknowledge
+//!    ^                                                 ├── another end ─────> give back
+//!    └─────────────────────────────────────────────────┴── the lease is lost: the job is killed
+//! ```
+
+use super::super::lock::job::{Job, LOOK, Stage, not_started};
+use super::super::lock::signals::{ENDING, Signals};
+use super::place::{Connected, Place, queue_name};
+use crate::codes::{Exit, Failure};
+use crate::command::terminal::{Console, Outcome, argument_value};
+use clap::{Args, value_parser};
+use margay_client::operator::{Deadline, PAUSE};
+use margay_client::sync::{Queue, Taker};
+use margay_client::{ClientError, Conclusion, QueueError, Refusal};
+use margay_resources::queue::{Item, Taken};
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{WaitOptions, wait};
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::process::ExitStatus;
+use std::sync::mpsc::channel;
+use std::time::Duration;
+
+/// The longest wait for an extension, during which signals wait, too. One that is not answered is still applied.
+const EXTENSION_TIME: Duration = Duration::from_secs(1);
+
+/// How long the processes of a command that was told to end may outlive it. Then they are killed.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// Run a command for each item, which it gets on standard input
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The item is acknowledged if the command exits with 0, and given back otherwise. The command gets
+MARGAY_QUEUE, MARGAY_ITEM (the id), MARGAY_TRIES and MARGAY_FENCE. If its lease ends, it is killed.
+SIGTERM and Ctrl-C are passed on, and end the work. Start several workers to work in parallel.
+
+Exit codes: 0 when it is told to stop, or after --count or --wait; 126 or 127 if the command cannot
+be started.")]
+pub(super) struct Work {
+    /// The queue
+    #[arg(value_parser = queue_name)]
+    queue: String,
+
+    /// The command and its arguments
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+
+    /// An item returns if its lease is not extended for this time
+    #[arg(long, value_name = "TIME", value_parser = lease, default_value = "30s")]
+    lease: Duration,
+
+    /// An item that has failed waits this long for its next try
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time, default_value = "1s")]
+    retry_delay: Duration,
+
+    /// Stop after N runs of the command [default: never]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    count: Option<u64>,
+
+    /// Stop when no item has come for this time [default: never]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    wait: Option<Duration>,
+}
+
+fn lease(text: &str) -> Result<Duration, String> {
+    let time = Some(argument_value::time(text)?).filter(|it| it.as_secs() > 0);
+    time.ok_or_else(|| "it must be at least 1s".to_owned())
+}
+
+/// One run of the verb.
+struct Worker<'a> {
+    work: &'a Work,
+    console: &'a Console,
+    connected: Connected<'a>,
+    queue: Queue,
+    signals: Signals,
+    /// A signal has asked for the end.
+    is_ending: bool,
+}
+
+/// What has become of a command.
+enum End {
+    Ran(ExitStatus),
+    NotRunnable(io::Error),
+    /// It was killed for this reason.
+    Killed(String),
+}
+
+impl Work {
+    pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
+        place.console.yield_output();
+        let connected = place.connect()?;
+        let mut worker = Worker {
+            work: self,
+            console: place.console,
+            queue: connected.queues.queue(&self.queue),
+            connected,
+            signals: Signals::catch(),
+            is_ending: false,
+        };
+        let Some(error) = worker.run()? else {
+            return Ok(Exit::Done);
+        };
+        drop(worker);
+        std::process::exit(not_started(place.console, &self.command, &error))
+    }
+}
+
+impl Worker<'_> {
+    /// Returns why the command cannot be started, if that has ended the work.
+    fn run(&mut self) -> Result<Option<io::Error>, Failure> {
+        let mut taker = self.queue.taker();
+        for _ in 0..self.work.count.unwrap_or(u64::MAX) {
+            let taken;
+            (taker, taken) = match self.next(taker)? {
+                Some(next) => next,
+                None => break,
+            };
+            let item = &taken.items[0];
+            let end = match self.prepare(taken.fence, item) {
+                Ok(job) => self.watch(job, taken.fence),
+                Err(error) => End::NotRunnable(error),
+            };
+            // This process adopts what commands leave behind.
+            while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+            self.settle(&taken, &end)?;
+            if let End::NotRunnable(error) = end {
+                return Ok(Some(error));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Takes the signals that have come. Returns whether the work is to end.
+    fn note_signals(&mut self) -> bool {
+        let come = self.signals.take_all();
+        self.is_ending |= come.iter().any(|it| ENDING.contains(it));
+        self.is_ending
+    }
+
+    /// Waits for an item, through outages. `None` when the work is to end.
+    fn next(&mut self, mut taker: Taker) -> Result<Option<(Taker, Taken)>, Failure> {
+        let until = Deadline::after(self.work.wait.unwrap_or(Duration::MAX));
+        let mut has_warned = false;
+        while !self.note_signals() {
+            let (lease, (sender, answer)) = (self.work.lease, channel());
+            // A call of the client does not end for a signal.
+            std::thread::spawn(move || {
+                let taken = taker.take(1, lease, until.left().unwrap_or_default());
+                let _ = sender.send((taker, taken));
+            });
+            let taken;
+            (taker, taken) = loop {
+                match answer.recv_timeout(LOOK) {
+                    Ok(answer) => break answer,
+                    Err(_) if self.note_signals() => return Ok(None),
+                    Err(_) => {}
+                }
+            };
+            match taken {
+                Ok(taken) => return Ok(taken.map(|taken| (taker, taken))),
+                Err(QueueError::Call(error)) if may_pass(&error) && until.pause(PAUSE) => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        let text = format!("waiting for the cluster: {error}");
+                        self.console.note_in_passing(text);
+                    }
+                    // A take that was not answered may have leased an item. It returns with the end of its session.
+                    taker = self.queue.taker();
+                }
+                Err(error) => return Err(self.connected.failure(error)),
+            }
+        }
+        Ok(None)
+    }
+
+    fn prepare(&self, fence: u64, item: &Item) -> io::Result<Job> {
+        // Unlike a pipe, a file takes the whole item whether or not the command reads it.
+        let input = File::from(memfd_create("item", MemfdFlags::CLOEXEC)?);
+        input.write_all_at(&item.bytes, 0)?;
+        let variables = [
+            ("MARGAY_QUEUE", &*self.work.queue),
+            ("MARGAY_ITEM", &item.id.to_string()),
+            ("MARGAY_TRIES", &item.tries.to_string()),
+            ("MARGAY_FENCE", &fence.to_string()),
+        ];
+        Ok(Job::prepare(&self.work.command, &variables)?.reading(input.into()))
+    }
+
+    /// Runs a job to its end. An outage does not stop it: the lease counts log time, which may stand still meanwhile.
+    fn watch(&mut self, mut job: Job, fence: u64) -> End {
+        let (lease, mut grace) = (self.work.lease, None);
+        let (queue, mut extension) = (
+            self.queue.within(EXTENSION_TIME),
+            Deadline::after(lease / 3),
+        );
+        loop {
+            job.look();
+            job.allow(u64::MAX);
+            match (job.stage(), job.guarding().end) {
+                (Stage::Failed(number), _) => {
+                    return End::NotRunnable(io::Error::from_raw_os_error(number));
+                }
+                (Stage::Ended { status, .. }, _) => {
+                    // Ctrl-C reaches the command at the same time. A shell dies at once, and its children later.
+                    if !self.note_signals() || job.attached().is_empty() {
+                        return End::Ran(status);
+                    }
+                    if grace
+                        .get_or_insert_with(|| Deadline::after(GRACE))
+                        .left()
+                        .is_none()
+                    {
+                        let _ = job.kill();
+                        return End::Ran(status);
+                    }
+                }
+                (Stage::NotStarted, Some(end)) => {
+                    let why = format!("its guard has ended ({end})");
+                    return End::NotRunnable(io::Error::other(why));
+                }
+                (Stage::Running, Some(_)) => return kill(job, "its guard has ended"),
+                (Stage::Running, None) => {
+                    let come = self.signals.take_all();
+                    self.is_ending |= come.iter().any(|it| ENDING.contains(it));
+                    if !come.is_empty() {
+                        job.pass_on(&come);
+                    }
+                }
+                (Stage::NotStarted, None) => {}
+            }
+            if extension.left().is_none() {
+                extension = Deadline::after(lease / 3);
+                let is_held = queue.extend(fence, lease);
+                if !is_held.unwrap_or_else(|error| may_pass(&error)) {
+                    return kill(job, "its lease has ended");
+                }
+            }
+        }
+    }
+
+    /// Tells the queue what has become of an item.
+    fn settle(&mut self, taken: &Taken, end: &End) -> Result<(), Failure> {
+        let (queue, item, delay) = (self.queue.clone(), &taken.items[0], self.work.retry_delay);
+        let console = self.console;
+        let note = |text: &str| {
+            console.note_in_passing(format!("item {}, try {}: {text}", item.id, item.tries));
+        };
+        let (is_done, was_tried) = match end {
+            End::Ran(status) if status.success() => (true, true),
+            End::Ran(status) => {
+                note(&format!("the command has failed ({status})"));
+                (false, !self.is_ending)
+            }
+            End::Killed(text) => {
+                note(text);
+                (false, true)
+            }
+            End::NotRunnable(_) => (false, false),
+        };
+        loop {
+            let settled = match (is_done, was_tried) {
+                (true, _) => queue.acknowledge(taken.receipts()),
+                (false, true) => queue.give_back(taken.receipts(), delay),
+                (false, false) => queue.put_back(taken.receipts()),
+            };
+            match settled {
+                Ok(()) => return Ok(()),
+                Err(QueueError::LeaseEnded(_)) => {
+                    if is_done {
+                        note("the command is done, but its lease had ended: it may run again");
+                    }
+                    return Ok(());
+                }
+                Err(QueueError::Call(error)) if may_pass(&error) && !self.note_signals() => {
+                    std::thread::sleep(PAUSE);
+                }
+                Err(error) => return Err(self.connected.failure(error)),
+            }
+        }
+    }
+}
+
+fn kill(mut job: Job, why: &str) -> End {
+    End::Killed(match job.kill() {
+        Ok(()) => format!("the command was killed, because {why}"),
+        Err(obstacle) => format!("the command runs on although {why}: {obstacle}"),
+    })
+}
+
+/// Whether another attempt may succeed.
+fn may_pass(error: &ClientError) -> bool {
+    error.conclusion() != Conclusion::Refused
+        || *error == ClientError::Refused(Refusal::SessionExpired)
+}

@@ -1,0 +1,186 @@
+//! Queues from the shell, and from both clients.
+
+use crate::harness::{Cluster, PATIENCE, Verb, eventually, margay, text};
+use margay_client::QueueError;
+use margay_client::resources::queue::{Queues, Refused};
+use margay_client::sync::{Client, Queue};
+use rustix::process::Signal;
+use std::time::Duration;
+
+const NOW: Duration = Duration::ZERO;
+
+/// One node with the keyspace `queues`, which has these options.
+fn start(options: &[&str]) -> Cluster {
+    let cluster = Cluster::blank(1);
+    let node = cluster.nodes[0].address();
+    cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &node]);
+    let mut create = vec!["keyspace", "create", "queues", "--machine", "queue"];
+    create.extend(options.iter().flat_map(|option| ["--options", option]));
+    cluster.succeeds(&create);
+    cluster
+}
+
+fn jobs(cluster: &Cluster) -> Queue {
+    let client = Client::connect(&cluster.endpoints().join(",")).expect("the cluster runs");
+    let queues = client.within(PATIENCE).keyspace::<Queues>("queues");
+    queues.expect("it was created").queue("jobs")
+}
+
+/// The items that wait, are leased, and are dead.
+fn counts(queue: &Queue) -> [u64; 3] {
+    let summary = queue.summary().expect("it answers").expect("it exists");
+    [summary.waiting, summary.leased, summary.dead]
+}
+
+/// Runs a verb of `margay queue`, which must end with this code. Returns all that it has printed.
+fn shell(cluster: &Cluster, words: &str, code: i32) -> String {
+    let words: Vec<&str> = ["queue"].into_iter().chain(words.split(' ')).collect();
+    let output = cluster.operator(&words);
+    assert_eq!(output.status.code(), Some(code), "{words:?}: {output:?}");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+fn work(cluster: &Cluster, options: &[&str], script: &str) -> Verb {
+    let words = [
+        &["queue", "work", "jobs"],
+        options,
+        &["--", "sh", "-c", script],
+    ];
+    Verb::start(cluster, &words.concat())
+}
+
+#[test]
+fn the_shell_pushes_takes_and_removes_items_within_the_limits_and_across_a_restart() {
+    let mut cluster = start(&["item_bytes_max=4", "queue_items_max=4"]);
+    let shown = cluster.succeeds(&["keyspace", "show", "queues"]);
+    assert!(shown.contains("queue_items_max=4 "), "{shown}");
+    shell(&cluster, "take jobs", 10);
+    assert!(shell(&cluster, "push jobs 12345", 5).contains("at most 4 bytes"));
+    shell(&cluster, "push jobs 1234 a\nb c", 0);
+    shell(&cluster, "push jobs late --delay 1h", 0);
+    assert!(shell(&cluster, "push jobs more", 5).contains("the queue is full"));
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+
+    let (reader, writer) = std::io::pipe().expect("there are descriptors");
+    drop(reader);
+    let mut unread = margay(&["-e", &cluster.endpoints()[0], "--timeout", "30s"]);
+    let unread = unread
+        .args(["queue", "take", "jobs"])
+        .stdout(writer)
+        .output();
+    assert!(!unread.expect("it was built").status.success());
+    let taken = shell(&cluster, "take jobs -o json", 0);
+    assert!(taken.contains(r#""tries":1,"item":"1234""#), "{taken}");
+    assert_eq!(shell(&cluster, "take jobs --count 9", 0), "a\\nb\nc\n");
+
+    assert!(shell(&cluster, "list -o json", 0).contains(r#""name":"jobs","waiting":1,"leased":0"#));
+    assert!(shell(&cluster, "purge jobs", 2).contains("1 item"));
+    assert_eq!(shell(&cluster, "purge jobs --yes", 0), "removed 1 item\n");
+    shell(&cluster, "delete jobs", 2);
+    shell(&cluster, "delete jobs --yes", 0);
+    shell(&cluster, "list jobs", 10);
+    shell(&cluster, "retry jobs", 10);
+}
+
+#[test]
+fn a_worker_acknowledges_what_succeeds_and_gives_back_the_rest() {
+    let cluster = start(&["tries_max=2"]);
+    let queue = jobs(&cluster);
+    let script = r#"item=$(cat); echo "$item try $MARGAY_TRIES"; [ $item = good ]"#;
+    let mut worker = work(&cluster, &["--count", "3", "--retry-delay", "1ms"], script);
+    shell(&cluster, "push jobs bad good", 0);
+    worker.demand_exit(0);
+    worker.says("bad try 2");
+    assert_eq!(counts(&queue), [0, 0, 1]);
+    assert_eq!(shell(&cluster, "retry jobs", 0), "returned 1 item\n");
+
+    for (command, code) in [("no-such-command", 127), (text(cluster.directory()), 126)] {
+        let mut failed = Verb::start(&cluster, &["queue", "work", "jobs", "--", command]);
+        failed.demand_exit(code);
+        failed.says("M171");
+    }
+    let slow = "echo try $MARGAY_TRIES; exec sleep 300";
+    let mut stopped = work(&cluster, &[], slow);
+    assert_eq!(
+        stopped.says("try "),
+        "1",
+        "a command that has not started is no try"
+    );
+    stopped.signal(Signal::TERM);
+    stopped.demand_exit(0);
+
+    let mut robbed = work(&cluster, &["--lease", "3s", "--count", "1"], slow);
+    assert_eq!(robbed.says("try "), "1", "nor is one that was told to stop");
+    assert_eq!(queue.delete(), Ok(Some(1)));
+    robbed.demand_exit(0);
+    work(&cluster, &["--wait", "1ms"], "false").demand_exit(0);
+}
+
+#[test]
+fn a_taker_is_woken_gets_large_items_whole_and_cannot_acknowledge_with_an_old_fence() {
+    let cluster = start(&[]);
+    let (queue, large) = (jobs(&cluster), vec![7; (256 << 10) + 1]);
+    let too_large = queue.push(&large);
+    assert!(matches!(
+        too_large,
+        Err(QueueError::Refused(Refused::ItemTooLarge { .. }))
+    ));
+    let mut taker = queue.taker();
+    assert_eq!(taker.take(1, PATIENCE, Duration::from_millis(20)), Ok(None));
+    let id = queue.push_all([&large[1..]], Duration::from_millis(200));
+    let old = taker.take(9, PATIENCE, Duration::MAX).unwrap().unwrap();
+    assert_eq!(Ok(old.items[0].id), id);
+    assert!(old.items[0].bytes == large[1..]);
+    assert_eq!(queue.extend(old.fence, NOW), Ok(true));
+    let new = taker.take(9, PATIENCE, PATIENCE).unwrap().unwrap();
+    let ended = QueueError::LeaseEnded(old.receipts().collect());
+    assert_eq!(queue.acknowledge(old.receipts()), Err(ended));
+    assert_eq!((new.items[0].tries, counts(&queue)), (2, [0, 1, 0]));
+    drop(taker);
+    eventually("the return of the item", || match counts(&queue) {
+        [1, 0, 0] => Ok(()),
+        other => Err(other),
+    });
+}
+
+#[test]
+fn tasks_on_tokio_get_each_item_once_from_the_queues_of_several_groups() {
+    let cluster = start(&[]);
+    let spread = ["--machine", "queue", "--groups", "3", "--spread"];
+    cluster.succeeds(&[&["keyspace", "create", "many"], &spread[..]].concat());
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime.unwrap().block_on(async {
+        let client = margay_client::Client::connect(&cluster.endpoints().join(",")).await;
+        let client = client.unwrap().within(PATIENCE);
+        let queues = client.keyspace::<Queues>("many").await.unwrap();
+        let names = ["a", "b", "c", "d"];
+        let tasks = names.map(|name| {
+            let queue = queues.queue(name);
+            tokio::spawn(async move {
+                let (mut taker, mut got) = (queue.taker(), Vec::new());
+                while got.len() < 20 {
+                    let taken = taker.take(3, PATIENCE, PATIENCE).await.unwrap().unwrap();
+                    queue.acknowledge(taken.receipts()).await.unwrap();
+                    got.extend(taken.items.iter().map(|it| it.bytes[0]));
+                }
+                taker.close().await.unwrap();
+                got
+            })
+        });
+        for (number, name) in (0..20).flat_map(|number| names.map(|name| (number, name))) {
+            queues.queue(name).push(&[number]).await.unwrap();
+        }
+        for task in tasks {
+            assert!(task.await.unwrap().into_iter().eq(0..20));
+        }
+        let all = queues.list().await.unwrap();
+        assert!(
+            all.iter()
+                .map(|it| (&*it.name, it.bytes))
+                .eq(names.map(|name| (name, 0)))
+        );
+    });
+}

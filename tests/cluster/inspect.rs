@@ -16,7 +16,7 @@ use std::process::{Command, Output};
 const VERBS: [&str; 3] = ["manifest", "log", "verify"];
 
 /// Large commands, so that segments fill and checkpoints are taken.
-pub(crate) const LARGE: Shape = Shape {
+const LARGE: Shape = Shape {
     sessions_per_group: 4,
     in_flight: 8,
     command_bytes: 64 << 10,

@@ -7,12 +7,12 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 /// The group of the keyspace `queues`.
-const GROUP: GroupId = GroupId::new(1);
+pub(crate) const GROUP: GroupId = GroupId::new(1);
 
 /// Items that fill a segment of 8 MiB.
 const SEGMENT_ITEMS: u64 = 128;
 
-fn with_queues() -> Cluster {
+pub(crate) fn with_queues() -> Cluster {
     let cluster = Cluster::blank(3);
     let nodes = cluster.endpoints().join(",");
     cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &nodes]);
@@ -21,7 +21,7 @@ fn with_queues() -> Cluster {
 }
 
 /// Lets items pass through another queue, until a checkpoint of each member covers all that was pushed before.
-fn age(cluster: &Cluster) {
+pub(crate) fn age(cluster: &Cluster) {
     let pushed = replica(&cluster.nodes[cluster.leader(GROUP)], GROUP).expect("it answers");
     let mut passing = Queue::open(cluster, "passing");
     eventually("checkpoints", || {

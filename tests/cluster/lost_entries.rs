@@ -1,12 +1,9 @@
 //! An entry that a machine keeps is damaged on all nodes, and an operator gives it up.
 
-use crate::harness::{Cluster, Load, eventually, replica, settle};
-use crate::inspect::{LARGE, batches, flip, json, number, records};
-use margay_types::GroupId;
+use crate::harness::{Cluster, Queue, eventually, settle, take_turn_alone};
+use crate::inspect::{batches, flip, json, number, records};
+use crate::kept::{GROUP, age, with_queues};
 use serde_json::Value;
-
-/// The group of the keyspace `queues`.
-const GROUP: GroupId = GroupId::new(2);
 
 /// Runs a command that must end with this code, and returns all that it has printed.
 fn says(cluster: &Cluster, words: &str, code: i32) -> Result<String, String> {
@@ -43,7 +40,7 @@ fn damage(cluster: &mut Cluster, place: usize, entry: u64) {
         }
     }
     let report = json("verify", node.data(), 10);
-    let group = &report["logs"][0]["groups"][2];
+    let group = &report["logs"][0]["groups"][1];
     assert_eq!(
         group["lacking_entries"],
         Value::from(vec![entry]),
@@ -53,32 +50,26 @@ fn damage(cluster: &mut Cluster, place: usize, entry: u64) {
 
 #[test]
 fn a_lost_entry_is_named_by_every_verb_and_then_given_up() {
-    let mut cluster = Cluster::with_groups(1);
-    cluster.succeeds(&["keyspace", "create", "queues", "--machine", "queue"]);
-    cluster.demand_agreement(GroupId::SYSTEM);
-    for item in ["lost ".repeat(40).as_str(), "stays"] {
-        cluster.succeeds(&["queue", "push", "jobs", item]);
+    take_turn_alone();
+    let mut cluster = with_queues();
+    for items in [0..1, 1..2] {
+        Queue::open(&cluster, "jobs").push(items);
     }
-    let shown = cluster.succeeds(&["group", "show", "2", "-o", "json"]);
+    let shown = cluster.succeeds(&["group", "show", "1", "-o", "json"]);
     let shown: Value = serde_json::from_str(&shown).expect("JSON");
     assert_eq!(shown["live"]["entries"], 2, "{shown}");
     let entry = number(&shown["live"]["commands"][0]["oldest_index"]);
-    await_words(&cluster, ("upgrade status", 0), "1 (group 2)");
-    let mut load = Load::start(&cluster, LARGE);
-    let has_checkpoint = |node| replica(node, GROUP).is_ok_and(|it| it.checkpoint.number() > entry);
-    while !cluster.nodes.iter().all(has_checkpoint) {
-        load.advance(64);
-    }
-    load.advance(128);
-    load.finish();
+    await_words(&cluster, ("upgrade status", 0), "1 (group 1)");
+    // The second checkpoint says that the log has released the entry.
+    (0..2).for_each(|_| age(&cluster));
 
     (0..3).for_each(|place| damage(&mut cluster, place, entry));
     cluster.nodes[..2].iter_mut().for_each(|node| node.start());
     let named = format!("kept entry {entry}");
-    await_words(&cluster, ("recover plan 2", 0), &named);
+    await_words(&cluster, ("recover plan 1", 0), &named);
     await_words(
         &cluster,
-        ("recover apply 2 --lose-committed --yes", 5),
+        ("recover apply 1 --lose-committed --yes", 5),
         "may come back",
     );
     cluster.nodes[2].start();
@@ -86,19 +77,16 @@ fn a_lost_entry_is_named_by_every_verb_and_then_given_up() {
     await_words(&cluster, ("recover plan", 0), "--lose-committed");
     await_words(
         &cluster,
-        ("recover apply 2 --yes", 5),
+        ("recover apply 1 --yes", 5),
         "add --lose-committed",
     );
-    await_words(&cluster, ("recover apply 2 --lose-committed", 2), &named);
+    await_words(&cluster, ("recover apply 1 --lose-committed", 2), &named);
     await_words(
         &cluster,
-        ("recover apply 2 --lose-committed --yes", 0),
+        ("recover apply 1 --lose-committed --yes", 0),
         &named,
     );
     cluster.succeeds(&["health", "--wait"]);
-    assert_eq!(
-        cluster.succeeds(&["queue", "take", "jobs", "--count", "9"]),
-        "stays\n"
-    );
+    assert_eq!(Queue::open(&cluster, "jobs").drain(1), 1..2);
     cluster.demand_agreement(GROUP);
 }

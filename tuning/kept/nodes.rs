@@ -4,7 +4,7 @@ use margay::testing::Node;
 use margay_client::clock::now_ns;
 use margay_client::operator::{self, Deadline};
 use margay_types::GroupId;
-use margay_wire::admin::ReplicaRole;
+use margay_wire::admin::{KeptRequest, ReplicaRole};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -133,9 +133,16 @@ pub(crate) fn resident_bytes(node: &Node) -> u64 {
 }
 
 /// Prints what a node has written since it started, beside the bytes that its clients gave it.
-pub(crate) fn print_writes(node: &Node, given_bytes: u64) {
+pub(crate) fn print_writes(node: &Node, group: GroupId, given_bytes: u64) {
+    let request = KeptRequest::new(group, Vec::new());
+    let log = operator::ask(&node.address(), &request, Deadline::after(PATIENCE));
+    let log = log.expect("the node answers");
     let process_bytes = of_process(node, "io", "write_bytes:");
-    for (what, bytes) in [("written by the process", process_bytes)] {
+    for (what, bytes) in [
+        ("written to the log", log.written_bytes),
+        ("of that, copies", log.copied_bytes),
+        ("written by the process", process_bytes),
+    ] {
         let (each, given) = (bytes as f64 / given_bytes as f64, given_bytes >> 20);
         println!(
             "  {what}: {} MiB, {each:.3} for each byte of {given} MiB",

@@ -143,7 +143,7 @@ pub(crate) fn stuck(setup: &Setup) {
         most[tenth] = most[tenth].max(disk_bytes(&nodes.all[0]) >> 20);
     });
     println!("  most MiB on disk in each tenth: {most:?}");
-    print_writes(&nodes.all[0], passage.bytes());
+    print_writes(&nodes.all[0], group, passage.bytes());
     nodes.all[0].kill();
     nodes.all[0].start();
     assert_eq!(items_left(&mut Pipe::to(&nodes, group)), 1);
@@ -152,7 +152,8 @@ pub(crate) fn stuck(setup: &Setup) {
 
 pub(crate) fn flow(setup: &Setup) {
     let nodes = Nodes::start(setup, 1);
-    let mut pipe = Pipe::to(&nodes, nodes.create("queue", ""));
+    let group = nodes.create("queue", "");
+    let mut pipe = Pipe::to(&nodes, group);
     let mut passage = Passage::new(setup.scaled(4 << 30), 1 << 10, 1_024);
     let began_ns = now_ns();
     pipe.run(&mut passage, |_| {});
@@ -161,7 +162,7 @@ pub(crate) fn flow(setup: &Setup) {
         passage.count as f64 / seconds_since(began_ns)
     );
     assert_eq!(items_left(&mut pipe), 0);
-    print_writes(&nodes.all[0], passage.bytes());
+    print_writes(&nodes.all[0], group, passage.bytes());
 }
 
 pub(crate) fn refill(setup: &Setup) {

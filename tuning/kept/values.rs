@@ -65,7 +65,8 @@ fn overwrite(setup: &Setup, machine: &str, flags: &str) {
         is_kept: machine == "values",
     };
     let (node, mut most) = (&nodes.all[0], 0);
-    let mut pipe = Pipe::to(&nodes, nodes.create(machine, flags));
+    let group = nodes.create(machine, flags);
+    let mut pipe = Pipe::to(&nodes, group);
     pipe.run(&mut work, |_| most = most.max(disk_bytes(node)));
     let live = work.keys * VALUE_BYTES;
     let times = most as f64 / live as f64;
@@ -74,5 +75,5 @@ fn overwrite(setup: &Setup, machine: &str, flags: &str) {
         most >> 20,
         live >> 20
     );
-    print_writes(node, work.count() * VALUE_BYTES);
+    print_writes(node, group, work.count() * VALUE_BYTES);
 }

@@ -375,12 +375,15 @@ impl Replica {
     }
 
     /// Gives the hard state to the log if it changed since the last time.
+    #[inline]
     pub(crate) fn save_hard_state(&mut self, effects: &mut Vec<Effect>) {
         if self.hard_state != self.saved {
             self.write_hard_state(effects);
         }
     }
 
+    #[cold]
+    #[inline(never)]
     fn write_hard_state(&mut self, effects: &mut Vec<Effect>) {
         let (now, before) = (self.hard_state, self.saved);
         let keeps_vote = before.voted_for.is_none() || now.voted_for == before.voted_for;

@@ -355,26 +355,27 @@ impl<D: Disk> Log<D> {
             }
         }
         if fields.kind != RecordKind::Entry(EntryKind::CommandPlain) {
-            self.on_other_entry(fields, placed);
+            self.on_other_entry(fields, place);
         }
         self.note(fields.group, write);
         Sequence(place.sequence)
     }
 
     /// Notes the entries that stay when a checkpoint replaces their neighbours.
+    #[cold]
     #[inline(never)]
-    fn on_other_entry(&mut self, fields: &RecordFields, placed: Placed) {
+    fn on_other_entry(&mut self, fields: &RecordFields, place: RecordPlace) {
         if fields.kind == RecordKind::Entry(EntryKind::Configuration) {
             let group = self.groups.expect_mut(fields.group);
             group.configurations.push(fields.index);
             self.keep_dead();
         } else if fields.kind == RecordKind::Entry(EntryKind::CommandKeeping) {
             let open = self.open.as_ref().expect("the entry is in it");
-            let bytes = open.batch.lend(placed.offset, placed.bytes);
+            let bytes = open.batch.lend(place.offset - open.offset, place.length);
             let record = record::lent_records(&bytes)
                 .next()
                 .expect("it was just placed");
-            self.on_keeping(fields.group, EntryId::of(&record), self.place_of(placed));
+            self.on_keeping(fields.group, EntryId::of(&record), place);
         }
     }
 

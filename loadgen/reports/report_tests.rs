@@ -3,9 +3,8 @@
 use super::*;
 use crate::host::facts::Disk;
 
-/// A run in which every part has a value.
-pub(crate) fn report() -> Report {
-    let latency_us = LatencyUs {
+fn latency_us() -> LatencyUs {
+    LatencyUs {
         min: 310.5,
         p50: 900.0,
         p90: 1_500.25,
@@ -13,7 +12,12 @@ pub(crate) fn report() -> Report {
         p999: 12_000.0,
         p9999: 48_000.0,
         max: 61_000.0,
-    };
+    }
+}
+
+/// A run in which every part has a value.
+pub(crate) fn report() -> Report {
+    let latency_us = latency_us();
     let write = Operation {
         count: 1_000_000,
         errors: 0,

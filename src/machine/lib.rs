@@ -53,9 +53,9 @@ pub use entries::payload::{
 pub use entries::serials::serial_at;
 pub use entries::settings::{OUTPUTS_MAX, OutputLimit, Settings};
 pub use host::checkpoint::FrozenHost;
+pub use host::handles::Remains;
 pub use host::host::{Host, HostError, StopReason, Stopped};
 pub use host::keep_alives::KeepAlives;
-pub use host::keeping::Remains;
 pub use host::reading::{CheckedCommand, Outcome, QueryError, Refusal, SessionView};
 pub use host::registry::{Registry, UnknownMachine};
 pub use host::thawed::ThawedHost;

@@ -104,18 +104,27 @@ const ROOMS: [Room; 55] = [
     room(
         "machine",
         "testing",
-        &["host", "interface", "results", "entries", "*"],
+        &["host", "interface", "kept", "results", "entries", "*"],
     ),
     room(
         "machine",
         "host",
-        &["interface", "sessions", "shared", "results", "entries", "*"],
+        &[
+            "interface",
+            "kept",
+            "sessions",
+            "shared",
+            "results",
+            "entries",
+            "*",
+        ],
     ),
     room(
         "machine",
         "interface",
-        &["sessions", "shared", "results", "entries", "*"],
+        &["kept", "sessions", "shared", "results", "entries", "*"],
     ),
+    room("machine", "kept", &["shared", "entries", "*"]),
     room(
         "machine",
         "sessions",

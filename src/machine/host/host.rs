@@ -17,7 +17,7 @@ use crate::entries::input::Input;
 use crate::entries::limits::Limits;
 use crate::entries::settings::OutputLimit;
 use crate::guard::Guard;
-use crate::host::keeping::Keeping;
+use crate::host::handles::Keeping;
 use crate::host::registry::{AnyMachine, MachineType, Registry, UnknownMachine};
 use crate::host::skips::Skips;
 use crate::interface::context::Place;

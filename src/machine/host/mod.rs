@@ -5,7 +5,7 @@
 //!                            │
 //!                            ├──> reading               queries, checks of commands, facts about sessions
 //!                            ├──> checkpoint            the state as bytes, with its `supplement`
-//!                            ├──> keeping               kept entries, and the rebuild from them
+//!                            ├──> keeping, handles      kept entries, and the rebuild from them
 //!                            ├──> thawed                the state of bytes
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
 //! ```
@@ -14,6 +14,7 @@ pub(crate) mod callbacks;
 pub(crate) mod checkpoint;
 pub(crate) mod command_apply;
 pub(crate) mod expiry;
+pub(crate) mod handles;
 #[expect(
     clippy::module_inception,
     reason = "the folder and its main type have the same name"

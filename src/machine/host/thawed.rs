@@ -14,8 +14,8 @@ use crate::entries::settings::Settings;
 use crate::host::checkpoint::{
     FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, InForce, MAGIC, Position,
 };
+use crate::host::handles::Keeping;
 use crate::host::host::{Host, HostError};
-use crate::host::keeping::Keeping;
 use crate::host::registry::{Made, Registry};
 use crate::host::supplement::{self, KnownEvents, Supplement};
 use crate::interface::operations::Thawed;

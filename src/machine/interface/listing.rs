@@ -208,7 +208,9 @@ macro_rules! operations {
     (@reinstate kept $id:literal $operation:ty,
         $self:ident, $called:ident, $live:ident, $keep:ident) => {
         if $called.number() == $id {
-            return $crate::macros::kept_expansion::reinstate::<Self, $operation>($self, $live, $keep);
+            return $crate::macros::kept_expansion::reinstate::<Self, $operation>(
+                $self, $live, $keep,
+            );
         }
     };
     (@reinstate $($other:tt)*) => {};

@@ -101,7 +101,7 @@ impl<'a> Keep<'a> {
     /// Keeps one of several effects. The entry stays for as long as any of its parts lives.
     ///
     /// # Panics
-    /// If `part` is not below [`ApplyKept::parts`](crate::ApplyKept::parts). Keeping one part twice stops the group, too.
+    /// If `part` is not below [`ApplyKept::parts`](crate::ApplyKept::parts). Keeping a part twice stops the group.
     #[must_use = "dropping it releases the part"]
     pub fn part<T>(&self, part: u16, value: T) -> Kept<T> {
         assert!(

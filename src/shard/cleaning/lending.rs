@@ -231,7 +231,7 @@ impl<S: Seams> Shard<S> {
                 context.plan_cleaning(Next::Now);
             }
             // The member asks again.
-            _ => {}
+            KeptSays::Wants(_) | KeptSays::Rebuilds(_) | _ => {}
         }
     }
 

@@ -74,9 +74,7 @@ impl<D: Disk> Log<D> {
     /// The next segment to copy out, among those that `is_ready`. `None` if there is no need, or no room.
     #[must_use]
     pub fn segment_to_clean(&self, is_ready: impl Fn(SegmentName) -> bool) -> Option<Source> {
-        if self.keeping_groups().next().is_none() {
-            return None;
-        }
+        self.keeping_groups().next()?;
         let room = self.upkeep_bytes_left();
         let room = room.saturating_sub(self.largest_live_set_bytes());
         let is_ready = |name: SegmentName| {

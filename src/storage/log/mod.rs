@@ -14,7 +14,7 @@
 //! Invariants:
 //! * The records of a group are in the order in which they were appended. Batches are in order of their sequence.
 //! * A batch never spans segments. The place of every batch is known when it opens.
-//! * Nothing is written before the restart batch of this process life is durable. [`LogContents`](super::LogContents) exist only then.
+//! * Nothing is written before the restart batch of this process life is durable. Recovery sees to that.
 //! * After a failed write, nothing more is written, and every call returns the cause.
 //!
 //! The other methods of the log are in `append`, `checkpoint`, `tail`, `heads`, `room`, `space`, `lent`, `load`,

@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 55] = [
+const ROOMS: [Room; 56] = [
     room("command", "arguments", &["verbs", "terminal"]),
     room("command", "verbs", &["cluster", "local", "terminal"]),
     room("command", "cluster", &["terminal"]),

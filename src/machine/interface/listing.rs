@@ -73,7 +73,9 @@ macro_rules! operations {
                 live: $crate::Live<'live, &'live [u8]>,
                 keep: $crate::Keep<'_>,
             ) -> ::core::result::Result<(), $crate::Unfit> {
-                $( $crate::operations!(@reinstate $kind $id $operation, self, operation, live, keep); )*
+                $( $crate::operations!(
+                    @reinstate $kind $id $operation, self, operation, live, keep
+                ); )*
                 let _ = (operation, live, keep);
                 Err($crate::Unfit::Unknown)
             }

@@ -28,6 +28,7 @@ pub(crate) mod readers;
 pub(crate) mod reads;
 pub(crate) mod renewals;
 pub(crate) mod sessions;
+mod ticks;
 pub(crate) mod timers;
 
 use crate::shard::checkpoint::Checkpoints;

@@ -5,7 +5,8 @@ use super::{KIB, RECORD_BYTES_MAX};
 /// Bytes of kept entries that are read, sent or copied at a time, but at least one entry.
 pub const KEPT_PIECE_BYTES: usize = 256 * KIB;
 const _: () = assert!(KEPT_PIECE_BYTES <= RECORD_BYTES_MAX);
-/// Most entries in one piece or question, and most that a replica lists as lacking. The others have their turn then.
+/// Most entries in one piece or question, and most that a replica names as lost. The others have their turn then.
+/// Test: `members_are_asked_for_all_entries_however_many_are_lost`.
 pub const KEPT_IDS_MAX: usize = 4_096;
 /// Largest gap between two kept entries that one read includes.
 pub const KEPT_GAP_BYTES_MAX: usize = 16 * KIB;

@@ -140,3 +140,20 @@ fn no_keyspace_of_a_keeping_machine_is_made_under_rules_that_refuse_its_commands
         KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine)
     );
 }
+
+/// Otherwise an operator would give up an entry that a member still has.
+#[test]
+fn members_are_asked_for_all_entries_however_many_are_lost() {
+    let mut shelves = Shelves::new(2, 1);
+    let many = u32::try_from(margay::limits::KEPT_IDS_MAX).unwrap() + 50;
+    shelves.put_at_once(0..many, 10);
+    let last = shelves.put(many, 10);
+    shelves.churn(6);
+    shelves.world.steps(50);
+    shelves.damage_range(0, Index::ZERO..=last);
+    shelves.damage_range(1, Index::ZERO..=last.previous());
+    shelves.restart();
+    await_stop(&mut shelves.world, 0);
+    let absent = shelves.world.shard(0).absent_kept_entries(GROUP);
+    assert!(absent.len() == many as usize && !absent.contains(&last));
+}

@@ -183,7 +183,17 @@ impl Shelves {
         host.live().unwrap().from(Index::ZERO).last().unwrap().index
     }
 
-    /// Sends commands to a leader that will not commit them.
+    /// Puts many keys, without waiting for each.
+    pub(crate) fn put_at_once(&mut self, keys: std::ops::Range<u32>, size: usize) {
+        let keys: Vec<u32> = keys.collect();
+        for some in keys.chunks(200) {
+            self.put(some[0], size);
+            self.put_unanswered(some[0] + 1..some[some.len() - 1] + 1, size);
+            self.expected.extend(some.iter().map(|key| (*key, size)));
+        }
+    }
+
+    /// Sends commands, and leaves.
     pub(crate) fn put_unanswered(&mut self, keys: std::ops::Range<u32>, size: usize) {
         let (mut client, session, last) = self.writer.take().unwrap();
         for (sequence, key) in (last + 1..).zip(keys) {
@@ -214,8 +224,13 @@ impl Shelves {
 
     /// Flips a bit in an entry, and in all its copies.
     pub(crate) fn damage(&mut self, place: usize, index: Index) {
+        self.damage_range(place, index..=index);
+    }
+
+    pub(crate) fn damage_range(&mut self, place: usize, range: std::ops::RangeInclusive<Index>) {
         let kind = RecordKind::Entry(EntryKind::CommandKeeping);
-        let is_meant = |record: &RecordView<'_>| (record.kind(), record.index()) == (kind, index);
+        let is_meant =
+            |record: &RecordView<'_>| record.kind() == kind && range.contains(&record.index());
         self.world.node(place).may_be_damaged();
         self.world.node(place).damage_all(GROUP, is_meant);
     }

@@ -319,7 +319,8 @@ macro_rules! operations {
 
         fn raise_state(self, options: Self::Options) -> Self {
             let machine = (self, <Self as $crate::Operations>::HAS_KEPT_COMMANDS);
-            $crate::macros::kept_expansion::raise(machine, options, <Self as $crate::Residual>::raise)
+            let anew = <Self as $crate::Residual>::raise;
+            $crate::macros::kept_expansion::raise(machine, options, anew)
         }
     };
     (@retention stateless) => {

@@ -7,8 +7,8 @@
 //! No leader is needed. An entry that nobody has stays lacking until the machine releases it.
 
 use crate::limits::{
-    KEPT_IDS_MAX, KEPT_LENDINGS_MAX, KEPT_READS_MAX, LAG_SEGMENTS_MIN, MENDING_PATIENCE_NS,
-    SOURCE_LOOKS_PER_STEP, STREAM_REPEAT_NS,
+    HOUSE_TICKS, KEPT_IDS_MAX, KEPT_LENDINGS_MAX, KEPT_READS_MAX, LAG_SEGMENTS_MIN,
+    MENDING_PATIENCE_NS, SOURCE_LOOKS_PER_STEP, STREAM_REPEAT_NS, TICK_NS,
 };
 use crate::shard::cleaning::{Next, id_of};
 use crate::shard::context::ShardContext;
@@ -25,7 +25,7 @@ use margay_types::{Index, ReplicaNumber};
 use margay_wire::peer::{self, Envelope, KeptSays};
 use std::collections::{BTreeSet, VecDeque};
 
-/// The kept entries that a replica cannot read. Further ones are found again when these are mended.
+/// The kept entries that a replica cannot read. Members are asked for them in rounds, a part at a time.
 #[derive(Debug, Default)]
 pub(super) struct Lacking {
     ids: BTreeSet<EntryId>,
@@ -33,6 +33,10 @@ pub(super) struct Lacking {
     since_ns: u64,
     /// When the members are asked next.
     ask_ns: u64,
+    /// Where the round goes on.
+    next: EntryId,
+    /// The rounds that have ended since one arrived or was added. The first may have begun before that.
+    rounds: u32,
     /// A rebuild has listed what the log lacks of its live set up to here.
     searched: Index,
 }
@@ -61,22 +65,18 @@ impl Group {
             }
         }
         lacking.ids.extend(&loaded.lacking);
-        while lacking.ids.len() > KEPT_IDS_MAX {
-            let dropped = lacking.ids.pop_last().unwrap_or_default();
-            lacking.searched = lacking.searched.min(dropped.index.previous());
-        }
         if !loaded.lacking.is_empty() {
             context.clean(self.id());
         }
     }
 
-    /// The entries that no member has sent, although all were asked for a while.
+    /// The first of the entries that no member has sent, although all were asked for a while.
     pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
         let lacking = &self.kept.lacking;
         let is_late = now_ns - lacking.since_ns >= MENDING_PATIENCE_NS;
         let is_known = is_late && !self.has_to_search();
         let lost = lacking.ids.iter().filter(|_| is_known);
-        lost.map(|id| id.index).collect()
+        lost.take(KEPT_IDS_MAX).map(|id| id.index).collect()
     }
 
     /// Has the log this entry, or a machine that has not stopped its effect?
@@ -94,7 +94,7 @@ impl Group {
     fn has_to_search(&self) -> bool {
         let lacking = &self.kept.lacking;
         let mut rest = self.kept.live_at_checkpoint().from(lacking.searched.next());
-        self.is_rebuilding() && lacking.ids.len() < KEPT_IDS_MAX && rest.next().is_some()
+        self.is_rebuilding() && rest.next().is_some()
     }
 
     /// A rebuild does not read past an entry that it lacks. Members must be asked for later ones, too, before an
@@ -103,11 +103,8 @@ impl Group {
         let (group, mut lacking) = (self.id(), std::mem::take(&mut self.kept.lacking));
         let rest = self.kept.live_at_checkpoint().from(lacking.searched.next());
         for id in rest.take(SOURCE_LOOKS_PER_STEP / 8).map(id_of) {
-            if lacking.ids.len() >= KEPT_IDS_MAX {
-                break;
-            }
             if context.log.kept_bytes(group, id).is_none() && lacking.ids.insert(id) {
-                lacking.since_ns = context.now_ns;
+                (lacking.since_ns, lacking.rounds) = (context.now_ns, 0);
             }
             lacking.searched = id.index;
         }
@@ -129,15 +126,27 @@ impl Group {
             self.search_lacking(context);
             next = Next::Soon;
         }
-        let (group, kept) = (self.id(), &mut self.kept);
-        if kept.lacking.ask_ns <= context.now_ns {
-            kept.lacking.ask_ns = context.now_ns + STREAM_REPEAT_NS;
-            let is_needed =
-                |id: &EntryId| kept.sweeps.has(*id) || context.log.kept_bytes(group, *id).is_some();
-            kept.lacking.ids.retain(is_needed);
-            let ids: Vec<EntryId> = kept.lacking.ids.iter().copied().collect();
-            self.ask_for_kept(context, None, &ids);
+        let (group, now_ns) = (self.id(), context.now_ns);
+        let (lacking, sweeps) = (&mut self.kept.lacking, &self.kept.sweeps);
+        if lacking.ask_ns > now_ns {
+            return next;
         }
+        let mut part = lacking.ids.range(lacking.next..).copied();
+        let mut ids: Vec<EntryId> = part.by_ref().take(KEPT_IDS_MAX).collect();
+        match part.next() {
+            Some(first) if lacking.rounds < 2 => (lacking.next, lacking.since_ns) = (first, now_ns),
+            Some(first) => lacking.next = first,
+            None => {
+                (lacking.next, lacking.ask_ns) = (EntryId::default(), now_ns + STREAM_REPEAT_NS);
+                lacking.rounds = lacking.rounds.saturating_add(1);
+            }
+        }
+        lacking.ask_ns = lacking.ask_ns.max(now_ns + HOUSE_TICKS * TICK_NS / 2);
+        let is_needed = |id: EntryId| sweeps.has(id) || context.log.kept_bytes(group, id).is_some();
+        for id in ids.extract_if(.., |id| !is_needed(*id)) {
+            lacking.ids.remove(&id);
+        }
+        self.ask_for_kept(context, None, &ids);
         next
     }
 
@@ -190,6 +199,7 @@ impl Group {
         }
         if count > 0 {
             (lacking.since_ns, lacking.ask_ns) = (context.now_ns, context.now_ns);
+            (lacking.next, lacking.rounds) = (EntryId::of(&mended[0]), 0);
             self.retry_rebuild(context);
             // It may have died meanwhile.
             self.sweep_again(context);
@@ -242,9 +252,9 @@ impl<S: Seams> Shard<S> {
             && let Some((to, ids)) = context.cleaner.lendings.waiting.pop_front()
         {
             let (group, log, now_ns) = (to.1.group, &context.log, context.now_ns);
-            if !self.groups.contains_key(&group) {
+            let Some(damaged) = self.groups.get(&group).map(|it| &it.kept.lacking.ids) else {
                 continue;
-            }
+            };
             // Behind a state, the log is kept and grows.
             let is_hurried =
                 log.room() > Room::Free || log.segments_for_members(group) > LAG_SEGMENTS_MIN;
@@ -255,7 +265,7 @@ impl<S: Seams> Shard<S> {
                 return Next::Soon;
             }
             let (mut found, mut bytes) = (Vec::new(), 0);
-            for id in ids {
+            for id in ids.into_iter().filter(|id| !damaged.contains(id)) {
                 match log.kept_bytes(group, id) {
                     Some(more) if bytes > 0 && bytes + more > log.kept_piece_bytes() => break,
                     Some(more) => {

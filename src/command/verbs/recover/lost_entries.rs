@@ -102,7 +102,7 @@ impl LostEntries {
     /// Names the entries that this node has lost.
     pub(super) fn in_words(&self, node: NodeId) -> String {
         let more = match self.0.get(&node).is_some_and(|it| it.may_lack_more) {
-            true => ", and later ones for which the other members were not asked",
+            true => ", and later ones that no member has sent either",
             false => "",
         };
         format!("kept {}{more}", entries_in_words(self.of(node)))

@@ -45,8 +45,27 @@ pub struct LiveOperation {
     pub oldest_version: u32,
 }
 
+/// An index in six bytes, high ones first. There may be many millions of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(C, packed(2))]
+struct Key(u16, u32);
+
+impl Key {
+    fn of(index: Index) -> Self {
+        let [a, b, c, d, e, f, ..] = index.number().min(PartId::INDEX_MAX).to_le_bytes();
+        Self(u16::from_le_bytes([e, f]), u32::from_le_bytes([a, b, c, d]))
+    }
+
+    fn index(self) -> Index {
+        Index::new(u64::from(self.0) << u32::BITS | u64::from(self.1))
+    }
+}
+
+const _: () = assert!(size_of::<(Key, Item)>() == 14);
+
 /// What is stored of an entry beside its index.
 #[derive(Clone, Copy, Debug)]
+#[repr(C, packed(2))]
 struct Item {
     checksum: u32,
     /// Twice its size, plus one if it has been kept otherwise than by part 0 alone.
@@ -67,7 +86,7 @@ impl Item {
 #[derive(Clone, Debug)]
 struct OfOperation {
     operation: OperationId,
-    entries: shared::Map<u64, Item>,
+    entries: shared::Map<Key, Item>,
     bytes: u64,
 }
 
@@ -99,7 +118,7 @@ impl LiveSet {
     /// The sums of the command types that have entries, by ascending id.
     pub fn operations(&self) -> impl Iterator<Item = LiveOperation> {
         self.operations.iter().filter_map(|it| {
-            let oldest = Index::new(*it.entries.first()?.0);
+            let oldest = it.entries.first()?.0.index();
             Some(LiveOperation {
                 operation: it.operation,
                 count: it.entries.len() as u64,
@@ -114,14 +133,16 @@ impl LiveSet {
     #[must_use]
     pub fn get(&self, index: Index) -> Option<LiveEntry> {
         let mut operations = self.operations.iter();
-        operations.find_map(|it| Some(it.entry(index.number(), *it.entries.get(&index.number())?)))
+        operations.find_map(|it| Some(it.entry(index, *it.entries.get(&Key::of(index))?)))
     }
 
     /// The entries from `first` on, in the order of the log.
     pub fn from(&self, first: Index) -> impl Iterator<Item = LiveEntry> {
         let lists = self.operations.iter().map(|it| {
-            let entries = it.entries.range(first.number()..);
-            entries.map(|(at, item)| it.entry(*at, *item)).peekable()
+            let entries = it.entries.range(Key::of(first)..);
+            entries
+                .map(|(at, item)| it.entry(at.index(), *item))
+                .peekable()
         });
         let mut lists: Vec<_> = lists.collect();
         core::iter::from_fn(move || {
@@ -184,7 +205,7 @@ impl LiveSet {
             };
             operations.insert(at, new);
         }
-        operations[at].entries.insert(index.number(), item);
+        operations[at].entries.insert(Key::of(index), item);
         operations[at].bytes += u64::from(item.bytes());
     }
 
@@ -206,7 +227,7 @@ impl LiveSet {
 
     fn remove(&mut self, index: Index) -> u32 {
         let removed = self.operations.iter_mut().find_map(|it| {
-            let bytes = it.entries.take(&index.number())?.bytes();
+            let bytes = it.entries.take(&Key::of(index))?.bytes();
             it.bytes -= u64::from(bytes);
             Some(bytes)
         });
@@ -224,13 +245,14 @@ impl LiveSet {
         for list in used() {
             put(sink, u64::from(list.operation.number()));
             put(sink, list.entries.len() as u64);
-            let mut previous = 0;
-            for (index, item) in list.entries.iter() {
-                put(sink, index - core::mem::replace(&mut previous, *index));
+            let mut previous = Index::ZERO;
+            for (key, item) in list.entries.iter() {
+                let index = key.index();
+                put(sink, index.since(core::mem::replace(&mut previous, index)));
                 put(sink, u64::from(item.size));
                 sink.put(&item.checksum.to_le_bytes());
                 if item.has_parts() {
-                    self.write_parts(Index::new(*index), sink);
+                    self.write_parts(index, sink);
                 }
             }
         }
@@ -282,9 +304,9 @@ impl LiveSet {
 }
 
 impl OfOperation {
-    fn entry(&self, index: u64, item: Item) -> LiveEntry {
+    fn entry(&self, index: Index, item: Item) -> LiveEntry {
         LiveEntry {
-            index: Index::new(index),
+            index,
             operation: self.operation,
             checksum: item.checksum,
             bytes: item.bytes(),

@@ -1,4 +1,4 @@
-//! Where the entries of one group are that its machine may keep: 20 bytes for each, in pages that are sorted by id.
+//! Where the entries of one group are that its machine may keep: 18 bytes for each, in pages that are sorted by id.
 
 use crate::limits::{SEGMENT_BYTES_MAX, SEGMENTS_MAX};
 use crate::storage::format::record::RecordView;
@@ -35,9 +35,10 @@ impl EntryId {
 ///  │ offset      │ length    │ segment  │
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(C, packed(4))]
+#[repr(C, packed(2))]
 pub(crate) struct KeptPlace {
-    index: u64,
+    index_low: u32,
+    index_high: u16,
     checksum: u32,
     span: u64,
 }
@@ -45,7 +46,7 @@ pub(crate) struct KeptPlace {
 const UNIT: u32 = 8;
 const LENGTH_AT: u32 = 28;
 const SEGMENT_AT: u32 = 46;
-const _: () = assert!(size_of::<KeptPlace>() == 20);
+const _: () = assert!(size_of::<KeptPlace>() == 18);
 const _: () = assert!(SEGMENT_BYTES_MAX / UNIT as u64 <= 1 << LENGTH_AT);
 const _: () = assert!(2 * SEGMENTS_MAX < 1 << (64 - SEGMENT_AT));
 
@@ -56,8 +57,11 @@ impl KeptPlace {
             length < 1 << (SEGMENT_AT - LENGTH_AT) && segment < 1 << (64 - SEGMENT_AT),
             "an entry of {length} units in segment {segment}"
         );
+        // No host keeps an entry whose index has more bits.
+        let [a, b, c, d, e, f, ..] = id.index.number().to_le_bytes();
         Self {
-            index: id.index.number(),
+            index_low: u32::from_le_bytes([a, b, c, d]),
+            index_high: u16::from_le_bytes([e, f]),
             checksum: id.checksum,
             span: offset | length << LENGTH_AT | u64::from(segment) << SEGMENT_AT,
         }
@@ -65,7 +69,7 @@ impl KeptPlace {
 
     pub(crate) fn id(self) -> EntryId {
         EntryId {
-            index: Index::new(self.index),
+            index: Index::new(u64::from(self.index_high) << u32::BITS | u64::from(self.index_low)),
             checksum: self.checksum,
         }
     }

@@ -60,8 +60,8 @@ fn impostors(good: Hello, other: &NodeInfo) -> Vec<(Hello, Code, Vec<String>)> {
     let cluster = ClusterId::new([7; 16]);
     let stranger = Incarnation::new([9; 16]);
     let later = Hello {
-        protocol_min: 8,
-        protocol_max: 9,
+        protocol_min: 98,
+        protocol_max: 99,
         ..good
     };
     let elsewhere = Hello { cluster, ..good };
@@ -78,7 +78,7 @@ fn impostors(good: Hello, other: &NodeInfo) -> Vec<(Hello, Code, Vec<String>)> {
         ..good
     };
     let newest = Rules::NEWEST;
-    let versions = format!("it speaks 8 to 9, this node {newest} to {newest}");
+    let versions = format!("it speaks 98 to 99, this node {newest} to {newest}");
     let text = |words: &[&str]| words.iter().map(ToString::to_string).collect();
     vec![
         (later, Code::VersionRefused, vec![versions]),

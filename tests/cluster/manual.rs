@@ -4,7 +4,6 @@ use crate::harness::{Cluster, PATIENCE};
 use margay_client::QueryLevel;
 use margay_client::resources::lock::{Acquired, Holder, Locks, Release};
 use margay_client::resources::map::{Get, Map, Put, Reach, Watch};
-use margay_client::resources::queue::Queues;
 use margay_client::sync::Client;
 use margay_client::{EventError, ReadAt};
 use std::error::Error;
@@ -12,6 +11,8 @@ use std::time::Duration;
 
 use margay_client::watch::{Update, WatchOptions};
 use std::collections::BTreeMap;
+
+use margay_client::resources::queue::Queues;
 
 /// The chapters that quote this file.
 const CHAPTERS: [&str; 3] = [

@@ -34,7 +34,7 @@ pub(super) struct Apply {
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     lost: Vec<NamedNode>,
 
-    /// Keep a log although it lacks committed entries: those of another node, or lost ones
+    /// Keep a log that lacks committed entries: those of another node, or lost ones
     #[arg(long)]
     lose_committed: bool,
 

@@ -91,7 +91,7 @@ impl Queue {
         self.look().await
     }
 
-    /// Returns the dead items to the queue, with all their tries. Returns their number; `None` if there is no queue.
+    /// Returns the dead items to the queue, with their tries reset. Returns their number; `None` if there is no queue.
     ///
     /// # Errors
     /// A call has no result. Each one moves up to 1,024 items, so some may have returned.

@@ -191,10 +191,8 @@ impl Taker {
                 if !take.waits || !is_woken(events, until).await {
                     return Ok(None);
                 }
-            } else if let Some(whole) = complete(session, taken).await? {
-                return Ok(Some(whole));
-            } else if !take.waits {
-                return Ok(None);
+            } else {
+                return complete(session, taken).await.map(Some);
             }
         }
     }
@@ -232,18 +230,17 @@ async fn is_woken(mut events: Events<Ready>, until: Deadline) -> bool {
     }
 }
 
-/// Fetches the items that were too large for the output. `None` if the lease has ended before that.
-async fn complete(
-    session: &Session<Queues>,
-    mut taken: Taken,
-) -> Result<Option<Taken>, ClientError> {
+/// Fetches the items that were too large for the output. If the lease ends before that, each has lost a try.
+async fn complete(session: &Session<Queues>, mut taken: Taken) -> Result<Taken, QueueError> {
+    let receipt = |id: u64| Receipt::new(taken.fence, id);
+    let all: Vec<Receipt> = taken.items.iter().map(|it| receipt(it.id)).collect();
     for item in taken.items.iter_mut().filter(|it| it.is_left_out) {
         let read = Read::new(Receipt::new(taken.fence, item.id));
         let answer = waits::read(session, &read, QueryLevel::Linearizable).await?;
         let Some(content) = answer.value()? else {
-            return Ok(None);
+            return Err(QueueError::LeaseEnded(all));
         };
         (item.bytes, item.is_left_out) = (content.bytes.to_vec(), false);
     }
-    Ok(Some(taken))
+    Ok(taken)
 }

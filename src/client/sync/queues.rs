@@ -88,7 +88,7 @@ impl Queue {
         answer::wait(self.look())
     }
 
-    /// Returns the dead items to the queue, with all their tries. Returns their number; `None` if there is no queue.
+    /// Returns the dead items to the queue, with their tries reset. Returns their number; `None` if there is no queue.
     ///
     /// # Errors
     /// A call has no result. Each one moves up to 1,024 items, so some may have returned.
@@ -126,8 +126,8 @@ impl Taker {
     /// for an event, for at most `wait`, and then returns `None`. With `Duration::MAX` it waits for ever.
     ///
     /// # Errors
-    /// `Refused` or `Call`. The taker can be used again. If the outcome is unknown, items may have
-    /// been leased. They return when their lease ends, or this taker does.
+    /// `Refused`, `Call`, or `LeaseEnded` if large items were not fetched in time. The taker can be used again. If the
+    /// outcome is unknown, items may have been leased. They return when their lease ends, or this taker does.
     pub fn take(
         &mut self,
         count: u32,

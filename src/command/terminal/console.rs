@@ -5,7 +5,9 @@ use crate::codes::{Code, Exit, Failure};
 use serde::Serialize;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal, Write, stderr, stdout};
+use std::os::fd::AsFd;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
@@ -95,8 +97,10 @@ impl Console {
     /// Why they were not printed.
     pub(crate) fn try_print(&self, bytes: &[u8]) -> Result<(), Failure> {
         self.is_output_taken.set(true);
+        // `stdout()` reports success for a descriptor that is not open for writing.
         let mut out = stdout().lock();
-        let printed = out.write_all(bytes).and_then(|()| out.flush());
+        let file = out.flush().and_then(|()| out.as_fd().try_clone_to_owned());
+        let printed = file.and_then(|file| File::from(file).write_all(bytes));
         printed.map_err(|error| Failure::new(Code::ResultLost).with("reason", error))
     }
 

@@ -74,8 +74,12 @@ impl Batch {
     /// Returns whether the item has fitted.
     fn try_add(&mut self, key: Key, tries_before: u32, bytes: &[u8]) -> bool {
         let is_left_out = FRAMING_BYTES + bytes.len() > ROOM_BYTES;
-        let bytes = if is_left_out { &[] } else { bytes };
-        let Some(room_bytes) = self.room_bytes.checked_sub(FRAMING_BYTES + bytes.len()) else {
+        // The taker must fetch what is left out before its lease ends. So a batch has about a mebibyte of that.
+        let (cost, bytes) = match is_left_out {
+            true => ((bytes.len() / 16).min(ROOM_BYTES), &[][..]),
+            false => (FRAMING_BYTES + bytes.len(), bytes),
+        };
+        let Some(room_bytes) = self.room_bytes.checked_sub(cost) else {
             return false;
         };
         self.room_bytes = room_bytes;

@@ -13,7 +13,8 @@ use std::time::Duration;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 One item is printed as it is. With --count, each is a line with escapes, which --escaped reads back.
-An item that cannot be printed stays in its queue. Without any item, the exit code is 10.")]
+An item is acknowledged once it is written, even if nobody reads it: use `work` if none may be lost.
+Without any item, the exit code is 10.")]
 pub(super) struct Take {
     /// The queue
     #[arg(value_parser = queue_name)]

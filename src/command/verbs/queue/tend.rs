@@ -8,7 +8,7 @@ use margay_client::sync::Queue;
 use margay_resources::queue::Summary;
 use serde::Serialize;
 
-/// Return the dead items of a queue to it, with all their tries
+/// Return the dead items of a queue to it, with their tries reset
 #[derive(Args, Debug)]
 pub(super) struct Retry {
     /// The queue

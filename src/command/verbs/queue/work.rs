@@ -50,7 +50,7 @@ pub(super) struct Work {
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 
-    /// An item returns if its lease is not extended for this time
+    /// An item returns if its lease is not extended for so long
     #[arg(long, value_name = "TIME", value_parser = lease, default_value = "30s")]
     lease: Duration,
 
@@ -164,6 +164,8 @@ impl Worker<'_> {
             };
             match taken {
                 Ok(taken) => return Ok(taken.map(|taken| (taker, taken))),
+                // A large item has returned before it was fetched.
+                Err(QueueError::LeaseEnded(_)) => {}
                 Err(QueueError::Call(error)) if may_pass(&error) && until.pause(PAUSE) => {
                     if !std::mem::replace(&mut has_warned, true) {
                         let text = format!("waiting for the cluster: {error}");

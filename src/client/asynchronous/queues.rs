@@ -130,7 +130,8 @@ impl Taker {
     ///
     /// # Errors
     /// `Refused` or `Call`. The taker can be used again. If the outcome is unknown or the future is dropped, items
-    /// may have been leased. They return when their lease ends, or this taker does.
+    /// may have been leased. They return when their lease ends, or this taker does. `LeaseEnded` if the lease ran out
+    /// while large items were fetched.
     pub async fn take(
         &mut self,
         count: u32,

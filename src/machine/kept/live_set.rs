@@ -10,6 +10,7 @@
 //! because a recovery uses terms again.
 
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
+use crate::encoding::trial;
 use crate::kept::handle::PartId;
 use crate::shared;
 use alloc::vec::Vec;
@@ -267,16 +268,18 @@ impl LiveSet {
         }
     }
 
-    /// Reads the set of the checkpoint at `at`.
+    /// Reads the set of the checkpoint at `at`. A trial keeps only the oldest entry of each command type, which is all
+    /// that it looks at, so that a large set is not in memory twice.
     pub(crate) fn read(bytes: &mut Stream, at: Index) -> Result<Self, DecodeError> {
         let mut set = Self::default();
         for _ in 0..take::<u64>(bytes)? {
             set.versions.push((Index::new(take(bytes)?), take(bytes)?));
         }
         let index_max = at.number().min(PartId::INDEX_MAX);
+        let keeps_all = !trial::is_under_way();
         for _ in 0..take::<u64>(bytes)? {
             let (operation, mut previous) = (OperationId::new(take(bytes)?), 0_u64);
-            for _ in 0..take::<u64>(bytes)? {
+            for place in 0..take::<u64>(bytes)? {
                 let index = previous.saturating_add(take(bytes)?);
                 if index == previous || index > index_max {
                     return Err(DecodeError);
@@ -284,23 +287,30 @@ impl LiveSet {
                 previous = index;
                 let (size, checksum) = (take(bytes)?, bytes.u32()?);
                 let item = Item { checksum, size };
-                set.add(operation, Index::new(index), item);
+                let is_kept = keeps_all || place == 0;
+                if is_kept {
+                    set.add(operation, Index::new(index), item);
+                }
                 if item.has_parts() {
-                    set.read_parts(Index::new(index), bytes)?;
+                    read_parts(bytes, |part| {
+                        if is_kept {
+                            set.parts.insert(PartId::new(Index::new(index), part), ());
+                        }
+                    })?;
                 }
             }
         }
         Ok(set)
     }
+}
 
-    fn read_parts(&mut self, index: Index, bytes: &mut Stream) -> Result<(), DecodeError> {
-        let mut part = 0_u16;
-        for _ in 0..take::<u16>(bytes)? {
-            part = part.checked_add(take(bytes)?).ok_or(DecodeError)?;
-            self.parts.insert(PartId::new(index, part), ());
-        }
-        Ok(())
+fn read_parts(bytes: &mut Stream, mut on_part: impl FnMut(u16)) -> Result<(), DecodeError> {
+    let mut part = 0_u16;
+    for _ in 0..take::<u16>(bytes)? {
+        part = part.checked_add(take(bytes)?).ok_or(DecodeError)?;
+        on_part(part);
     }
+    Ok(())
 }
 
 impl OfOperation {
@@ -344,6 +354,32 @@ mod tests {
         let mut bytes = Vec::new();
         set.write(&mut bytes);
         bytes
+    }
+
+    #[cfg(feature = "std")]
+    #[test]
+    fn a_trial_reads_all_and_keeps_the_oldest_entry_of_each_type() {
+        let mut set = LiveSet::default();
+        for number in 1..=10 {
+            let index = Index::new(number);
+            let entry = LiveEntry {
+                index,
+                operation: OperationId::new(1 + u16::from(number > 4)),
+                checksum: 7,
+                bytes: 200,
+            };
+            set.keep(entry, &[PartId::new(index, 2)], 1);
+        }
+        let read = |bytes| trial::run(|| LiveSet::read(&mut Stream::of(bytes), Index::new(10)));
+        let mut bytes = written(&set);
+        let tried = read(bytes.clone()).unwrap();
+        let kept: Vec<u64> = tried
+            .from(Index::ZERO)
+            .map(|it| it.index.number())
+            .collect();
+        assert_eq!((kept, tried.parts.len()), (alloc::vec![1, 5], 2));
+        bytes.pop();
+        assert!(read(bytes).is_err());
     }
 
     proptest! {

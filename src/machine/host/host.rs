@@ -18,7 +18,8 @@ use crate::entries::limits::Limits;
 use crate::entries::settings::OutputLimit;
 use crate::guard::Guard;
 use crate::host::handles::Keeping;
-use crate::host::registry::{AnyMachine, MachineType, Registry, UnknownMachine};
+use crate::host::host_error::HostError;
+use crate::host::registry::{AnyMachine, MachineType, Registry};
 use crate::host::skips::Skips;
 use crate::interface::context::Place;
 use crate::interface::timers::Timers;
@@ -35,46 +36,6 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use margay_types::{Index, LogTime, OperationId, Rules, SessionId, Term};
 use xxhash_rust::xxh3::xxh3_64;
-
-/// A host that cannot be made.
-///
-/// Programs match it without a `_` arm, so it gets neither a new variant nor `non_exhaustive`. A new cause takes the
-/// variant with the same remedy, or goes into a `non_exhaustive` error of the new function that can meet it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum HostError {
-    /// This binary has no machine of that name.
-    #[error(transparent)]
-    UnknownMachine(#[from] UnknownMachine),
-    /// The options are not the machine's; refuse to create the group.
-    #[error("the options are not those of the machine")]
-    Options,
-    /// The limits contradict themselves; refuse to create the group.
-    #[error("the limits contradict themselves")]
-    Limits,
-    /// Another version of the machine is in force; run a binary that has it.
-    #[error("the group needs version {checkpoint} of the machine, this binary has {binary}")]
-    Version {
-        /// The version in force.
-        checkpoint: u32,
-        /// The newest version of this binary.
-        binary: u32,
-    },
-    /// Newer rules are in force than this version knows; run one that knows them.
-    #[error(
-        "the group goes by rules {0}, and this version knows those up to {newest}",
-        newest = Rules::NEWEST
-    )]
-    Rules(Rules),
-    /// The checkpoint is damaged, or of a newer format.
-    #[error("the checkpoint is damaged, or of a newer format")]
-    Checkpoint,
-    /// The machine panicked while it was made.
-    #[error("the machine panicked while it was made: {message}")]
-    Panicked {
-        /// The message of the panic.
-        message: String,
-    },
-}
 
 /// Why a host has stopped. It stays stopped until it is restored from a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

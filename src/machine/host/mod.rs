@@ -20,6 +20,7 @@ pub(crate) mod handles;
     reason = "the folder and its main type have the same name"
 )]
 pub(crate) mod host;
+pub(crate) mod host_error;
 pub(crate) mod invariants;
 pub(crate) mod keep_alives;
 pub(crate) mod keeping;

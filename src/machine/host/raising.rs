@@ -9,7 +9,8 @@
 
 use crate::entries::serials::serial_base;
 use crate::entries::settings::{OutputLimit, Settings};
-use crate::host::host::{Entry, Host, HostError, StopReason, Stopped};
+use crate::host::host::{Entry, Host, StopReason, Stopped};
+use crate::host::host_error::HostError;
 use crate::host::registry::{AnyMachine, Registry, Wanted};
 use crate::results::code::Code;
 use alloc::boxed::Box;

@@ -8,6 +8,7 @@
 //! entries still lacks them then: see `keeping.rs`.
 
 use crate::encoding::pieces::{DecodeError, Stream};
+use crate::encoding::trial;
 use crate::entries::limits::{ENDED_SESSIONS_MAX, LimitsLayout};
 use crate::entries::serials::{ERA_SERIALS, serial_base};
 use crate::entries::settings::Settings;
@@ -15,7 +16,8 @@ use crate::host::checkpoint::{
     FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, InForce, MAGIC, Position,
 };
 use crate::host::handles::Keeping;
-use crate::host::host::{Host, HostError};
+use crate::host::host::Host;
+use crate::host::host_error::HostError;
 use crate::host::registry::{Made, Registry};
 use crate::host::supplement::{self, KnownEvents, Supplement};
 use crate::interface::operations::Thawed;
@@ -69,7 +71,7 @@ impl Host {
     /// # Errors
     /// As for [`Self::restore`].
     pub fn try_checkpoint(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
-        let (host, ..) = Parts::read(registry, bytes)?;
+        let (host, ..) = trial::run(|| Parts::read(registry, bytes))?;
         let mut tried = Ok(());
         let work = &mut || tried = (host.kind.try_state)(host.version, bytes);
         (registry.guard)(work).map_err(|message| HostError::Panicked { message })?;

@@ -270,6 +270,7 @@ fn a_binary_that_does_not_keep_the_operation_refuses_its_checkpoint_and_its_entr
     group.put(1, 5);
     let refusal = group.restore::<Plain>().err();
     assert!(matches!(refusal, Some(HostError::Version { .. })));
+    assert!(refusal.unwrap().to_string().contains("does not keep"));
     let stopped = Group::new::<Plain>().try_put(1, 5).unwrap_err();
     assert_eq!(stopped.reason, StopReason::Unfit);
 }

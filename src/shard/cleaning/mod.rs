@@ -11,6 +11,7 @@
 //! All of this may concern millions of entries, so it goes in steps between which the shard serves its groups.
 
 mod copying;
+mod lacking;
 mod lending;
 mod progress;
 mod rebuilding;
@@ -24,7 +25,8 @@ use crate::shard::schedule::cold::{Cleaned, ColdDone};
 use crate::shard::shard::Shard;
 use crate::storage::{Disk, EntryId};
 use copying::Copier;
-use lending::{Lacking, Lendings};
+use lacking::Lacking;
+use lending::Lendings;
 use margay_machine::{Host, LiveEntry, Remains};
 use margay_types::GroupId;
 use rebuilding::Rebuild;

@@ -9,7 +9,7 @@
 //! if nobody else can.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS, STREAM_REPEAT_NS};
-use crate::shard::cleaning::lending::Lacking;
+use crate::shard::cleaning::lacking::Lacking;
 use crate::shard::cleaning::{Next, id_of};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;

@@ -42,14 +42,9 @@ impl<S: Seams> Shard<S> {
         let Ok((envelope, says)) = peer::kept(body) else {
             return;
         };
-        let context = &mut self.context;
-        let Some(group) = self.groups.get_mut(&envelope.group) else {
+        let Some((group, context)) = self.receiver_of(peer, &envelope) else {
             return;
         };
-        let is_its_way = context.peers.peer_of(peer.node, envelope.group) == peer;
-        if !is_its_way || !group.accepts(&envelope, peer.node) {
-            return;
-        }
         match says {
             KeptSays::Sends(records) => group.on_kept_entries(context, records),
             KeptSays::Rebuilds(bytes) if let Some(leader) = group.as_leader() => {

@@ -18,14 +18,9 @@ impl<S: Seams> Shard<S> {
         let Ok((envelope, message)) = lineage(body) else {
             return;
         };
-        let context = &mut self.context;
-        let Some(group) = self.groups.get_mut(&envelope.group) else {
+        let Some((group, context)) = self.receiver_of(peer, &envelope) else {
             return;
         };
-        let is_its_way = context.peers.peer_of(peer.node, envelope.group) == peer;
-        if !is_its_way || !group.accepts(&envelope, peer.node) {
-            return;
-        }
         let before = group.replica.possible_losses().tail_deleted;
         group.step(context, |core, effects| {
             core.on_lineage(envelope.from, &message, effects);

@@ -1,5 +1,7 @@
 //! Frames from other nodes, and the connections to them.
 
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
@@ -88,6 +90,18 @@ impl<S: Seams> Shard<S> {
         }
     }
 
+    /// The group that an envelope is for, if it came on the connection of that group and the replica accepts it.
+    #[inline]
+    pub(crate) fn receiver_of(
+        &mut self,
+        peer: PeerId,
+        envelope: &Envelope,
+    ) -> Option<(&mut Group, &mut ShardContext<S>)> {
+        let group = self.groups.get_mut(&envelope.group)?.as_mut();
+        let is_its_way = self.context.peers.peer_of(peer.node, envelope.group) == peer;
+        (is_its_way && group.accepts(envelope, peer.node)).then_some((group, &mut self.context))
+    }
+
     fn on_peer_stream(&mut self, peer: PeerId, word: &StreamWord<'_>) {
         let id = word.envelope.group;
         if let Some(group) = self.groups.get_mut(&id)
@@ -105,13 +119,9 @@ impl<S: Seams> Shard<S> {
         append: &AppendEntries,
         records: &[u8],
     ) {
-        let Some(group) = self.groups.get_mut(&envelope.group) else {
+        let Some((group, context)) = self.receiver_of(peer, &envelope) else {
             return;
         };
-        let is_its_way = self.context.peers.peer_of(peer.node, envelope.group) == peer;
-        if !is_its_way || !group.accepts(&envelope, peer.node) {
-            return;
-        }
         let Some(records) = checked_records(records, append.last.since(append.previous.index))
         else {
             return;
@@ -120,7 +130,7 @@ impl<S: Seams> Shard<S> {
             .iter()
             .all(|record| record.group() == envelope.group)
         {
-            group.on_append(&mut self.context, envelope.from, append, &records);
+            group.on_append(context, envelope.from, append, &records);
             self.go_on_if_many();
         }
     }

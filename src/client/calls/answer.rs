@@ -3,7 +3,7 @@
 //! Either side may be dropped first. An answer without a receiver is dropped. A receiver whose sender is gone gets
 //! `None`. The sender may send interim answers before the last one; each replaces the one before it.
 
-use crate::clock::now_ns;
+use crate::clock::{nanoseconds, now_ns};
 use core::future::Future;
 use core::pin::Pin;
 use core::task::{Context, Poll, Waker};
@@ -151,7 +151,7 @@ pub(crate) fn block_on<T>(
 ) -> Poll<T> {
     let waker = Waker::from(Arc::new(Parked(thread::current())));
     let mut context = Context::from_waker(&waker);
-    let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
+    let timeout_ns = nanoseconds(timeout);
     let until_ns = now_ns().saturating_add(timeout_ns);
     loop {
         let polled = poll(&mut context);

@@ -1,6 +1,6 @@
 //! The deadline of a request.
 
-use crate::clock::now_ns;
+use crate::clock::{nanoseconds, now_ns};
 use std::thread;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ impl Deadline {
     #[must_use]
     pub fn after(timeout: Duration) -> Self {
         let start_ns = now_ns();
-        let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
+        let timeout_ns = nanoseconds(timeout);
         Self {
             start_ns,
             end_ns: start_ns.saturating_add(timeout_ns),

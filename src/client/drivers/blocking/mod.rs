@@ -34,7 +34,7 @@ use crate::calls::request::Wish;
 use crate::calls::request::{Command, Hold, Release, Request};
 use crate::calls::standing::ClientState;
 use crate::calls::watched::Watched;
-use crate::clock::now_ns;
+use crate::clock::{nanoseconds, now_ns};
 use crate::drivers::start::start;
 use crate::error::{ClientError, SubmitError, not_reached};
 use crate::options::Options;
@@ -96,7 +96,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<Self, ClientError> {
         let protocol = start(cluster, endpoints, options)?;
-        let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
+        let timeout_ns = nanoseconds(timeout);
         let line = Line::open(protocol, endpoints.join(","), timeout_ns);
         let line = line.map_err(|error| not_reached(endpoints, &error.to_string()))?;
         let endpoints: Arc<[String]> = endpoints.into();
@@ -114,7 +114,7 @@ impl Client {
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         let mut client = self.clone();
-        client.timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
+        client.timeout_ns = nanoseconds(timeout);
         client
     }
 

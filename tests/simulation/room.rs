@@ -33,3 +33,9 @@ fn an_idle_group_that_is_led_elsewhere_lets_go_of_the_log_of_a_hot_one() {
     }
     assert_eq!(world.settle(), Ok(()));
 }
+
+/// The rest of this seed ends while a large checkpoint is written.
+#[test]
+fn a_log_at_rest_gives_back_the_room_that_a_checkpoint_took() {
+    crate::seeds::demand_kept(&[], 5_000, [3_102_258]);
+}

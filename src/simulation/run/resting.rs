@@ -21,9 +21,12 @@ const SEGMENTS_WRITTEN: u64 = 4;
 const STATES_WRITTEN: u64 = 4;
 /// How many segments each shard may keep: in use, spare and in reserve.
 const SEGMENTS_KEPT: u64 = 10;
-/// How much room a large state may take, in multiples of its size. It is stored once, written again, and both copies
-/// leave parts of segments unused.
+/// How much room a large state may take, in multiples of its size: its checkpoint, and the entries that make the next
+/// one due.
 const STATES_KEPT: u64 = 4;
+/// How much more it may take while the next one is written. Only one chunk fits into the smallest segments of the
+/// simulator, so half of each stays unused.
+const STATES_UNDER_WAY: u64 = 2;
 /// How many more segments a shard with kept entries may have, beyond twice their size: the cleaner's allowance, and the
 /// reserve for its copies.
 const SEGMENTS_FOR_KEEPING: u64 = 3;
@@ -48,6 +51,7 @@ impl World {
         let before = self.measure();
         self.pass(REST_NS)?;
         let after = self.measure();
+        let mut swollen = Vec::new();
         for (place, (before, after)) in before.iter().zip(&after).enumerate() {
             let node = &self.nodes[place];
             // The process of a node that is gone has ended, and its disk stays as it was.
@@ -71,13 +75,25 @@ impl World {
                 + STATES_KEPT * self.state_bytes()
                 + after.keeping_bytes;
             if after.used_bytes > kept_bytes && !self.agreement.may_keep_entries() {
-                return Err(format!(
-                    "node {place} keeps {} bytes at rest; {kept_bytes} should do",
-                    after.used_bytes
-                ));
+                self.check_room(place, kept_bytes + STATES_UNDER_WAY * self.state_bytes())?;
+                swollen.push((place, kept_bytes));
             }
         }
-        Ok(())
+        // The rest may have ended within a checkpoint. Its room must come back.
+        if !swollen.is_empty() {
+            self.pass(CALM_NS)?;
+        }
+        let mut swollen = swollen.into_iter();
+        swollen.try_for_each(|(place, kept_bytes)| self.check_room(place, kept_bytes))
+    }
+
+    fn check_room(&self, place: usize, allowed_bytes: u64) -> Result<(), String> {
+        match self.nodes[place].disk.used_bytes() {
+            used_bytes if used_bytes > allowed_bytes => Err(format!(
+                "node {place} keeps {used_bytes} bytes at rest; {allowed_bytes} should do"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// The size of all padded states together, in bytes.

@@ -96,8 +96,10 @@ impl Rules {
     pub const READERS: Self = Self::new(7);
     /// The first rules by which machines keep entries, and logs copy them.
     pub const KEEPING: Self = Self::new(8);
+    /// The first rules by which groups are restored from backups, and operators end sessions.
+    pub const RESTORING: Self = Self::new(9);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::KEEPING;
+    pub const NEWEST: Self = Self::RESTORING;
 }
 
 number! {

@@ -28,8 +28,8 @@ use margay_types::{
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest format: the logs may contain records of rules 8. [`format_of`] has the older ones.
-pub const FORMAT: u16 = 6;
+/// The newest format: the logs may contain records of rules 9. [`format_of`] has the older ones.
+pub const FORMAT: u16 = 7;
 
 /// The format that a manifest must have before records of these rules are written.
 #[must_use]
@@ -40,6 +40,7 @@ pub const fn format_of(rules: Rules) -> u16 {
         4 | 5 => 3,
         6 => 4,
         7 => 5,
+        8 => 6,
         _ => FORMAT,
     }
 }

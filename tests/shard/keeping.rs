@@ -3,13 +3,14 @@
 use crate::client::{Client, GROUP};
 use crate::shelf::{Crash, LARGE_BYTES, Shelves, view};
 use crate::skips::skip;
+use crate::world::World;
 use margay::codes::Code;
 use margay::limits::REBUILDS_MAX;
 use margay::storage::Room;
 use margay_machine::StopReason;
 use margay_simulation::disk_fault::{FaultPlan, Loss};
-use margay_types::GroupId;
-use margay_wire::admin::StatusRequest;
+use margay_types::{GroupId, Rules};
+use margay_wire::admin::{LogsRequest, Raise, StatusRequest, UpgradeRequest};
 use margay_wire::refusal::Refusal;
 
 /// Each segment gets one small entry that stays.
@@ -161,6 +162,30 @@ fn a_large_release_frees_the_log_of_a_quiet_node() {
     for place in 0..3 {
         assert_eq!(shelves.world.shard(place).kept_segments(), [0; 0]);
     }
+}
+
+#[test]
+fn a_quiet_group_lets_go_of_a_version_with_its_last_entry() {
+    let mut shelves = Shelves::new(1, 1);
+    shelves.put(1, 10);
+    shelves.world.node(0).has_next_shelf = true;
+    shelves.restart();
+    shelves.world.steps(300);
+    let raise = Some(Raise {
+        rules: Rules::NEWEST,
+        machines: vec![("shelf".to_owned(), 2)],
+        without: Vec::new(),
+    });
+    let mut operator = Client::operate(&mut shelves.world, 0, 77);
+    operator.insist(&mut shelves.world, &UpgradeRequest { raise });
+    let mut oldest = |world: &mut World| {
+        world.steps(300);
+        assert_eq!(view(world, 0).host.machine().1, 2);
+        operator.admin(world, &LogsRequest).oldest_versions[0].1
+    };
+    assert_eq!(oldest(&mut shelves.world), 1);
+    shelves.put(1, 20);
+    assert_eq!(oldest(&mut shelves.world), 2);
 }
 
 /// A skip takes back what a command has released, and a replay needs what later commands have released.

@@ -226,7 +226,7 @@ impl Residual for Counter {
 }
 
 /// The machines of a binary, with or without the counter and the shelf.
-pub(crate) fn registry(has_counter: bool) -> Registry {
+pub(crate) fn registry(has_counter: bool, has_next_shelf: bool) -> Registry {
     let mut limits = Limits {
         sessions_max: SESSIONS_MAX,
         ..Limits::default()
@@ -241,6 +241,9 @@ pub(crate) fn registry(has_counter: bool) -> Registry {
         .machine::<margay_resources::map::Map>("map")
         .machine::<Stranger>("stranger");
     match has_counter {
+        true if has_next_shelf => others
+            .machine::<Counter>("counter")
+            .machine::<crate::shelf::NextShelf>("shelf"),
         true => others
             .machine::<Counter>("counter")
             .machine::<crate::shelf::Shelf>("shelf"),

@@ -87,6 +87,33 @@ impl Answer<Sizes> for Shelf {
     }
 }
 
+/// Version 2, which can still run version 1.
+pub(crate) struct NextShelf(kept::Map<u32, ()>);
+operations! { NextShelf { kept 1 Put<'_>; } }
+
+impl Machine for NextShelf {
+    type Options = ();
+    type Event = Never;
+    const VERSION: u32 = 2;
+    const VERSION_OLDEST: u32 = 1;
+
+    fn new((): ()) -> Self {
+        Self(kept::Map::new())
+    }
+}
+
+impl ApplyKept<Put<'_>> for NextShelf {
+    type Output = ();
+
+    fn apply(&mut self, commit: Commit<Put<'_>>, keep: Keep<'_>, _: &mut Context<Self>) {
+        self.0.insert(commit.command.0, keep.with(()));
+    }
+
+    fn reinstate(&mut self, live: Live<'_, Put<'_>>, keep: Keep<'_>) {
+        self.0.insert(live.command.0, keep.with(()));
+    }
+}
+
 /// A tenth of a segment.
 pub(crate) const LARGE_BYTES: usize = 100 << 10;
 /// The key that [`Shelves::churn`] overwrites.

@@ -62,6 +62,14 @@ impl KeptEntries {
 }
 
 impl Group {
+    /// Does only the checkpoint still need an old version of the machine? Binaries cannot drop it until the next one.
+    fn has_released_a_version(&self) -> bool {
+        let oldest = |live: &LiveSet| live.operations().map(|it| it.oldest_version).min();
+        let (_, in_force) = self.machine.host.machine();
+        let needed = self.machine.host.live().and_then(oldest);
+        oldest(&self.kept.sweeps.live).is_some_and(|it| it < needed.unwrap_or(in_force))
+    }
+
     /// The replica starts from a checkpoint with this live set, if this binary can read it.
     pub(crate) fn on_live_set_found<S: Seams>(
         &mut self,
@@ -190,8 +198,8 @@ impl Group {
 }
 
 impl<S: Seams> Shard<S> {
-    /// The groups that should take a checkpoint, because they have released much. One small command can release
-    /// gigabytes, so the bytes that were appended do not tell.
+    /// The groups that should take a checkpoint, because they have released much, or the last entry of a version. One
+    /// small command can release gigabytes, so the bytes that were appended do not tell.
     pub(crate) fn releasers(&self) -> impl Iterator<Item = GroupId> {
         let log = &self.context.log;
         let is_short = log.room() > Room::Free;
@@ -202,6 +210,7 @@ impl<S: Seams> Shard<S> {
                 let bytes = group.unswept_bytes();
                 let cost = group.checkpoints.bytes() * CHECKPOINT_TRIGGER_FACTOR;
                 (group.is_leading() && bytes > log.segment_bytes().max(cost))
+                    || (group.is_leading() && group.has_released_a_version())
                     || (is_short && bytes >= log.segment_bytes() / 4)
                     || (bytes > 0 && self.context.cleaner.copier.waits_for(*id))
             })

@@ -41,6 +41,8 @@ pub(crate) struct Node {
     pub(crate) is_paused: bool,
     /// Whether the binary of its next start has the machine `counter`.
     pub(crate) has_counter: bool,
+    /// Whether it has version 2 of the machine `shelf`.
+    pub(crate) has_next_shelf: bool,
     /// How far its clock is ahead of the world's, in nanoseconds.
     pub(crate) ahead_ns: u64,
     /// Its process was stopped just after it read the clock: its next turn begins at the time of its last one.
@@ -118,6 +120,7 @@ impl Node {
             holds_writes: false,
             is_paused: false,
             has_counter: true,
+            has_next_shelf: false,
             ahead_ns: 0,
             is_stopped_in_turn: false,
             watched: None,
@@ -203,7 +206,7 @@ impl Node {
         };
         let (outbox, clock) = (self.outbox.clone(), self.clock.clone());
         let pool = restored.log.pool().clone();
-        let registry = machine::registry(self.has_counter);
+        let registry = machine::registry(self.has_counter, self.has_next_shelf);
         let shard = Shard::new(facts, registry, restored, outbox, clock);
         // The runtime does the same: `service.rs` names the pool, and the loop registers it after the future that made
         // the shard has ended (`core_loop.rs`, `start_cold`).

@@ -180,7 +180,8 @@ pub(super) const REPLICA_REPLACED: Explanation = Explanation {
 
 pub(super) const UNFIT_BINARY: Explanation = Explanation {
     meaning: "A group has a replica on this node, but this binary cannot run it: it lacks the machine or the version \
-              in force, or the machine does not accept the options.",
+              in force, or the version or the command of an entry that the machine still keeps, or the machine does \
+              not accept the options.",
     danger: "The replica stores entries and votes, but it cannot lead or answer. The group is served as long as a \
              member with a suitable binary can lead it.",
     done: "Reported the group, and serves all others.",

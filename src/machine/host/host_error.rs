@@ -2,6 +2,7 @@
 
 use crate::host::registry::UnknownMachine;
 use alloc::string::String;
+use core::cmp::Ordering;
 use margay_types::Rules;
 
 /// A host that cannot be made.
@@ -47,12 +48,16 @@ pub enum HostError {
 
 /// The text of [`HostError::Version`]. The two versions are equal if the machine was changed without a new one.
 fn lacking_version(checkpoint: u32, binary: u32) -> String {
-    match checkpoint == binary {
-        true => alloc::format!(
+    match checkpoint.cmp(&binary) {
+        Ordering::Less => alloc::format!(
+            "the group needs version {checkpoint} of the machine, this binary has {binary}: the older one is in force, \
+             or has applied an entry that is still kept"
+        ),
+        Ordering::Equal => alloc::format!(
             "the group keeps entries of a command that the machine of this binary does not keep, though both have \
              version {binary}"
         ),
-        false => alloc::format!(
+        Ordering::Greater => alloc::format!(
             "the group needs version {checkpoint} of the machine, this binary has {binary}"
         ),
     }

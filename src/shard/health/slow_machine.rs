@@ -5,10 +5,12 @@
 
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
+use crate::shard::group::applying::keeping_entry;
 use crate::shard::health::news::News;
 use crate::shard::links::seams::Seams;
 use crate::storage::record::RecordView;
 use margay_machine::Input;
+use margay_raft::EntryKind;
 
 /// An entry that takes longer than this is above its budget.
 pub(crate) const BUDGET_NS: u64 = 1_000_000;
@@ -120,6 +122,11 @@ impl Group {
 /// The index of an entry, and what it does.
 fn name_of(entry: &RecordView<'_>) -> String {
     let (index, view) = (entry.index(), entry.entry().expect("the log lends entries"));
+    if view.kind == EntryKind::CommandKeeping
+        && let Ok(kept) = keeping_entry(entry)
+    {
+        return format!("{index} (command {})", kept.command.operation);
+    }
     match Input::decode(view.kind.number(), view.payload) {
         Ok(Input::Command(command)) => format!("{index} (command {})", command.operation),
         Ok(Input::Tick) => format!("{index} (timers)"),

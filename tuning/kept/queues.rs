@@ -125,7 +125,7 @@ fn items_left(pipe: &mut Pipe) -> u64 {
     let queues: Vec<Summary> = decoded(&pipe.ask::<Queues, _>(&List::new(NAME, 1)));
     queues
         .iter()
-        .map(|it| it.waiting + it.leased + it.dead)
+        .map(|it| it.waiting + it.delayed + it.leased + it.dead)
         .sum()
 }
 

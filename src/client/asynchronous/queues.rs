@@ -99,7 +99,7 @@ impl Queue {
         self.revive().await
     }
 
-    /// Removes the items that wait. Returns their number; `None` if there is no queue.
+    /// Removes the waiting and delayed items. Returns their number; `None` if there is no queue.
     ///
     /// # Errors
     /// The call has no result.
@@ -129,9 +129,9 @@ impl Taker {
     /// for an event, for at most `wait`, and then returns `None`. With `Duration::MAX` it waits for ever.
     ///
     /// # Errors
-    /// `Refused` or `Call`. The taker can be used again. If the outcome is unknown or the future is dropped, items
-    /// may have been leased. They return when their lease ends, or this taker does. `LeaseEnded` if the lease ran out
-    /// while large items were fetched.
+    /// `Refused`, `Call`, or `LeaseEnded` if large items were not fetched in time. The taker can be used again. If the
+    /// outcome is unknown or the future is dropped, items may have been leased. They return when their lease ends, or
+    /// this taker does.
     pub async fn take(
         &mut self,
         count: u32,

@@ -96,7 +96,7 @@ impl Queue {
         answer::wait(self.revive())
     }
 
-    /// Removes the items that wait. Returns their number; `None` if there is no queue.
+    /// Removes the waiting and delayed items. Returns their number; `None` if there is no queue.
     ///
     /// # Errors
     /// The call has no result.

@@ -128,13 +128,14 @@ impl Queues {
     ) {
         let name = Name::from(push.queue.as_bytes());
         let run = self.state.run_of(&name, index.number());
-        let cursor = self.state.queues.get(&name).map(|queue| queue.cursor);
+        let queue = self.state.queues.get(&name);
+        let cursors = queue.map(|queue| (queue.cursor, queue.last_due));
         let due_ns = after(time, push.delay);
         let items = parts.map(|part| {
             let (id, bytes) = (id_of(index, part), push.items[usize::from(part)]);
             (Key { run, due_ns, id }, keep.part(part, bytes.into()))
         });
-        self.store.add(&name, cursor.unwrap_or_default(), items);
+        self.store.add(&name, cursors.unwrap_or_default(), items);
     }
 
     /// Takes up to `count` items that are due out of a lane: first those that have returned, then fresh ones.
@@ -158,17 +159,21 @@ impl Queues {
             spots.push(spot);
         }
         pile.count -= spots.len() as u64;
-        for spot in &spots {
-            self.state.piled.remove(spot);
+        for spot in spots {
+            pile.delayed -= u64::from(self.state.unpile(&lane.name, spot));
         }
         let piled = batch.items.len();
         let fresh_max = if lane.dead { 0 } else { count - piled };
+        let mut uncounted = 0;
         for (key, bytes) in self.store.after(queue.cursor).take(fresh_max) {
             if key.due_ns > now_ns || !batch.try_add(key, 0, bytes) {
                 break;
             }
             queue.cursor = key;
+            uncounted += u64::from(key > queue.last_due);
         }
+        queue.last_due = queue.last_due.max(queue.cursor);
+        self.store.spend_delayed(&lane.name, uncounted);
         let fresh = batch.items.len() - piled;
         self.store.spend_fresh(&lane.name, fresh as u64);
         queue.leased += batch.items.len() as u64;
@@ -188,9 +193,12 @@ impl Queues {
             return Some(pile.count);
         }
         let cursor = core::mem::replace(&mut queue.cursor, Key::start_of(index));
+        queue.last_due = queue.cursor;
         let (old, chore) = (Reverse(cursor.run), Chore::DropRun(name.clone(), cursor));
         state.old_runs.insert((name.clone(), old), ());
         state.chores.insert((now_ns, chore), ());
+        self.store.spend_delayed(&name, u64::MAX);
+        self.count_due(&name, now_ns);
         Some(pile.count + self.store.spend_fresh(&name, u64::MAX))
     }
 }
@@ -217,6 +225,7 @@ impl ApplyKept<Push<'_>> for Queues {
             self.state.queues.insert(lane.name.clone(), queue);
         }
         self.store_parts((index, commit.time), push, 0..Self::parts(push), &keep);
+        self.count_due(&lane.name, commit.time.number());
         self.wake(&lane, push.items.len(), context);
         self.set_timer(context);
         Ok(id_of(index, 0))
@@ -388,9 +397,11 @@ impl Answer<List<'_>> for Queues {
         let queues = self.state.queues.range(Name::from(list.from.as_bytes())..);
         let summaries = queues.take(batch_size(list.count)).map(|(name, queue)| {
             let usage = self.store.usage(name);
+            let delayed = usage.delayed + queue.pile(false).delayed;
             Summary {
                 name: String::from_utf8_lossy(name.borrow()).into_owned(),
-                waiting: usage.fresh + queue.pile(false).count,
+                waiting: usage.fresh + queue.pile(false).count - delayed,
+                delayed,
                 leased: queue.leased,
                 dead: queue.pile(true).count,
                 bytes: usage.bytes,

@@ -88,6 +88,11 @@ impl Queues {
                 pile.count += 1;
                 let due_ns = if dead { now_ns } else { due_ns };
                 state.piled.insert((pile.id, due_ns, key), tries);
+                if due_ns > now_ns {
+                    pile.delayed += 1;
+                    let chore = Chore::EndDelay(lease.lane.name, pile.id, id);
+                    state.chores.insert((due_ns, chore), ());
+                }
                 return true;
             }
         }
@@ -107,6 +112,30 @@ impl Queues {
         {
             self.state.old_runs.remove(&old);
         }
+    }
+
+    /// Counts a slice of the fresh items that have become due, and sets the chore for the next one. Returns how many.
+    pub(super) fn count_due(&mut self, name: &Name, now_ns: u64) -> usize {
+        let Some(queue) = self.state.queues.get_mut(name) else {
+            return 0;
+        };
+        let (mut count, mut next_due_ns) = (0, None);
+        for (key, _) in self.store.after(queue.last_due) {
+            if key.due_ns > now_ns || count == SLICE_ITEMS {
+                next_due_ns = Some(key.due_ns.max(now_ns));
+                break;
+            }
+            (queue.last_due, count) = (key, count + 1);
+        }
+        self.store.spend_delayed(name, count as u64);
+        let chore = |at_ns| (at_ns, Chore::CountDue(name.clone()));
+        if let Some(before_ns) = core::mem::replace(&mut queue.next_due_ns, next_due_ns) {
+            self.state.chores.remove(&chore(before_ns));
+        }
+        if let Some(at_ns) = next_due_ns {
+            self.state.chores.insert(chore(at_ns), ());
+        }
+        count
     }
 
     /// The log time from which a lane has an item to take.
@@ -196,10 +225,18 @@ impl Queues {
             Chore::DropPile(name, pile) => {
                 let spots: Vec<_> = self.state.pile(*pile).take(left).collect();
                 for (spot, _) in &spots {
-                    self.state.piled.remove(spot);
+                    self.state.unpile(name, *spot);
                     self.release(name, spot.2);
                 }
                 (spots.len(), spots.len() < left)
+            }
+            Chore::CountDue(name) => (self.count_due(name, context.time().number()), true),
+            Chore::EndDelay(name, pile, _) => {
+                let queue = self.state.queues.get_mut(name);
+                if let Some(queue) = queue.filter(|it| it.pile(false).id == *pile) {
+                    queue.pile_mut(false).delayed -= 1;
+                }
+                (1, true)
             }
         }
     }

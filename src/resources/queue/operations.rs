@@ -389,8 +389,10 @@ impl<'a> List<'a> {
 pub struct Summary {
     /// Its name.
     pub name: String,
-    /// Items that wait for a taker, or for the end of their delay.
+    /// Items that a taker can get.
     pub waiting: u64,
+    /// Items whose delay is not over. If very many end at once, they are counted as waiting in slices.
+    pub delayed: u64,
     /// Items under a lease.
     pub leased: u64,
     /// Dead items.

@@ -2,6 +2,7 @@
 
 use super::machine::Queues;
 use super::operations::*;
+use super::state::Chore;
 use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -69,9 +70,17 @@ impl Queues {
         for (name, queue) in self.state.queues.iter() {
             let usage = self.store.usage(name);
             assert_eq!(usage.fresh, self.store.after(queue.cursor).count() as u64);
+            assert_eq!(
+                usage.delayed,
+                self.store.after(queue.last_due).count() as u64
+            );
             let piles = [false, true].map(|dead| queue.pile(dead));
             for pile in piles {
                 assert_eq!(pile.count, self.state.pile(pile.id).count() as u64);
+                let chores = self.state.chores.iter().map(|(it, ())| &it.1);
+                let delays =
+                    chores.filter(|it| matches!(it, Chore::EndDelay(_, id, _) if *id == pile.id));
+                assert_eq!(pile.delayed, delays.count() as u64);
             }
             let leases = self.state.leases.iter().filter(|it| it.1.queue == queue.id);
             assert_eq!(queue.leased, leases.map(|it| it.1.count as u64).sum());
@@ -143,6 +152,11 @@ impl Scene {
         self.host.query(self.session, &List::new(JOBS, 1), first)
     }
 
+    fn delayed(&self) -> u64 {
+        let list = List::new(JOBS, 1);
+        self.host.query(self.session, &list, |all| all[0].delayed)
+    }
+
     fn residual_bytes(&self) -> usize {
         encoded(&self.host.machine().freeze()).len()
     }
@@ -175,7 +189,7 @@ fn items_come_in_the_order_in_which_they_are_due_and_an_entry_goes_with_its_last
     let early = scene.host.index();
     let taken = scene.take(9, MINUTE);
     assert_eq!(texts(&taken), [("a", 1), ("b", 1)]);
-    assert_eq!(scene.counts(), [1, 2, 0]);
+    assert_eq!((scene.counts(), scene.delayed()), ([0, 2, 0], 1));
     let first = Acknowledge::new(taken.receipts().take(1));
     assert_eq!(scene.call(&first), Ok(vec![true]));
     assert_eq!(scene.host.live_parts(early), [1]);
@@ -305,11 +319,68 @@ fn a_purge_spares_leased_and_later_items_and_a_deletion_spares_only_later_ones()
 fn items_that_only_wait_add_nothing_to_the_residual() {
     let mut scene = Scene::of(Host::new());
     scene.push(&["first"], Duration::ZERO);
+    assert_eq!(scene.host.timers(), []);
+    scene.push(&["delayed"], MINUTE);
     let before = scene.residual_bytes();
     scene.push_batches(3);
-    scene.push(&["delayed"], MINUTE);
+    (2..99).for_each(|minutes| scene.push(&["delayed"], MINUTE * minutes));
     assert_eq!(scene.residual_bytes(), before);
-    assert_eq!(scene.host.timers(), []);
+    assert_eq!(scene.host.timers().len(), 1);
+}
+
+#[test]
+fn delayed_items_are_counted_apart_until_they_are_due_or_purged() {
+    let mut scene = Scene::new();
+    let counts = |scene: &Scene| (scene.counts()[0], scene.delayed());
+    scene.push(&["a", "b"], Duration::ZERO);
+    scene.push(&["late"], MINUTE);
+    scene.push(&["soon"], SECOND);
+    let taken = scene.take(9, MINUTE);
+    for (receipt, delay) in taken.receipts().zip([SECOND * 2, MINUTE]) {
+        let back = GiveBack::new([receipt]);
+        scene.call(&GiveBack { delay, ..back }).unwrap();
+    }
+    for expected in [(0, 4), (1, 3), (2, 2)] {
+        assert_eq!(counts(&scene), expected);
+        assert_eq!(scene.host.timers().len(), 1, "or no entry would come");
+        scene.host.pass(SECOND);
+    }
+    assert_eq!(scene.call(&Purge::waiting(JOBS)), Some(4));
+    assert_eq!(counts(&scene), (0, 0));
+    assert!(scene.host.machine().state.chores.first().is_none());
+}
+
+#[test]
+fn many_items_that_become_due_at_once_are_counted_in_slices() {
+    let mut scene = Scene::of(Host::new());
+    (0..9).for_each(|_| scene.push(&["item"; BATCH_ITEMS_MAX], SECOND));
+    scene.host.pass(SECOND);
+    assert!(scene.delayed() > 0);
+    assert_eq!(scene.take(u32::MAX, MINUTE).items.len(), BATCH_ITEMS_MAX);
+    for _ in 0..9 {
+        scene.host.rebuild();
+        scene.host.pass(SECOND / 100);
+    }
+    assert_eq!(
+        (scene.counts(), scene.delayed()),
+        ([8 * 1_024, 1_024, 0], 0)
+    );
+}
+
+#[test]
+fn a_take_gets_about_a_mebibyte_of_large_items_and_the_others_lose_no_try() {
+    let (mut scene, item) = (Scene::of(Host::new()), vec![7; 100_000]);
+    for _ in 0..3 {
+        scene.call(&Push::new(JOBS, [&item[..]; 8])).unwrap();
+    }
+    let takes = [(); 3].map(|()| scene.take(u32::MAX, MINUTE).items);
+    assert_eq!(takes.each_ref().map(Vec::len), [10, 10, 4]);
+    assert!(
+        takes
+            .iter()
+            .flatten()
+            .all(|it| it.is_left_out && it.tries == 1)
+    );
 }
 
 #[test]
@@ -335,7 +406,7 @@ fn many_items_are_released_in_slices() {
         scene.host.pass(SECOND / 100);
     }
     assert_eq!((scene.host.live(), scene.counts()), (vec![anew], [1, 0, 0]));
-    assert!(scene.residual_bytes() < 50, "nothing is left of the others");
+    assert!(scene.residual_bytes() < 64, "nothing is left of the others");
 }
 
 #[test]
@@ -512,7 +583,7 @@ margay_machine::wire_snapshot! { published_bytes_stay for Queues {
     value Taken { fence: 7, items: vec![item()] } => "07 01 09 02 00 01 78";
     value Retried { moved: 1, left: 2 } => "01 02";
     value Content { bytes: b"x" } => "01 78";
-    value Summary { name: "a".into(), waiting: 1, leased: 2, dead: 3, bytes: 4 } => "01 61 01 02 03 04";
+    value Summary { name: "a".into(), waiting: 1, delayed: 5, leased: 2, dead: 3, bytes: 4 } => "01 61 01 05 02 03 04";
     value Ready { queue: "a".into() } => "01 61";
     value [Refused::BadName, Refused::BatchTooLarge, Refused::ItemTooLarge { bytes_max: 9 }] => "00 01 02 09";
     value Refused::Full { items_max: 1, bytes_max: 2 } => "03 01 02";

@@ -19,12 +19,18 @@ pub(super) struct Lane {
 pub(super) struct Pile {
     pub(super) id: u64,
     pub(super) count: u64,
+    /// Those of them that have a [`Chore::EndDelay`].
+    pub(super) delayed: u64,
 }
 
 impl Pile {
     pub(super) fn new(index: u64, dead: bool) -> Self {
         let id = index * 2 + u64::from(dead);
-        Self { id, count: 0 }
+        Self {
+            id,
+            count: 0,
+            delayed: 0,
+        }
     }
 }
 
@@ -37,6 +43,10 @@ pub(super) struct Queue {
     pub(super) id: u64,
     /// The items of the present run up to this key have been taken. Log time never goes back, so a push lands behind.
     pub(super) cursor: Key,
+    /// The items behind this key count as delayed. It is never before the cursor.
+    pub(super) last_due: Key,
+    /// The time of its one [`Chore::CountDue`].
+    pub(super) next_due_ns: Option<u64>,
     /// The returned items, and the dead ones.
     piles: [Pile; 2],
     pub(super) leased: u64,
@@ -47,6 +57,8 @@ impl Queue {
         Self {
             id: index,
             cursor: Key::start_of(index),
+            last_due: Key::start_of(index),
+            next_due_ns: None,
             piles: [false, true].map(|dead| Pile::new(index, dead)),
             leased: 0,
         }
@@ -92,6 +104,10 @@ pub(super) enum Chore {
     DropRun(Name, Key),
     /// The items of this pile were purged.
     DropPile(Name, u64),
+    /// The delay of a push to this queue is over. A query cannot find that out: its time is that of the last entry.
+    CountDue(Name),
+    /// The same for an item that was given back, by pile and id.
+    EndDelay(Name, u64, u64),
 }
 
 /// The part of [`Queues`](super::Queues) that a checkpoint holds.
@@ -125,6 +141,13 @@ impl State {
     pub(super) fn pile(&self, id: u64) -> impl Iterator<Item = (Spot, u32)> {
         let all = (id, 0, Key::default())..(id + 1, 0, Key::default());
         self.piled.range(all).map(|(spot, tries)| (*spot, *tries))
+    }
+
+    /// Takes an item out of its pile. Returns whether it has still counted as delayed.
+    pub(super) fn unpile(&mut self, name: &Name, spot @ (pile, due_ns, key): Spot) -> bool {
+        self.piled.remove(&spot);
+        let chore = Chore::EndDelay(name.clone(), pile, key.id);
+        self.chores.take(&(due_ns, chore)).is_some()
     }
 
     /// The run to which the push at `index` went.

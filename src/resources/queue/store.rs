@@ -42,6 +42,8 @@ pub(super) struct Usage {
     pub(super) bytes: u64,
     /// The items of the present run that were never taken.
     pub(super) fresh: u64,
+    /// Those of them that count as delayed.
+    pub(super) delayed: u64,
 }
 
 #[derive(Debug, Default)]
@@ -67,11 +69,11 @@ impl Store {
         behind.take_while(move |(next, _)| next.run == key.run)
     }
 
-    /// Adds items. Those behind `cursor` in its run are fresh.
+    /// Adds items. Those behind `cursor` in its run are fresh, and those behind `last_due` are delayed, too.
     pub(super) fn add(
         &mut self,
         name: &Name,
-        cursor: Key,
+        (cursor, last_due): (Key, Key),
         items: impl Iterator<Item = (Key, Kept<Box<[u8]>>)>,
     ) {
         let mut usage = self.usage(name);
@@ -79,6 +81,7 @@ impl Store {
             usage.items += 1;
             usage.bytes += bytes.len() as u64;
             usage.fresh += u64::from(key.run == cursor.run && key > cursor);
+            usage.delayed += u64::from(key.run == cursor.run && key > last_due);
             self.items.insert(key, bytes);
         }
         if usage.items > 0 {
@@ -93,6 +96,13 @@ impl Store {
             usage.fresh -= count;
             count
         })
+    }
+
+    /// Up to `count` delayed items have become due, or were purged.
+    pub(super) fn spend_delayed(&mut self, name: &Name, count: u64) {
+        if let Some(usage) = self.usage.get_mut(name) {
+            usage.delayed = usage.delayed.saturating_sub(count);
+        }
     }
 
     /// Releases an item that is not fresh, unless a forced recovery has lost it.

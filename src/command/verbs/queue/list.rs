@@ -10,8 +10,8 @@ use serde::Serialize;
 /// Count the items of one queue, or of all
 #[derive(Args, Debug)]
 #[command(after_help = "\
-WAITING includes items whose delay is not over. If the named queue does not exist, the exit code
-is 10.")]
+WAITING items can be taken now. DELAYED ones were pushed or given back with a delay that is not
+over. If the named queue does not exist, the exit code is 10.")]
 pub(super) struct List {
     /// The queue [default: all]
     #[arg(value_parser = queue_name)]
@@ -54,10 +54,14 @@ fn text(queues: &[Summary]) -> String {
         vec![
             Writing::default().cell(queue.name.as_bytes()),
             queue.waiting.to_string(),
+            queue.delayed.to_string(),
             queue.leased.to_string(),
             queue.dead.to_string(),
             rough_size(queue.bytes),
         ]
     });
-    table(&["QUEUE", "WAITING", "LEASED", "DEAD", "SIZE"], rows)
+    table(
+        &["QUEUE", "WAITING", "DELAYED", "LEASED", "DEAD", "SIZE"],
+        rows,
+    )
 }

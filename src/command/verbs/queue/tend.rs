@@ -16,7 +16,7 @@ pub(super) struct Retry {
     queue: String,
 }
 
-/// Remove the items that wait in a queue, or its dead ones
+/// Remove the waiting and delayed items of a queue, or its dead ones
 #[derive(Args, Debug)]
 pub(super) struct Purge {
     /// The queue
@@ -69,7 +69,7 @@ impl Purge {
         let connected = place.connect()?;
         let queue = connected.queues.queue(&self.queue);
         let count = match (self.yes, self.dead) {
-            (false, false) => warn(&connected, &queue, |it| it.waiting)?,
+            (false, false) => warn(&connected, &queue, |it| it.waiting + it.delayed)?,
             (false, true) => warn(&connected, &queue, |it| it.dead)?,
             (true, false) => queue.purge().map_err(|error| connected.failure(error))?,
             (true, true) => queue
@@ -86,7 +86,9 @@ impl Delete {
         let connected = place.connect()?;
         let queue = connected.queues.queue(&self.queue);
         let count = match self.yes {
-            false => warn(&connected, &queue, |it| it.waiting + it.leased + it.dead)?,
+            false => warn(&connected, &queue, |it| {
+                it.waiting + it.delayed + it.leased + it.dead
+            })?,
             true => queue.delete().map_err(|error| connected.failure(error))?,
         };
         report(place, &self.queue, "deleted the queue with", count);

@@ -5,6 +5,9 @@ use margay_client::QueueError;
 use margay_client::resources::queue::{Queues, Refused};
 use margay_client::sync::{Client, Queue};
 use rustix::process::Signal;
+use std::fs::File;
+use std::path::Path;
+use std::process::Stdio;
 use std::time::Duration;
 
 const NOW: Duration = Duration::ZERO;
@@ -55,6 +58,7 @@ fn the_shell_pushes_takes_and_removes_items_within_the_limits_and_across_a_resta
     let shown = cluster.succeeds(&["keyspace", "show", "queues"]);
     assert!(shown.contains("queue_items_max=4 "), "{shown}");
     shell(&cluster, "take jobs", 10);
+    shell(&cluster, "take jobs --wait 0s", 10);
     assert!(shell(&cluster, "push jobs 12345", 5).contains("at most 4 bytes"));
     shell(&cluster, "push jobs 1234 a\nb c", 0);
     shell(&cluster, "push jobs late --delay 1h", 0);
@@ -62,22 +66,37 @@ fn the_shell_pushes_takes_and_removes_items_within_the_limits_and_across_a_resta
     cluster.nodes[0].kill();
     cluster.nodes[0].start();
 
-    let (reader, writer) = std::io::pipe().expect("there are descriptors");
+    let (reader, unread) = std::io::pipe().expect("there are descriptors");
     drop(reader);
-    let mut unread = margay(&["-e", &cluster.endpoints()[0], "--timeout", "30s"]);
-    let unread = unread
-        .args(["queue", "take", "jobs"])
-        .stdout(writer)
-        .output();
-    assert!(!unread.expect("it was built").status.success());
+    let (full, read_only) = (File::create("/dev/full"), File::open("/dev/null"));
+    for output in [
+        Stdio::from(unread),
+        full.unwrap().into(),
+        read_only.unwrap().into(),
+    ] {
+        let mut take = margay(&["-e", &cluster.endpoints()[0], "--timeout", "30s"]);
+        take.args(["queue", "take", "jobs", "--count", "2"]);
+        assert!(!take.stdout(output).output().unwrap().status.success());
+        assert_eq!(counts(&jobs(&cluster)), [3, 0, 0]);
+    }
     let taken = shell(&cluster, "take jobs -o json", 0);
     assert!(taken.contains(r#""tries":1,"item":"1234""#), "{taken}");
     assert_eq!(shell(&cluster, "take jobs --count 9", 0), "a\\nb\nc\n");
 
-    assert!(shell(&cluster, "list -o json", 0).contains(r#""name":"jobs","waiting":1,"leased":0"#));
+    assert!(
+        shell(&cluster, "list -o json", 0).contains(r#""name":"jobs","waiting":0,"delayed":1"#)
+    );
+    assert!(shell(&cluster, "list", 0).contains("DELAYED"));
     assert!(shell(&cluster, "purge jobs", 2).contains("1 item"));
     assert_eq!(shell(&cluster, "purge jobs --yes", 0), "removed 1 item\n");
-    shell(&cluster, "delete jobs", 2);
+    shell(&cluster, "push jobs soon --delay 300ms", 0);
+    shell(&cluster, "push jobs late --delay 1h", 0);
+    let queue = jobs(&cluster);
+    eventually("the end of the delay", || match counts(&queue) {
+        [1, 0, 0] => Ok(()),
+        other => Err(other),
+    });
+    assert!(shell(&cluster, "delete jobs", 2).contains("2 items"));
     shell(&cluster, "delete jobs --yes", 0);
     shell(&cluster, "list jobs", 10);
     shell(&cluster, "retry jobs", 10);
@@ -114,7 +133,47 @@ fn a_worker_acknowledges_what_succeeds_and_gives_back_the_rest() {
     assert_eq!(robbed.says("try "), "1", "nor is one that was told to stop");
     assert_eq!(queue.delete(), Ok(Some(1)));
     robbed.demand_exit(0);
-    work(&cluster, &["--wait", "1ms"], "false").demand_exit(0);
+    shell(&cluster, "push jobs a b --delay 0s", 0);
+    work(&cluster, &["--wait", "0s"], "true").demand_exit(0);
+    assert_eq!(counts(&queue), [0, 0, 0]);
+}
+
+#[test]
+fn a_worker_that_is_cut_off_kills_its_command_with_the_end_of_its_lease_or_session() {
+    let mut cluster = start(&[]);
+    shell(&cluster, "push jobs a b c", 0);
+    let options = |lease| ["--lease", lease, "--count", "1", "--retry-delay", "0s"];
+    let mut outlasting = work(&cluster, &options("3s"), "sleep 4");
+    let script = "echo process $$; exec sleep 300";
+    let workers = ["3s", "1h"].map(|lease| work(&cluster, &options(lease), script));
+    let processes = workers.each_ref().map(|it| it.says("process "));
+    outlasting.demand_exit(0);
+    cluster.nodes[0].kill();
+    for (worker, process) in workers.iter().zip(processes) {
+        worker.says("was killed, because the cluster has not confirmed");
+        assert!(!Path::new("/proc").join(process).exists());
+    }
+    cluster.nodes[0].start();
+    for mut worker in workers {
+        worker.demand_exit(0);
+    }
+    assert_eq!(counts(&jobs(&cluster)), [2, 0, 0]);
+}
+
+#[test]
+fn the_shell_takes_more_items_than_fit_into_a_batch() {
+    let cluster = start(&["tries_max=1"]);
+    let queue = jobs(&cluster);
+    let large = (0..12).map(|number| format!("{number:x}").repeat(100_000));
+    let items: Vec<String> = large.chain((0..1_100).map(|it| it.to_string())).collect();
+    for some in items[..12].chunks(6).chain(items[12..].chunks(1_000)) {
+        queue
+            .push_all(some.iter().map(String::as_bytes), NOW)
+            .unwrap();
+    }
+    let printed = shell(&cluster, "take jobs --count 9999", 0);
+    assert!(printed.lines().eq(items.iter().map(String::as_str)));
+    assert_eq!(counts(&queue), [0, 0, 0]);
 }
 
 #[test]

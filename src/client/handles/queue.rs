@@ -7,6 +7,7 @@ use super::own_session::OwnSession;
 use super::session::Session;
 use super::waits::{self, Events};
 use crate::calls::standing::SessionState;
+use crate::clock::{nanoseconds, now_ns};
 use crate::error::{ClientError, EventError};
 use crate::operator::Deadline;
 use crate::queue_error::QueueError;
@@ -35,6 +36,7 @@ pub struct Taker {
     dead: bool,
     /// It opens with the first take, and again after it has ended.
     session: Option<OwnSession<Queues>>,
+    asked_ns: u64,
 }
 
 impl Keyspace<Queues> {
@@ -93,6 +95,7 @@ impl Queue {
             queue: self.clone(),
             dead: false,
             session: None,
+            asked_ns: 0,
         }
     }
 
@@ -173,6 +176,20 @@ impl Queue {
 }
 
 impl Taker {
+    /// The lease of the last take has not begun before this time of [`crate::clock::now_ns`].
+    #[must_use]
+    pub const fn asked_ns(&self) -> u64 {
+        self.asked_ns
+    }
+
+    /// The group cannot expire its session before this time of [`crate::clock::now_ns`]. Each renewal moves it on.
+    /// Its leases end with the session, however long they are.
+    #[must_use]
+    pub fn expiry_ns(&self) -> u64 {
+        let session = self.session.as_ref();
+        session.map_or(0, |it| it.confirmed_ns() + nanoseconds(it.timeout()))
+    }
+
     pub(super) async fn next_batch(
         &mut self,
         count: u32,
@@ -184,6 +201,7 @@ impl Taker {
         take.dead = self.dead;
         loop {
             take.waits = until.left().is_some();
+            self.asked_ns = now_ns();
             let session = self.open().await?;
             let (taken, events) = waits::call_and_listen(session, &take).await?;
             let taken = taken?;

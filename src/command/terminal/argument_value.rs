@@ -28,6 +28,14 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
     Ok(time)
 }
 
+/// Reads a time for which zero means "at once".
+///
+/// # Errors
+/// What is wrong with it.
+pub(crate) fn time_or_zero(text: &str) -> Result<Duration, String> {
+    input::time(text)
+}
+
 /// Reads a code from a message, in upper or lower case, with or without its letter.
 ///
 /// # Errors

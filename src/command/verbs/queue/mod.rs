@@ -1,5 +1,6 @@
 //! `margay queue`: work queues from a shell, in keyspaces with the machine `queue`.
 
+mod lease;
 mod list;
 mod place;
 mod push;

@@ -31,7 +31,7 @@ pub(super) struct Push {
     file: Option<PathBuf>,
 
     /// Nobody gets them before this time has passed
-    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero)]
     delay: Option<Duration>,
 
     #[command(flatten)]

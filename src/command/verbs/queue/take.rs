@@ -25,7 +25,7 @@ pub(super) struct Take {
     count: Option<u32>,
 
     /// Wait this long for the first item [default: not at all]
-    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero)]
     wait: Option<Duration>,
 
     /// Items return if they are not printed within this time

@@ -3,18 +3,19 @@
 //! ```text
 //!   take ──> the job runs, and its lease is extended ──┬── exit 0 ──────────> acknowledge
 //!    ^                                                 ├── another end ─────> give back
-//!    └─────────────────────────────────────────────────┴── the lease is lost: the job is killed
+//!    └─────────────────────────────────────────────────┴── the lease may be lost: the job is killed
 //! ```
 
 use super::super::lock::job::{Job, LOOK, Stage, not_started};
 use super::super::lock::signals::{ENDING, Signals};
+use super::lease::{Lease, may_pass};
 use super::place::{Connected, Place, queue_name};
 use crate::codes::{Exit, Failure};
 use crate::command::terminal::{Console, Outcome, argument_value};
 use clap::{Args, value_parser};
+use margay_client::QueueError;
 use margay_client::operator::{Deadline, PAUSE};
 use margay_client::sync::{Queue, Taker};
-use margay_client::{ClientError, Conclusion, QueueError, Refusal};
 use margay_resources::queue::{Item, Taken};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{WaitOptions, wait};
@@ -26,9 +27,6 @@ use std::process::ExitStatus;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// The longest wait for an extension, during which signals wait, too. One that is not answered is still applied.
-const EXTENSION_TIME: Duration = Duration::from_secs(1);
-
 /// How long the processes of a command that was told to end may outlive it. Then they are killed.
 const GRACE: Duration = Duration::from_secs(10);
 
@@ -36,7 +34,8 @@ const GRACE: Duration = Duration::from_secs(10);
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The item is acknowledged if the command exits with 0, and given back otherwise. The command gets
-MARGAY_QUEUE, MARGAY_ITEM (the id), MARGAY_TRIES and MARGAY_FENCE. If its lease ends, it is killed.
+MARGAY_QUEUE, MARGAY_ITEM (the id), MARGAY_TRIES and MARGAY_FENCE. It is killed before its item can
+return: if the cluster confirms nothing for --lease, or for ten seconds if that is shorter.
 SIGTERM and Ctrl-C are passed on, and end the work. Start several workers to work in parallel.
 
 Exit codes: 0 when it is told to stop, or after --count or --wait; 126 or 127 if the command cannot
@@ -55,7 +54,7 @@ pub(super) struct Work {
     lease: Duration,
 
     /// An item that has failed waits this long for its next try
-    #[arg(long, value_name = "TIME", value_parser = argument_value::time, default_value = "1s")]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero, default_value = "1s")]
     retry_delay: Duration,
 
     /// Stop after N runs of the command [default: never]
@@ -63,7 +62,7 @@ pub(super) struct Work {
     count: Option<u64>,
 
     /// Stop when no item has come for this time [default: never]
-    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero)]
     wait: Option<Duration>,
 }
 
@@ -89,6 +88,8 @@ enum End {
     NotRunnable(io::Error),
     /// It was killed for this reason.
     Killed(String),
+    /// A signal or the end of the lease came before its start.
+    NotStarted,
 }
 
 impl Work {
@@ -122,8 +123,9 @@ impl Worker<'_> {
                 None => break,
             };
             let item = &taken.items[0];
+            let lease = Lease::new(self.queue.clone(), &taker, taken.fence, self.work.lease);
             let end = match self.prepare(taken.fence, item) {
-                Ok(job) => self.watch(job, taken.fence),
+                Ok(job) => self.watch(job, lease),
                 Err(error) => End::NotRunnable(error),
             };
             // This process adopts what commands leave behind.
@@ -193,16 +195,27 @@ impl Worker<'_> {
         Ok(Job::prepare(&self.work.command, &variables)?.reading(input.into()))
     }
 
-    /// Runs a job to its end. An outage does not stop it: the lease counts log time, which may stand still meanwhile.
-    fn watch(&mut self, mut job: Job, fence: u64) -> End {
-        let (lease, mut grace) = (self.work.lease, None);
-        let (queue, mut extension) = (
-            self.queue.within(EXTENSION_TIME),
-            Deadline::after(lease / 3),
-        );
+    /// Runs a job to its end. Its guard kills it when the lease is no longer sure, even if this process is stopped.
+    fn watch(&mut self, mut job: Job, mut lease: Lease<'_>) -> End {
+        let mut grace = None;
         loop {
             job.look();
-            job.allow(u64::MAX);
+            let is_held = lease.keep();
+            if !job.was_allowed() && (!is_held || self.note_signals()) {
+                return End::NotStarted;
+            }
+            job.allow(lease.sure_until_ns());
+            // A command may exit with 0 although a part of it was killed.
+            let has_ended_in_time = matches!(
+                job.stage(),
+                Stage::Ended {
+                    is_in_time: true,
+                    ..
+                }
+            );
+            if job.guarding().has_expired && !has_ended_in_time {
+                return kill(job, "the cluster has not confirmed its lease in time");
+            }
             match (job.stage(), job.guarding().end) {
                 (Stage::Failed(number), _) => {
                     return End::NotRunnable(io::Error::from_raw_os_error(number));
@@ -235,12 +248,8 @@ impl Worker<'_> {
                 }
                 (Stage::NotStarted, None) => {}
             }
-            if extension.left().is_none() {
-                extension = Deadline::after(lease / 3);
-                let is_held = queue.extend(fence, lease);
-                if !is_held.unwrap_or_else(|error| may_pass(&error)) {
-                    return kill(job, "its lease has ended");
-                }
+            if !is_held {
+                return kill(job, "its lease has ended");
             }
         }
     }
@@ -262,7 +271,11 @@ impl Worker<'_> {
                 note(text);
                 (false, true)
             }
-            End::NotRunnable(_) => (false, false),
+            End::NotStarted if !self.is_ending => {
+                note("the command was not started, because its lease had ended");
+                (false, false)
+            }
+            End::NotStarted | End::NotRunnable(_) => (false, false),
         };
         loop {
             let settled = match (is_done, was_tried) {
@@ -292,10 +305,4 @@ fn kill(mut job: Job, why: &str) -> End {
         Ok(()) => format!("the command was killed, because {why}"),
         Err(obstacle) => format!("the command runs on although {why}: {obstacle}"),
     })
-}
-
-/// Whether another attempt may succeed.
-fn may_pass(error: &ClientError) -> bool {
-    error.conclusion() != Conclusion::Refused
-        || *error == ClientError::Refused(Refusal::SessionExpired)
 }

@@ -133,7 +133,7 @@ impl Guard {
             let is_stuck = refusing.len() == members.len() && !refusing.is_empty();
             if is_stuck && !std::mem::replace(&mut has_warned, true) {
                 let why = family::out_of_reach(&refusing);
-                let text = format!("the command of `margay lock` runs on without its lock: {why}");
+                let text = format!("the command runs on without its lock or lease: {why}");
                 let _ = writeln!(io::stderr(), "{text}");
             }
             std::thread::sleep(if is_stuck { RETRY } else { LOOK });

@@ -9,10 +9,11 @@
 //! | M100..M109 | starting and stopping on this machine |
 //! | M110..M119 | the data directory |
 //! | M120..M129 | the configuration |
-//! | M130..M139 | nodes that come and go |
+//! | M130..M139 | nodes that come and go, and their hosts |
 //! | M140..M149 | reaching another node |
 //! | M150..M159 | what a cluster refuses |
 //! | M160..M169 | the nodes that `dev` starts |
+//! | M190..M199 | a node as a service |
 //! | M200..M219 | the log of a running node |
 //! | M300..M319 | the cluster as a whole |
 //! | M400..M419 | connections of a running node |
@@ -80,7 +81,7 @@ codes! {
     ShardPanicked = 106, Bug, "a shard panicked";
     /// A shard did not start because the first shard did not.
     ShardFailed = 107, Bug, "a shard failed";
-    /// The limit of locked memory is too low to register buffers. Writes are correct but slower.
+    /// A node of an earlier release could not register buffers. Writes are correct.
     BuffersNotRegistered = 108, Done, "buffers are not registered";
     /// A shard was not ready to stop in time, and was dropped.
     StopTooLong = 109, Done, "a shard did not stop in time";
@@ -134,6 +135,14 @@ codes! {
     NodeLeft = 131, Done, "the node has left its cluster";
     /// A node has not finished what a verb asked of it in time. It goes on.
     NodeNotDone = 132, ConditionFalse, "the node is not done yet";
+    /// A node that starts waits for its address or its data directory.
+    StartWaits = 136, Done, "the start waits for an address or a disk";
+    /// The data directory is on tmpfs, or on a disk that is made of memory.
+    DataInMemory = 137, Done, "the data directory is in memory";
+    /// The file system of the data directory is mounted with `nobarrier`, or the like.
+    NoFlushes = 138, Done, "the file system sends no flushes";
+    /// Root uses a data directory that belongs to another user.
+    OtherOwner = 139, Done, "the data directory belongs to another user";
 
     /// The host name has no address.
     NameNotResolved = 140, NotReached, "the name does not resolve";
@@ -182,6 +191,13 @@ codes! {
     LockLost = 170, OutcomeUnknown, "the lock is lost";
     /// The command of `margay lock` or `margay queue work` is not there, or cannot be run.
     NotStarted = 171, Usage, "the command cannot be started";
+
+    /// A variable gives a setting another value than the configuration file does.
+    FileOverridden = 190, Done, "a variable overrides the file";
+    /// The shards have less processor time than they need, or helper threads are confined to their cores.
+    CoresCrowded = 191, Done, "the cores are crowded";
+    /// The messages to the service manager cannot be sent.
+    ManagerNotTold = 192, Done, "the service manager cannot be told";
 
     /// A durable write failed. Nothing in it was acknowledged.
     LogDeviceFailed = 201, LogDeviceFailed, "the log device failed";

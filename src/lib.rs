@@ -33,6 +33,7 @@ pub mod testing;
 
 #[doc(hidden)]
 pub use command::decisions as recovery;
+pub use runtime::host::allocator::Allocator;
 pub use server::Server;
 
 /// The examples of the README compile.

@@ -85,8 +85,6 @@ const _: () = assert!(
 /// elections in a row write a hard state each, and the last one also a truncation and a no-op.
 /// Test: `memory_for_elections_of_all_groups_is_kept_back`.
 pub const UNASKED_RECORDS_PER_GROUP: usize = 8;
-/// Blocks of a shard's pool that are registered with its ring: one for the batch that is written, and one for the next.
-pub const REGISTERED_BLOCKS: u16 = 2;
 
 // Segments: the files of a log.
 

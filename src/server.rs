@@ -9,10 +9,13 @@
 //!     margay::Server::new().machine::<Bench>("mine").main()
 //! }
 //! ```
+//!
+//! For the speed of the `margay` binary, also name its [`Allocator`](crate::Allocator).
 
 use crate::admin::system::System;
 use crate::codes::Exit;
 use crate::command::Program;
+use crate::runtime::host::allocator;
 use crate::shard::trial_of;
 use crate::{command, service};
 use margay_machine::{Operations, Registry};
@@ -56,6 +59,7 @@ impl Server {
     /// Runs the command in the arguments of the process, and returns its exit code.
     #[must_use]
     pub fn main(self) -> ExitCode {
+        allocator::tune();
         self.execute(std::env::args_os()).into()
     }
 

@@ -11,7 +11,8 @@ use crate::codes::Code;
 use crate::command::Start;
 use crate::config::Config;
 use crate::limits;
-use crate::runtime::disk_probe::{self, DiskFacts};
+use crate::runtime::disk_probe::{self, DiskFacts, Hazard};
+use crate::runtime::host::service_manager::Notifier;
 use crate::runtime::probe;
 use crate::runtime::{
     CoreSeams, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, RuntimeError, ShardCore,
@@ -56,6 +57,9 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         lock,
     } = start;
     let disk = disk_probe::probe(&config.data)?;
+    if let Some(hazard) = disk.hazard {
+        hazard.warn(&config.data);
+    }
     let data = config.data.clone();
     let [life, seed, secret] = draw()?;
     let life = ProcessLife::new(life);
@@ -83,11 +87,12 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         Some(&signals),
         move |seams| plan.clone().make(&preparation, seams),
     )?;
-    for address in executor.addresses() {
-        tracing::info!(%address, "listening");
-    }
+    tracing::info!(address = %executor.address(), "listening");
+    let shards = executor.shards();
+    let notifier = Notifier::start(shards.numbers().map(|it| shards.facts_of(it)).collect());
     let watch = watch(&data, &lock, executor.shards());
     let ended = executor.wait();
+    drop(notifier);
     let missing = watch.and_then(DirectoryWatch::finish);
     drop(lock);
     match missing {
@@ -169,18 +174,10 @@ impl Plan {
             self.log.segments_max,
             seams.shard_count,
         )?;
-        seams
-            .disk
-            .register(restored.log.pool(), limits::REGISTERED_BLOCKS);
         let facts = NodeFacts {
-            address: seams
-                .addresses
-                .first()
-                .unwrap_or(&seams.address)
-                .to_string(),
+            address: seams.address.to_string(),
             shard: seams.shard,
             shard_count: seams.shard_count,
-            shard_ports: seams.addresses.iter().map(|it| it.port()).collect(),
             ..self.facts
         };
         let shard = Shard::new(
@@ -299,14 +296,16 @@ fn facts(
         address: config.listen.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         durability: match disk.durability {
+            _ if disk.hazard == Some(Hazard::InMemory) => Durability::Memory,
             disk_probe::Durability::Proven => Durability::Proven,
             disk_probe::Durability::Told | disk_probe::Durability::Unproven => Durability::Unproven,
         },
         io: IoSettings {
             write_unit_bytes: u32::try_from(disk.write_unit_bytes).unwrap_or(u32::MAX),
             in_flight_writes_max: u16::try_from(config.log.in_flight_writes).unwrap_or(u16::MAX),
-            registered_buffers: true,
+            registered_buffers: false,
             sync: match disk.durability {
+                _ if disk.hazard == Some(Hazard::NoFlushes) => IoSettings::WITHOUT_FLUSHES,
                 disk_probe::Durability::Told => IoSettings::WRITES_THROUGH,
                 disk_probe::Durability::Proven | disk_probe::Durability::Unproven => {
                     "O_DIRECT RWF_DSYNC"
@@ -328,7 +327,6 @@ fn facts(
         seed,
         shard: ShardId::FIRST,
         shard_count: 1,
-        shard_ports: Vec::new(),
     }
 }
 

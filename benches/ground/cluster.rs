@@ -366,7 +366,6 @@ impl Node {
             seed: place as u64 + 1,
             shard: ShardId::FIRST,
             shard_count: 1,
-            shard_ports: Vec::new(),
         };
         let registry = margay_resources::ready_machines(Registry::new())
             .machine::<margay::admin::system::System>(admin::system::MACHINE);

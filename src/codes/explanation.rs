@@ -10,6 +10,7 @@ mod dev;
 mod directory;
 mod forgetting;
 mod history;
+mod host;
 mod lock;
 mod log;
 mod nodes;
@@ -75,6 +76,13 @@ impl Code {
             Self::NodeGone => &nodes::NODE_GONE,
             Self::NodeLeft => &nodes::NODE_LEFT,
             Self::NodeNotDone => &nodes::NODE_NOT_DONE,
+            Self::StartWaits => &host::START_WAITS,
+            Self::DataInMemory => &host::DATA_IN_MEMORY,
+            Self::NoFlushes => &host::NO_FLUSHES,
+            Self::OtherOwner => &host::OTHER_OWNER,
+            Self::FileOverridden => &host::FILE_OVERRIDDEN,
+            Self::CoresCrowded => &host::CORES_CROWDED,
+            Self::ManagerNotTold => &host::MANAGER_NOT_TOLD,
             Self::NameNotResolved => &reaching::NAME_NOT_RESOLVED,
             Self::Unreachable => &reaching::UNREACHABLE,
             Self::TimedOut => &reaching::TIMED_OUT,

@@ -28,8 +28,13 @@ pub(crate) fn commands(text: &str) -> String {
 
 /// Like [`commands`], but without the folder of the program, as in usage lines.
 pub(crate) fn short_commands(text: &str) -> String {
+    renamed(text, name())
+}
+
+/// The name of the program, without its folder.
+pub(crate) fn name() -> &'static str {
     let name = Path::new(started_as()).file_name().and_then(OsStr::to_str);
-    renamed(text, name.unwrap_or(WRITTEN))
+    name.unwrap_or(WRITTEN)
 }
 
 fn renamed(text: &str, name: &str) -> String {

@@ -49,7 +49,7 @@ impl Arguments {
             Some(path) if !self.verb.reads_file() => {
                 let text = format!(
                     "this command reads no configuration, so `--config {}` has no effect\n\n  \
-                     It applies to: format, run, dev, inspect, check config|host|disk, config show",
+                     It applies to: format, run, dev, inspect, check config|host|disk, config show, generate systemd",
                     path.display()
                 );
                 Err(Self::command().error(ErrorKind::ArgumentConflict, text))

@@ -18,6 +18,7 @@ mod verbs;
 
 use crate::codes::{Code, Exit, Failure, program};
 use arguments::Arguments;
+use clap::CommandFactory;
 use local::parent;
 use std::ffi::OsString;
 use terminal::{Console, Outcome, print_error_object};
@@ -60,7 +61,7 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     if verb.asks_cluster() {
         cluster::choose(console, &mut globals)?;
     }
-    verb.execute(console, &globals, program)
+    verb.execute(console, &globals, program, Arguments::command)
 }
 
 /// Prints the help, the version, or what is wrong with the arguments.

@@ -66,12 +66,14 @@ facts! {
     NetworkInterrupts = "network_interrupts", Form::Count;
     NetworkLocal = "network_local", YES_OR_NO;
     FileSystem = "file_system", Form::Name;
+    Lazytime = "lazytime", Form::Choice(&["yes", "no", "unneeded"]);
     Nvme = "nvme", YES_OR_NO;
     WriteCache = "write_cache", Form::Choice(&["write back", "write through"]);
     Fua = "fua", YES_OR_NO;
     Scheduler = "scheduler", Form::Name;
     DiskLocal = "disk_local", YES_OR_NO;
     DirectIo = "direct_io", YES_OR_NO;
+    Persistent = "persistent", YES_OR_NO;
     Durable = "durable", Form::Choice(&["proven", "told", "unproven"]);
     SyncWrite = "sync_write_us", Form::Count;
 }
@@ -84,7 +86,10 @@ impl Fact {
 
     /// Does it take writes to find it out?
     pub(crate) fn is_probed(self) -> bool {
-        matches!(self, Self::DirectIo | Self::Durable | Self::SyncWrite)
+        matches!(
+            self,
+            Self::DirectIo | Self::Persistent | Self::Durable | Self::SyncWrite
+        )
     }
 }
 

@@ -124,6 +124,18 @@ impl Layers {
         Some((&given.text, &given.source))
     }
 
+    /// The variable that gives a setting another value than the file does, and the place in the file.
+    pub(crate) fn overriding_variable(&self, key: &str) -> Option<(&str, &Source)> {
+        let (last, earlier) = self.values.get(key)?.split_last()?;
+        let Source::Variable(name) = &last.source else {
+            return None;
+        };
+        let filed = earlier
+            .iter()
+            .rfind(|it| matches!(it.source, Source::File { .. }))?;
+        (filed.text != last.text).then_some((name, &filed.source))
+    }
+
     /// Problems found while reading the sources. Values are checked by [`Self::value`].
     pub(super) fn problems(&self) -> Vec<Problem> {
         self.problems.clone()

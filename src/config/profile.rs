@@ -66,6 +66,11 @@ impl Profile {
     /// The profile with what every node needs. It has no settings.
     pub(crate) const BASE: &str = "base";
 
+    /// Does the name stand for a file, and not for a profile in the binary?
+    pub(crate) fn is_file(name: &str) -> bool {
+        embedded(name).is_none() && Path::new(name).exists()
+    }
+
     /// Reads a profile, given by name or as the path of a file. Adds what is wrong with it to `problems`.
     pub(super) fn read(name: &str, problems: &mut Vec<Problem>) -> Self {
         let mut profile = Self {

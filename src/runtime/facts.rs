@@ -1,13 +1,14 @@
 //! What the loop of a core counts, readable from any thread: also while the core hangs.
 
-use std::sync::atomic::{AtomicU16, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 /// Counters of one core. Each is written by its core only.
 #[derive(Debug, Default)]
 pub struct Facts {
     turns: AtomicU64,
     receives: AtomicU64,
-    registered_blocks: AtomicU16,
+    has_recovered: AtomicBool,
+    is_asked_to_stop: AtomicBool,
     connections: AtomicUsize,
     clients: AtomicUsize,
 }
@@ -25,10 +26,13 @@ impl Facts {
         self.receives.load(Ordering::Relaxed)
     }
 
-    /// Blocks that the kernel has registered; 0 when the memory-lock limit forbade it.
-    #[must_use]
-    pub fn registered_blocks(&self) -> u16 {
-        self.registered_blocks.load(Ordering::Relaxed)
+    /// Has the shard read its log, and begun to serve?
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.has_recovered.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_asked_to_stop(&self) -> bool {
+        self.is_asked_to_stop.load(Ordering::Relaxed)
     }
 
     /// Open sockets, as of the last tick.
@@ -51,8 +55,12 @@ impl Facts {
         self.receives.store(count, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_registered_blocks(&self, count: u16) {
-        self.registered_blocks.store(count, Ordering::Relaxed);
+    pub(crate) fn set_recovered(&self) {
+        self.has_recovered.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_asked_to_stop(&self) {
+        self.is_asked_to_stop.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn set_connections(&self, connections: usize, clients: usize) {

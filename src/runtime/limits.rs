@@ -122,8 +122,17 @@ pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a stopping core waits for its last bytes to be sent.
 pub const LINGER: Duration = Duration::from_secs(1);
 
-/// Memory that each of the executor's own rings registers; it is charged to the user's locked memory.
-pub const EXECUTOR_IO_MEMORY_BYTES: usize = 1 << 20;
+/// Memory that each of the executor's three rings locks. They carry none of our I/O, and glommio takes no less.
+pub const EXECUTOR_IO_MEMORY_BYTES: usize = 64 << 10;
+
+/// Entries of each of these rings: enough for the executor's own timers.
+pub const EXECUTOR_RING_ENTRIES: usize = 8;
+
+/// How long a start in a script waits for its address. Then it ends as it does at a terminal.
+pub const ADDRESS_PATIENCE: Duration = Duration::from_secs(15);
+
+/// How long a service waits for its address or its directory if it cannot tell its manager that it is not ready.
+pub const SERVICE_PATIENCE: Duration = Duration::from_mins(5);
 
 const _: () = assert!(
     margay_wire::genesis::SHARDS_MAX == crate::limits::SHARDS_MAX,

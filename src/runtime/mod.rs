@@ -38,6 +38,7 @@ pub use error::RuntimeError;
 pub use facts::Facts;
 pub use host::directory_lock::DirectoryLock;
 pub(crate) use host::directory_watch::DirectoryWatch;
+pub(crate) use host::placement::HostCores;
 pub use host::placement::{ShardPlacement, allowed_cores, parse_core_list};
 pub use host::signal::Signals;
 pub use host::{disk_probe, huge_pages, probe};

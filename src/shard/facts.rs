@@ -33,8 +33,6 @@ pub struct NodeFacts {
     pub shard: ShardId,
     /// The number of shards of the node.
     pub shard_count: u16,
-    /// The port of each shard.
-    pub shard_ports: Vec<u16>,
 }
 
 impl NodeFacts {

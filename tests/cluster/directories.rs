@@ -131,7 +131,7 @@ fn a_log_that_is_missing_at_the_start_is_named() {
 }
 
 /// Words in front of a program that make it somebody else's.
-fn as_nobody() -> Vec<String> {
+pub(crate) fn as_nobody() -> Vec<String> {
     let words = [
         "setpriv",
         "--reuid",
@@ -143,7 +143,7 @@ fn as_nobody() -> Vec<String> {
     words.map(str::to_owned).to_vec()
 }
 
-fn give_away(path: &Path) {
+pub(crate) fn give_away(path: &Path) {
     chown(path, Some(65534), Some(65534)).expect("we are root");
     if path.is_dir() {
         for entry in fs::read_dir(path).expect("it is ours") {

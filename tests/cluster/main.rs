@@ -31,6 +31,8 @@
 //! * `measurements` — what the load generator tells of runs that do not go well.
 //! * `open_loop` — the load generator at a given rate.
 //! * `studies` — its faults, threads, sweeps and pages.
+//! * `hosts` — offline cores, quotas, disks that are not durable, and root.
+//! * `service` — the generated unit, what a node tells systemd, and what it waits for.
 //! * `shards` — nodes with several cores each.
 //! * `space` — much data, small segments, checkpoints.
 //! * `replacing` — replicas that are replaced.
@@ -64,6 +66,7 @@ mod full_disk;
 mod half_open;
 mod health;
 mod hostile_peers;
+mod hosts;
 mod inspect;
 mod kept;
 mod keyed;
@@ -93,6 +96,7 @@ mod refusals;
 mod replacing;
 mod rivals;
 mod sandbox;
+mod service;
 mod shards;
 mod space;
 mod starts;

@@ -7,6 +7,7 @@ mod config;
 mod data_directory;
 mod dev;
 mod explain;
+mod generate;
 mod inspect;
 mod keyspaces;
 mod kv;

@@ -131,7 +131,7 @@ const CONFINED: [Confined; 13] = [
             "src/runtime/kernel/buffers.rs",
             "src/runtime/kernel/priority.rs",
             "src/runtime/sockets/silence.rs",
-            "src/main.rs",
+            "src/runtime/host/allocator.rs",
             "loadgen/host/floor.rs",
             "tuning/bare_append/ring.rs",
             "tuning/instructions/allocator.rs",

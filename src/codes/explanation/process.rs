@@ -104,13 +104,11 @@ pub(super) const SHARD_FAILED: Explanation = Explanation {
 };
 
 pub(super) const BUFFERS_NOT_REGISTERED: Explanation = Explanation {
-    meaning: "The kernel did not register the buffers of the log. The limit of locked memory is too low: it is \
-              usually 64 KiB or 8 MiB, and all processes of the user share it.",
-    danger: "None for data. The node handles somewhat fewer commands per second, because the kernel maps the buffers \
-             again for every write.",
+    meaning: "A node of an earlier release could not register the buffers of its log, because the limit of locked \
+              memory is too low. This version registers none, and does not raise this code.",
+    danger: "None for data, and hardly any for speed.",
     done: "Continues with ordinary memory. Writes are just as durable.",
-    remedy: "Set LimitMEMLOCK=infinity for the service, or `ulimit -l unlimited`, and restart the node when it suits \
-             you.",
+    remedy: "Upgrade the node, or set LimitMEMLOCK=infinity for its service.",
     avoid: "Do not restart nodes in the middle of the night for this.",
     concerns: &["LimitMEMLOCK=", "margay run"],
 };

@@ -7,6 +7,7 @@
 pub(crate) mod changes;
 mod choice;
 mod client_failure;
+mod disk_warning;
 mod group_number;
 mod groups;
 pub(crate) mod keyspaces;

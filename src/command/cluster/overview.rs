@@ -1,5 +1,6 @@
 //! The state of a cluster, combined from the reports of its nodes.
 
+use super::disk_warning::DiskWarning;
 use super::groups::{GroupOverview, GroupState};
 use super::reason::{Reason, reasons};
 use super::survey::Survey;
@@ -16,6 +17,7 @@ pub(crate) struct Overview {
     pub(crate) nodes: Vec<NodeOverview>,
     pub(crate) groups: GroupsOverview,
     pub(crate) health: Vec<Reason>,
+    pub(crate) warnings: Vec<DiskWarning>,
 }
 
 /// The state of a node.
@@ -76,6 +78,7 @@ impl Overview {
             nodes: survey.map.nodes.iter().map(node).collect(),
             groups: GroupsOverview::new(&groups),
             health: reasons(survey, &groups),
+            warnings: DiskWarning::all(survey),
         }
     }
 

@@ -32,7 +32,7 @@ pub(crate) const UNFINISHED_FILE: &str = "manifest.new";
 /// it.
 const PROBE_FILE: &str = "probe";
 /// Belongs to the file system.
-const LOST_AND_FOUND: &str = "lost+found";
+pub(super) const LOST_AND_FOUND: &str = "lost+found";
 /// The extension of segments, which are in the folders of logs.
 const SEGMENT: &str = "segment";
 /// Most names in a message. The others are only counted.
@@ -132,7 +132,7 @@ pub(crate) fn failed(path: &Path, error: &io::Error) -> Failure {
     if error.kind() == ErrorKind::PermissionDenied {
         failure(Code::PermissionDenied)
             .with("user", rustix::process::geteuid().as_raw())
-            .remedy("give the directory to this user, or run as its owner")
+            .remedy("give the directory and all in it to this user (chown -R), or run as its owner")
     } else if error.kind() == ErrorKind::ReadOnlyFilesystem {
         failure(Code::ReadOnly).remedy("mount the file system for writing")
     } else {
@@ -153,7 +153,7 @@ fn names(directory: &Path) -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
-fn is_ours(name: &str) -> bool {
+pub(super) fn is_ours(name: &str) -> bool {
     let is_log = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit());
     MANIFEST_FILES.contains(&name)
         || NODES_FILES.contains(&name)

@@ -3,12 +3,13 @@
 //! Under a service manager, each line is an object for log collectors. On a terminal, it is a line for people.
 
 use crate::command::terminal::Globals;
+use crate::runtime::host::service_manager;
 use std::io::{self, IsTerminal};
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::WorkerGuard;
-
-/// The service manager sets this variable when it collects standard output or standard error.
-const COLLECTED: &str = "JOURNAL_STREAM";
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 /// Starts to write the log to standard error. Dropping the guard writes the remaining lines.
 pub(crate) fn start(globals: &Globals) -> WorkerGuard {
@@ -18,10 +19,19 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
         .with_max_level(level(globals))
         .with_target(false)
         .with_ansi(io::stderr().is_terminal());
-    if std::env::var_os(COLLECTED).is_some() {
-        lines.json().flatten_event(true).init();
+    // glommio warns, over several lines, if it cannot lock buffers that are never used.
+    let sources = Targets::new()
+        .with_default(level(globals))
+        .with_target("glommio", LevelFilter::ERROR);
+    if service_manager::has_journal() {
+        lines
+            .json()
+            .flatten_event(true)
+            .finish()
+            .with(sources)
+            .init();
     } else {
-        lines.init();
+        lines.finish().with(sources).init();
     }
     guard
 }

@@ -2,7 +2,9 @@
 
 pub(crate) mod data_directory;
 pub(crate) mod identity;
+pub(crate) mod late;
 pub(crate) mod logging;
+pub(crate) mod ownership;
 pub(crate) mod parent;
 pub(crate) mod placement;
 mod runtime_failure;

@@ -4,7 +4,7 @@
 use crate::codes::{Code, Failure};
 use crate::command::terminal::counted;
 use crate::config::Cores;
-use crate::runtime::ShardPlacement;
+use crate::runtime::{HostCores, ShardPlacement};
 
 /// Why the configured cores do not fit this machine or this directory.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Misplaced {
 /// The core or the number that is wrong.
 pub(crate) fn placements(
     cores: &Cores,
-    allowed: &[usize],
+    host: &HostCores,
     made_for: Option<usize>,
 ) -> Result<Vec<ShardPlacement>, Misplaced> {
     let list = match cores {
@@ -49,22 +49,19 @@ pub(crate) fn placements(
             demand_count(*count, made_for)?;
             return Ok(vec![ShardPlacement::Anywhere; *count]);
         }
-        Cores::Auto => {
-            let count = made_for.unwrap_or(allowed.len()).min(SHARDS_MAX);
-            allowed.get(..count).unwrap_or(allowed)
-        }
+        Cores::Auto => return automatic(host, made_for),
         Cores::List(list) => list,
     };
-    if let Some(core) = list.iter().find(|core| !allowed.contains(core)) {
+    if let Some(core) = list.iter().find(|core| !(host.can_pin)(**core)) {
         let reason = format!("this process may not use core {core}");
         let remedy = match list.len() {
             // The user may have written `2` for two shards.
             1 => format!(
-                "for {} on any cores: anywhere:{count}; taskset -p shows the allowed cores",
+                "for {} on any cores: anywhere:{count}; lscpu -e shows the cores",
                 counted((*core).max(1), "shard"),
                 count = (*core).max(1)
             ),
-            _ => "taskset -p shows the allowed cores; cpusets and CPUAffinity= restrict them"
+            _ => "lscpu -e shows the cores that are online; cpusets and AllowedCPUs= restrict them"
                 .to_owned(),
         };
         return Err(Misplaced::new(Code::ValueRefused, reason, remedy));
@@ -72,6 +69,46 @@ pub(crate) fn placements(
     demand_count(list.len(), made_for)?;
     Ok(list.iter().copied().map(ShardPlacement::Core).collect())
 }
+
+/// The placement for `auto`. A directory keeps its number of shards, whatever has become of the host.
+fn automatic(host: &HostCores, made_for: Option<usize>) -> Result<Vec<ShardPlacement>, Misplaced> {
+    let usable = host.allowed.len().min(host.quota);
+    let count = made_for.unwrap_or((usable - usable / CORES_PER_HELPER_CORE).min(SHARDS_MAX));
+    demand_count(count, made_for)?;
+    // With a quota the cores are shared, and each container would pin its shards to the same ones.
+    let own = host
+        .allowed
+        .get(..count)
+        .filter(|_| usable == host.allowed.len());
+    Ok(match own {
+        Some(cores) => cores.iter().copied().map(ShardPlacement::Core).collect(),
+        None => vec![ShardPlacement::Anywhere; count],
+    })
+}
+
+/// Why a node that can start will be slower than its operator expects.
+pub(crate) fn crowding(cores: &Cores, host: &HostCores, shard_count: usize) -> Option<String> {
+    let usable = host.allowed.len().min(host.quota);
+    let is_short = match cores {
+        Cores::Auto => shard_count > usable,
+        Cores::List(_) => host.quota < host.allowed.len() && shard_count > host.quota,
+        Cores::Anywhere(_) => false,
+    };
+    if is_short {
+        return Some(format!(
+            "{shard_count} shards share the time of {}",
+            counted(usable, "core")
+        ));
+    }
+    let is_confined = host.allowed.iter().all(|core| host.isolated.contains(core));
+    is_confined.then(|| {
+        "the process has only isolated cores, so all helper threads share one with a shard"
+            .to_owned()
+    })
+}
+
+/// Of so many cores, `auto` leaves one to checkpoints and other helpers.
+const CORES_PER_HELPER_CORE: usize = 8;
 
 /// Most shards of a node.
 const SHARDS_MAX: usize = crate::limits::SHARDS_MAX as usize;
@@ -107,9 +144,59 @@ fn demand_count(count: usize, made_for: Option<usize>) -> Result<(), Misplaced> 
 mod tests {
     use super::*;
 
+    /// A host of 7 cores, of which the process runs on these.
+    fn host(allowed: &[usize]) -> HostCores {
+        HostCores {
+            allowed: allowed.to_vec(),
+            quota: allowed.len(),
+            isolated: Vec::new(),
+            can_pin: |core| core < 7,
+        }
+    }
+
+    #[test]
+    fn auto_leaves_one_core_in_eight_unless_the_directory_has_a_shard_for_it() {
+        for (cores, made_for, shards) in [
+            (7, None, 7),
+            (8, None, 7),
+            (32, None, 28),
+            (32, Some(32), 32),
+        ] {
+            let host = host(&Vec::from_iter(0..cores));
+            let pinned = (0..shards).map(ShardPlacement::Core).collect();
+            assert_eq!(placements(&Cores::Auto, &host, made_for), Ok(pinned));
+            assert_eq!(crowding(&Cores::Auto, &host, shards), None);
+        }
+    }
+
+    #[test]
+    fn a_quota_limits_new_directories_and_pins_nothing() {
+        let mut host = host(&Vec::from_iter(0..64));
+        host.quota = 2;
+        for (made_for, shards) in [(None, 2), (Some(64), 64)] {
+            let placed = placements(&Cores::Auto, &host, made_for);
+            assert_eq!(placed, Ok(vec![ShardPlacement::Anywhere; shards]));
+            assert_eq!(crowding(&Cores::Auto, &host, shards).is_some(), shards > 2);
+        }
+    }
+
+    #[test]
+    fn shards_take_isolated_cores_and_the_process_should_not() {
+        let cores = Cores::List(vec![1, 2]);
+        for (allowed, is_crowded) in [(&[0][..], false), (&[1, 2], true)] {
+            let mut host = host(allowed);
+            host.isolated = vec![1, 2];
+            assert_eq!(
+                placements(&cores, &host, None),
+                Ok([1, 2].map(ShardPlacement::Core).to_vec())
+            );
+            assert_eq!(crowding(&cores, &host, 2).is_some(), is_crowded);
+        }
+    }
+
     #[test]
     fn a_shard_is_placed_on_each_core_that_is_named_or_allowed() {
-        let allowed = [1, 2];
+        let allowed = host(&[1, 2]);
         let placed = placements(&Cores::List(vec![2]), &allowed, None);
         assert_eq!(placed, Ok(vec![ShardPlacement::Core(2)]));
         let auto = placements(&Cores::Auto, &allowed, None);
@@ -120,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_later_start_has_as_many_shards_as_the_first_one() {
-        let allowed = [1, 2];
+        let allowed = host(&[1, 2]);
         let auto = placements(&Cores::Auto, &allowed, Some(1));
         assert_eq!(auto, Ok(vec![ShardPlacement::Core(1)]));
         for cores in [
@@ -137,22 +224,20 @@ mod tests {
             let misplaced = refused.expect_err("another number");
             assert_eq!(misplaced.code, Code::OtherShardCount);
         }
-        let refused = placements(&Cores::Auto, &[1], Some(2));
-        let misplaced = refused.expect_err("too few cores are left");
-        let failure = misplaced.failure(&Cores::Auto).to_string();
-        assert!(failure.contains("anywhere:2"), "{failure}");
+        let too_few_cores = placements(&Cores::Auto, &host(&[1]), Some(2));
+        assert_eq!(too_few_cores, Ok(vec![ShardPlacement::Anywhere; 2]));
     }
 
     #[test]
     fn more_shards_than_a_node_can_have_are_refused() {
-        let refused = placements(&Cores::Anywhere(SHARDS_MAX + 1), &[0, 1], None);
+        let refused = placements(&Cores::Anywhere(SHARDS_MAX + 1), &host(&[0, 1]), None);
         let misplaced = refused.expect_err("too many shards");
         assert_eq!(misplaced.code, Code::ValueRefused);
     }
 
     #[test]
     fn a_core_that_the_process_may_not_use_is_refused() {
-        let refused = placements(&Cores::List(vec![7]), &[0, 1], None);
+        let refused = placements(&Cores::List(vec![7]), &host(&[0, 1]), None);
         let misplaced = refused.expect_err("core 7 is not allowed");
         assert_eq!(misplaced.code, Code::ValueRefused);
         assert!(misplaced.reason.contains("core 7"), "{misplaced:?}");

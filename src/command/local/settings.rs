@@ -1,28 +1,28 @@
 //! Builds the configuration of the node from the command line and its other sources.
 
-use crate::codes::Failure;
+use crate::codes::{Code, Failure};
 use crate::command::terminal::{Console, Globals};
 use crate::config::{Config, Layers, SETTINGS};
 use clap::Args;
 
 /// Options that give settings: those of a server, and of whoever looks at what a server would be told.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct SettingOptions {
     /// Data directory of the node, created by `margay format`
     #[arg(long, value_name = "DIR")]
-    data: Option<String>,
+    pub(crate) data: Option<String>,
 
     /// laptop, vm, nvme, nvme-consumer, low-latency, dense, wan, or a file
     #[arg(long, value_name = "NAME|FILE")]
-    profile: Option<String>,
+    pub(crate) profile: Option<String>,
 
     /// Cores, one shard on each: auto, 0,2-5, or anywhere:2 (not pinned)
     #[arg(long, value_name = "LIST")]
-    cores: Option<String>,
+    pub(crate) cores: Option<String>,
 
     /// Change one setting; wins over file and environment; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
-    set: Vec<String>,
+    pub(crate) set: Vec<String>,
 }
 
 impl SettingOptions {
@@ -68,4 +68,17 @@ pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Fail
         }
     }
     Ok(Config::new(layers)?)
+}
+
+/// A warning for each line of the file that a variable overrides. Whoever edits the file does not see the variables of
+/// the service.
+pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> {
+    SETTINGS.iter().filter_map(|setting| {
+        let (variable, place) = layers.overriding_variable(setting.key)?;
+        let text = format!(
+            "`{}` of {place} has no effect: {variable} overrides it",
+            setting.key
+        );
+        Some((Code::FileOverridden, text))
+    })
 }

@@ -7,7 +7,7 @@ use crate::codes::{Exit, Failure};
 use crate::command::local::data_directory::{
     LOCK_FILE, MANIFEST_FILES, UNFINISHED_FILE, demand_direct_io, demand_empty, failed,
 };
-use crate::command::local::{identity, runtime_failure, settings};
+use crate::command::local::{identity, ownership, runtime_failure, settings};
 use crate::command::terminal::{Console, Globals, Outcome};
 use crate::runtime::DirectoryLock;
 use clap::Args;
@@ -43,6 +43,9 @@ impl Format {
         let directory = settings::resolve(console, &layers)?.data;
         let incarnation = draw().map_err(|error| failed(&directory, &error))?;
         format(&directory, incarnation)?;
+        if let Some((code, text)) = ownership::warning(&directory) {
+            console.warn(&format!("{code} {text}"));
+        }
         let report = Report {
             schema: 1,
             directory: directory.display().to_string(),

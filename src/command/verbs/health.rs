@@ -50,6 +50,9 @@ impl Health {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let overview = self.overview(console, globals)?;
         let is_healthy = overview.is_healthy();
+        for warning in &overview.warnings {
+            console.warn(&warning.to_string());
+        }
         console.result(&Report::new(overview), text);
         Ok(if is_healthy {
             Exit::Done

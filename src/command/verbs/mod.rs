@@ -3,7 +3,7 @@
 //! ```text
 //!   format run dev check config      use this machine: data directory, settings, server
 //!   inspect                          reads the files of a stopped node, and writes nothing
-//!   explain                          uses only what is in the binary
+//!   explain generate                 use only what is in the binary
 //!   all others                       ask the nodes of a cluster over the network, and print the answers
 //! ```
 
@@ -14,6 +14,7 @@ mod config;
 mod dev;
 mod explain;
 mod format;
+mod generate;
 mod group;
 mod health;
 mod inspect;
@@ -65,6 +66,7 @@ pub(crate) enum Verb {
     Config(config::Config),
     Upgrade(upgrade::Upgrade),
     Inspect(inspect::Inspect),
+    Generate(generate::Generate),
     Explain(explain::Explain),
 }
 
@@ -74,6 +76,7 @@ impl Verb {
         console: &Console,
         globals: &Globals,
         program: Program<'_>,
+        definitions: fn() -> clap::Command,
     ) -> Outcome {
         match self {
             Self::Format(format) => format.execute(console, globals),
@@ -93,6 +96,7 @@ impl Verb {
             Self::Recover(recover) => recover.execute(console, globals),
             Self::Config(config) => config.execute(console, globals),
             Self::Check(check) => check.execute(console, globals),
+            Self::Generate(generate) => generate.execute(console, globals, definitions),
             Self::Explain(explain) => explain.execute(console),
             Self::Inspect(inspect) => inspect.execute(console, globals, program.judge),
         }
@@ -105,6 +109,7 @@ impl Verb {
                 true
             }
             Self::Config(config) => config.reads_file(),
+            Self::Generate(generate) => generate.reads_file(),
             Self::Bootstrap(_)
             | Self::Keyspace(_)
             | Self::Kv(_)
@@ -141,6 +146,7 @@ impl Verb {
             | Self::Dev(_)
             | Self::Bootstrap(_)
             | Self::Check(_)
+            | Self::Generate(_)
             | Self::Explain(_)
             | Self::Inspect(_) => false,
         }

@@ -1,7 +1,7 @@
 //! `margay run`: runs the server in the foreground, until it is asked to stop.
 //!
 //! ```text
-//!   settings ──> data directory ──> lock ──> direct I/O ──> identity ──> shards
+//!   settings ──> data directory ──> lock ──> direct I/O ──> identity ──> address ──> shards
 //! ```
 //!
 //! All checks come before the first write. A blank node listens and waits for a bootstrap; it never forms a cluster by
@@ -12,12 +12,13 @@
 use crate::codes::{Code, Exit, Failure};
 use crate::command::local::data_directory::{LOCK_FILE, demand_direct_io, demand_formatted};
 use crate::command::local::identity::{self, made_for};
-use crate::command::local::placement::placements;
+use crate::command::local::late::Patience;
+use crate::command::local::placement::{crowding, placements};
 use crate::command::local::settings::{self, SettingOptions};
-use crate::command::local::{logging, runtime_failure};
+use crate::command::local::{logging, ownership, runtime_failure};
 use crate::command::terminal::{Console, Globals, Outcome, version};
 use crate::config::Config;
-use crate::runtime::{DirectoryLock, RuntimeError, ShardPlacement, Signals, allowed_cores};
+use crate::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacement, Signals};
 use crate::runtime::{huge_pages, probe};
 use crate::storage::node_manifest::NodeManifest;
 use clap::Args;
@@ -55,11 +56,33 @@ impl Run {
         serve: &Serve<'_>,
     ) -> Outcome {
         // This comes first, so that a signal right after the start also stops the server in an orderly way.
-        let signals = Signals::block().map_err(runtime_failure)?;
-        let config = settings::resolve(console, &self.settings.layers(globals))?;
-        let start = Start::prepare(console, config, signals)?;
-        console.note_in_passing(start.greeting());
+        let signals = Signals::block_for_node().map_err(runtime_failure)?;
+        let layers = self.settings.layers(globals);
+        let config = settings::resolve(console, &layers)?;
         let _lines = logging::start(globals);
+        let patience = Patience::new(globals);
+        if patience
+            .wait_for_directory(&config.data, &signals)?
+            .is_break()
+        {
+            return Ok(Exit::Done);
+        }
+        let cores = HostCores::find();
+        let start = Start::prepare(console, config, &cores, signals)?;
+        console.note_in_passing(start.greeting());
+        let crowded = crowding(&start.config.cores, &cores, start.shards.len());
+        let warnings = settings::warnings(&layers)
+            .chain(ownership::warning(&start.config.data))
+            .chain(crowded.map(|text| (Code::CoresCrowded, text)));
+        for (code, text) in warnings {
+            tracing::warn!(%code, "{text}");
+        }
+        if patience
+            .wait_for_address(start.config.listen, &start.signals)?
+            .is_break()
+        {
+            return Ok(Exit::Done);
+        }
         huge_pages::refuse();
         let data = start.config.data.clone();
         match serve(start).map_err(runtime_failure)? {
@@ -76,13 +99,18 @@ impl Run {
 }
 
 impl Start {
-    fn prepare(console: &Console, config: Config, signals: Signals) -> Result<Self, Failure> {
+    fn prepare(
+        console: &Console,
+        config: Config,
+        cores: &HostCores,
+        signals: Signals,
+    ) -> Result<Self, Failure> {
         let foreign = demand_formatted(&config.data)?;
         let lock = DirectoryLock::acquire(&config.data).map_err(runtime_failure)?;
         demand_direct_io(&config.data.join(LOCK_FILE))?;
         let node = identity::read(&config.data)?;
         identity::demand_member(&config.data, &node)?;
-        let shards = placements(&config.cores, &allowed_cores(), made_for(&node))
+        let shards = placements(&config.cores, cores, made_for(&node))
             .map_err(|misplaced| misplaced.failure(&config.cores))?;
         probe::require_io_uring().map_err(runtime_failure)?;
         if let Some(foreign) = foreign {

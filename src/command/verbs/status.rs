@@ -52,6 +52,7 @@ fn text(Report { overview, timing }: &Report) -> String {
         groups_line(overview),
     ];
     lines.extend(TimingOverview::lines(timing));
+    lines.extend(overview.warnings.iter().map(ToString::to_string));
     if !overview.is_healthy() {
         lines.push(columns(rows(&overview.health).into_iter()));
     }

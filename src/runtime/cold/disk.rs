@@ -7,7 +7,7 @@ use super::helper::{Job, JobAnswer};
 use super::io::{Finished, Io};
 use crate::runtime::kernel::operation::{Descriptor, Operation};
 use crate::runtime::kernel::ring::Product;
-use crate::storage::{Aside, Block, ColdTask, Disk, OpenMode, Pool, Slice, WriteToken};
+use crate::storage::{Aside, Block, ColdTask, Disk, OpenMode, Slice, WriteToken};
 use io_uring::types::Timespec;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -30,7 +30,6 @@ pub(crate) type QueuedWrite = (WriteToken, Operation);
 pub struct RingDisk {
     io: Rc<Io>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
-    registration: Rc<RefCell<Option<(Pool, u16)>>>,
 }
 
 impl RingDisk {
@@ -39,24 +38,12 @@ impl RingDisk {
         Self {
             io,
             writes: Rc::default(),
-            registration: Rc::default(),
         }
     }
 
     /// The next durable write for the ring.
     pub(crate) fn take_write(&self) -> Option<QueuedWrite> {
         self.writes.borrow_mut().pop_front()
-    }
-
-    /// The pool whose blocks shall be registered, when one was named.
-    pub(crate) fn take_registration(&self) -> Option<(Pool, u16)> {
-        self.registration.borrow_mut().take()
-    }
-
-    /// Has the first `count` blocks of `pool` registered with the kernel, where the memory-lock limit allows; writes
-    /// are right either way. At most once, and before a block is taken out of the pool.
-    pub fn register(&self, pool: &Pool, count: u16) {
-        *self.registration.borrow_mut() = Some((pool.clone(), count));
     }
 
     async fn run(&self, operation: Operation) -> io::Result<()> {

@@ -2,7 +2,7 @@
 //! resolve host names.
 //!
 //! A name service may take half a minute to time out. Each name has its own thread, so that neither the log nor other
-//! peers wait for it. Long computations also get a thread of their own, with a low priority.
+//! peers wait for it. Long computations also get a thread of their own.
 
 use crate::runtime::clock::BootClock;
 use crate::runtime::kernel::priority;
@@ -142,7 +142,7 @@ impl Job {
 fn begin(work: Aside) -> io::Result<()> {
     let thread = std::thread::Builder::new().name("aside".to_owned());
     thread.spawn(move || {
-        priority::take_only_idle_time();
+        priority::run_as_batch();
         work();
     })?;
     Ok(())

@@ -14,7 +14,6 @@
 
 use super::letter::{Letter, Visit};
 use super::shards::Shards;
-use crate::codes::Code;
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::cold::disk::RingDisk;
 use crate::runtime::cold::helper::Helper;
@@ -69,7 +68,8 @@ pub(crate) struct Parts<C> {
     pub(crate) network: Network,
     /// The shard of this core.
     pub(crate) shard: ShardId,
-    pub(crate) listener: Descriptor,
+    /// The port of the node, on the one core that accepts. It hands sockets to the others.
+    pub(crate) listener: Option<Descriptor>,
     pub(crate) mailbox: Mailbox<Letter<C>>,
     pub(crate) helper: Helper<Letter<C>>,
     /// The signals, on the one core that reads them.
@@ -200,8 +200,11 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     pub(crate) fn arm_accepts(&mut self, count: usize) {
+        let Some(listener) = &self.parts.listener else {
+            return;
+        };
         for _ in 0..count {
-            let listener = Rc::clone(&self.parts.listener);
+            let listener = Rc::clone(listener);
             self.parts
                 .ring
                 .start(Purpose::Accept, Operation::Accept { listener });
@@ -252,19 +255,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             io,
             disk,
             helper,
-            facts,
             ..
         } = &mut self.parts;
-        if let Some((pool, count)) = disk.take_registration() {
-            match ring.register(&pool, count) {
-                Ok(()) => facts.set_registered_blocks(ring.registered_count()),
-                Err(error) => tracing::warn!(
-                    code = %Code::BuffersNotRegistered,
-                    %error,
-                    "the buffers of the log are not registered with the kernel: raise the limit of locked memory"
-                ),
-            }
-        }
         while let Some((token, write)) = disk.take_write() {
             ring.start(Purpose::Write(token), write);
         }

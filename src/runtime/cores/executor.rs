@@ -21,8 +21,9 @@ use crate::runtime::kernel::buffers::ReceiveBufferSizes;
 use crate::runtime::kernel::listener;
 use crate::runtime::kernel::ring::Ring;
 use crate::runtime::limits::{
-    CLIENT_BACKLOG_BYTES_MAX, CLIENT_BACKLOGS_BYTES_MAX, EXECUTOR_IO_MEMORY_BYTES, FRAME_PAUSE_MAX,
-    HANDSHAKE_TIMEOUT, LETTERS_MAX, PARTIAL_FRAMES_BYTES_MAX,
+    CLIENT_BACKLOG_BYTES_MAX, CLIENT_BACKLOGS_BYTES_MAX, EXECUTOR_IO_MEMORY_BYTES,
+    EXECUTOR_RING_ENTRIES, FRAME_PAUSE_MAX, HANDSHAKE_TIMEOUT, LETTERS_MAX,
+    PARTIAL_FRAMES_BYTES_MAX,
 };
 use crate::runtime::mailbox::{Mailbox, MailboxSender};
 use crate::runtime::sockets::network::{Network, NetworkLimits};
@@ -46,8 +47,7 @@ use std::time::Duration;
 pub struct ExecutorConfig {
     /// One shard for each.
     pub shards: Vec<ShardPlacement>,
-    /// The address of shard 0. The other shards listen on the same IP address, on ports that the kernel chooses. With
-    /// port 0 it chooses all ports.
+    /// The address of the node. With port 0 the kernel chooses the port.
     pub listen: SocketAddr,
     /// Receive buffers of each shard.
     pub receive_buffers: ReceiveBufferSizes,
@@ -96,10 +96,8 @@ pub struct CoreSeams {
     pub shard: ShardId,
     /// Number of shards on the node.
     pub shard_count: u16,
-    /// The address that the shard listens on.
+    /// The address that the node listens on.
     pub address: SocketAddr,
-    /// The addresses of all shards, by number. The first one is the address of the node.
-    pub addresses: Vec<SocketAddr>,
     /// Its disk; recovery may use it at once.
     pub disk: RingDisk,
     /// Sends to clients, peers and other shards.
@@ -119,7 +117,7 @@ pub struct Exit {
 
 /// A running server.
 pub struct Executor<C> {
-    addresses: Vec<SocketAddr>,
+    address: SocketAddr,
     senders: Vec<MailboxSender<Letter<C>>>,
     facts: Vec<Arc<Facts>>,
     threads: Vec<ExecutorJoinHandle<Result<Option<Code>, RuntimeError>>>,
@@ -140,15 +138,14 @@ struct Start<C> {
     config: ExecutorConfig,
     shard: ShardId,
     address: SocketAddr,
-    addresses: Vec<SocketAddr>,
-    listener: OwnedFd,
+    listener: Option<OwnedFd>,
     mailbox: Mailbox<Letter<C>>,
     helper: Helper<Letter<C>>,
     signals: Option<OwnedFd>,
 }
 
 impl<C: Core + 'static> Executor<C> {
-    /// Binds the ports and starts the threads. `make_core` creates each shard on its own thread. Returns when the
+    /// Binds the port and starts the threads. `make_core` creates each shard on its own thread. Returns when the
     /// threads run; recovery may take longer, and connections are accepted only after it.
     ///
     /// # Errors
@@ -172,26 +169,39 @@ impl<C: Core + 'static> Executor<C> {
             clients_max,
             ..config
         };
+        let listener = listener::bind(config.listen)?;
+        let address = listener::local_address(&listener).map_err(kernel("read the port"))?;
         let (helper, helper_thread) = Helper::start().map_err(kernel("start the helper thread"))?;
         let mut executor = Self {
-            addresses: Vec::new(),
+            address,
             senders: Vec::new(),
             facts: Vec::new(),
             threads: Vec::new(),
             helper: helper_thread,
         };
         let mut starts = Vec::new();
+        // The first shard takes both.
+        let mut listener = Some(listener);
+        let mut signals = signals
+            .map(Signals::descriptor)
+            .transpose()
+            .map_err(kernel("read signals"))?;
         for number in 0..u16::try_from(config.shards.len()).expect("shards are cores") {
-            let signals = signals.filter(|_| number == 0);
-            let start = Start::new(&config, ShardId::new(number), signals, helper.clone())?;
-            executor.addresses.push(start.address);
+            let start = Start {
+                config: config.clone(),
+                shard: ShardId::new(number),
+                address,
+                listener: listener.take(),
+                mailbox: Mailbox::new(LETTERS_MAX).map_err(kernel("make a mailbox"))?,
+                helper: helper.clone(),
+                signals: signals.take(),
+            };
             executor.senders.push(start.mailbox.sender());
             executor.facts.push(Arc::default());
             starts.push(start);
         }
         drop(helper);
-        for mut start in starts {
-            start.addresses.clone_from(&executor.addresses);
+        for start in starts {
             executor
                 .threads
                 .push(start.spawn(executor.shards(), make_core.clone())?);
@@ -199,10 +209,10 @@ impl<C: Core + 'static> Executor<C> {
         Ok(executor)
     }
 
-    /// The addresses of the shards.
+    /// The address that the node listens on.
     #[must_use]
-    pub fn addresses(&self) -> &[SocketAddr] {
-        &self.addresses
+    pub fn address(&self) -> SocketAddr {
+        self.address
     }
 
     /// A way to reach the shards from other threads.
@@ -236,31 +246,6 @@ impl<C: Core + 'static> Executor<C> {
 }
 
 impl<C: Core + 'static> Start<C> {
-    fn new(
-        config: &ExecutorConfig,
-        shard: ShardId,
-        signals: Option<&Signals>,
-        helper: Helper<Letter<C>>,
-    ) -> Result<Self, RuntimeError> {
-        let mut wanted = config.listen;
-        if shard.number() > 0 {
-            wanted.set_port(0);
-        }
-        let listener = listener::bind(wanted)?;
-        let address = listener::local_address(&listener).map_err(kernel("read the port"))?;
-        let signals = signals.map(Signals::descriptor).transpose();
-        Ok(Self {
-            config: config.clone(),
-            shard,
-            address,
-            addresses: Vec::new(),
-            listener,
-            mailbox: Mailbox::new(LETTERS_MAX).map_err(kernel("make a mailbox"))?,
-            helper,
-            signals: signals.map_err(kernel("read signals"))?,
-        })
-    }
-
     fn spawn<F, M>(
         self,
         shards: Shards<C>,
@@ -274,6 +259,7 @@ impl<C: Core + 'static> Start<C> {
         LocalExecutorBuilder::new(Placement::Unbound)
             .name(&format!("shard-{shard}"))
             .io_memory(EXECUTOR_IO_MEMORY_BYTES)
+            .ring_depth(EXECUTOR_RING_ENTRIES)
             .spawn(move || self.run(shards, make_core))
             .map_err(|error| RuntimeError::Executor {
                 shard,
@@ -307,7 +293,6 @@ impl<C: Core + 'static> Start<C> {
             shard: self.shard,
             shard_count: u16::try_from(self.config.shards.len()).expect("shards are cores"),
             address: self.address,
-            addresses: self.addresses,
             disk: disk.clone(),
             outbox: RingOutbox::new(Rc::clone(&outgoing)),
             clock: BootClock,
@@ -332,7 +317,7 @@ impl<C: Core + 'static> Start<C> {
             disk,
             network: Network::new(self.shard, outgoing, limits, BootClock.now_ns()),
             shard: self.shard,
-            listener: Rc::new(self.listener),
+            listener: self.listener.map(Rc::new),
             mailbox: self.mailbox,
             helper: self.helper,
             signals: self.signals.map(Rc::new),

@@ -50,7 +50,7 @@ fn every_disk_operation_goes_through_the_ring() {
     Client::connect(server.address());
 }
 
-/// Durable writes out of registered and out of plain memory, while a client is served and a cold task works.
+/// Durable writes, while a client is served and a cold task works.
 #[test]
 fn durable_writes_complete_and_read_back_beside_load_and_cold_work() {
     let directory = tempfile::tempdir_in(".").unwrap();
@@ -60,9 +60,6 @@ fn durable_writes_complete_and_read_back_beside_load_and_cold_work() {
         let disk = seams.disk.clone();
         let file = disk.open(&in_server, OpenMode::New).await.unwrap();
         let pool = Pool::new(8192, 16_384);
-        disk.register(&pool, 1);
-        // One turn passes, in which the loop registers the memory.
-        disk.pause(Duration::from_millis(1)).await.unwrap();
         for (token, place) in (0..2_u8).zip([0, 8192]) {
             let mut block = pool.try_take().unwrap();
             block.append(&[token + 1; 8192]);
@@ -92,9 +89,4 @@ fn durable_writes_complete_and_read_back_beside_load_and_cold_work() {
     assert!(bytes[8192..].iter().all(|byte| *byte == 2));
     let facts = server.executor().shards().facts_of(ShardId::new(0));
     assert!(facts.turns() > 0);
-    assert_eq!(
-        facts.registered_blocks(),
-        1,
-        "a block of 8 KiB fits any memory-lock limit"
-    );
 }

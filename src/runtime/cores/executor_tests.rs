@@ -235,7 +235,7 @@ impl Server {
     }
 
     fn address(&self) -> SocketAddr {
-        self.executor().addresses()[0]
+        self.executor().address()
     }
 
     fn event(&self) -> Event {
@@ -678,17 +678,12 @@ fn a_port_in_use_is_refused_before_anything_starts() {
 }
 
 #[test]
-fn two_shards_listen_on_ports_of_their_own_and_stop_together() {
+fn two_shards_stop_together() {
     let shards = vec![ShardPlacement::Core(first_core()), ShardPlacement::Anywhere];
     let mut server = Server::start(1, ExecutorConfig { shards, ..config() });
-    let addresses = server.executor().addresses().to_vec();
-    assert_ne!(addresses[0], addresses[1]);
-    for address in addresses {
-        let mut client = Client::connect(address);
-        client.send(FrameKind::Command, 1, b"x");
-        assert_eq!(client.answers(1), [(1, 1)]);
-    }
-    let mut client = Client::connect(server.executor().addresses()[1]);
+    let mut client = Client::connect(server.address());
+    client.send(FrameKind::Command, 1, b"x");
+    assert_eq!(client.answers(1), [(1, 1)]);
     client.send(FrameKind::Status, 1, b"");
     assert_eq!(
         server.executor.take().unwrap().wait().unwrap().failure,

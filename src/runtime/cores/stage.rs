@@ -32,6 +32,7 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     pub(crate) fn request_stop(&mut self, now_ns: u64) {
+        self.parts.facts.set_asked_to_stop();
         match (&self.stage, &mut self.core) {
             (Stage::Running, Some(core)) => {
                 core.request_stop();
@@ -97,6 +98,7 @@ impl<C: Core + 'static> CoreLoop<C> {
                 self.core = Some(core);
                 self.stage = Stage::Running;
                 self.arm_accepts(ACCEPTS);
+                self.parts.facts.set_recovered();
             }
             Some(Err(error)) => {
                 self.failure = Some(error);

@@ -5,8 +5,11 @@
 //! synchronous write takes at least one and a half times as long as another one. *Told* means that a real device
 //! reports a write-through cache. In that case the kernel sends no flush that the probe could see, and anybody who may
 //! write to `/sys` can change what the device reports. A virtual device reports the same if its host never flushes, so
-//! that counts as unproven. The probe blocks, so it runs before the cores.
+//! that counts as unproven. So does whatever has a [`Hazard`]. The probe blocks, so it runs before the cores.
 
+use super::devices::Mount;
+use super::root::Root;
+use crate::codes::Code;
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::runtime::clock::BootClock;
 use crate::runtime::error::RuntimeError;
@@ -51,6 +54,35 @@ pub enum WriteCache {
     Unknown,
 }
 
+/// Why writes are not durable, whatever the device says and however long they take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Hazard {
+    /// The file system lives in memory.
+    InMemory,
+    /// It is mounted so that it sends no flushes. Forced unit access covers only writes that change no metadata.
+    NoFlushes,
+}
+
+impl Hazard {
+    pub(super) fn of(root: &Root, mount: &Mount) -> Option<Self> {
+        if mount.is_in_memory(root) {
+            return Some(Self::InMemory);
+        }
+        mount.omits_flushes().then_some(Self::NoFlushes)
+    }
+
+    /// Writes it into the log of a node.
+    pub(crate) fn warn(self, data: &Path) {
+        let code = match self {
+            Self::InMemory => Code::DataInMemory,
+            Self::NoFlushes => Code::NoFlushes,
+        };
+        let (data, title) = (data.display(), code.title());
+        tracing::warn!(%code, %data, "{title}: answered commands are not durable");
+    }
+}
+
 /// Everything that was found out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskFacts {
@@ -64,6 +96,8 @@ pub struct DiskFacts {
     pub has_forced_unit_access: bool,
     /// Does the device, or the machine, say that it is virtual?
     pub is_virtual: bool,
+    /// What is wrong with the file system.
+    pub hazard: Option<Hazard>,
     /// Median of a direct write.
     pub write_ns: u64,
     /// Median of a synchronous direct write.
@@ -113,11 +147,18 @@ pub fn probe(directory: &Path) -> Result<DiskFacts, RuntimeError> {
         Some(timed) => timed.map_err(|error| failed("a direct write", error))?,
     };
     let device = Device::below(directory);
+    let root = Root::real();
+    let mount = directory
+        .canonicalize()
+        .ok()
+        .and_then(|it| Mount::of(&root, &it).ok());
+    let is_real = mount.as_ref().is_some_and(|it| it.is_on_real_disks(&root));
     let mut facts = DiskFacts {
         write_unit_bytes: unit,
         write_cache: device.write_cache(),
         has_forced_unit_access: device.says("queue/fua", "1"),
-        is_virtual: device.is_virtual() || has_hypervisor() == Some(true),
+        is_virtual: (!is_real && !device.name.is_empty()) || has_hypervisor() == Some(true),
+        hazard: mount.and_then(|it| Hazard::of(&root, &it)),
         device: device.name,
         write_ns,
         synchronous_write_ns,
@@ -147,9 +188,16 @@ impl DiskFacts {
         (self.write_ns, self.synchronous_write_ns) != NOT_TIMED
     }
 
+    /// Is nothing known that loses writes with the power? A disk without a volatile cache needs no flushes.
+    pub(crate) fn is_persistent(&self) -> bool {
+        self.hazard
+            .is_none_or(|it| it == Hazard::NoFlushes && self.write_cache == WriteCache::Through)
+    }
+
     fn judge(&self) -> Durability {
         let flush_is_seen = self.synchronous_write_ns >= self.write_ns + self.write_ns / 2;
         match self.write_cache {
+            _ if self.hazard.is_some() => Durability::Unproven,
             WriteCache::Back if self.has_forced_unit_access => Durability::Proven,
             WriteCache::Through | WriteCache::Back | WriteCache::Unknown if flush_is_seen => {
                 Durability::Proven
@@ -259,12 +307,6 @@ impl Device {
             Some(_) | None => WriteCache::Unknown,
         }
     }
-
-    fn is_virtual(&self) -> bool {
-        ["vd", "xvd", "loop", "dm-", "zram"]
-            .iter()
-            .any(|prefix| self.name.starts_with(prefix))
-    }
 }
 
 /// Does the processor say that a hypervisor runs below? `None` if it has no such flag: only x86 has.
@@ -296,6 +338,7 @@ mod tests {
             write_cache,
             has_forced_unit_access: fua,
             is_virtual: true,
+            hazard: None,
             write_ns,
             synchronous_write_ns: synchronous,
             durability: Durability::Unproven,
@@ -332,6 +375,18 @@ mod tests {
             ..virtual_one
         };
         assert_eq!(real_one.judge(), Durability::Told);
+    }
+
+    #[test]
+    fn neither_the_device_nor_the_timing_proves_anything_against_the_file_system() {
+        for hazard in [Hazard::InMemory, Hazard::NoFlushes] {
+            let mut facts = facts(WriteCache::Back, true, 40, 100);
+            facts.hazard = Some(hazard);
+            assert_eq!(facts.judge(), Durability::Unproven);
+            assert!(!facts.is_persistent());
+            facts.write_cache = WriteCache::Through;
+            assert_eq!(facts.is_persistent(), hazard == Hazard::NoFlushes);
+        }
     }
 
     #[test]

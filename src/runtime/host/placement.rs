@@ -1,9 +1,10 @@
 //! Which cores the shards run on.
 
 use rustix::io::Errno;
-use rustix::thread::{CpuSet, sched_setaffinity};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use std::fs;
 use std::io;
+use std::thread;
 
 /// The core of a shard's thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,15 +34,50 @@ impl ShardPlacement {
     }
 }
 
-/// Cores that this process may use, ascending.
+/// What this process may do with the cores of its host.
+#[derive(Clone, Debug)]
+pub(crate) struct HostCores {
+    /// The cores of its affinity that are online, ascending.
+    pub(crate) allowed: Vec<usize>,
+    /// For how many of them its control group has processor time; at least 1.
+    pub(crate) quota: usize,
+    /// The cores between which the kernel moves no thread.
+    pub(crate) isolated: Vec<usize>,
+    /// Can a thread be pinned to this core? It may be outside of the affinity, as isolated cores are.
+    pub(crate) can_pin: fn(usize) -> bool,
+}
+
+impl HostCores {
+    /// Asks the kernel.
+    pub(crate) fn find() -> Self {
+        let allowed = allowed_cores();
+        Self {
+            quota: thread::available_parallelism().map_or(allowed.len(), usize::from),
+            allowed,
+            isolated: listed("isolated"),
+            can_pin: |core| {
+                let trial = thread::Builder::new().spawn(move || ShardPlacement::Core(core).take());
+                trial.is_ok_and(|trial| matches!(trial.join(), Ok(Ok(()))))
+            },
+        }
+    }
+}
+
+/// Cores that this process runs on, ascending. The list in `/proc/self/status` would include those that are offline.
 #[must_use]
 pub fn allowed_cores() -> Vec<usize> {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let list = status
-        .lines()
-        .find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
-    list.and_then(|list| parse_core_list(list.trim()))
-        .unwrap_or_default()
+    match sched_getaffinity(Some(rustix::process::getpid())) {
+        Ok(set) => (0..CpuSet::MAX_CPU)
+            .filter(|core| set.is_set(*core))
+            .collect(),
+        // The host could have more cores than a set has room for.
+        Err(_) => listed("online"),
+    }
+}
+
+fn listed(name: &str) -> Vec<usize> {
+    let list = fs::read_to_string(format!("/sys/devices/system/cpu/{name}"));
+    parse_core_list(list.unwrap_or_default().trim()).unwrap_or_default()
 }
 
 /// Reads a list as the kernel and people write it: `0-3,8,10-11`. Nothing when it is not one.

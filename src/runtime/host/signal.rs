@@ -13,6 +13,7 @@ use rustix::io::{Errno, read};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// One signal, as a signalfd tells it: `signalfd_siginfo`.
@@ -31,6 +32,25 @@ impl Signals {
     /// `Kernel` when there are no descriptors left.
     pub fn block() -> Result<Self, RuntimeError> {
         Self::of(&[Signal::SIGTERM, Signal::SIGINT])
+    }
+
+    /// The same for a node, which also ignores the signals that ask a daemon to reload or to reopen its log. It has
+    /// nothing to do for them, and they would end it without a handover.
+    ///
+    /// # Errors
+    /// As [`Self::block`].
+    pub(crate) fn block_for_node() -> Result<Self, RuntimeError> {
+        let signals = Self::block()?;
+        let mut ignored = SigSet::empty();
+        for signal in [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2] {
+            // A server of somebody's own may have started threads before, which do not inherit the mask.
+            signal_hook::flag::register(signal as i32, Arc::default()).map_err(refused)?;
+            ignored.add(signal);
+        }
+        ignored
+            .thread_block()
+            .map_err(|error| refused(error.into()))?;
+        Ok(signals)
     }
 
     /// The same with SIGHUP, for a program that should end with its terminal. If it was started with `nohup`, SIGHUP

@@ -17,13 +17,13 @@
 use io_uring::types::BufRingEntry;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// One page, the alignment that the kernel asks of the entries.
-#[repr(C, align(4096))]
+/// The kernel wants the entries aligned to its own pages, which have 4, 16 or 64 KiB.
+#[repr(C, align(65536))]
 #[derive(Clone)]
 struct Page([u8; Page::SIZE]);
 
 impl Page {
-    const SIZE: usize = 4096;
+    const SIZE: usize = 64 << 10;
 
     fn pages(bytes: usize) -> Box<[Self]> {
         vec![Self([0; Self::SIZE]); bytes.div_ceil(Self::SIZE)].into_boxed_slice()
@@ -134,6 +134,25 @@ impl ReceiveBuffers {
             entry.set_bid(id);
             let tail = BufRingEntry::tail(entries).cast::<AtomicU16>();
             (*tail).store(self.tail, Ordering::Release);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Tests run on the allocator of the system, which aligns no more than it is asked to.
+    #[test]
+    fn entries_are_aligned_for_kernels_with_pages_of_64_kib() {
+        let all = [1, 2, 256, 4096].map(|count| {
+            ReceiveBuffers::new(ReceiveBufferSizes {
+                count,
+                buffer_bytes: 8,
+            })
+        });
+        for buffers in &all {
+            assert_eq!(buffers.entries_address() % (64 << 10), 0);
         }
     }
 }

@@ -5,7 +5,6 @@
 
 use super::address::RawAddress;
 use super::operation::{Descriptor, Operation, Part};
-use crate::storage::Slice;
 use io_uring::types::{Fd, FsyncFlags, Timespec};
 use io_uring::{opcode, squeue};
 use std::mem::MaybeUninit;
@@ -91,11 +90,7 @@ fn empty_message() -> libc::msghdr {
 }
 
 /// Builds the request of an operation that is in its place.
-pub(crate) fn entry_of(
-    operation: &mut Operation,
-    scratch: Option<&mut Scratch>,
-    registered_count: u16,
-) -> squeue::Entry {
+pub(crate) fn entry_of(operation: &mut Operation, scratch: Option<&mut Scratch>) -> squeue::Entry {
     match (operation, scratch) {
         (Operation::Send { socket, .. }, Some(Scratch::Message { header, vectors })) => {
             header.msg_iov = vectors.as_mut_ptr();
@@ -118,7 +113,7 @@ pub(crate) fn entry_of(
             let size = u32::try_from(bytes.len()).expect("a constant");
             opcode::Read::new(fd(file), bytes.as_mut_ptr(), size).build()
         }
-        (operation, _) => plain_entry(operation, registered_count),
+        (operation, _) => plain_entry(operation),
     }
 }
 
@@ -131,7 +126,7 @@ fn fd(descriptor: &Descriptor) -> Fd {
 }
 
 /// Requests that point to nothing but their operation's own bytes.
-fn plain_entry(operation: &mut Operation, registered_count: u16) -> squeue::Entry {
+fn plain_entry(operation: &mut Operation) -> squeue::Entry {
     match operation {
         Operation::Accept { listener } => {
             opcode::Accept::new(fd(listener), ptr::null_mut(), ptr::null_mut())
@@ -143,14 +138,12 @@ fn plain_entry(operation: &mut Operation, registered_count: u16) -> squeue::Entr
             file,
             offset_bytes,
             bytes,
-        } => durable_entry(fd(file), *offset_bytes, bytes, registered_count),
+        } => write_entry(fd(file), *offset_bytes, bytes, libc::RWF_DSYNC),
         Operation::Write {
             file,
             offset_bytes,
             bytes,
-        } => opcode::Write::new(fd(file), bytes.as_ptr(), size_of_bytes(bytes))
-            .offset(*offset_bytes)
-            .build(),
+        } => write_entry(fd(file), *offset_bytes, bytes, 0),
         Operation::Read {
             file,
             offset_bytes,
@@ -221,26 +214,11 @@ const DIRECTORY_MODE: libc::mode_t = 0o750;
 const READABLE: u32 = 1;
 const _: () = assert!(libc::POLLIN == 1);
 
-fn durable_entry(
-    file: Fd,
-    offset_bytes: u64,
-    bytes: &Slice,
-    registered_count: u16,
-) -> squeue::Entry {
-    let size = size_of_bytes(bytes);
-    match bytes
-        .registered()
-        .filter(|number| *number < registered_count)
-    {
-        Some(index) => opcode::WriteFixed::new(file, bytes.as_ptr(), size, index)
-            .offset(offset_bytes)
-            .rw_flags(libc::RWF_DSYNC)
-            .build(),
-        None => opcode::Write::new(file, bytes.as_ptr(), size)
-            .offset(offset_bytes)
-            .rw_flags(libc::RWF_DSYNC)
-            .build(),
-    }
+fn write_entry(file: Fd, offset_bytes: u64, bytes: &[u8], flags: i32) -> squeue::Entry {
+    opcode::Write::new(file, bytes.as_ptr(), size_of_bytes(bytes))
+        .offset(offset_bytes)
+        .rw_flags(flags)
+        .build()
 }
 
 fn size_of_bytes(bytes: &[u8]) -> u32 {

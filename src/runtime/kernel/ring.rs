@@ -21,8 +21,7 @@ use super::listener;
 use super::operation::{Operation, Purpose};
 use super::request::{RECEIVE_GROUP, Scratch, entry_of, scratch_of};
 use crate::runtime::slots::{Key, Slots};
-use crate::storage::Pool;
-use io_uring::{IoUring, cqueue, squeue};
+use io_uring::{EnterFlags, IoUring, cqueue, squeue};
 use std::collections::VecDeque;
 use std::io;
 use std::mem;
@@ -92,8 +91,8 @@ pub(crate) struct Ring {
     /// Requests for which the submission queue had no room.
     unsent: VecDeque<squeue::Entry>,
     buffers: ReceiveBuffers,
-    /// Regions that the kernel knows by number.
-    registered_count: u16,
+    /// Started operations that wait for a disk.
+    on_disk_count: usize,
 }
 
 impl Ring {
@@ -125,7 +124,7 @@ impl Ring {
             started: Slots::new(),
             unsent: VecDeque::new(),
             buffers,
-            registered_count: 0,
+            on_disk_count: 0,
         })
     }
 
@@ -137,6 +136,7 @@ impl Ring {
     /// Hands an operation to the kernel, at the next `submit` or `enter`.
     pub(crate) fn start(&mut self, purpose: Purpose, operation: Operation) -> Key {
         let scratch = scratch_of(&operation).map(Box::new);
+        self.on_disk_count += usize::from(!operation.waits_for_others());
         let key = self.started.insert(Started {
             purpose,
             operation,
@@ -149,13 +149,9 @@ impl Ring {
 
     fn submit(&mut self, key: Key, flags: squeue::Flags) {
         let started = self.started.find_mut(key).expect("it is started");
-        let entry = entry_of(
-            &mut started.operation,
-            started.scratch.as_deref_mut(),
-            self.registered_count,
-        )
-        .flags(flags)
-        .user_data(key.number());
+        let entry = entry_of(&mut started.operation, started.scratch.as_deref_mut())
+            .flags(flags)
+            .user_data(key.number());
         self.unsent.push_back(entry);
         self.fill_submissions();
     }
@@ -207,30 +203,6 @@ impl Ring {
         }
     }
 
-    /// Registers the first `count` blocks of a pool, so that the kernel need not look their pages up at each durable
-    /// write. The memory-lock limit of an ordinary user may forbid it; then all writes are plain.
-    pub(crate) fn register(&mut self, pool: &Pool, count: u16) -> io::Result<()> {
-        assert!(self.registered_count == 0, "memory is registered once");
-        let regions = pool.register(count);
-        let vectors: Vec<libc::iovec> = regions
-            .iter()
-            .map(|(pointer, length)| libc::iovec {
-                iov_base: pointer.as_ptr().cast(),
-                iov_len: *length,
-            })
-            .collect();
-        // SAFETY: the regions are the pool's own memory. The kernel pins the pages, so they stay what they are for it
-        // even when the pool is gone; it only ever reads from them, for slices that lie in them.
-        unsafe { self.kernel.submitter().register_buffers(&vectors)? };
-        self.registered_count = u16::try_from(regions.len()).expect("at most `count` regions");
-        Ok(())
-    }
-
-    /// Blocks that durable writes need not look up.
-    pub(crate) fn registered_count(&self) -> u16 {
-        self.registered_count
-    }
-
     /// Gives the kernel what was started and lets it make completions.
     pub(crate) fn enter(&mut self, wait: Wait) -> io::Result<()> {
         loop {
@@ -275,6 +247,8 @@ impl Ring {
         } else {
             self.started.remove(key).map(|started| started.operation)
         };
+        self.on_disk_count -=
+            usize::from(operation.as_ref().is_some_and(|it| !it.waits_for_others()));
         Some(Completion {
             purpose,
             result,
@@ -333,9 +307,18 @@ impl Ring {
         }
     }
 
+    /// The kernel books each wait in a ring as iowait, unless it is told otherwise. An idle node would look like a
+    /// disk that hangs. Before Linux 6.15 it cannot be told.
+    fn enter_flags(&self) -> EnterFlags {
+        if self.on_disk_count == 0 && self.kernel.params().is_feature_no_iowait() {
+            EnterFlags::GETEVENTS | EnterFlags::NO_IOWAIT
+        } else {
+            EnterFlags::GETEVENTS
+        }
+    }
+
     fn enter_once(&mut self, want: usize) -> io::Result<()> {
-        /// Ask the kernel to run deferred work and to post completions.
-        const GET_EVENTS: u32 = 1;
+        let flags = self.enter_flags().bits();
         let submissions = self.kernel.submission().len();
         let to_submit = u32::try_from(submissions).expect("the queue has a small size");
         let want = u32::try_from(want).expect("zero or one");
@@ -343,7 +326,7 @@ impl Ring {
         let entered = unsafe {
             self.kernel
                 .submitter()
-                .enter::<libc::sigset_t>(to_submit, want, GET_EVENTS, None)
+                .enter::<libc::sigset_t>(to_submit, want, flags, None)
         };
         entered.map(|_| ())
     }
@@ -352,6 +335,9 @@ impl Ring {
 impl Drop for Ring {
     fn drop(&mut self) {
         if self.started.len() == 0 {
+            // The kernel takes a ring apart later, and until then the file system could not be unmounted. An error
+            // says that no file was kept.
+            let _ = self.kernel.submitter().unregister_files();
             return;
         }
         // The thread is unwinding: the kernel takes its time to let go of a ring, and may write until then. The other
@@ -382,6 +368,7 @@ fn is_transient(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::pipe::PipeFlags;
     use std::fs::File;
     use std::rc::Rc;
 
@@ -421,6 +408,38 @@ mod tests {
         let completion = ring.next_completion().expect("it was done again");
         assert!(matches!(completion.product, Product::SizeBytes(0)));
         assert_eq!(ring.started_count(), 0);
+    }
+
+    #[test]
+    fn only_a_wait_for_the_disk_is_iowait() {
+        let (mut ring, file) = ring();
+        let can_be_told = ring.kernel.params().is_feature_no_iowait();
+        let is_iowait = |ring: &Ring| !ring.enter_flags().contains(EnterFlags::NO_IOWAIT);
+        let duration = std::time::Duration::from_hours(1).into();
+        ring.start(Purpose::Tick, Operation::Pause { duration });
+        assert_eq!(is_iowait(&ring), !can_be_told);
+        ring.start(Purpose::Nobody, Operation::Size { file });
+        assert!(is_iowait(&ring));
+        while ring.next_completion().is_none() {
+            ring.enter(Wait::Block).unwrap();
+        }
+        assert_eq!(is_iowait(&ring), !can_be_told);
+    }
+
+    /// It is tried several times, because a child that another test is starting may have a copy of the file.
+    #[test]
+    fn a_ring_with_nothing_under_way_lets_go_of_its_file_at_once() {
+        let sizes = ReceiveBufferSizes {
+            count: 1,
+            buffer_bytes: 1,
+        };
+        assert!((0..3).any(|_| {
+            let (reader, kept) =
+                rustix::pipe::pipe_with(PipeFlags::NONBLOCK | PipeFlags::CLOEXEC).unwrap();
+            let ring = Ring::new(sizes, Some(&kept)).unwrap();
+            drop((kept, ring));
+            rustix::io::read(reader, &mut [0; 1]) == Ok(0)
+        }));
     }
 
     /// What one lost is told by the first failure only.

@@ -115,7 +115,7 @@ impl<S: Seams> Shard<S> {
             formation: self.membership.formation(),
             address: self.facts.address.clone(),
             shards: self.facts.shard_count,
-            shard_ports: self.facts.shard_ports.clone(),
+            shard_ports: Vec::new(),
         }
     }
 

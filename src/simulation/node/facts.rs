@@ -36,7 +36,6 @@ impl Node {
                     .wrapping_mul(0xD134_2543_DE82_EF95),
             shard,
             shard_count: self.shard_count,
-            shard_ports: Vec::new(),
         }
     }
 }

@@ -31,25 +31,20 @@ pub fn is_blank(bytes: &[u8]) -> bool {
     words.iter().all(|word| *word == 0) && before.iter().chain(behind).all(|byte| *byte == 0)
 }
 
-/// Aligned memory, with its number in the ring's table of registered buffers.
+/// Aligned memory.
 struct Region {
     pointer: NonNull<u8>,
     capacity: usize,
-    registered: Option<u16>,
 }
 
 impl Region {
-    fn new(capacity: usize, registered: Option<u16>) -> Self {
+    fn new(capacity: usize) -> Self {
         assert!(capacity > 0, "a block of nothing");
         let layout = Self::layout(capacity);
         // SAFETY: the layout's size is not zero, as asserted above.
         let pointer = unsafe { alloc_zeroed(layout) };
         let pointer = NonNull::new(pointer).unwrap_or_else(|| handle_alloc_error(layout));
-        Self {
-            pointer,
-            capacity,
-            registered,
-        }
+        Self { pointer, capacity }
     }
 
     fn layout(capacity: usize) -> Layout {
@@ -101,7 +96,7 @@ impl Block {
     /// If `capacity` is 0.
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
-        let region = Region::new(capacity.next_multiple_of(WRITE_UNIT_BYTES), None);
+        let region = Region::new(capacity.next_multiple_of(WRITE_UNIT_BYTES));
         Self::of(Memory {
             region: Some(region),
             pool: None,
@@ -286,12 +281,6 @@ impl Block {
         Rc::strong_count(&self.memory) > 1
     }
 
-    /// Number of the memory in the ring's table of registered buffers.
-    #[must_use]
-    pub fn registered(&self) -> Option<u16> {
-        self.memory.region().registered
-    }
-
     fn grow(&mut self, count: usize) -> usize {
         assert!(
             count <= self.room_bytes(),
@@ -354,12 +343,6 @@ impl Slice {
             length: range.len(),
         }
     }
-
-    /// Number of the memory in the ring's table of registered buffers.
-    #[must_use]
-    pub fn registered(&self) -> Option<u16> {
-        self.memory.region().registered
-    }
 }
 
 impl Deref for Slice {
@@ -420,29 +403,6 @@ impl Pool {
         }
     }
 
-    /// Allocates the first `count` blocks now, and numbers them from 0. Returns the pointer and length of each.
-    /// Register them with the ring in this order.
-    ///
-    /// # Panics
-    /// If blocks were already taken.
-    pub fn register(&self, count: u16) -> Vec<(NonNull<u8>, usize)> {
-        assert!(
-            self.state.made.get() == 0,
-            "blocks are registered before they are used"
-        );
-        let count = count.min(u16::try_from(self.state.blocks_max).unwrap_or(u16::MAX));
-        let regions: Vec<Region> = (0..count)
-            .map(|number| Region::new(self.state.block_bytes, Some(number)))
-            .collect();
-        let table = regions
-            .iter()
-            .map(|region| (region.pointer, region.capacity))
-            .collect();
-        self.state.made.set(regions.len());
-        self.state.free.borrow_mut().extend(regions);
-        table
-    }
-
     /// Takes an empty block, if one is free or can still be allocated.
     #[must_use]
     pub fn try_take(&self) -> Option<Block> {
@@ -451,7 +411,7 @@ impl Pool {
             Some(region) => region,
             None if self.state.made.get() < self.state.blocks_max => {
                 self.state.made.set(self.state.made.get() + 1);
-                Region::new(self.state.block_bytes, None)
+                Region::new(self.state.block_bytes)
             }
             None => return None,
         };
@@ -591,25 +551,5 @@ mod tests {
         let slice = block.whole();
         drop((pool, block));
         assert_eq!(&slice[..], b"alive");
-    }
-
-    #[test]
-    fn registered_blocks_are_numbered_in_order() {
-        let pool = Pool::new(4096, 3 * 4096);
-        let table = pool.register(2);
-        let block = pool.try_take().unwrap();
-        let number = usize::from(block.registered().unwrap());
-        assert_eq!(
-            table[number].0.as_ptr().cast_const(),
-            block.bytes().as_ptr()
-        );
-        let others = [pool.try_take().unwrap(), pool.try_take().unwrap()];
-        assert_eq!(
-            others
-                .iter()
-                .filter(|block| block.registered().is_none())
-                .count(),
-            1
-        );
     }
 }

@@ -148,12 +148,6 @@ impl<D: Disk> Log<D> {
         &self.disk
     }
 
-    /// The memory of the batches. Register it with the ring before the first append.
-    #[must_use]
-    pub fn pool(&self) -> &Pool {
-        &self.pool
-    }
-
     /// The sizes and limits of this log.
     #[must_use]
     pub fn options(&self) -> &LogOptions {

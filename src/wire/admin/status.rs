@@ -85,7 +85,7 @@ pub enum Durability {
     Proven,
     /// Unknown: the probe could not observe it.
     Unproven,
-    /// No: the data is only in memory, for tests.
+    /// No: the data is only in memory.
     Memory,
 }
 
@@ -109,6 +109,9 @@ impl IoSettings {
     /// so a probe cannot observe one.
     pub const WRITES_THROUGH: &'static str =
         "O_DIRECT RWF_DSYNC, write-through by the device's word";
+    /// The value of `sync` for a file system that is mounted so that it sends no flushes.
+    pub const WITHOUT_FLUSHES: &'static str =
+        "O_DIRECT RWF_DSYNC, but the file system sends no flushes";
 }
 
 /// The type of a replica's membership in its group.

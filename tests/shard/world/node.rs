@@ -202,15 +202,10 @@ impl Node {
             seed: life.number() * 7919,
             shard: ShardId::FIRST,
             shard_count: 1,
-            shard_ports: Vec::new(),
         };
         let (outbox, clock) = (self.outbox.clone(), self.clock.clone());
-        let pool = restored.log.pool().clone();
         let registry = machine::registry(self.has_counter, self.has_next_shelf);
         let shard = Shard::new(facts, registry, restored, outbox, clock);
-        // The runtime does the same: `service.rs` names the pool, and the loop registers it after the future that made
-        // the shard has ended (`core_loop.rs`, `start_cold`).
-        pool.register(margay::limits::REGISTERED_BLOCKS);
         self.shard = Some(Box::new(shard));
     }
 

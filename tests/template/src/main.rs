@@ -1,5 +1,8 @@
 //! The server: the command line of `margay`, with this machine in it.
 
+#[global_allocator]
+static ALLOCATOR: margay::Allocator = margay::Allocator;
+
 fn main() -> std::process::ExitCode {
     margay::Server::new()
         .ready_machines()

@@ -10,11 +10,12 @@
 use crate::codes::{Code, Exit, program};
 use crate::command::local::data_directory::{demand_formatted, has_manifest};
 use crate::command::local::identity::{self, made_for};
+use crate::command::local::ownership;
 use crate::command::local::placement::placements;
-use crate::command::local::settings::SettingOptions;
+use crate::command::local::settings::{self, SettingOptions};
 use crate::command::terminal::{Console, Globals, table};
 use crate::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
-use crate::runtime::allowed_cores;
+use crate::runtime::HostCores;
 use crate::runtime::probe::{demand_locked_memory, descriptor_shares, process_limits};
 use clap::Args;
 use serde::Serialize;
@@ -61,6 +62,13 @@ impl CheckConfig {
         let layers = self.settings.layers(globals);
         let found = Config::new(&layers);
         let at_home = found.as_ref().ok().and_then(|config| home(config, &layers));
+        let owner = found
+            .as_ref()
+            .ok()
+            .and_then(|config| ownership::warning(&config.data));
+        for (code, text) in settings::warnings(&layers).chain(owner) {
+            console.warn(&format!("{code} {text}"));
+        }
         let problems = match &found {
             Ok(_) => at_home.as_slice(),
             Err(problems) => problems.all(),
@@ -94,6 +102,7 @@ fn home(config: &Config, layers: &Layers) -> Option<Problem> {
         })
     };
     let node = demand_formatted(&config.data).and_then(|_| identity::read(&config.data));
+    let node = node.and_then(|node| ownership::demand_access(&config.data).map(|()| node));
     let node = match node {
         Ok(node) => node,
         Err(failure) => {
@@ -101,7 +110,7 @@ fn home(config: &Config, layers: &Layers) -> Option<Problem> {
             return problem(DATA, failure.code(), told);
         }
     };
-    let placed = placements(&config.cores, &allowed_cores(), made_for(&node));
+    let placed = placements(&config.cores, &HostCores::find(), made_for(&node));
     let (code, told) = match placed {
         Err(misplaced) => (misplaced.code, (misplaced.reason, Some(misplaced.remedy))),
         Ok(placed) => {

@@ -6,7 +6,7 @@ use crate::command::local::identity::{self, made_for};
 use crate::command::local::placement::placements;
 use crate::config::{Config, Layers, Profile};
 use crate::runtime::host::survey::{Host, Root};
-use crate::runtime::{ShardPlacement, allowed_cores};
+use crate::runtime::{HostCores, ShardPlacement};
 use std::io::{self, ErrorKind};
 use std::path::{self, Path, PathBuf};
 
@@ -16,8 +16,8 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Host, Fa
         .filter(|data| has_manifest(data))
         .map(identity::read)
         .transpose()?;
-    let allowed = allowed_cores();
-    let shards = placements(&config.cores, &allowed, node.as_ref().and_then(made_for))
+    let cores = HostCores::find();
+    let shards = placements(&config.cores, &cores, node.as_ref().and_then(made_for))
         .map_err(|misplaced| misplaced.failure(&config.cores))?;
     let pinned = shards.iter().map(|shard| match shard {
         ShardPlacement::Core(core) => Some(*core),
@@ -25,8 +25,8 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Host, Fa
     });
     let directory = data.map(|data| nearest_folder(data).map_err(|error| failed(data, &error)));
     Ok(Host {
-        root: Root(PathBuf::from("/")),
-        cores: pinned.collect::<Option<_>>().unwrap_or(allowed),
+        root: Root::real(),
+        cores: pinned.collect::<Option<_>>().unwrap_or(cores.allowed),
         shard_count: shards.len(),
         port: config.listen.port(),
         directory: directory.transpose()?,

@@ -1,7 +1,7 @@
 //! What the kernel says about cores: their files, their idle states, and the interrupts that they take.
 
-use super::devices::network_cards;
-use super::root::Root;
+use crate::runtime::host::devices::network_cards;
+use crate::runtime::host::root::Root;
 
 /// A file in the folder of a core.
 pub(super) fn file(core: usize, name: &str) -> String {

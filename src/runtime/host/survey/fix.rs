@@ -79,16 +79,21 @@ const fn remedy(fact: Fact) -> &'static str {
         Fact::LockedMemory => "set LimitMEMLOCK= of the service, or ulimit -l",
         Fact::OpenFiles | Fact::ClientsPerShard => "set LimitNOFILE= of the service, or ulimit -n",
         Fact::PortFree => "unless it is this node that listens (ss -ltnp), change `listen`",
-        Fact::Memory | Fact::Virtual => "use another machine, or another profile",
+        Fact::Memory => "raise MemoryMax= or the limit of the container, or use another machine",
+        Fact::Virtual => "use another machine, or another profile",
         Fact::Swap => "see swapon --show and /etc/fstab, or set MemorySwapMax= of the service",
         Fact::Clocksource => "look in dmesg why the kernel chose this one, before you change it",
         Fact::Governor => "set the frequency governor of the shards' cores",
         Fact::Wake => "disable the deep idle states of the shards' cores",
-        Fact::Isolated => "name the same cores in isolcpus=, in CPUAffinity= and in --cores",
+        Fact::Isolated => {
+            "name the same cores in isolcpus= and in --cores, and set no CPUAffinity="
+        }
         Fact::SiblingThreads => "boot with nosmt, or keep the siblings of the shards' cores idle",
         Fact::NetworkInterrupts => "move them to a core that --cores leaves out; mind irqbalance",
         Fact::NetworkLocal | Fact::DiskLocal => "choose --cores on the NUMA node of the device",
         Fact::FileSystem | Fact::DirectIo => "put the data directory on another file system",
+        Fact::Lazytime => "add lazytime to the options of the file system in /etc/fstab",
+        Fact::Persistent => "put the data directory on a disk, mounted without nobarrier",
         Fact::Nvme | Fact::Fua => "use another disk, or another profile",
         // A write to that file only stops the kernel from flushing, and the cache stays volatile.
         Fact::WriteCache => "use another profile; never write to queue/write_cache: it risks data",

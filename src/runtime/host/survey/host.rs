@@ -1,11 +1,12 @@
 //! A host as one node would use it, and the value of each fact about it.
 
 use super::cores::{self, governor_file, idle_states, is_local, network_interrupts};
-use super::devices::{Mount, network_cards, scheduler};
-use super::root::{Reading, Root, strange};
 use crate::config::Fact;
+use crate::runtime::host::control_group;
+use crate::runtime::host::devices::{Mount, network_cards, scheduler};
 use crate::runtime::host::disk_probe::{DiskFacts, Durability};
 use crate::runtime::host::probe::{ProcessLimits, descriptor_shares};
+use crate::runtime::host::root::{Reading, Root, strange};
 use std::path::PathBuf;
 
 /// The parts of a host that a node would use, and the results of the probes, which no file can replace.
@@ -49,7 +50,7 @@ impl Host {
             Fact::OpenFiles => one(self.open_files()?.to_string()),
             Fact::ClientsPerShard => one(self.clients_per_shard()?.to_string()),
             Fact::PortFree => one(answer(self.is_port_free()?)),
-            Fact::Memory => one(format!("{}MiB", self.memory_kib("MemTotal:")? >> 10)),
+            Fact::Memory => one(format!("{}MiB", self.memory_bytes()? >> 20)),
             Fact::Swap => one(answer(self.memory_kib("SwapTotal:")? > 0)),
             Fact::Virtual => {
                 let flags = root.row("/proc/cpuinfo", "flags")?;
@@ -74,6 +75,7 @@ impl Host {
             Fact::NetworkInterrupts => one(network_interrupts(root, cores)?.len().to_string()),
             Fact::NetworkLocal => self.locality(&network_cards(root)?),
             Fact::FileSystem => one(self.mount()?.file_system),
+            Fact::Lazytime => one(self.lazytime()?),
             Fact::Nvme => each(&self.disks()?, |disk| Ok(answer(disk.contains("/nvme")))),
             Fact::WriteCache => each(&self.disks()?, |disk| {
                 root.text(&format!("{disk}/queue/write_cache"))
@@ -85,6 +87,7 @@ impl Host {
             Fact::DiskLocal => self.locality(&self.disks()?),
             Fact::DirectIo if matches!(self.probed, Some(Err(_))) => one(answer(false)),
             Fact::DirectIo => one(self.timed().map(|_| answer(true))?),
+            Fact::Persistent => one(answer(self.timed()?.is_persistent())),
             Fact::Durable => one(durable(self.timed()?.durability).to_owned()),
             Fact::SyncWrite => one(self
                 .timed()?
@@ -144,6 +147,20 @@ impl Host {
             descriptors: self.open_files()?,
         };
         Ok(descriptor_shares(limits, self.shard_count).map_or(0, |shares| shares.clients_max))
+    }
+
+    /// Only XFS hands a write to a worker of the kernel because the time of its file changes.
+    fn lazytime(&self) -> Result<String, String> {
+        let mount = self.mount()?;
+        Ok(match mount.has_option("lazytime") {
+            false if mount.file_system != "xfs" => "unneeded".to_owned(),
+            is_set => answer(is_set),
+        })
+    }
+
+    fn memory_bytes(&self) -> Result<u64, String> {
+        let total = self.memory_kib("MemTotal:")?.saturating_mul(1 << 10);
+        Ok(total.min(control_group::memory_bytes_max(&self.root).unwrap_or(u64::MAX)))
     }
 
     fn memory_kib(&self, title: &str) -> Result<u64, String> {

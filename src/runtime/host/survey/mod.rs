@@ -4,13 +4,11 @@
 //! reason. No default takes its place: a container that hides `/sys` must not look like a host that is well tuned.
 
 mod cores;
-mod devices;
 mod fix;
 mod host;
-mod root;
 #[cfg(test)]
 mod survey_tests;
 
+pub(crate) use super::root::{Reading, Root};
 pub(crate) use fix::Fix;
 pub(crate) use host::Host;
-pub(crate) use root::{Reading, Root};

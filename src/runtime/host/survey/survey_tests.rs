@@ -2,6 +2,8 @@
 
 use super::{Fix, Host, Root};
 use crate::config::{Fact, Layers};
+use crate::runtime::host::devices::Mount;
+use crate::runtime::host::disk_probe::Hazard;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -119,4 +121,65 @@ fn a_fix_writes_to_switches_and_never_to_the_write_cache() {
             "/sys/devices/a/nvme0n1/queue/scheduler none",
         ]
     );
+}
+
+#[test]
+fn memory_is_the_lowest_limit_of_the_host_and_of_the_control_groups() {
+    for (groups, memory) in [
+        ("0::/a/b\nsys/fs/cgroup/a/b/memory.max = max", "1024MiB"),
+        (
+            "0::/a/b\nsys/fs/cgroup/a/b/memory.max = 419430400\nsys/fs/cgroup/a/memory.max = 209715200",
+            "200MiB",
+        ),
+        ("0::/\nsys/fs/cgroup/memory.max = 4294967296", "1024MiB"),
+        (
+            "4:memory:/unseen\nsys/fs/cgroup/memory/memory.limit_in_bytes = 209715200",
+            "200MiB",
+        ),
+    ] {
+        let top = tempfile::tempdir().unwrap();
+        let machine = format!("proc/meminfo = MemTotal: 1048576 kB\nproc/self/cgroup = {groups}");
+        assert_eq!(
+            host(top.path(), &machine).read(Fact::Memory).unwrap(),
+            [memory],
+            "{groups}"
+        );
+    }
+}
+
+#[test]
+fn a_file_system_is_judged_by_its_options_and_by_the_disks_below_it() {
+    let (memory, unflushed) = (Some(Hazard::InMemory), Some(Hazard::NoFlushes));
+    let looped = "sys/devices/a/loop0/loop/backing_file = /my data/n/image";
+    for (mounted, disk, hazard, is_real, lazytime) in [
+        ("xfs /dev/dm-0 rw", "nvme0n1", None, true, "no"),
+        ("xfs /dev/dm-0 rw,lazytime", "vda", None, false, "yes"),
+        ("ext4 /dev/dm-0 rw,barrier=1", "sda", None, true, "unneeded"),
+        (
+            "ext4 /dev/dm-0 rw,nobarrier",
+            "sda",
+            unflushed,
+            true,
+            "unneeded",
+        ),
+        (
+            "ext4 /dev/dm-0 rw,barrier=0",
+            "sda",
+            unflushed,
+            true,
+            "unneeded",
+        ),
+        ("ext4 /dev/dm-0 rw", "zram0", memory, false, "unneeded"),
+        ("ext4 /dev/dm-0 rw", "loop0", memory, false, "unneeded"),
+    ] {
+        let top = tempfile::tempdir().unwrap();
+        let machine = MACHINE
+            .replace("xfs /dev/dm-0 rw", mounted)
+            .replace("nvme0n1", disk);
+        let host = host(top.path(), &format!("{machine}\n{looped}"));
+        let mount = Mount::of(&host.root, Path::new("/my data/n1")).unwrap();
+        assert_eq!(Hazard::of(&host.root, &mount), hazard, "{mounted} {disk}");
+        assert_eq!(mount.is_on_real_disks(&host.root), is_real, "{disk}");
+        assert_eq!(host.read(Fact::Lazytime).unwrap(), [lazytime], "{mounted}");
+    }
 }

@@ -13,6 +13,11 @@ pub(crate) struct Root(pub(crate) PathBuf);
 pub(crate) type Reading = Result<Vec<String>, String>;
 
 impl Root {
+    /// That of this machine.
+    pub(crate) fn real() -> Self {
+        Self(PathBuf::from("/"))
+    }
+
     pub(super) fn has(&self, path: &str) -> bool {
         self.below(path).exists()
     }

@@ -9,6 +9,8 @@ pub(super) struct Mount {
     /// The number of its device, such as `259:1`.
     device: String,
     pub(super) file_system: String,
+    /// The options of the file system, with commas between them.
+    options: String,
 }
 
 impl Mount {
@@ -42,6 +44,46 @@ impl Mount {
         Ok(disks)
     }
 
+    pub(super) fn has_option(&self, option: &str) -> bool {
+        self.options.split(',').any(|it| it == option)
+    }
+
+    /// Is it mounted so that a sync does not empty the cache of the disk? The last two are options of overlays.
+    pub(super) fn omits_flushes(&self) -> bool {
+        let options = [
+            "nobarrier",
+            "barrier=0",
+            "fsync_mode=nobarrier",
+            "volatile",
+            "fsync=volatile",
+        ];
+        options.iter().any(|option| self.has_option(option))
+    }
+
+    /// Is all or a part of it in memory: the file system itself, a disk below it, or the file of a loop device?
+    pub(super) fn is_in_memory(&self, root: &Root) -> bool {
+        let is_of_memory = |mount: &Self| {
+            ["tmpfs", "ramfs", "devtmpfs", "rootfs"].contains(&mount.file_system.as_str())
+        };
+        let is_disk_of_memory = |disk: &String| {
+            let file = root.text(&format!("{disk}/loop/backing_file"));
+            let below = file.and_then(|file| Self::of(root, Path::new(&file)));
+            is_called(disk, &["ram", "zram"]) || below.is_ok_and(|below| is_of_memory(&below))
+        };
+        is_of_memory(self)
+            || self
+                .disks(root)
+                .is_ok_and(|disks| disks.iter().any(is_disk_of_memory))
+    }
+
+    /// Are all disks below it known, and none of them virtual by its name?
+    pub(super) fn is_on_real_disks(&self, root: &Root) -> bool {
+        let is_virtual =
+            |disk: &String| is_called(disk, &["vd", "xvd", "loop", "dm-", "ram", "zram"]);
+        self.disks(root)
+            .is_ok_and(|disks| !disks.iter().any(is_virtual))
+    }
+
     fn parse(line: &str) -> Option<Self> {
         let (mount, kind) = line.split_once(" - ")?;
         let mut point = mount.split(' ').nth(4)?.to_owned();
@@ -57,8 +99,15 @@ impl Mount {
             point,
             device: mount.split(' ').nth(2)?.to_owned(),
             file_system: kind.split(' ').next()?.to_owned(),
+            options: kind.rsplit(' ').next()?.to_owned(),
         })
     }
+}
+
+/// Does the name of the disk with this folder begin with one of these?
+fn is_called(disk: &str, prefixes: &[&str]) -> bool {
+    let name = disk.rsplit('/').next().unwrap_or(disk);
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// The I/O scheduler of a disk. The kernel lists all, with the one in use in brackets.

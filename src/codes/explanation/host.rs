@@ -1,0 +1,84 @@
+//! The host of a node, and its service manager.
+
+use super::Explanation;
+
+pub(super) const START_WAITS: Explanation = Explanation {
+    meaning: "No interface has the address of `listen`, or the data directory has no node in it. After a boot both \
+              may come late. The line says which is missing.",
+    danger: "The node does not serve while it waits. If the setting has a typing mistake, what it waits for never \
+             comes.",
+    done: "Looks four times a second, and starts as soon as it is there. Under the unit of `margay generate systemd` \
+           it waits without a limit. Otherwise it ends after a while with M103 or M111.",
+    remedy: "Compare `margay config show --sources` with `ip address` and `findmnt`. Bring the interface up, mount \
+             the disk, or correct the setting and restart.",
+    avoid: "Do not format the directory of a member whose disk is only not mounted.",
+    concerns: &["listen", "data", "M103", "M111"],
+};
+
+pub(super) const DATA_IN_MEMORY: Explanation = Explanation {
+    meaning: "The data directory is on tmpfs, or on a disk that is made of memory, such as zram.",
+    danger: "A reboot erases the node. If that happens to a majority, answered commands are lost.",
+    done: "Runs all the same, because that is good enough for tests. `margay status` names the node.",
+    remedy: "Stop the node, move its directory to ext4 or XFS on a disk, and set `data` to it. `margay check disk` \
+             tests the new place.",
+    avoid: "Do not keep data that matters in such a cluster.",
+    concerns: &["data", "margay check disk"],
+};
+
+pub(super) const NO_FLUSHES: Explanation = Explanation {
+    meaning: "The file system of the data directory is mounted with `nobarrier`, `barrier=0` or `volatile`. A sync \
+              then leaves data in the cache of the disk.",
+    danger: "Unless that cache survives a power cut, answered commands are lost and the log is damaged, perhaps on \
+             all nodes at once.",
+    done: "Runs, and reports its durability as unproven. `margay status` names the node.",
+    remedy: "Take the option out of /etc/fstab, mount the file system again, and restart the node.",
+    avoid: "Do not keep the option for speed: a disk with a protected cache gains next to nothing from it.",
+    concerns: &["data", "margay check disk"],
+};
+
+pub(super) const OTHER_OWNER: Explanation = Explanation {
+    meaning: "This process runs as root, and the data directory belongs to another user. Files that it creates belong \
+              to root.",
+    danger: "The next start as that user fails with M116.",
+    done: "Goes on, and changes no owner.",
+    remedy: "Stop the node, and give the files back with the command in the line. Then run `margay check config` as \
+             the user of the service.",
+    avoid: "Do not run the node of a service as root to try something. Use `sudo -u USER`.",
+    concerns: &["data", "User=", "M116"],
+};
+
+pub(super) const FILE_OVERRIDDEN: Explanation = Explanation {
+    meaning: "A setting is in the configuration file and in the environment, with different values. The variable \
+              wins. The unit of `margay generate systemd` may set one.",
+    danger: "The line in the file has no effect.",
+    done: "Uses the value of the variable.",
+    remedy: "Remove one of the two. For a generated unit, generate it again: it leaves out what the file sets. \
+             `systemctl cat` shows the variables of a service.",
+    avoid: "Do not expect a restart alone to apply the line.",
+    concerns: &["--config", "Environment=", "margay config show"],
+};
+
+pub(super) const CORES_CROWDED: Explanation = Explanation {
+    meaning: "The node has more shards than cores, or than the quota of its control group pays for. Or the whole \
+              process is confined to isolated cores, between which the kernel moves no thread.",
+    danger: "None for data. Shards wait for the processor, so commands are slow and leaders may change.",
+    done: "Runs with the number of shards that its directory has.",
+    remedy: "Give the node more cores or a higher quota, or replace it by a node with fewer shards. Name isolated \
+             cores in `--cores` only, and leave the process on the others.",
+    avoid: "Do not name isolated cores in CPUAffinity= of the service.",
+    concerns: &["shards.cores", "CPUQuota=", "CPUAffinity="],
+};
+
+pub(super) const MANAGER_NOT_TOLD: Explanation = Explanation {
+    meaning: "NOTIFY_SOCKET is set, but the node cannot send to it. The variable may be inherited, or a sandbox hides \
+              the socket. Names that begin with @ are not supported.",
+    danger: "A service manager that waits for the node never sees it ready, or ends it when its watchdog runs out.",
+    done: "Serves, and goes on trying.",
+    remedy: "Let the service reach the socket, and allow AF_UNIX. If the node is no service, unset the variable.",
+    avoid: "Do not turn the watchdog off for this.",
+    concerns: &[
+        "RestrictAddressFamilies=",
+        "WatchdogSec=",
+        "margay generate systemd",
+    ],
+};

@@ -1,0 +1,117 @@
+//! Waits for what may come late when a host boots: the mount of the data directory, and the address.
+//!
+//! A node that ended instead would have an exit code that asks for a person. After a power cut, all nodes might.
+//!
+//! | started | waits for the directory | waits for the address |
+//! | --- | --- | --- |
+//! | at a terminal, or by `dev` or a test | no | no |
+//! | by a script | no | [`ADDRESS_PATIENCE`] |
+//! | by a service that only has the journal | [`SERVICE_PATIENCE`] | the same |
+//! | by a service manager that waits for it | without a limit | the same |
+//!
+//! When the time is over the start goes on, and fails as it would have at once.
+
+use super::data_directory::demand_formatted;
+use super::runtime_failure;
+use crate::codes::{Code, Failure};
+use crate::command::terminal::Globals;
+use crate::runtime::host::service_manager;
+use crate::runtime::limits::{ADDRESS_PATIENCE, SERVICE_PATIENCE};
+use crate::runtime::{DirectoryLock, Signals};
+use std::io::{ErrorKind, IsTerminal, stderr};
+use std::net::{SocketAddr, UdpSocket};
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::time::Duration;
+
+/// The pause between two looks.
+const PAUSE: Duration = Duration::from_millis(250);
+/// The log repeats what is missing after so many looks: once a minute.
+const LOOKS_PER_LINE: u32 = 240;
+
+/// How long this start waits.
+pub(crate) struct Patience {
+    directory: Duration,
+    address: Duration,
+}
+
+/// `Break` if a signal has asked the node to stop.
+type Waited = Result<ControlFlow<()>, Failure>;
+
+impl Patience {
+    /// By who has started this process.
+    pub(crate) fn new(globals: &Globals) -> Self {
+        let (directory, address) = if globals.parent.is_some() || stderr().is_terminal() {
+            (Duration::ZERO, Duration::ZERO)
+        } else if service_manager::is_listening() {
+            (Duration::MAX, Duration::MAX)
+        } else if service_manager::has_journal() {
+            (SERVICE_PATIENCE, SERVICE_PATIENCE)
+        } else {
+            (Duration::ZERO, ADDRESS_PATIENCE)
+        };
+        Self { directory, address }
+    }
+
+    /// Waits until the directory has a node.
+    pub(crate) fn wait_for_directory(&self, data: &Path, signals: &Signals) -> Waited {
+        let is_blank = || demand_formatted(data).is_err_and(|it| it.code() == Code::NotFormatted);
+        if !is_blank() {
+            return Ok(ControlFlow::Continue(()));
+        }
+        // If the node comes from `format`, that holds the lock until it is done.
+        let is_missing = || is_blank() || matches!(DirectoryLock::holder_of(data), Ok(Some(_)));
+        let what = format!(
+            "a node in {}: is its disk mounted, and was it formatted?",
+            data.display()
+        );
+        wait(&what, self.directory, signals, is_missing)
+    }
+
+    /// Waits until this host has the address.
+    pub(crate) fn wait_for_address(&self, listen: SocketAddr, signals: &Signals) -> Waited {
+        let mut any_port = listen;
+        any_port.set_port(0);
+        let is_missing =
+            || UdpSocket::bind(any_port).is_err_and(|it| it.kind() == ErrorKind::AddrNotAvailable);
+        let what = format!("the address {}, which no interface has", listen.ip());
+        wait(&what, self.address, signals, is_missing)
+    }
+}
+
+fn wait(
+    what: &str,
+    patience: Duration,
+    signals: &Signals,
+    is_missing: impl Fn() -> bool,
+) -> Waited {
+    let mut looks = 0;
+    while PAUSE.saturating_mul(looks) < patience && is_missing() {
+        if looks % LOOKS_PER_LINE == 0 {
+            let code = Code::StartWaits;
+            tracing::warn!(%code, "waiting for {what}");
+            service_manager::tell_status(&format!("{code} waiting for {what}"));
+        }
+        if signals.came_within(PAUSE).map_err(runtime_failure)? {
+            return Ok(ControlFlow::Break(()));
+        }
+        looks = looks.wrapping_add(1);
+    }
+    Ok(ControlFlow::Continue(()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_goes_on_when_its_patience_is_over() {
+        let signals = Signals::block().unwrap();
+        let looks = std::cell::Cell::new(0);
+        let waited = wait("nothing", 2 * PAUSE, &signals, || {
+            looks.replace(looks.get() + 1) < 9
+        });
+        assert!(waited.unwrap().is_continue());
+        assert_eq!(looks.get(), 2);
+    }
+}

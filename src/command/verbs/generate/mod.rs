@@ -1,0 +1,60 @@
+//! `margay generate`: prints files for other programs. They have the name of this binary, which may be somebody's own
+//! server.
+
+mod completion;
+mod man;
+mod systemd;
+mod unit_word;
+
+use crate::codes::{Exit, program};
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::{Args, Command, Subcommand};
+use serde::Serialize;
+
+/// Print a file for another program, such as a unit for systemd
+#[derive(Args, Debug)]
+pub(crate) struct Generate {
+    #[command(subcommand)]
+    verb: GenerateVerb,
+}
+
+/// What to print.
+#[derive(Debug, Subcommand)]
+enum GenerateVerb {
+    Systemd(systemd::Systemd),
+    Completion(completion::Completion),
+    Man(man::Man),
+}
+
+/// A file, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    text: String,
+}
+
+impl Generate {
+    /// `definitions` gives those of the whole command line.
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        definitions: fn() -> Command,
+    ) -> Outcome {
+        let named = || definitions().name(program::name());
+        let text = match &self.verb {
+            GenerateVerb::Systemd(systemd) => systemd.text(console, globals)?,
+            GenerateVerb::Completion(completion) => completion.text(named()),
+            GenerateVerb::Man(man) => man.text(named())?,
+        };
+        console.result(&Report { schema: 1, text }, |it| {
+            it.text.trim_end().to_owned()
+        });
+        Ok(Exit::Done)
+    }
+
+    /// Whether it reads the configuration of a node.
+    pub(super) const fn reads_file(&self) -> bool {
+        matches!(self.verb, GenerateVerb::Systemd(_))
+    }
+}

@@ -1,0 +1,216 @@
+//! `margay generate systemd`: the unit of a node. It takes the options of `run`, and refuses settings that `run` would.
+
+use super::unit_word::{self, absolute, argument, word};
+use crate::codes::{Code, Failure, program};
+use crate::command::local::settings::{self, SettingOptions};
+use crate::command::terminal::shell_word::quoted;
+use crate::command::terminal::{Console, Globals};
+use crate::config::{Config, Layers, Profile, SETTINGS, Source};
+use clap::Args;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+/// The setting of the port for metrics and probes, and what the unit gives it.
+const HTTP_LISTEN: &str = "http.listen";
+const HTTP_PORT: u16 = 7480;
+/// Ports below this one take a capability.
+const UNPRIVILEGED_PORT_MIN: u16 = 1024;
+
+/// Print a unit that runs a node with these options as a service
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Without a setting for it, the data directory is /var/lib/ and the name of this program."
+)]
+pub(super) struct Systemd {
+    #[command(flatten)]
+    settings: SettingOptions,
+
+    /// The user who runs the node [default: the name of this program]
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+
+    /// Where the program is installed [default: where this one is]
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+}
+
+/// A node as a service. All paths are absolute.
+struct Service {
+    user: String,
+    binary: String,
+    file: Option<String>,
+    options: SettingOptions,
+    layers: Layers,
+    config: Config,
+}
+
+impl Systemd {
+    pub(super) fn text(&self, console: &Console, globals: &Globals) -> Result<String, Failure> {
+        let mut options = self.settings.clone();
+        if options.layers(globals).get("data").is_none() {
+            options.data = Some(format!("/var/lib/{}", program::name()));
+        }
+        // An empty one is left to the settings, which refuse it.
+        if let Some(data) = options.data.as_mut().filter(|it| !it.is_empty()) {
+            *data = absolute(Path::new(data))?;
+        }
+        if let Some(profile) = options.profile.as_mut().filter(|it| Profile::is_file(it)) {
+            *profile = absolute(Path::new(profile))?;
+        }
+        let layers = options.layers(globals);
+        let config = settings::resolve(console, &layers)?;
+        if config.data.is_relative() {
+            return Err(Failure::new(Code::ValueRefused)
+                .with("setting", "data")
+                .with("value", config.data.display())
+                .with("reason", "a service does not run in this folder")
+                .remedy("write the whole path"));
+        }
+        for (code, text) in settings::warnings(&layers) {
+            console.warn(&format!("{code} {text}"));
+        }
+        let service = Service {
+            user: self.user()?,
+            binary: self.binary()?,
+            file: globals.config.as_deref().map(absolute).transpose()?,
+            options,
+            layers,
+            config,
+        };
+        service.unit()
+    }
+
+    fn user(&self) -> Result<String, Failure> {
+        let user = self.user.as_deref().unwrap_or(program::name());
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
+        if user.is_empty() || user.starts_with(['-', '.']) || !user.chars().all(is_plain) {
+            return Err(Failure::new(Code::ValueRefused)
+                .with("user", user.escape_debug())
+                .remedy("give --user a name of letters, digits, `_`, `-` and `.`"));
+        }
+        Ok(user.to_owned())
+    }
+
+    fn binary(&self) -> Result<String, Failure> {
+        let binary = self.binary.clone().map_or_else(std::env::current_exe, Ok);
+        absolute(&binary.map_err(|error| {
+            Failure::new(Code::ValueMissing)
+                .with(
+                    "reason",
+                    format!("the path of this program is unknown: {error}"),
+                )
+                .remedy("name it with --binary")
+        })?)
+    }
+}
+
+impl Service {
+    fn unit(&self) -> Result<String, Failure> {
+        let data = absolute(&self.config.data)?;
+        let paths = self.paths(&data);
+        let mounts: Result<Vec<String>, _> = paths.iter().map(|it| word(it)).collect();
+        let is_below = |tops: &[&str]| {
+            paths
+                .iter()
+                .any(|it| tops.iter().any(|top| Path::new(it).starts_with(top)))
+        };
+        let has_home = is_below(&["/home", "/root", "/run/user"]);
+        let has_tmp = is_below(&["/tmp", "/var/tmp"]);
+        let capabilities = if self.has_privileged_port() {
+            "CAP_NET_BIND_SERVICE"
+        } else {
+            ""
+        };
+        Ok(format!(
+            include_str!("unit.service"),
+            name = program::name()
+                .replace(|it: char| !it.is_alphanumeric() && !"_-.".contains(it), "-"),
+            user = self.user,
+            shell_binary = quoted(&self.binary),
+            shell_data = quoted(&data),
+            mounts = mounts?.join(" "),
+            command = self.command()?,
+            environment = self.environment()?,
+            data = word(&data)?,
+            protect_home = if has_home { "read-only" } else { "yes" },
+            private_tmp = if has_tmp { "no" } else { "yes" },
+            capabilities = capabilities,
+        ))
+    }
+
+    /// What the node reads and writes, and where links among that lead.
+    fn paths(&self, data: &str) -> Vec<String> {
+        let profile = self
+            .options
+            .profile
+            .as_deref()
+            .filter(|it| Profile::is_file(it));
+        let mut paths = Vec::new();
+        for path in [
+            Some(data),
+            Some(&self.binary),
+            self.file.as_deref(),
+            profile,
+        ]
+        .into_iter()
+        .flatten()
+        {
+            paths.push(path.to_owned());
+            let real = Path::new(path).canonicalize().ok();
+            paths.extend(real.and_then(|it| it.into_os_string().into_string().ok()));
+        }
+        paths.dedup();
+        paths
+    }
+
+    fn command(&self) -> Result<String, Failure> {
+        let options = &self.options;
+        let flags = [
+            ("--config", &self.file),
+            ("--profile", &options.profile),
+            ("--data", &options.data),
+            ("--cores", &options.cores),
+        ];
+        let flags = flags
+            .into_iter()
+            .filter_map(|(flag, value)| Some((flag, value.as_ref()?)));
+        let mut words = vec![unit_word::program(&self.binary)?, "run".to_owned()];
+        for (flag, value) in flags.chain(options.set.iter().map(|it| ("--set", it))) {
+            words.extend([flag.to_owned(), argument(value)?]);
+        }
+        Ok(words.join(" "))
+    }
+
+    /// The settings that came from variables, and the HTTP port unless the operator has decided about it.
+    fn environment(&self) -> Result<String, Failure> {
+        let mut lines = String::new();
+        for setting in SETTINGS {
+            if let Some((value, Source::Variable(name))) = self.layers.get(setting.key) {
+                lines += &format!("Environment={}\n", word(&format!("{name}={value}"))?);
+            }
+        }
+        if matches!(
+            self.layers.get(HTTP_LISTEN),
+            None | Some((_, Source::Default))
+        ) {
+            // The port is open to no more networks than the node is.
+            let mut address = self.config.listen;
+            address.set_port(HTTP_PORT);
+            lines += "# Metrics and probes. This overrides the file: to set http.listen there, remove it.\n";
+            lines += &format!(
+                "Environment={}\n",
+                word(&format!("MARGAY_HTTP_LISTEN={address}"))?
+            );
+        }
+        Ok(lines)
+    }
+
+    fn has_privileged_port(&self) -> bool {
+        let http = self
+            .layers
+            .get(HTTP_LISTEN)
+            .and_then(|(text, _)| text.parse::<SocketAddr>().ok());
+        let mut addresses = http.into_iter().chain([self.config.listen]);
+        addresses.any(|it| (1..UNPRIVILEGED_PORT_MIN).contains(&it.port()))
+    }
+}

@@ -1,0 +1,125 @@
+//! Units, completion and manual pages. `tests/cluster/service.rs` shows the unit to systemd.
+
+use super::settings::file;
+use super::{margay, margay_with, text};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+fn demand_lines(unit: &str, lines: &[&str]) {
+    for line in lines {
+        assert!(
+            unit.lines().any(|it| it == *line),
+            "{line} is missing: {unit}"
+        );
+    }
+}
+
+#[test]
+fn the_unit_runs_what_was_typed_and_waits_for_what_that_needs() {
+    let (_folder, path) = file("data = '/srv/my 5%'\nlisten = '10.0.0.1:740'\n");
+    let path = text(&path);
+    let words = [
+        "generate", "systemd", "-c", path, "--cores", "2-5", "--user", "db", "--binary", "/opt/m",
+    ];
+    let run = margay_with(&words, &[("MARGAY_LOG_SPARES", "4")]);
+    demand_lines(
+        run.succeeds(),
+        &[
+            &format!("ExecStart=/opt/m run --config {path} --cores 2-5"),
+            &format!("RequiresMountsFor=\"/srv/my 5%%\" /opt/m {path}"),
+            "ReadWritePaths=\"/srv/my 5%%\"",
+            "Environment=MARGAY_LOG_SPARES=4",
+            "Environment=MARGAY_HTTP_LISTEN=10.0.0.1:7480",
+            "AmbientCapabilities=CAP_NET_BIND_SERVICE",
+            "User=db",
+        ],
+    );
+}
+
+#[test]
+fn the_sandbox_hides_nothing_that_the_node_needs() {
+    for (data, lines) in [
+        ("/srv/a", ["ProtectHome=yes", "PrivateTmp=yes"]),
+        ("/home/a", ["ProtectHome=read-only", "PrivateTmp=yes"]),
+        ("/var/tmp/a", ["ProtectHome=yes", "PrivateTmp=no"]),
+    ] {
+        let run = margay(&["generate", "systemd", "--binary", "/opt/m", "--data", data]);
+        demand_lines(run.succeeds(), &lines);
+    }
+}
+
+#[test]
+fn no_unit_is_printed_that_could_not_work() {
+    for (options, words) in [
+        (["--set", "log.spare=1"], "M122"),
+        (["--set", "data=here"], "whole path"),
+        (["--data", "/a\nUser=root"], "M123"),
+        (["--user", "a b"], "--user"),
+        (["--binary", "/bob's/m"], "quotes"),
+    ] {
+        let run = margay(&[&["generate", "systemd"], &options[..]].concat());
+        run.fails_with(3, &[words]);
+        assert_eq!(run.stdout, "");
+    }
+}
+
+#[test]
+fn a_variable_that_overrides_the_file_is_named() {
+    let (_folder, path) = file("data = '/srv/a'\nlog.spares = 3\n");
+    for (value, is_named) in [("4", true), ("3", false)] {
+        let run = margay_with(
+            &["check", "config", "-c", text(&path)],
+            &[("MARGAY_LOG_SPARES", value)],
+        );
+        run.succeeds();
+        assert_eq!(
+            run.stderr.contains("M190 `log.spares`"),
+            is_named,
+            "{run:?}"
+        );
+    }
+}
+
+/// What a server of this name prints.
+fn generated(name: &str, arguments: &[&str]) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_margay"));
+    let output = command
+        .arg0(format!("bin/{name}"))
+        .arg("generate")
+        .args(arguments)
+        .output();
+    let output = output.expect("the binary was built");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).expect("it prints text")
+}
+
+#[test]
+fn a_server_of_ones_own_gets_its_name_into_unit_and_pages() {
+    let unit = generated("visits", &["systemd"]);
+    demand_lines(&unit, &["User=visits", "ReadWritePaths=/var/lib/visits"]);
+    assert!(generated("visits", &["man"]).contains(".TH visits 1"));
+    let folder = tempfile::tempdir().expect("it is writable");
+    generated("visits", &["man", "--to", text(folder.path())]);
+    let page = std::fs::read_to_string(folder.path().join("visits-keyspace-create.1"));
+    assert!(page.expect("it was written").contains(r"\-\-machine"));
+    margay(&["generate", "man", "--to", "/dev/null/a"]).fails_with(3, &["M128", "/dev/null/a"]);
+}
+
+#[test]
+fn bash_completes_the_verbs_of_a_server_of_any_name() {
+    let folder = tempfile::tempdir().expect("it is writable");
+    for name in ["margay", "my-server"] {
+        let script = folder.path().join(name);
+        std::fs::write(&script, generated(name, &["completion", "bash"])).expect("it is ours");
+        let press_tab = r#"source "$0"; COMP_WORDS=("$1" keyspace cr); COMP_CWORD=2
+            $(complete -p "$1" | sed 's/.*-F \([^ ]*\).*/\1/') "$1" cr keyspace; echo "${COMPREPLY[@]}""#;
+        let output = Command::new("bash")
+            .args(["-c", press_tab, text(&script), name])
+            .output();
+        let output = output.expect("bash is installed");
+        assert_eq!(output.stdout, b"create\n", "{name}: {output:?}");
+    }
+    for shell in ["zsh", "fish"] {
+        assert!(generated("visits", &["completion", shell]).contains("visits"));
+    }
+}

@@ -137,14 +137,22 @@ fn a_node_of_several_shards_has_one_port_locks_little_and_outlives_a_hangup() {
         words[3] == "0A" && files.contains(&format!("socket:[{}]", words[9]).into())
     });
     assert_eq!(listening.count(), 1);
-    let memory = fs::read_to_string(format!("{process}/status")).expect("it runs");
-    let pinned = memory
-        .lines()
-        .find_map(|it| it.strip_prefix("VmPin:")?.split_whitespace().next());
-    assert!(
-        pinned.expect("Linux tells").parse::<u64>().expect("KiB") < 3 * 512,
-        "{memory}"
-    );
+    // A ring lists each buffer that it has locked as `0: 0xADDRESS/BYTES`.
+    let details = fs::read_dir(format!("{process}/fdinfo"))
+        .expect("it runs")
+        .flatten();
+    let details: String = details
+        .filter_map(|it| fs::read_to_string(it.path()).ok())
+        .collect();
+    let locked = details.lines().filter_map(|it| {
+        it.split_once(": 0x")?
+            .1
+            .split_once('/')?
+            .1
+            .parse::<u64>()
+            .ok()
+    });
+    assert!(locked.sum::<u64>() <= 3 * (192 << 10), "{details}");
     assert!(node.stop().success());
 }
 

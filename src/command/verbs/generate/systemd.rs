@@ -19,7 +19,7 @@ const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 /// Print a unit that runs a node with these options as a service
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Without a setting for it, the data directory is /var/lib/ and the name of this program."
+    after_help = "Unless it is set, the data directory is /var/lib/NAME, with the name of this program."
 )]
 pub(super) struct Systemd {
     #[command(flatten)]

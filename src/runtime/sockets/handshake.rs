@@ -273,8 +273,8 @@ mod tests {
             ),
             (
                 Hello {
-                    protocol_min: 9,
-                    protocol_max: 9,
+                    protocol_min: 900,
+                    protocol_max: 900,
                     ..good
                 },
                 Code::VersionRefused,
@@ -329,7 +329,7 @@ mod tests {
         let me = identity(2);
         let hello = Hello {
             protocol_min: 8,
-            protocol_max: 9,
+            protocol_max: 900,
             cluster: ClusterId::ZERO,
             ..dialing_hello(&identity(1), &address(3))
         };

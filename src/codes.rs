@@ -260,6 +260,26 @@ codes! {
     TooFewReplicas = 241, Done, "a group lacks a replica";
     /// A replica cannot read entries that its machine keeps, and no member has sent them.
     KeptEntriesLost = 242, Done, "kept entries are lost";
+    /// A write to the log has ended after half a second or more.
+    SlowWrite = 243, Done, "a write was slow";
+    /// Groups have elected a leader.
+    LeaderChanged = 244, Done, "the leader has changed";
+    /// Replicas of this node have known no leader for seconds.
+    LeaderMissing = 245, Done, "no leader is known here";
+    /// They know one again.
+    LeaderAgain = 246, Done, "a leader is known again";
+    /// Groups have other voters or learners.
+    MembersChanged = 247, Done, "the members have changed";
+    /// Groups have put newer rules or a newer version of their machine in force.
+    VersionsRaised = 248, Done, "newer versions are in force";
+    /// A bootstrap has made this node part of a cluster.
+    ClusterFormed = 249, Done, "the cluster is formed";
+    /// A node has come or gone, or has another state or address.
+    NodeChanged = 250, Done, "a node has changed";
+    /// An operator has asked for a change.
+    OperatorCommand = 251, Done, "an operator gave a command";
+    /// Lines were not written, because there were too many, or they repeated the one before.
+    LinesLeftOut = 252, Done, "lines of the log were left out";
 
     /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
     /// each other.

@@ -17,9 +17,10 @@
 //! Numbers that affect files (`*_BYTES_MAX` of batches, directories and records) are frozen: a smaller number would
 //! refuse data that an earlier version wrote. The others may be tuned, within the assertions.
 
+mod journal;
 mod kept;
 
-pub use kept::*;
+pub use self::{journal::*, kept::*};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;

@@ -20,11 +20,11 @@ pub(crate) fn head(margay: &Margay, host: &Host) -> String {
     let commit = margay.commit.as_deref();
     let commit = commit.map(|commit| format!(" ({commit})"));
     let mut line = format!(
-        "margay {}{}  kernel {}  {} cores",
+        "margay {}{}  kernel {}  {}",
         margay.version,
         commit.unwrap_or_default(),
         host.kernel,
-        host.cores
+        core_count(host)
     );
     if let Some(disk) = &host.disk {
         line += &format!("  data {} ({})", disk.path, disk.file_system);
@@ -33,6 +33,11 @@ pub(crate) fn head(margay: &Margay, host: &Host) -> String {
         line += "   virtual machine";
     }
     line
+}
+
+fn core_count(host: &Host) -> String {
+    let noun = if host.cores == 1 { "core" } else { "cores" };
+    format!("{} {noun}", host.cores)
 }
 
 /// The latency of disk and network without Margay.
@@ -50,9 +55,9 @@ pub(crate) fn floor(floor: FloorLine) -> String {
 /// A warning if servers and generator share the machine.
 pub(crate) fn note(host: &Host) -> String {
     format!(
-        "note    servers and generator share {} cores: this run shows that Margay works, not how fast it is \
+        "note    servers and generator share {}: this run shows that Margay works, not how fast it is \
          (see tuning/README.md#measuring)",
-        host.cores
+        core_count(host)
     )
 }
 

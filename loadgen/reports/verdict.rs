@@ -22,13 +22,18 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
     }
     let errors: u64 = report.operations.kinds().map(|it| it.errors).sum();
     if errors > 0 {
-        reasons.push(format!("{} operations failed", count(errors)));
+        let noun = if errors == 1 {
+            "operation"
+        } else {
+            "operations"
+        };
+        reasons.push(format!("{} {noun} failed", count(errors)));
     }
     if let Some(sends) = report.generator.filter(|it| it.unsent_count > 0) {
-        reasons.push(format!(
-            "{} operations were not sent",
-            count(sends.unsent_count)
-        ));
+        reasons.push(match sends.unsent_count {
+            1 => "1 operation was not sent".to_owned(),
+            unsent => format!("{} operations were not sent", count(unsent)),
+        });
     }
     let reasons = [reasons, generator, host].concat().join("; ");
     let valid = validity.is_ok() && report.incomplete.is_none();

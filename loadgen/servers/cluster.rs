@@ -346,9 +346,11 @@ fn refusal_text(refusal: &KeyspaceRefusal, machine: &str) -> String {
         KeyspaceRefusal::UnknownMachine => format!("no server knows the machine `{machine}`"),
         KeyspaceRefusal::BadOptions => "the machine does not accept its options".to_owned(),
         KeyspaceRefusal::BadGroupCount { max } => {
-            format!("the cluster has room for 1 to {max} groups")
+            format!("the number of groups for which the cluster has room is {max}")
         }
-        KeyspaceRefusal::BadReplicaCount { max } => format!("a group can have 1 to {max} members"),
+        KeyspaceRefusal::BadReplicaCount { max } => {
+            format!("the most members that a group can have is {max}")
+        }
     }
 }
 

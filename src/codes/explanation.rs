@@ -11,6 +11,7 @@ mod directory;
 mod forgetting;
 mod history;
 mod host;
+mod journal;
 mod lock;
 mod log;
 mod nodes;
@@ -115,6 +116,16 @@ impl Code {
             Self::DiskHangs => &log::DISK_HANGS,
             Self::TooFewReplicas => &whole::TOO_FEW_REPLICAS,
             Self::KeptEntriesLost => &log::KEPT_ENTRIES_LOST,
+            Self::SlowWrite => &journal::SLOW_WRITE,
+            Self::LeaderChanged => &journal::LEADER_CHANGED,
+            Self::LeaderMissing => &journal::LEADER_MISSING,
+            Self::LeaderAgain => &journal::LEADER_AGAIN,
+            Self::MembersChanged => &journal::MEMBERS_CHANGED,
+            Self::VersionsRaised => &journal::VERSIONS_RAISED,
+            Self::ClusterFormed => &journal::CLUSTER_FORMED,
+            Self::NodeChanged => &journal::NODE_CHANGED,
+            Self::OperatorCommand => &journal::OPERATOR_COMMAND,
+            Self::LinesLeftOut => &journal::LINES_LEFT_OUT,
             Self::DirectoryGone => &log::DIRECTORY_GONE,
             Self::DamageFound => &log::DAMAGE_FOUND,
             Self::DamagedReplica => &log::DAMAGED_REPLICA,

@@ -182,7 +182,13 @@ impl From<Problems> for Failure {
         match rest.len() {
             0 => failure,
             more => failure
-                .with("also", format!("{more} more problems with the settings"))
+                .with(
+                    "also",
+                    format!(
+                        "{more} more {} with the settings",
+                        if more == 1 { "problem" } else { "problems" }
+                    ),
+                )
                 .remedy("margay check config   lists all of them, with the same options"),
         }
     }

@@ -59,6 +59,7 @@ pub use host::host_error::HostError;
 pub use host::keep_alives::KeepAlives;
 pub use host::reading::{CheckedCommand, Outcome, QueryError, Refusal, SessionView};
 pub use host::registry::{Registry, UnknownMachine};
+pub use host::revoking::ListedSession;
 pub use host::thawed::ThawedHost;
 pub use interface::context::{Commit, Context, Place, SessionChange, View};
 pub use interface::machine::{

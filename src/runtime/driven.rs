@@ -53,6 +53,9 @@ pub trait Core {
     /// A client or an operator has connected; its hello was accepted.
     fn on_client_open(&mut self, connection: ConnectionId, hello: &Hello);
 
+    /// The address from which that connection comes, before its first frame.
+    fn on_client_origin(&mut self, _connection: ConnectionId, _address: String) {}
+
     /// A frame of a client or an operator, lent from where it was received.
     fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>);
 

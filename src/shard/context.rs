@@ -8,6 +8,7 @@ use crate::shard::group::agenda::Agenda;
 use crate::shard::group::budget::Budget;
 use crate::shard::group::reads::Deferred;
 use crate::shard::health::Notices;
+use crate::shard::journal::Journal;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::exit::Exit;
@@ -17,6 +18,7 @@ use crate::shard::links::peers::Peers;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::{NodeStates, Steps};
 use crate::shard::requests::attachments::{Attachment, Attachments, NotAttached};
+use crate::shard::requests::origins::Origins;
 use crate::shard::requests::requester::Requester;
 use crate::shard::requests::responses::Responses;
 use crate::shard::schedule::alarms::Alarms;
@@ -93,6 +95,10 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) deferred: Deferred,
     /// Messages for the log file of the process.
     pub(crate) news: Notices,
+    /// What has happened, on its way into `news`.
+    pub(crate) journal: Journal,
+    /// The addresses of clients and operators.
+    pub(crate) origins: Origins,
     /// The first failure of the log in this turn. It ends the shard.
     pub(crate) failure: Option<StorageError>,
 }
@@ -136,6 +142,8 @@ impl<S: Seams> ShardContext<S> {
             answers: None,
             deferred: Deferred::default(),
             news: Notices::default(),
+            journal: Journal::default(),
+            origins: Origins::default(),
             agenda: Agenda::default(),
             budget: Budget::default(),
             failure: None,

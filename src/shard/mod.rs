@@ -18,6 +18,7 @@
 //! | `repair` | what becomes of a damaged replica, a lost quorum, and a callback that fails everywhere |
 //! | `divergence` | which replica stops when results differ |
 //! | `health` | what operators see |
+//! | `journal` | what the node's log tells of leaders, members, versions and the commands of operators |
 //! | `quiescence` | when an idle group stops its heartbeats |
 //! | `leader_balance` | which member should lead |
 //! | `space` | what groups do when a log is full |
@@ -47,6 +48,7 @@ mod health;
 mod input;
 mod inspection;
 mod invariants;
+mod journal;
 mod keyspaces;
 mod leader_balance;
 mod links;

@@ -18,6 +18,7 @@ use crate::shard::group::Group;
 use crate::shard::group::events::listeners::Listeners;
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::reads::Reads;
+use crate::shard::journal::Moment;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::Reconfiguration;
 use crate::shard::repair::Skips;
@@ -85,6 +86,7 @@ impl<S: Seams> Shard<S> {
         }
         self.check_space();
         self.watch_health();
+        self.write_journal(Moment::Running);
         self.request_replacements();
         self.ask_about_removals();
         self.persist_peers();

@@ -141,6 +141,9 @@ mutants! {
     /// A session ends when its end is applied, although it was heard from since that was proposed.
     /// Test: `expiry_takes_effect_only_when_the_session_was_not_heard_from`.
     ExpiresAlthoughHeard = "expires-although-heard",
+    /// The machine sees the end of a session as soon as an operator expires it.
+    /// Test: `a_holder_that_hears_nothing_is_suspended_before_the_machine_sees_the_end`.
+    RevokedEndsAtOnce = "revoked-ends-at-once",
     /// What a leader heard from idle sessions is not written down.
     /// Test: `a_session_that_is_heard_from_outlives_its_leaders`.
     KeepAlivesUnwritten = "keep-alives-unwritten",

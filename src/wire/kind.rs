@@ -222,6 +222,10 @@ kinds! {
         RecentQuery = 0x020E, Client;
         /// Asks to which history a replica belongs (`client::Identify`). Since protocol 7.
         Identify = 0x020F, Client;
+        /// Lists the sessions of a group (`admin::SessionListRequest`). Since protocol 9.
+        SessionList = 0x043C, Operator;
+        /// Ends a session (`admin::SessionExpire`). Since protocol 9.
+        SessionExpire = 0x043D, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -65,6 +65,7 @@ mod formation;
 mod full_disk;
 mod half_open;
 mod health;
+mod history;
 mod hostile_peers;
 mod hosts;
 mod inspect;

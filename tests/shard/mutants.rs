@@ -8,6 +8,10 @@ use margay_types::mutant::{self, Guard, Mutant};
 /// The rule that is broken, and the test that must fail.
 const BY_SCHEDULE: &[(Mutant, &str)] = &[
     (
+        Mutant::RevokedEndsAtOnce,
+        "revocations::a_holder_that_hears_nothing_is_suspended_before_the_machine_sees_the_end",
+    ),
+    (
         Mutant::SecondTakeOver,
         "histories::of_two_runs_only_the_one_with_the_greater_ballot_takes_over",
     ),

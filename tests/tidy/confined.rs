@@ -71,7 +71,8 @@ const CONFINED: [Confined; 13] = [
     },
     Confined {
         word: "SystemTime",
-        places: &[],
+        // It shows the time of each round of a watch, and decides nothing by it.
+        places: &["src/command/terminal/rounds.rs"],
         reason: WALL_CLOCK,
     },
     Confined {

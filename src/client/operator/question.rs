@@ -11,6 +11,7 @@ use margay_wire::admin::{
 use margay_wire::admin::{
     GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
+use margay_wire::admin::{SessionExpire, SessionListRequest};
 
 /// Whether a request changes the cluster. If it does, a missing answer leaves the outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,6 +145,16 @@ impl Question for GroupSkip {
 impl Question for KeptRequest {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::KEEPING;
+}
+
+impl Question for SessionListRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::RESTORING;
+}
+
+impl Question for SessionExpire {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::RESTORING;
 }
 
 impl Question for LogsRequest {

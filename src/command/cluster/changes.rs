@@ -124,7 +124,10 @@ pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
             changes(),
         ),
         Why::Invalid(text) => (text.clone(), "correct the command".to_owned()),
-        _ => (format!("{refusal:?}"), changes()),
+        _ => (
+            "this version does not know the reason that the cluster gives".to_owned(),
+            changes(),
+        ),
     };
     let failure = Failure::new(Code::Refused).with("reason", reason);
     failure.with("changed", "nothing").remedy(remedy)
@@ -149,7 +152,10 @@ pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
     let bytes = done_bytes + left_bytes;
     let filled = (done_bytes * 1_000).checked_div(bytes).unwrap_or(0);
     let permille = (done_count * 1_000 + filled * sum(|it| it.filling_count.into())) / count.max(1);
-    let mut text = format!("{done_count} of {count} groups");
+    let mut text = format!(
+        "{done_count} of {count} {}",
+        if count == 1 { "group" } else { "groups" }
+    );
     if bytes > 0 {
         text += &format!(
             ", copying {} of {}",

@@ -137,6 +137,7 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
     let is_unseen = group.voters().all(|it| survey.is_out_of_reach(it.node));
     let hung = group.voters_present().filter(|it| hangs(survey, it.node));
     let lacking = names(&mut group.voters().filter(|it| lacks_replica(survey, group, it)));
+    let voters = counted(voters, "voter");
     let (code, text) = match group.state {
         GroupState::NoQuorum if is_unseen => return None,
         GroupState::NoQuorum => {
@@ -146,13 +147,13 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
             };
             let missing = names(&mut group.voters().filter(|member| member.told.is_none()));
             let needed = group.quorum();
-            let text = format!("needs {needed} of {voters} voters, has {here}; missing: {missing}");
+            let text = format!("needs {needed} of {voters}, has {here}; missing: {missing}");
             (Code::NoQuorum, text)
         }
         GroupState::NotLed if fit < group.quorum() => {
             let needed = group.quorum();
             let text = format!(
-                "needs {needed} of {voters} voters that are whole, has {fit}: see `margay recover plan {}`",
+                "needs {needed} of {voters} that are whole, has {fit}: see `margay recover plan {}`",
                 group.group
             );
             (Code::NoQuorum, text)
@@ -160,19 +161,18 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
         GroupState::NotLed if present - hung.count() < group.quorum() => {
             let mut hung = group.voters_present().filter(|it| hangs(survey, it.node));
             let (needed, hung) = (group.quorum(), names(&mut hung));
-            let text = format!("needs {needed} of {voters} voters; the disks of {hung} hang");
+            let text = format!("needs {needed} of {voters}; the disks of {hung} hang");
             (Code::NoQuorum, text)
         }
         GroupState::NotLed => {
             let text = format!(
-                "{present} of {voters} voters answer, but none leads: an election is running, or they cannot reach \
+                "{present} of {voters} answer, but none leads: an election is running, or they cannot reach \
                  each other"
             );
             (Code::GroupNotLed, text)
         }
         GroupState::Degraded | GroupState::Stopped if !lacking.is_empty() => {
-            let text =
-                format!("has {present} of {voters} voters; up, but without a replica: {lacking}");
+            let text = format!("has {present} of {voters}; up, but without a replica: {lacking}");
             (Code::TooFewReplicas, text)
         }
         // Nodes report stopped machines themselves, and a member that is down is reported with its node.

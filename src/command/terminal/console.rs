@@ -33,7 +33,7 @@ pub(crate) struct Console {
 
 /// An error, for programs.
 #[derive(Serialize)]
-struct ErrorReport<'a> {
+pub(super) struct ErrorReport<'a> {
     schema: u32,
     error: ReportedError<'a>,
 }
@@ -213,17 +213,23 @@ pub(crate) fn print_error_object(failure: &Failure) {
 }
 
 fn object_of(failure: &Failure) -> String {
-    let mut facts = BTreeMap::<String, String>::new();
-    for (name, value) in failure.facts() {
-        let name = name.trim_start_matches('-').replace([' ', '-'], "_");
-        let known = facts.entry(name).and_modify(|known| known.push('\n'));
-        known.or_default().push_str(value);
+    serde_json::to_string(&ErrorReport::of(failure)).expect("its keys are text")
+}
+
+impl<'a> ErrorReport<'a> {
+    pub(super) fn of(failure: &'a Failure) -> Self {
+        let mut facts = BTreeMap::<String, String>::new();
+        for (name, value) in failure.facts() {
+            let name = name.trim_start_matches('-').replace([' ', '-'], "_");
+            let known = facts.entry(name).and_modify(|known| known.push('\n'));
+            known.or_default().push_str(value);
+        }
+        let error = ReportedError {
+            code: failure.code().to_string(),
+            title: failure.code().title(),
+            facts,
+            remedies: failure.remedies().collect(),
+        };
+        Self { schema: 1, error }
     }
-    let error = ReportedError {
-        code: failure.code().to_string(),
-        title: failure.code().title(),
-        facts,
-        remedies: failure.remedies().collect(),
-    };
-    serde_json::to_string(&ErrorReport { schema: 1, error }).expect("its keys are text")
 }

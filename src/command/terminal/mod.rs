@@ -6,6 +6,7 @@ mod console;
 mod globals;
 mod progress;
 mod quantity;
+mod rounds;
 pub(crate) mod shell_word;
 mod table;
 mod version;
@@ -17,6 +18,7 @@ pub(crate) use console::{Console, print_error_object};
 pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
 pub(crate) use progress::Progress;
 pub(crate) use quantity::{counted, exact_size, rough_size, time};
+pub(crate) use rounds::{Rounds, has_reader};
 pub(crate) use table::{columns, paragraphs, table};
 pub(crate) use version::version;
 

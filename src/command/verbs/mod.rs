@@ -25,6 +25,7 @@ mod node;
 mod queue;
 mod recover;
 mod run;
+mod session;
 mod status;
 mod upgrade;
 
@@ -57,6 +58,7 @@ pub(crate) enum Verb {
     Health(health::Health),
     Node(node::Node),
     Group(group::Group),
+    Session(session::Session),
     Change(change::Change),
     Recover(recover::Recover),
     Format(format::Format),
@@ -92,6 +94,7 @@ impl Verb {
             Self::Upgrade(upgrade) => upgrade.execute(console, globals),
             Self::Node(node) => node.execute(console, globals),
             Self::Group(group) => group.execute(console, globals),
+            Self::Session(session) => session.execute(console, globals),
             Self::Change(change) => change.execute(console, globals),
             Self::Recover(recover) => recover.execute(console, globals),
             Self::Config(config) => config.execute(console, globals),
@@ -119,6 +122,7 @@ impl Verb {
             | Self::Health(_)
             | Self::Node(_)
             | Self::Group(_)
+            | Self::Session(_)
             | Self::Change(_)
             | Self::Recover(_)
             | Self::Upgrade(_)
@@ -138,6 +142,7 @@ impl Verb {
             | Self::Health(_)
             | Self::Upgrade(_)
             | Self::Group(_)
+            | Self::Session(_)
             | Self::Change(_)
             | Self::Recover(_) => true,
             Self::Config(config) => config.asks_cluster(),

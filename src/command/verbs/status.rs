@@ -5,16 +5,26 @@
 //!
 //! To add a new fact, change `shard/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
-use crate::codes::Exit;
+use crate::codes::{Code, Exit, Failure};
 use crate::command::cluster::{NodeOverview, Overview, Survey, TimingOverview, rows};
-use crate::command::terminal::{Console, Globals, Outcome, columns, table};
+use crate::command::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
 use clap::Args;
 use margay_client::operator::Deadline;
 use serde::Serialize;
+use std::time::Duration;
 
 /// Show the state of all nodes, and all problems
 #[derive(Args, Debug)]
-pub(crate) struct Status {}
+pub(crate) struct Status {
+    /// Show it again and again, until Ctrl-C; goes on through outages
+    #[arg(short, long)]
+    watch: bool,
+
+    /// The pause between two rounds
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    #[arg(default_value = "2s", requires = "watch")]
+    interval: Duration,
+}
 
 /// The state of the cluster, for programs.
 #[derive(Serialize)]
@@ -25,20 +35,49 @@ struct Report {
 }
 
 impl Status {
-    #[expect(
-        clippy::unused_self,
-        reason = "a verb without options is a verb all the same"
-    )]
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let deadline = Deadline::after(globals.timeout());
-        let survey = Survey::of(&globals.addresses(), deadline)?;
-        let report = Report {
-            overview: Overview::new(&survey),
-            timing: TimingOverview::all(&survey, deadline.share(2)),
-        };
+        if self.watch {
+            return self.watch(console, globals);
+        }
+        let (report, _) = look(globals)?;
         console.result(&report, text);
         Ok(Exit::Done)
     }
+
+    /// The endpoints may fail, so each round may ask the members of the round before, too. A stranger may get the
+    /// address of one, and is not taken for the cluster.
+    fn watch(&self, console: &Console, globals: &Globals) -> Outcome {
+        let (rounds, mut asked, mut cluster) =
+            (Rounds::new(console, self.interval), globals.clone(), None);
+        loop {
+            let looked = look(&asked).and_then(|(report, survey)| {
+                let map = &survey.map;
+                let watched = *cluster.get_or_insert(map.cluster);
+                if watched != map.cluster {
+                    return Err(Failure::new(Code::WrongCluster)
+                        .with("watched", watched)
+                        .with("answered", map.cluster)
+                        .remedy("start the watch again to see the other cluster"));
+                }
+                asked = globals.with_endpoints(map.nodes.iter().map(|node| node.address.clone()));
+                Ok(report)
+            });
+            rounds.show(&looked, text)?;
+            if !rounds.pause() {
+                return Ok(Exit::Done);
+            }
+        }
+    }
+}
+
+fn look(globals: &Globals) -> Result<(Report, Survey), Failure> {
+    let deadline = Deadline::after(globals.timeout());
+    let survey = Survey::of(&globals.addresses(), deadline)?;
+    let report = Report {
+        overview: Overview::new(&survey),
+        timing: TimingOverview::all(&survey, deadline.share(2)),
+    };
+    Ok((report, survey))
 }
 
 /// The table, a line about the groups, one about the timeouts, and one for each problem.

@@ -38,7 +38,7 @@ impl Host {
             session,
             sequence: command.sequence,
         };
-        let Some(slot) = self.sessions.find(session) else {
+        let Some(slot) = self.sessions.find_unrevoked(session) else {
             let code = self.sessions.why_missing(session);
             refuse(entry, recipient, code, answers);
             return Ok(code);

@@ -132,6 +132,12 @@ impl KeepAlives {
         self.waiting.contains_key(&session)
     }
 
+    /// When a session was last heard from, if that is not in the log yet.
+    #[must_use]
+    pub fn heard_at(&self, session: SessionId) -> Option<LogTime> {
+        self.waiting.get(&session).map(|heard| heard.at)
+    }
+
     /// When the next refresh entry is due, in log time.
     #[must_use]
     pub fn due_at(&self) -> Option<LogTime> {

@@ -6,6 +6,7 @@
 //!                            ├──> reading               queries, checks of commands, facts about sessions
 //!                            ├──> checkpoint            the state as bytes, with its `supplement`
 //!                            ├──> keeping, handles      kept entries, and the rebuild from them
+//!                            ├──> revoking              sessions that an operator ends
 //!                            ├──> thawed                the state of bytes
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
 //! ```
@@ -27,6 +28,7 @@ pub(crate) mod keeping;
 pub(crate) mod raising;
 pub(crate) mod reading;
 pub(crate) mod registry;
+pub(crate) mod revoking;
 pub(crate) mod session_apply;
 pub(crate) mod skips;
 pub(crate) mod supplement;

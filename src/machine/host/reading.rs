@@ -223,11 +223,11 @@ impl Host {
         outcome
     }
 
-    /// The facts about an open session.
+    /// The facts about a session that its client can use: it is open, and no operator has revoked it.
     #[must_use]
     pub fn session(&self, id: SessionId) -> Option<SessionView> {
         self.sessions
-            .find(id)
+            .find_unrevoked(id)
             .map(|slot| self.view(self.sessions.at(slot)))
     }
 
@@ -263,7 +263,7 @@ impl Host {
         self.sessions.len()
     }
 
-    fn view(&self, session: &Session) -> SessionView {
+    pub(super) fn view(&self, session: &Session) -> SessionView {
         SessionView {
             client: session.client,
             attempt: session.attempt,

@@ -8,6 +8,7 @@ use crate::entries::payload::{Open, Refresh, SessionNumber};
 use crate::entries::serials::{ERA_SERIALS, serial_base};
 use crate::host::callbacks::Cause;
 use crate::host::host::{Entry, Host, Mode, Stopped};
+use crate::host::revoking::answer_as_expired;
 use crate::interface::context::SessionChange;
 use crate::results::answers::{Answers, HostAnswer, Recipient};
 use crate::results::code::Code;
@@ -107,6 +108,9 @@ impl Host {
             self.on_ended(entry, session, code, answers);
             return Ok(code);
         };
+        if self.sessions.at(slot).is_revoked {
+            return Ok(answer_as_expired(entry, session, answers));
+        }
         self.end(entry, slot, End::Closed, answers)?;
         Ok(Code::Output)
     }
@@ -119,6 +123,15 @@ impl Host {
         sessions: &[SessionNumber],
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
+        if let Some(session) = self.revoked_by(sessions) {
+            #[cfg(feature = "mutants")]
+            if let Some(slot) = self.sessions.find(session)
+                && mutant::is(Mutant::RevokedEndsAtOnce)
+            {
+                self.end(entry, slot, End::Expired, answers)?;
+            }
+            return Ok(self.apply_revocation(entry, session, answers));
+        }
         for number in sessions {
             let Some(slot) = self.sessions.find(number.session()) else {
                 continue;
@@ -140,7 +153,7 @@ impl Host {
         answers: &mut Answers,
     ) -> Code {
         for refresh in refreshes {
-            if let Some(slot) = self.sessions.find(refresh.session()) {
+            if let Some(slot) = self.sessions.find_unrevoked(refresh.session()) {
                 self.sessions.on_refresh(slot, refresh, entry.time);
                 self.bound_events(entry, slot, &mut answers.effects.side);
             }

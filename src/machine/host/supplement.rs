@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!  behind each output     receivers: count u64, and if there are any: time u64, (session u64, number u64)*
-//!  behind each session    overflow u64 | events: count u64, (index u64, ordinal u64, the first time: time u64, bytes)*
+//!  behind each session    overflow u32 | since rules 9: revoked u32
+//!                         | events: count u64, (index u64, ordinal u64, the first time: time u64, bytes)*
 //!  behind all sessions    timers ever set u64 | timers: count u64, (key 16, deadline u64, period u64, creation u64)*
 //!                         | skipped callbacks: count u64, (index u64, number u64)*
 //! ```
@@ -24,6 +25,9 @@ use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, LogTime, Overflow, SessionId};
 
+/// Marks a revoked session, in the upper half of the number of its policy.
+const REVOKED: u64 = 1 << 32;
+
 /// The events that were written or read so far, by index and ordinal.
 #[derive(Default)]
 pub(super) struct KnownEvents {
@@ -39,7 +43,7 @@ impl KnownEvents {
         put(
             sink,
             [
-                session.overflow as u64,
+                session.overflow as u64 | if session.is_revoked { REVOKED } else { 0 },
                 session.events_after(0).count() as u64,
             ],
         );
@@ -58,7 +62,10 @@ impl KnownEvents {
         bytes: &mut Stream,
     ) -> Result<(), DecodeError> {
         let [overflow, count] = take(bytes)?;
-        let overflow = u32::try_from(overflow).ok().and_then(Overflow::from_number);
+        session.is_revoked = overflow & REVOKED != 0;
+        let overflow = u32::try_from(overflow & !REVOKED)
+            .ok()
+            .and_then(Overflow::from_number);
         session.overflow = overflow.ok_or(DecodeError)?;
         if count > session.event_counter - session.events_received {
             return Err(DecodeError);

@@ -21,6 +21,10 @@ impl Floors {
     /// The log time from which the timeout of a session counts.
     pub(crate) fn refreshed(self, session: &Session) -> LogTime {
         let refreshed = session.refreshed.max(self.refreshed);
+        if session.is_revoked {
+            // Nobody waits for its client to find the new leader.
+            return refreshed;
+        }
         #[cfg(feature = "mutants")]
         if mutant::is(Mutant::TermsExtendForEver) {
             return refreshed.max(self.extended);

@@ -137,6 +137,8 @@ pub(crate) struct Session {
     /// The events that its client may still need; `None` if there are none.
     pub(crate) pending: Option<Box<PendingEvents>>,
     pub(crate) overflow: Overflow,
+    /// An operator has ended it, at the time in `refreshed`: see `revoking.rs`.
+    pub(crate) is_revoked: bool,
 }
 
 impl Session {
@@ -157,6 +159,7 @@ impl Session {
             event_counter: 0,
             pending: None,
             overflow: Overflow::default(),
+            is_revoked: false,
             acknowledged_below: SequenceNumber::new(1),
             cached_bytes: 0,
             outputs: VecDeque::new(),

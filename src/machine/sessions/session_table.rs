@@ -119,6 +119,11 @@ impl SessionTable {
         self.open.iter().map(|(_, session)| session)
     }
 
+    /// The same from this id on.
+    pub(crate) fn iter_from(&self, first: SessionId) -> impl Iterator<Item = &Session> {
+        self.open.values_from(first)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.open.len()
     }
@@ -134,6 +139,20 @@ impl SessionTable {
         match self.last_heard {
             Some((last, slot)) if last == id => Some(slot),
             Some(_) | None => self.open.find(id),
+        }
+    }
+
+    /// Finds a session that its client can use.
+    #[inline]
+    pub(crate) fn find_unrevoked(&self, id: SessionId) -> Option<Slot> {
+        self.find(id).filter(|slot| !self.at(*slot).is_revoked)
+    }
+
+    /// The timeout of a session begins for the last time.
+    pub(crate) fn revoke(&mut self, slot: Slot, now: LogTime) {
+        let session = self.open.at_mut(slot);
+        if !core::mem::replace(&mut session.is_revoked, true) {
+            session.on_heard(now);
         }
     }
 
@@ -157,8 +176,11 @@ impl SessionTable {
         (self.len() as u64) < u64::from(limits.sessions_max) || self.of_client(client).is_some()
     }
 
-    /// The reason why a session is not open.
+    /// The reason why a session is not open for its client.
     pub(crate) fn why_missing(&self, id: SessionId) -> Code {
+        if self.find(id).is_some_and(|slot| self.at(slot).is_revoked) {
+            return Code::SessionExpired;
+        }
         self.ended
             .get(&id)
             .map_or(Code::UnknownSession, |(_, ended)| ended.end.code())
@@ -186,6 +208,9 @@ impl SessionTable {
             latest.is_none_or(|latest| latest.session < id),
             "session {id} is opened behind {latest:?} of the same client"
         );
+        if before.is_some_and(|before| self.find_unrevoked(before.session).is_none()) {
+            return Opened::Refused(Code::SessionExpired);
+        }
         if let Some(latest) = latest {
             if open.attempt() < latest.attempt {
                 return Opened::Refused(Code::AttemptPassed);
@@ -365,7 +390,7 @@ impl SessionTable {
                 digest.bytes(output.bytes());
                 digest.number(output.cached_bytes());
             }
-            digest.number(session.overflow as u64);
+            digest.number(session.overflow as u64 | u64::from(session.is_revoked) << 32);
             for (number, event) in session.events_after(0) {
                 digest.number(number);
                 digest.number(event.time.number());

@@ -133,6 +133,16 @@ impl<V: Clone> SessionMap<V> {
         chunks.flat_map(|chunk| chunk.ids().iter().copied().zip(&chunk.values))
     }
 
+    /// The values of the sessions from this id on.
+    pub(crate) fn values_from(&self, first: SessionId) -> impl Iterator<Item = &V> {
+        let behind = self.older.partition_point(|(id, _)| *id <= first);
+        let older = self.older[behind.saturating_sub(1)..].iter();
+        let chunks = older.map(|(_, chunk)| chunk).chain(&self.youngest);
+        let all = chunks.flat_map(|chunk| chunk.ids().iter().zip(&chunk.values));
+        all.skip_while(move |(id, _)| **id < first)
+            .map(|(_, value)| value)
+    }
+
     /// Adds a new session at the end.
     ///
     /// # Panics
@@ -276,6 +286,8 @@ mod tests {
             for id in 0..400 {
                 let expected = model.contains(&id).then_some(id * 10);
                 prop_assert_eq!(map.get(SessionId::new(id)).copied(), expected);
+                let rest = model.range(id..).map(|id| id * 10);
+                prop_assert!(map.values_from(SessionId::new(id)).copied().eq(rest));
             }
         }
     }

@@ -431,6 +431,71 @@ fn the_first_entry_of_a_term_refreshes_all() {
     assert!(group.host.session(session).is_some());
 }
 
+/// A group with these rules, whose only session has one command and was revoked four seconds later.
+fn revoked_under(rules: Rules) -> (Group, SessionId) {
+    let mut group = Group::new();
+    let settings = group.host.raised_settings(rules, 1).unwrap();
+    group.apply(Input::Raise(Settings::decode(&settings).unwrap()));
+    let session = opened(&mut group);
+    group.note(session, 1, 1);
+    group.now = group.now.plus_ns(4 * SECOND_NS);
+    group.apply(Input::Expire(&SessionNumber::revocation(session)));
+    (group, session)
+}
+
+#[test]
+fn a_revoked_session_ends_one_timeout_later_whatever_its_client_does() {
+    let (mut group, session) = revoked_under(Rules::RESTORING);
+    group.now = group.now.plus_ns(5 * SECOND_NS - 1);
+    for is_rebuilt in [false, true] {
+        if is_rebuilt {
+            group.rebuild();
+        }
+        assert_eq!(group.host.session(session), None);
+        assert_eq!(group.note(session, 1, 1).0, Code::SessionExpired);
+        assert_eq!(group.note(session, 2, 1).0, Code::SessionExpired);
+        assert_eq!(group.open(1, 1), (Code::SessionExpired, None));
+        assert_eq!(group.open(1, 2), (Code::SessionExpired, None));
+        assert_eq!(group.apply(Input::Close(session)).0, Code::SessionExpired);
+        group.apply(Input::Refresh(&[Refresh::new(
+            session,
+            SequenceNumber::new(1),
+            0,
+        )]));
+        group.apply(Input::Expire(&SessionNumber::revocation(session)));
+        group.term = Term::new(group.term.number() + 1);
+        group.apply(Input::NoOp);
+        group.apply(Input::Expire(&[SessionNumber::new(session)]));
+        group.host.check();
+        assert_eq!(group.notes(), b"+n");
+    }
+    group.now = group.now.plus_ns(1);
+    let mut due = Vec::new();
+    group
+        .host
+        .due_for_expiry(group.now, 10, &KeepAlives::new(), &mut due);
+    assert_eq!(due, [session]);
+    group.apply(Input::Expire(&[SessionNumber::new(session)]));
+    assert_eq!(group.notes(), b"+n!");
+    assert_eq!(group.open(1, 2).0, Code::Output);
+}
+
+#[test]
+fn a_leap_of_log_time_brings_the_end_of_a_revoked_session_no_nearer() {
+    let (mut group, session) = revoked_under(Rules::RESTORING);
+    group.now = group.now.plus_ns(6 * SECOND_NS);
+    group.term = Term::new(2);
+    group.apply(Input::NoOp);
+    group.apply(Input::Expire(&[SessionNumber::new(session)]));
+    assert_eq!(group.notes(), b"+n");
+}
+
+#[test]
+fn older_rules_know_no_revocation() {
+    let (mut group, session) = revoked_under(Rules::KEEPING);
+    assert_eq!(group.note(session, 2, 1).0, Code::Output);
+}
+
 #[test]
 fn a_leader_finds_the_silent_and_spares_the_heard() {
     let mut group = Group::new();

@@ -76,6 +76,10 @@ impl Core for ShardCore {
         }
     }
 
+    fn on_client_origin(&mut self, connection: ConnectionId, address: String) {
+        self.shard.on_client_origin(connection, address);
+    }
+
     fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>) {
         self.shard.on_client_frame(connection, &frame);
     }
@@ -116,8 +120,11 @@ impl Core for ShardCore {
     fn end_turn(&mut self) {
         self.shard.end_turn();
         for news in self.shard.take_news() {
+            let is_routine = news.is_routine();
             let News { code, group, text } = news;
             match group {
+                Some(group) if is_routine => tracing::info!(%code, %group, "{text}"),
+                None if is_routine => tracing::info!(%code, "{text}"),
                 Some(group) => tracing::warn!(%code, %group, "{text}"),
                 None => tracing::warn!(%code, "{text}"),
             }

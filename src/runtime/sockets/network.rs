@@ -136,7 +136,8 @@ impl Network {
 
     /// The kernel does not accept connections for us.
     pub(crate) fn on_accept_failed(&mut self, error: &io::Error, now_ns: u64) {
-        self.notices.tell(Notice::AcceptFailed, now_ns, error);
+        self.notices
+            .tell_unless_said(Notice::AcceptFailed, now_ns, error.to_string(), error);
     }
 
     /// Something was received, or the other side is done.

@@ -123,16 +123,16 @@ impl Network {
             (Ok(hello), None) => self.greet(key, &hello, around),
             (Ok(hello), Some(peer)) => self.take_answer(key, peer, &hello, around),
             (Err(error @ WireError::OtherVersion { .. }), None) => {
-                let text = format!("{}: {error}", self.remote(key));
+                let from = self.remote(key);
                 self.notices
-                    .tell(Notice::HelloRefused, around.now_ns, &text);
+                    .tell_calmly(Notice::HelloRefused, around.now_ns, &from, &error);
                 let answer = handshake::unread_answer(&around.core.identity());
                 self.send_away(key, &answer);
             }
             (Err(error), _) => {
                 let from = self.remote(key);
                 self.notices
-                    .tell(Notice::NotOurs, around.now_ns, &format!("{from}: {error}"));
+                    .tell_calmly(Notice::NotOurs, around.now_ns, &from, &error);
                 self.end(key, around);
             }
         }
@@ -162,6 +162,9 @@ impl Network {
                 self.clients += 1;
                 self.set_phase(key, Phase::Client);
                 around.core.on_client_open(self.connection_id(key), hello);
+                around
+                    .core
+                    .on_client_origin(self.connection_id(key), self.remote(key));
             }
             Ok(Arrival::Peer(peer, said)) => {
                 self.outgoing.borrow_mut().append(key, &answer.encode());
@@ -169,14 +172,14 @@ impl Network {
             }
             Err(code) => {
                 let reason = handshake::describe(code, hello, &me);
-                let text = format!("{}: {reason}", self.remote(key));
+                let from = self.remote(key);
                 // The others tell it of its cluster next, or say themselves that it does not belong to theirs.
                 let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
                 // A shard that has just started learns its peers from the first one.
                 let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
                 if !is_blank && !is_early {
                     self.notices
-                        .tell(Notice::HelloRefused, around.now_ns, &text);
+                        .tell_calmly(Notice::HelloRefused, around.now_ns, &from, &reason);
                 }
                 if hello.is_introduced(me.cluster, code) {
                     self.outgoing.borrow_mut().append(key, &answer.encode());
@@ -230,8 +233,12 @@ impl Network {
                 let text = format!("{}: {reason}", wanted.address);
                 let may_be_starting = hello.cluster.is_zero() || code == Code::UnknownPeer;
                 if !may_be_starting || self.links.keeps_failing(peer) {
-                    self.notices
-                        .tell(Notice::HelloRefused, around.now_ns, &text);
+                    self.notices.tell_unless_said(
+                        Notice::HelloRefused,
+                        around.now_ns,
+                        text.clone(),
+                        &text,
+                    );
                 }
                 if hello.is_introduced(me.cluster, code) {
                     self.introduce(key, around);

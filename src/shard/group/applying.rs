@@ -266,6 +266,7 @@ impl Group {
                 let recoveries = configuration.history.recoveries().len();
                 let recoveries = recoveries.saturating_sub(before.len());
                 self.machine.host.on_recovered(recoveries);
+                self.note_members(context, at.index, &configuration);
                 self.machine.applied_configuration = (at.index, configuration);
             }
             // A corrected binary would carry out the skipped callback, if it had to apply that entry again.
@@ -283,7 +284,10 @@ impl Group {
                 }
             }
             EntryKind::Open | EntryKind::Close | EntryKind::Tick => {}
-            EntryKind::Settings => self.checkpoints.on_raised(),
+            EntryKind::Settings => {
+                self.checkpoints.on_raised();
+                self.note_versions(context, at.index);
+            }
         }
         self.machine.are_sessions_dirty = true;
     }

@@ -295,6 +295,7 @@ impl Group {
         }
         if has_change {
             self.follow_history(context);
+            self.note_leader(context);
         }
         effects.clear();
         context.effects = effects;

@@ -67,6 +67,13 @@ impl MachineInstance {
 
     /// The refusal that says why a session does not exist.
     pub(super) fn why_missing(&self, session: SessionId) -> Refusal {
+        if self
+            .host
+            .listed_session(session)
+            .is_some_and(|it| it.is_revoked)
+        {
+            return Refusal::SessionExpired;
+        }
         match self.host.outcome(session, SequenceNumber::new(0)) {
             Outcome::NoSession(code) => {
                 refusal_of(code, &[]).expect("a code that says why a session is missing")

@@ -27,6 +27,7 @@ pub(crate) mod queries;
 pub(crate) mod readers;
 pub(crate) mod reads;
 pub(crate) mod renewals;
+mod session_list;
 pub(crate) mod sessions;
 mod ticks;
 pub(crate) mod timers;
@@ -36,6 +37,7 @@ use crate::shard::cleaning::KeptEntries;
 use crate::shard::context::ShardContext;
 use crate::shard::group::events::listeners::Listeners;
 use crate::shard::health::Overruns;
+use crate::shard::journal::GroupJournal;
 use crate::shard::leader_balance::Tenure;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::{Identity, PeerStamps};
@@ -90,6 +92,7 @@ pub(crate) struct Group {
     listeners: Listeners,
     pub(crate) skips: Skips,
     pub(crate) kept: KeptEntries,
+    pub(crate) journal: GroupJournal,
 }
 
 /// The end of the group's log on this shard.
@@ -133,6 +136,7 @@ impl Group {
             listeners: Listeners::default(),
             skips: Skips::default(),
             kept: KeptEntries::default(),
+            journal: GroupJournal::new(&replica),
             replica,
             identity,
         }

@@ -248,6 +248,12 @@ impl Leader<'_> {
                 NOT_READY
             });
         }
+        let before = self.machine.host.session_of(open.client);
+        let before = before.and_then(|it| self.machine.host.listed_session(it));
+        if before.is_some_and(|it| it.is_revoked && it.view.attempt < open.attempt) {
+            // The client gets its next session when the machine has seen the end of this one.
+            return Err(NOT_READY);
+        }
         if self.has_applied_own_term() && !self.machine.host.has_place_for(open.client) {
             // Without this check, a client that keeps trying would make a full group write every refusal into its log.
             return Err(Refusal::TooManySessions);
@@ -256,7 +262,7 @@ impl Leader<'_> {
     }
 
     /// Appends the entry that opens or closes a session. It is admitted like upkeep.
-    fn append_for_session<S: Seams>(
+    pub(super) fn append_for_session<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -338,7 +344,8 @@ impl Leader<'_> {
             // Only the time in which nobody was heard is added, or slow elections could put an expiry off for ever.
             let elected = self.state.clock.inherited();
             due.retain(|session| {
-                self.machine.host.session(*session).is_some_and(|it| {
+                let listed = self.machine.host.listed_session(*session);
+                listed.map(|it| it.view).is_some_and(|it| {
                     let waited_ns = since.since_ns(elected) + it.timeout_ns;
                     it.refreshed.min(elected).plus_ns(waited_ns) <= now
                 })

@@ -15,19 +15,25 @@ use margay_wire::admin::HealthReason;
 /// from its leader.
 const HUNG_NS: u64 = 1_500_000_000;
 
+/// A write that took at least this long gets a line in the log when it ends.
+const SLOW_NS: u64 = 500_000_000;
+
 /// The last durable batch, and the tick in which the disk was last idle or finished a write.
 #[derive(Debug, Default)]
 pub(super) struct DiskWatch {
     durable: Sequence,
     tick: u64,
+    /// For how long it had been silent at the last look.
+    silent_ns: u64,
 }
 
 impl DiskWatch {
     /// For how many ticks the disk has finished none of the writes under way.
     pub(crate) fn look(&mut self, durable: Sequence, is_writing: bool, tick: u64) -> Ticks {
         if !is_writing || durable != self.durable {
-            *self = Self { durable, tick };
+            (self.durable, self.tick) = (durable, tick);
         }
+        self.silent_ns = (tick - self.tick) * TICK_NS;
         Ticks::new(u32::try_from(tick - self.tick).unwrap_or(u32::MAX))
     }
 }
@@ -52,10 +58,18 @@ impl<S: Seams> Shard<S> {
     pub(super) fn check_disk(&mut self) {
         let log = &self.context.log;
         let tick = self.context.alarms.tick();
+        let before_ns = self.health.disk_watch.silent_ns;
         let silent = self
             .health
             .disk_watch
             .look(log.durable(), log.is_writing(), tick);
+        if self.health.disk_watch.silent_ns == 0 && before_ns >= SLOW_NS {
+            let (shard, ms) = (self.facts.shard, before_ns / 1_000_000);
+            let text = format!(
+                "the disk answers again: a write to the log of shard {shard} took about {ms} ms"
+            );
+            self.record(Code::SlowWrite, &text);
+        }
         if silent < self.context.timing.options().election_ticks_max {
             return;
         }

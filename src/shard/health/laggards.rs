@@ -105,7 +105,8 @@ impl<S: Seams> Shard<S> {
                     format!("; it will catch up in about {}", spoken(seconds))
                 });
             let noun = if groups == 1 { "group" } else { "groups" };
-            let text = format!("node {node} is {entries} entries behind in {groups} {noun}{left}");
+            let entries = super::reason::entries(entries);
+            let text = format!("node {node} is {entries} behind in {groups} {noun}{left}");
             reason(self.facts.shard, Code::MemberBehind, None, text)
         });
         reasons.collect()

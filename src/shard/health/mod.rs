@@ -23,6 +23,7 @@ mod surveys;
 
 use crate::codes::Code;
 use crate::shard::group::Group;
+use crate::shard::journal::Moment;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::storage::Room;
@@ -30,7 +31,7 @@ use hung_disk::DiskWatch;
 use laggards::Laggards;
 use margay_types::GroupId;
 use margay_wire::admin::HealthReason;
-use reason::HOLDERS_NAMED_MAX;
+use reason::{HOLDERS_NAMED_MAX, entries};
 use space_forecast::SpaceForecast;
 use surveys::Surveys;
 
@@ -155,12 +156,15 @@ fn laggard(group: &Group) -> Option<String> {
         .min_by_key(|member| member.match_index)?;
     let node = group.routing().node_of(least.number)?;
     let behind = group.replica.last_index().since(least.match_index);
-    (behind > 0).then(|| format!("node {node} is {behind} entries behind"))
+    (behind > 0).then(|| format!("node {node} is {} behind", entries(behind)))
 }
 
 impl<S: Seams> Shard<S> {
     /// Takes the events since the last call, for the node's log.
     pub fn take_news(&mut self) -> Vec<News> {
+        if self.has_failed() || self.is_ready_to_stop() {
+            self.write_journal(Moment::Last);
+        }
         std::mem::take(&mut self.context.news.lines)
     }
 }

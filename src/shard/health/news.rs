@@ -40,6 +40,17 @@ pub(crate) fn lost_in_words(lost: &[Index]) -> String {
 }
 
 impl News {
+    /// Is it part of a healthy cluster's life?
+    pub(crate) fn is_routine(&self) -> bool {
+        use Code::{
+            ClusterFormed, LeaderAgain, LeaderChanged, LinesLeftOut, MembersChanged, NodeChanged,
+        };
+        use Code::{OperatorCommand, VersionsRaised};
+        let of_groups = [LeaderChanged, LeaderAgain, MembersChanged, VersionsRaised];
+        let others = [ClusterFormed, NodeChanged, OperatorCommand, LinesLeftOut];
+        of_groups.contains(&self.code) || others.contains(&self.code)
+    }
+
     /// The machine of a group stopped applying.
     pub(crate) fn of_stopped(group: GroupId, stopped: &Stopped) -> Self {
         if stopped.awaits_state() {

@@ -29,12 +29,19 @@ pub(super) fn seconds_at_pace(left: u64, done: u64, took_ns: u64) -> Option<u64>
     u64::try_from(left_ns / 1_000_000_000).ok()
 }
 
+/// `1 entry`, `4 entries`.
+pub(super) fn entries(count: u64) -> String {
+    let noun = if count == 1 { "entry" } else { "entries" };
+    format!("{count} {noun}")
+}
+
 /// A duration in words, in the largest unit of which it has at least two.
 pub(super) fn spoken(seconds: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];
     let unit = UNITS.iter().find(|(length, _)| seconds >= 2 * length);
     match unit {
         Some((length, name)) => format!("{} {name}", seconds / length),
+        None if seconds == 1 => "1 second".to_owned(),
         None => format!("{seconds} seconds"),
     }
 }

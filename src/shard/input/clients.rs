@@ -30,9 +30,15 @@ impl<S: Seams> Shard<S> {
         self.on_client_open(connection);
     }
 
+    /// The address from which an open connection comes.
+    pub fn on_client_origin(&mut self, connection: ConnectionId, address: String) {
+        self.context.origins.on_open(connection, address);
+    }
+
     /// A client disconnected.
     pub fn on_client_closed(&mut self, connection: ConnectionId) {
         self.operators.on_closed(connection);
+        self.context.origins.on_closed(connection);
         self.context.attachments.on_closed(connection);
         self.on_hopper_gone(connection);
     }

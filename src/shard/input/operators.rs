@@ -11,11 +11,13 @@ use margay_wire::refusal::Refusal;
 
 impl<S: Seams> Shard<S> {
     /// A frame from an operator, or a client's request for the map.
+    #[expect(clippy::too_many_lines, reason = "a table: one arm for each request")]
     pub(crate) fn on_operator_frame(
         &mut self,
         to: Requester,
         request: OperatorRequest,
     ) -> Result<(), Refusal> {
+        self.note_command(to, &request);
         match request {
             OperatorRequest::NodeInfo(asked) => {
                 self.answer_with(to, asked, |shard, _| Ok(shard.node_info()))
@@ -80,6 +82,14 @@ impl<S: Seams> Shard<S> {
                 self.answer_with(to, asked, Self::restart_empty)
             }
             OperatorRequest::GroupsCountOn(asked) => self.on_count_on(to, asked),
+            OperatorRequest::SessionList(asked) => self.answer_with(to, asked, |shard, asked| {
+                let (group, context) = shard.enter(asked.group)?;
+                group.serving()?.list_sessions(context, &asked)
+            }),
+            OperatorRequest::SessionExpire(asked) => {
+                let (group, context) = self.enter(asked.group)?;
+                group.serving()?.expire_session(context, to, &asked)
+            }
             // Clippy names a request that has no arm.
             _ => Err(Refusal::BadRequest),
         }

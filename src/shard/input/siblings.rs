@@ -79,7 +79,11 @@ impl<S: Seams> Shard<S> {
                 self.siblings.requests.on_taken(from, taken.requests);
                 self.context.outbox.on_answers_taken(from, taken.answers);
             }
-            Word::Gone(connection) => self.context.attachments.on_closed(connection),
+            Word::Origin(connection, address) => self.on_client_origin(connection, address),
+            Word::Gone(connection) => {
+                self.context.origins.on_closed(connection);
+                self.context.attachments.on_closed(connection);
+            }
             Word::Answer { connection, bytes } => {
                 self.siblings.taken.entry(from).or_default().answers += bytes.len();
                 self.context.send_client(connection, &bytes);
@@ -206,11 +210,13 @@ impl<S: Seams> Shard<S> {
                 retry_after_ms: OVERLOADED_RETRY_MS,
             });
         }
-        self.siblings
-            .hopped
-            .entry(connection)
-            .or_default()
-            .insert(shard);
+        let hopped = self.siblings.hopped.entry(connection).or_default();
+        if hopped.insert(shard)
+            && let Some(address) = self.context.origins.of(connection)
+        {
+            let word = Word::Origin(connection, address.to_owned());
+            self.context.send_sibling(shard, SiblingMessage(word));
+        }
         let word = Word::Frame { connection, bytes };
         self.context.send_sibling(shard, SiblingMessage(word));
         Ok(())

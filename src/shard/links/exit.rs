@@ -19,6 +19,7 @@ use crate::shard::links::address::{ConnectionId, PeerAddress, PeerId};
 use crate::shard::links::crossing::Crossing;
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::outbox::Outbox;
+use crate::shard::links::taps::Taps;
 use crate::storage::Slice;
 use margay_types::ShardId;
 use margay_wire::client::{Answer, response, write_refusal};
@@ -33,15 +34,17 @@ pub(crate) struct Exit<O> {
     own: ShardId,
     /// Bytes of answers that siblings have not taken yet.
     answers: Crossing,
+    pub(crate) taps: Taps,
 }
 
 impl<O> Exit<O> {
     /// The outbox of shard `own`.
-    pub(crate) const fn new(outbox: O, own: ShardId) -> Self {
+    pub(crate) fn new(outbox: O, own: ShardId) -> Self {
         Self {
             outbox,
             own,
             answers: Crossing::new(HOP_ANSWER_BYTES_MAX),
+            taps: Taps::default(),
         }
     }
 
@@ -91,6 +94,7 @@ fn postponed(frame: &[u8]) -> Option<Vec<u8>> {
 
 impl<O: Outbox> Outbox for Exit<O> {
     fn send_client(&mut self, connection: ConnectionId, frame: &[u8]) {
+        self.taps.see(connection, frame);
         if frame.len() > ANSWER_AT_ONCE_BYTES_MAX
             && !self.has_room(connection, frame.len())
             && let Some(instead) = postponed(frame)

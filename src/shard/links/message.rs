@@ -30,6 +30,8 @@ pub(crate) enum Word {
     },
     /// The sender took these bytes, so more may cross.
     Taken(Taken),
+    /// The address of a client of the sender, before its first frame.
+    Origin(ConnectionId, String),
     /// The connection of a client of the sender is gone.
     Gone(ConnectionId),
     /// Frames for a client that is connected to the receiver.

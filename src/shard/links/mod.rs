@@ -9,3 +9,4 @@ pub mod outbox;
 pub(crate) mod peers;
 pub(crate) mod question;
 pub(crate) mod seams;
+pub(crate) mod taps;

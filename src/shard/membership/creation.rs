@@ -9,6 +9,7 @@
 //! nothing, and a creation is done once its `created` record is in a log. Several creations share one write of the
 //! manifest.
 
+use crate::codes::Code;
 use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::NewReplica;
@@ -180,7 +181,13 @@ impl<S: Seams> Shard<S> {
         }
         self.send_recorded();
         if !self.membership.manifest.cluster.is_zero() {
-            if self.membership.forming.take().is_some() {
+            if let Some(genesis) = self.membership.forming.take() {
+                let (name, id, node) = (genesis.name(), genesis.cluster_id(), self.context.node);
+                let text = format!(
+                    "cluster {name} ({id}) is formed with rules {}; this is node {node}",
+                    genesis.rules()
+                );
+                self.record(Code::ClusterFormed, &text);
                 self.update_peers();
             }
             self.answer_founders();

@@ -9,6 +9,8 @@
 //! A table is committed state of group 0, so a node may take it from anybody of its cluster. It takes one only from its
 //! own history or a descendant. Between forks nothing passes, until the replica of group 0 here is in the other one.
 
+use crate::codes::Code;
+use crate::shard::journal::node_changes;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
@@ -169,6 +171,9 @@ impl<S: Seams> Shard<S> {
         // The end of a node is final, whatever a later recovery forgets.
         if self.own_end().is_some() {
             return;
+        }
+        for text in node_changes(&self.membership.nodes.kept.table, &table) {
+            self.record(Code::NodeChanged, &text);
         }
         let kept = &mut self.membership.nodes.kept;
         kept.adopt(table);

@@ -155,6 +155,19 @@ impl Attachments {
         }
     }
 
+    /// The connections to which a session is attached.
+    pub(crate) fn connections_of(
+        &self,
+        group: GroupId,
+        session: SessionId,
+    ) -> impl Iterator<Item = ConnectionId> {
+        let at = |shard, number| (group, session, ConnectionId { shard, number });
+        let all = self
+            .numbers
+            .range(at(ShardId::FIRST, 0)..=at(ShardId::ANY, u64::MAX));
+        all.rev().map(|((.., connection), _)| *connection)
+    }
+
     /// Every attached session, with its group.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = (GroupId, SessionId)> {
         self.numbers

@@ -3,6 +3,7 @@
 pub(crate) mod askers;
 pub(crate) mod attachments;
 pub(crate) mod door;
+pub(crate) mod origins;
 pub(crate) mod requester;
 pub(crate) mod responses;
 pub(crate) mod sequencing;

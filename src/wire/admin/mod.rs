@@ -29,6 +29,7 @@ pub mod placement;
 mod places;
 mod recovery;
 mod requests;
+mod sessions;
 mod settings;
 mod skip;
 mod slots;
@@ -71,6 +72,7 @@ pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, R
 #[cfg(test)]
 pub use requests::Example;
 pub use requests::{OperatorRequest, Request};
+pub use sessions::{SessionExpire, SessionListRequest, SessionPage, SessionRow};
 pub use settings::{ClusterSetting, Leases, NodeTiming, SettingsRequest, TimingRequest};
 pub use skip::{GroupSkip, SkipState};
 pub use slots::{

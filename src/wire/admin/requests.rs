@@ -26,6 +26,7 @@ use super::node_requests::{
 use super::node_table::NodeRefusal;
 use super::places::{NodeReplace, NodeReplaced};
 use super::recovery::{ReplicaRecover, ReplicaRecovered};
+use super::sessions::{SessionExpire, SessionListRequest, SessionPage};
 use super::settings::{NodeTiming, SettingsRequest, TimingRequest};
 use super::skip::{GroupSkip, SkipState};
 use super::slots::{KeyspaceCreateSpread, SlotMap, SlotMapRequest, SpreadCreated};
@@ -161,6 +162,8 @@ requests! {
     GroupsCountOn(GroupsCountOn) = GroupsCountOn -> (), for Cluster;
     GroupSkip(GroupSkip) = GroupSkip -> SkipState, for Group;
     GroupAcknowledge(GroupAcknowledge) = GroupAcknowledge -> bool, for Group;
+    SessionList(SessionListRequest) = SessionList -> SessionPage, for Group;
+    SessionExpire(SessionExpire) = SessionExpire -> (), for Group;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;
 }

@@ -284,9 +284,18 @@ fn create_keyspace(
         }
         // An older folder, or a binary with its own machine `lock` or `queue`, may use the name otherwise.
         KeyspaceCreated::Refused(_) if name != KEYS.0 => Ok(None),
-        KeyspaceCreated::Refused(refusal) => Err(Failure::new(Code::Refused)
+        KeyspaceCreated::Refused(_) => Err(Failure::new(Code::Refused)
             .with("keyspace", name)
-            .with("reason", format!("{refusal:?}"))),
+            .with(
+                "reason",
+                format!(
+                    "it cannot be created with {}",
+                    counted(groups as usize, "group")
+                ),
+            )
+            .remedy(format!(
+                "margay keyspace create {name} --machine {machine} --groups {groups}   says why"
+            ))),
     }
 }
 

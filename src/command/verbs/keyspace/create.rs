@@ -90,6 +90,13 @@ impl Create {
                 let what = format!("`{}` keeps entries, and that", self.machine);
                 return Err(self.rules_needed(&what, Rules::KEEPING));
             }
+            KeyspaceCreated::Refused(refusal @ KeyspaceRefusal::Exists) => {
+                let failure = self.refused(&refusal, &offers);
+                return Err(match self.difference(globals) {
+                    Some(difference) => failure.with("it has", difference),
+                    None => failure,
+                });
+            }
             KeyspaceCreated::Refused(refusal) => return Err(self.refused(&refusal, &offers)),
         };
         let remark = offers.remark(&self.machine, keyspace.machine_version);
@@ -119,6 +126,28 @@ impl Create {
             SpreadCreated::Answered(answer) => Ok(answer),
             SpreadCreated::RulesNeeded(rules) => Err(self.rules_needed("--spread", rules)),
         }
+    }
+
+    /// The first setting in which the keyspace of this name differs, if a node tells.
+    fn difference(&self, globals: &Globals) -> Option<String> {
+        let told = operator::slot_map(&globals.addresses(), globals.timeout()).ok()?;
+        let known = told.map.keyspaces.iter().find(|it| it.name == self.name)?;
+        let is_spread = told.slots.iter().any(|it| it.keyspace == self.name);
+        Some(if known.machine != self.machine {
+            format!("machine {}, not {}", known.machine, self.machine)
+        } else if known.groups.len() != self.groups as usize {
+            format!(
+                "{}, not {}",
+                counted(known.groups.len(), "group"),
+                self.groups
+            )
+        } else if is_spread && !self.spread {
+            "its keys spread over its groups (--spread)".to_owned()
+        } else if !is_spread && self.spread && self.groups > 1 {
+            "all keys in its first group (no --spread)".to_owned()
+        } else {
+            "other --options".to_owned()
+        })
     }
 
     fn rules_needed(&self, what: &str, rules: Rules) -> Failure {
@@ -181,7 +210,10 @@ impl Create {
                 .remedy("create another keyspace if you need more"),
             KeyspaceRefusal::BadGroupCount { max } => failure.with(
                 "reason",
-                format!("the cluster has room for 1 to {max} more groups"),
+                format!(
+                    "the cluster has room for {}",
+                    counted(*max as usize, "more group")
+                ),
             ),
             KeyspaceRefusal::BadReplicaCount { max: 0 } => failure
                 .with(
@@ -192,7 +224,10 @@ impl Create {
             KeyspaceRefusal::BadReplicaCount { max } => failure
                 .with(
                     "reason",
-                    format!("a group can have 1 to {max} members here"),
+                    format!(
+                        "a group can have at most {} here",
+                        counted(usize::from(*max), "member")
+                    ),
                 )
                 .remedy(
                     "each needs a node of its own, and most of those must answer: margay status",

@@ -55,6 +55,8 @@ struct ReportGroup {
     state: &'static str,
     leader: Option<u16>,
     leader_address: Option<String>,
+    /// The nodes that have its replicas.
+    replicas: Vec<u16>,
 }
 
 /// A range of slots, including both ends.
@@ -137,6 +139,7 @@ fn report_groups(groups: &[GroupId], slots: Option<&Slots>, survey: &Survey) -> 
             .map(|range| u32::from(range.last - range.first) + 1);
         let overview = seen.iter().find(|known| known.group == *group);
         let leader = overview.and_then(|known| known.leader);
+        let members = overview.into_iter().flat_map(|known| &known.members);
         ReportGroup {
             group: group.number(),
             slot_count: count.sum(),
@@ -144,6 +147,7 @@ fn report_groups(groups: &[GroupId], slots: Option<&Slots>, survey: &Survey) -> 
             state: overview.map_or("unknown", |known| known.state.word()),
             leader: leader.map(|node| node.number()),
             leader_address: leader.map(|node| survey.address(node)),
+            replicas: members.map(|it| it.node.number()).collect(),
         }
     };
     groups.iter().map(of).collect()
@@ -167,14 +171,19 @@ fn text(report: &Report, options: Option<&[NamedOption]>) -> String {
         (None, None) => lines.push("options  not reported by these nodes".to_owned()),
     }
     let rows = report.groups.iter().map(|group| {
+        let nodes: Vec<String> = group.replicas.iter().map(u16::to_string).collect();
         vec![
             group.group.to_string(),
             keys(group),
             group.state.to_owned(),
             leader_cell(group.leader, group.leader_address.as_deref()),
+            nodes.join(" "),
         ]
     });
-    lines.push(table(&["GROUP", "KEYS", "STATE", "LEADER"], rows));
+    lines.push(table(
+        &["GROUP", "KEYS", "STATE", "LEADER", "REPLICAS ON"],
+        rows,
+    ));
     lines.join("\n")
 }
 

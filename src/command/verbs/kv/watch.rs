@@ -4,11 +4,10 @@ use super::key::Key;
 use super::reading::Source;
 use super::store::Store;
 use crate::codes::{Code, Exit, Failure};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::command::terminal::{Console, Globals, Outcome, has_reader};
 use clap::Args;
 use margay_client::sync::Watcher;
 use margay_client::watch::{ResetReason, Update, WatchError, WatchOptions};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -178,13 +177,4 @@ fn failure(store: &Store, error: WatchError) -> Failure {
         return store.failure(error);
     }
     Failure::new(Code::Refused).with("reason", error)
-}
-
-/// Whether the other end of standard output is still there, so that `watch | head` ends.
-fn has_reader() -> bool {
-    let mut output = [PollFd::from_borrowed_fd(
-        rustix::stdio::stdout(),
-        PollFlags::empty(),
-    )];
-    poll(&mut output, Some(&Timespec::default())) != Ok(1)
 }

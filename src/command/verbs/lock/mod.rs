@@ -65,7 +65,7 @@ pub(crate) struct Lock {
     #[arg(long, default_value = "locks")]
     keyspace: String,
 
-    /// Give up after this time [default: never]
+    /// Give up after this time; --timeout only limits reaching the cluster [default: never]
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     wait: Option<Duration>,
 
@@ -234,7 +234,10 @@ impl Run<'_> {
                 Ok(Some(Ok(lock))) => return Ok(Continue(lock)),
                 Ok(Some(Err(error))) => break error,
                 Ok(None) => {
-                    let text = format!("waiting for the lock {}", self.lock.name);
+                    let mut text = format!("waiting for the lock {}", self.lock.name);
+                    if self.globals.timeout.is_some() && self.lock.wait.is_none() {
+                        text += "\nnote: --timeout does not limit this wait; --wait does";
+                    }
                     self.console.note_in_passing(text);
                 }
                 Err(error) => assert_eq!(error, RecvTimeoutError::Timeout, "the thread answers"),

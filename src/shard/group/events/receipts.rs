@@ -116,7 +116,8 @@ impl Leader<'_> {
         };
         let now = self.state.clock.now(context.observed);
         for &(receiver, number) in &awaited.receivers[wait.passed..] {
-            let view = self.machine.host.session(receiver);
+            // The client of a revoked session may not know it yet, and go by what it has heard.
+            let view = self.machine.host.listed_session(receiver).map(|it| it.view);
             let received = self.listeners.received_by(receiver);
             if let Some(view) = view.filter(|view| received.max(view.events_received) < number) {
                 let until = awaited

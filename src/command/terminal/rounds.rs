@@ -1,0 +1,87 @@
+//! Output that repeats: drawn anew on a terminal, appended elsewhere, and one object in each line for programs.
+
+use super::console::{Console, ErrorReport};
+use super::globals::Output;
+use crate::codes::Failure;
+use margay_client::operator::Deadline;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use serde::Serialize;
+use std::io::{IsTerminal, stdout};
+use std::time::{Duration, SystemTime};
+
+/// The pause between two looks whether anybody reads the output.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// Moves to the top of the screen, and clears it. Nothing has to be put back when a signal ends the process.
+const CLEAR: &str = "\x1b[H\x1b[J";
+
+/// The output of a verb that looks again and again.
+pub(crate) struct Rounds<'a> {
+    console: &'a Console,
+    interval: Duration,
+    redraws: bool,
+}
+
+/// A result or an error, with the time of its round.
+#[derive(Serialize)]
+struct Round<T> {
+    time: String,
+    #[serde(flatten)]
+    seen: T,
+}
+
+impl<'a> Rounds<'a> {
+    pub(crate) fn new(console: &'a Console, interval: Duration) -> Self {
+        let is_dumb = std::env::var_os("TERM").is_some_and(|it| it == "dumb");
+        let redraws = console.output() == Output::Table && stdout().is_terminal() && !is_dumb;
+        Self {
+            console,
+            interval,
+            redraws,
+        }
+    }
+
+    /// Prints what a round has seen. A failure takes the place of the result, so that nothing old stays on the screen.
+    ///
+    /// # Errors
+    /// If standard output does not take it.
+    pub(crate) fn show<T: Serialize>(
+        &self,
+        seen: &Result<T, Failure>,
+        text: fn(&T) -> String,
+    ) -> Result<(), Failure> {
+        match seen {
+            Ok(result) => self.print(result, || text(result)),
+            Err(failure) => self.print(ErrorReport::of(failure), || failure.to_string()),
+        }
+        self.console.demand_printed()
+    }
+
+    fn print(&self, seen: impl Serialize, text: impl FnOnce() -> String) {
+        #[expect(clippy::disallowed_methods, reason = "it is only shown")]
+        let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+        self.console
+            .result(&Round { time, seen }, |round| match self.redraws {
+                true => format!("{CLEAR}{}\n{}", round.time, text()),
+                false => format!("{}\n{}\n", round.time, text()),
+            });
+    }
+
+    /// Waits for the next round. Returns whether anybody would read it.
+    pub(crate) fn pause(&self) -> bool {
+        let deadline = Deadline::after(self.interval);
+        while has_reader() && deadline.left().is_some() {
+            std::thread::sleep(deadline.left().unwrap_or_default().min(LOOK));
+        }
+        has_reader()
+    }
+}
+
+/// Whether the other end of standard output is still there, so that `watch | head` ends.
+pub(crate) fn has_reader() -> bool {
+    let mut output = [PollFd::from_borrowed_fd(
+        rustix::stdio::stdout(),
+        PollFlags::empty(),
+    )];
+    poll(&mut output, Some(&Timespec::default())) != Ok(1)
+}

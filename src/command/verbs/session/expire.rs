@@ -1,0 +1,113 @@
+//! `margay session expire`: ends the session of a client that holds something and does not let go.
+
+use super::row::{Row, SessionName, table_of};
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::{ask_leader, demand_known, read_map};
+use crate::command::terminal::{Console, Globals, Outcome, time};
+use clap::Args;
+use margay_client::operator::Deadline;
+use margay_types::Rules;
+use margay_wire::admin::{Map, SessionExpire, SessionListRequest, SessionRow};
+use serde::Serialize;
+
+const FINALIZE: &str =
+    "margay upgrade finalize   puts them in force once all nodes run the new version";
+
+/// End a session; its locks and items are free one session timeout later
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The session takes no more commands at once. The machine sees its end one session timeout later,
+so that even a holder that hears nothing has stopped before another one gets its lock.")]
+pub(super) struct Expire {
+    /// The session as `session list` shows it, such as 2/17
+    #[arg(value_name = "SESSION")]
+    name: SessionName,
+
+    /// Do it; without this, only show the session
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// The session, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    expired: bool,
+    session: Row,
+}
+
+impl Expire {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let (name, map) = (self.name, read_map(globals)?);
+        demand_known(name.group, &map)?;
+        let mut told = self.look(globals, &map)?;
+        if self.yes && told.ends_in_ms.is_none() {
+            let asked = SessionExpire::new(name.group, name.session, told.client);
+            ask_leader(
+                globals,
+                (&map, name.group),
+                &asked,
+                Deadline::after(globals.timeout()),
+            )?;
+            told.ends_in_ms = Some(told.timeout_ms);
+        }
+        let report = Report {
+            schema: 1,
+            expired: told.ends_in_ms.is_some(),
+            session: Row::new(&map, name.group, &told),
+        };
+        let Some(ends_in_ms) = told.ends_in_ms else {
+            console.result(&report, |report| table_of([&report.session]));
+            let then = format!(
+                "it takes no more commands, and loses what it holds {} later",
+                time(told.timeout_ms)
+            );
+            return Err(Failure::new(Code::Unconfirmed)
+                .with("would expire", name)
+                .with("then", then)
+                .remedy("repeat with --yes"));
+        };
+        console.result(&report, |_| {
+            format!(
+                "session {name} is expired; what it holds is free in {}",
+                time(ends_in_ms)
+            )
+        });
+        Ok(Exit::Done)
+    }
+
+    /// The session, if it can be expired.
+    fn look(&self, globals: &Globals, map: &Map) -> Result<SessionRow, Failure> {
+        let SessionName { group, session } = self.name;
+        let asked = SessionListRequest::new(group, session, 1);
+        let page = ask_leader(
+            globals,
+            (map, group),
+            &asked,
+            Deadline::after(globals.timeout()),
+        )?;
+        let refused = Failure::new(Code::Refused).with("session", self.name);
+        if page.rules < Rules::RESTORING {
+            return Err(refused
+                .with(
+                    "reason",
+                    format!(
+                        "this needs rules {}, but older ones are in force",
+                        Rules::RESTORING
+                    ),
+                )
+                .remedy(FINALIZE));
+        }
+        let found = page.sessions.into_iter().find(|it| it.session == session);
+        found.ok_or_else(|| {
+            refused
+                .with(
+                    "reason",
+                    "no such session is open; it may have ended already",
+                )
+                .remedy(format!(
+                    "margay session list --group {group}   shows the open ones"
+                ))
+        })
+    }
+}

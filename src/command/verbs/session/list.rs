@@ -1,0 +1,129 @@
+//! `margay session list`: asks the leader of each group for its sessions, page by page.
+
+use super::row::{Row, SessionName, table_of};
+use crate::codes::{Exit, Failure};
+use crate::command::cluster::{Unanswered, ask_leader, demand_known, keyspaces, read_map};
+use crate::command::terminal::{Console, Globals, Outcome, argument_value};
+use clap::Args;
+use margay_client::operator::Deadline;
+use margay_types::{GroupId, SessionId};
+use margay_wire::admin::{Map, SessionListRequest};
+use serde::Serialize;
+
+/// List the open sessions: whose they are, and when they were last heard from
+#[derive(Args, Debug)]
+#[command(after_help = "\
+FROM is the client's connection to the leader. SILENT is the time since its last sign of life.
+EVENTS and OUTPUTS count what the group keeps until the client acknowledges it.")]
+pub(super) struct List {
+    /// Only the sessions of this keyspace
+    #[arg(value_parser = argument_value::name)]
+    keyspace: Option<String>,
+
+    /// Only the sessions of this group
+    #[arg(long, value_name = "GROUP", conflicts_with = "keyspace")]
+    group: Option<u32>,
+
+    /// Show at most so many
+    #[arg(long, value_name = "N", default_value_t = 1_000)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+
+    /// Begin with this session, such as 2/17
+    #[arg(long, value_name = "SESSION")]
+    from: Option<SessionName>,
+}
+
+/// The sessions, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    sessions: Vec<Row>,
+    /// The value of `--from` that continues the list; null at its end.
+    next: Option<String>,
+    /// The group at which the list ends early, because its leader did not answer.
+    unanswered_group: Option<u32>,
+}
+
+impl List {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let map = read_map(globals)?;
+        let mut report = Report {
+            schema: 1,
+            sessions: Vec::new(),
+            next: None,
+            unanswered_group: None,
+        };
+        let mut listed = Ok(Exit::Done);
+        for group in self.groups(&map)? {
+            match self.add_group(globals, (&map, group), &mut report) {
+                Ok(()) if report.next.is_some() => break,
+                Ok(()) | Err(Unanswered::Gone(_)) => {}
+                Err(unanswered) if report.sessions.is_empty() => return Err(unanswered.into()),
+                Err(unanswered) => {
+                    report.unanswered_group = Some(group.number());
+                    listed = Err(unanswered.into());
+                    break;
+                }
+            }
+        }
+        console.result(&report, |report| match report.sessions.is_empty() {
+            true => "no sessions".to_owned(),
+            false => table_of(&report.sessions),
+        });
+        if let Some(next) = &report.next {
+            console.warn(&format!(
+                "there may be more: repeat with --from {next}, or a higher --limit"
+            ));
+        }
+        listed
+    }
+
+    /// The groups to ask, ascending.
+    fn groups(&self, map: &Map) -> Result<Vec<GroupId>, Failure> {
+        let mut groups = match (&self.keyspace, self.group.map(GroupId::new)) {
+            (Some(name), _) => keyspaces::named(&map.keyspaces, name)?.groups.clone(),
+            (None, Some(group)) => demand_known(group, map).map(|()| vec![group])?,
+            (None, None) => map
+                .keyspaces
+                .iter()
+                .flat_map(|it| it.groups.clone())
+                .collect(),
+        };
+        groups.retain(|group| self.from.is_none_or(|from| from.group <= *group));
+        groups.sort_unstable();
+        Ok(groups)
+    }
+
+    /// Adds the sessions of a group, up to the limit. Each page has the whole timeout.
+    fn add_group(
+        &self,
+        globals: &Globals,
+        (map, group): (&Map, GroupId),
+        report: &mut Report,
+    ) -> Result<(), Unanswered> {
+        let from = self.from.filter(|from| from.group == group);
+        let mut next = Some(from.map_or(SessionId::new(0), |from| from.session));
+        while let Some(session) = next {
+            let left = self
+                .limit
+                .saturating_sub(u32::try_from(report.sessions.len()).unwrap_or(u32::MAX));
+            if left == 0 {
+                report.next = Some(SessionName { group, session }.to_string());
+                break;
+            }
+            let asked = SessionListRequest::new(group, session, left);
+            let page = ask_leader(
+                globals,
+                (map, group),
+                &asked,
+                Deadline::after(globals.timeout()),
+            )?;
+            report
+                .sessions
+                .extend(page.sessions.iter().map(|it| Row::new(map, group, it)));
+            next = page.next;
+        }
+        Ok(())
+    }
+}

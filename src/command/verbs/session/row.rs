@@ -1,0 +1,98 @@
+//! A session as the verbs name and show it.
+
+use crate::command::cluster::UNTOLD;
+use crate::command::terminal::{table, time};
+use margay_types::{GroupId, SessionId};
+use margay_wire::admin::{Map, SessionRow};
+use serde::Serialize;
+use std::fmt;
+use std::str::FromStr;
+
+/// `GROUP/NUMBER`: each group numbers its sessions by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SessionName {
+    pub(super) group: GroupId,
+    pub(super) session: SessionId,
+}
+
+impl FromStr for SessionName {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let name = text.split_once('/').and_then(|(group, session)| {
+            Some(Self {
+                group: GroupId::new(group.parse().ok()?),
+                session: SessionId::new(session.parse().ok()?),
+            })
+        });
+        name.ok_or("write GROUP/NUMBER as `session list` shows it, such as 2/17")
+    }
+}
+
+impl fmt::Display for SessionName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.group, self.session)
+    }
+}
+
+/// A session, for programs.
+#[derive(Serialize)]
+pub(super) struct Row {
+    id: String,
+    keyspace: Option<String>,
+    group: u32,
+    session: u64,
+    client: String,
+    /// Null if it has no connection to the leader.
+    address: Option<String>,
+    timeout_ms: u64,
+    silent_ms: u64,
+    pending_events: u64,
+    pending_outputs: u64,
+    /// Null unless an operator has expired it.
+    ends_in_ms: Option<u64>,
+}
+
+impl Row {
+    pub(super) fn new(map: &Map, group: GroupId, told: &SessionRow) -> Self {
+        let keyspace = map.keyspaces.iter().find(|it| it.groups.contains(&group));
+        let session = told.session;
+        Self {
+            id: SessionName { group, session }.to_string(),
+            keyspace: keyspace.map(|it| it.name.clone()),
+            group: group.number(),
+            session: session.number(),
+            client: told.client.to_string(),
+            address: told.address.clone(),
+            timeout_ms: told.timeout_ms,
+            silent_ms: told.silent_ms,
+            pending_events: told.pending_events,
+            pending_outputs: told.pending_outputs,
+            ends_in_ms: told.ends_in_ms,
+        }
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let or_untold = |it: &Option<String>| it.as_deref().unwrap_or(UNTOLD).to_owned();
+        let state = |ms| format!("expired, ends in {}", time(ms));
+        vec![
+            self.id.clone(),
+            or_untold(&self.keyspace),
+            self.client.clone(),
+            or_untold(&self.address),
+            time(self.timeout_ms),
+            time(self.silent_ms),
+            self.pending_events.to_string(),
+            self.pending_outputs.to_string(),
+            self.ends_in_ms.map_or_else(|| "open".to_owned(), state),
+        ]
+    }
+}
+
+/// The table of these sessions.
+pub(super) fn table_of<'a>(rows: impl IntoIterator<Item = &'a Row>) -> String {
+    let header = [
+        "SESSION", "KEYSPACE", "CLIENT", "FROM", "TIMEOUT", "SILENT", "EVENTS", "OUTPUTS", "STATE",
+    ];
+    table(&header, rows.into_iter().map(Row::cells))
+}

@@ -1,0 +1,81 @@
+//! The history in the node's log: what has happened, and is no problem that `health` would still show.
+//!
+//! ```text
+//!   groups     leaders, members, versions ──> summed up ──┐
+//!   commands   of operators, with their outcomes ─────────┼──> lines: at most so many ──> news
+//!   others     the bootstrap, nodes, slow writes ─────────┘
+//! ```
+//!
+//! Nothing depends on the journal, and it holds no keys, values or options of machines.
+
+mod commands;
+mod groups;
+mod lines;
+mod wording;
+
+use crate::codes::Code;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use commands::Commands;
+use groups::{Leaderless, Sums};
+use lines::Lines;
+use margay_wire::admin::{NodeRow, NodeTable};
+
+pub(crate) use groups::GroupJournal;
+
+/// What a shard has to tell, and has told lately.
+#[derive(Debug, Default)]
+pub(crate) struct Journal {
+    lines: Lines,
+    sums: Sums,
+    leaderless: Leaderless,
+    commands: Commands,
+}
+
+/// Is it worth waiting for more to say in the same line?
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Moment {
+    Running,
+    /// The shard ends after this turn.
+    Last,
+}
+
+impl<S: Seams> Shard<S> {
+    /// Periodic: writes the lines that are due.
+    pub(crate) fn write_journal(&mut self, moment: Moment) {
+        self.tell_commands(moment);
+        self.look_at_leaderless();
+        self.tell_sums(moment);
+        let context = &mut self.context;
+        context
+            .journal
+            .lines
+            .end_window(context.now_ns, moment, &mut context.news);
+    }
+
+    /// Writes a line, unless there were too many of its code.
+    pub(crate) fn record(&mut self, code: Code, text: &str) {
+        let context = &mut self.context;
+        context
+            .journal
+            .lines
+            .tell((code, None), text, &mut context.news);
+    }
+}
+
+/// What has changed between two tables of nodes. The first table that a node gets is no change.
+pub(crate) fn node_changes(before: &NodeTable, after: &NodeTable) -> Vec<String> {
+    let in_words = |row: &NodeRow| {
+        let end = row.end.map(|end| format!(": {end}")).unwrap_or_default();
+        format!("node {} ({}) is {}{end}", row.node, row.address, row.state)
+    };
+    let is_new = |row: &&NodeRow| {
+        let facts = (row.incarnation, &row.address, row.state);
+        !before
+            .rows
+            .iter()
+            .any(|it| (it.incarnation, &it.address, it.state) == facts)
+    };
+    let rows = after.rows.iter().filter(|_| !before.rows.is_empty());
+    rows.filter(is_new).map(in_words).collect()
+}

@@ -14,4 +14,4 @@ pub const JOURNAL_COMMANDS_MAX: usize = 256;
 pub const JOURNAL_PATIENCE_NS: u64 = 10_000_000_000;
 /// Most sessions in one answer to an operator, who asks again for the others.
 /// Test: `sessions_are_listed_page_by_page`.
-pub const SESSIONS_PER_PAGE_MAX: usize = 512;
+pub const SESSIONS_PER_PAGE_MAX: usize = 256;

@@ -146,3 +146,18 @@ fn a_keyspace_that_exists_otherwise_says_how() {
     let shown = cluster.succeeds(&["keyspace", "show", "locks", "-o", "json"]);
     assert!(shown.contains(r#""replicas":[1]"#), "{shown}");
 }
+
+#[test]
+fn the_first_change_of_a_node_is_in_the_log_with_who_asked_for_it() {
+    let cluster = Cluster::with_groups(1);
+    cluster.succeeds(&["node", "drain", "2"]);
+    eventually("both lines", || {
+        let logs: Vec<String> = cluster.nodes.iter().map(|node| node.log()).collect();
+        let is_told = logs
+            .iter()
+            .all(|log| log.matches("M250").count() == 1 && log.contains(") is draining"));
+        (is_told && logs.concat().contains("drain node 2 ("))
+            .then_some(())
+            .ok_or(logs)
+    });
+}

@@ -10,12 +10,12 @@ use margay_types::{ClientId, Rules, SessionId};
 use margay_wire::Refusal;
 use margay_wire::admin::{SessionExpire, SessionListRequest, SessionRow};
 
-const TIMEOUT_NS: u64 = 2_000_000_000;
+const TIMEOUT_NS: u64 = 4_000_000_000;
 
 fn holder(world: &mut World) -> Caller {
     let mut strategy = Strategy::default();
     strategy.renewal = Some(Renewal::Eager);
-    let mut caller = Caller::open(world, Program::new(2_000), strategy);
+    let mut caller = Caller::open(world, Program::new(4_000), strategy);
     caller.steps(world, 30);
     caller
 }
@@ -60,16 +60,19 @@ fn a_client_that_goes_on_is_told_and_gains_nothing_by_a_new_leader() {
     let mut caller = holder(&mut world);
     let since_ns = world.now_ns;
     expire(&mut world, leader);
-    world.crash(leader);
+    world.isolate(leader);
+    caller.program.unheard.extend([leader]);
     caller.until(&mut world, |it| it.lost.is_some());
     assert_eq!(caller.lost, Some(Refusal::SessionExpired));
-    let next = world.until("a leader", |world| leader_of(world, GROUP));
+    let next = world.until("another leader", |world| {
+        leader_of(world, GROUP).filter(|it| *it != leader)
+    });
     let mut operator = Client::operate(&mut world, next, 78);
     assert!(only_session(&mut world, &mut operator).ends_in_ms.is_some());
-    world.start(leader);
+    world.cuts.clear();
     while has_session(&mut world, next) {
         caller.steps(&mut world, 1);
-        assert!(world.now_ns < since_ns + 2 * TIMEOUT_NS);
+        assert!(world.now_ns < since_ns + TIMEOUT_NS + TIMEOUT_NS / 2);
     }
     assert!(world.now_ns >= since_ns + TIMEOUT_NS);
 }
@@ -99,7 +102,7 @@ fn sessions_are_listed_page_by_page() {
     world
         .shard(0)
         .on_client_origin(client.connection, "10.0.0.7:4711".to_owned());
-    client.fill(&mut world, 600);
+    client.fill(&mut world, 400);
     let mut operator = Client::operate(&mut world, 0, 2);
     let from = |first| SessionListRequest::new(GROUP, first, u32::MAX);
     let first = operator.insist(&mut world, &from(SessionId::new(0)));
@@ -107,7 +110,7 @@ fn sessions_are_listed_page_by_page() {
     let second = operator.insist(&mut world, &from(first.next.unwrap()));
     assert_eq!(second.next, None);
     let all = [first.sessions, second.sessions].concat();
-    assert_eq!(all.len(), 600);
+    assert_eq!(all.len(), 400);
     assert!(all.is_sorted_by(|a, b| a.session < b.session));
     assert_eq!(all[0].address.as_deref(), Some("10.0.0.7:4711"));
 }

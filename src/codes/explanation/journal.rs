@@ -31,13 +31,13 @@ pub(super) const LEADER_MISSING: Explanation = Explanation {
     danger: "If the other nodes say the same, commands of these groups wait. Nothing that was answered is lost.",
     done: "Goes on trying to elect a leader. M246 follows when there is one.",
     remedy: "`margay health` says whether the groups have a leader, and what they wait for.",
-    avoid: "Do not use `margay recover` while the missing nodes can come back.",
+    avoid: "Do not force a recovery while the missing nodes can come back.",
     concerns: &["margay health", "M246", "M304", "M305"],
 };
 
 pub(super) const LEADER_AGAIN: Explanation = Explanation {
     meaning: "Replicas of this node know a leader again, after M245. The line says for how long they had none.",
-    danger: "None.",
+    danger: "None: commands of these groups are served again.",
     done: "Serves these groups again.",
     remedy: "Read the lines between M245 and this one, on all nodes, to find the cause.",
     avoid: "Do not take it for the length of an outage: only this node may have been cut off.",
@@ -47,7 +47,7 @@ pub(super) const LEADER_AGAIN: Explanation = Explanation {
 pub(super) const MEMBERS_CHANGED: Explanation = Explanation {
     meaning: "Groups have other members. The node that leads them says so. A new replica first has no vote, and \
               becomes a voter when it has caught up, so a move is several lines.",
-    danger: "None.",
+    danger: "None. The group keeps its quorum at each step.",
     done: "Committed the new members.",
     remedy: "Nothing. `margay change list` shows what is under way, and why.",
     avoid: "Do not stop further nodes of a group while its members change.",
@@ -67,7 +67,7 @@ pub(super) const VERSIONS_RAISED: Explanation = Explanation {
 pub(super) const CLUSTER_FORMED: Explanation = Explanation {
     meaning: "A bootstrap has made this blank node part of a new cluster. The line has the name and id of the \
               cluster, and the number of the node.",
-    danger: "None.",
+    danger: "None. The cluster works once most of its nodes are formed.",
     done: "Wrote down that the data directory belongs to this cluster.",
     remedy: "Create a keyspace with `margay keyspace create`.",
     avoid: "Do not format the directory again to rename the cluster, unless its data may go.",
@@ -77,7 +77,7 @@ pub(super) const CLUSTER_FORMED: Explanation = Explanation {
 pub(super) const NODE_CHANGED: Explanation = Explanation {
     meaning: "This node has learnt that a node has come or gone, or has another state or address. A node that was \
               down says so when it is back.",
-    danger: "None.",
+    danger: "None by itself. `margay health` says if a group now lacks a replica.",
     done: "Follows the new table of nodes.",
     remedy: "Nothing. M251 in the log of the leader of group 0 says who asked for it.",
     avoid: "Do not start a node that is gone with its old data directory.",

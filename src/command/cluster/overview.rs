@@ -2,7 +2,7 @@
 
 use super::disk_warning::DiskWarning;
 use super::groups::{GroupOverview, GroupState};
-use super::reason::{Reason, reasons};
+use super::reason::{Reason, own_reasons, reasons};
 use super::survey::Survey;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{MapNode, MemberType, SpaceMark, Status};
@@ -68,7 +68,7 @@ impl Overview {
         let node = |node: &MapNode| match survey.status(node.node) {
             Some(status) => {
                 let lag_entries = lag.get(&node.node).copied().unwrap_or_default();
-                node_up(node, status, lag_entries)
+                node_up(survey, node, status, lag_entries)
             }
             None => node_down(node),
         };
@@ -133,9 +133,9 @@ impl GroupsOverview {
     }
 }
 
-fn node_up(node: &MapNode, status: &Status, lag_entries: u64) -> NodeOverview {
+fn node_up(survey: &Survey, node: &MapNode, status: &Status, lag_entries: u64) -> NodeOverview {
     let space = status.shards.iter().map(|shard| shard.space).max();
-    let state = if status.health.is_empty() {
+    let state = if own_reasons(survey, node.node).next().is_none() {
         "ok"
     } else {
         "unwell"

@@ -13,7 +13,7 @@ use super::survey::Survey;
 use crate::codes::{Code, program};
 use crate::command::terminal::{counted, time};
 use margay_types::{GroupId, NodeId, ShardId};
-use margay_wire::admin::{GroupStatus, ReplicaRole};
+use margay_wire::admin::{GroupStatus, HealthReason, ReplicaRole};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -114,18 +114,28 @@ fn of_node(survey: &Survey, node: NodeId) -> Vec<Reason> {
             ..Reason::new(failure.code(), text)
         }];
     }
-    let told = survey.status(node).map(|status| status.health.as_slice());
-    let told = told.unwrap_or_default().iter();
-    told.map(|reason| Reason {
-        code: reason.code,
-        node: address.clone(),
-        node_number: Some(node.number()),
-        since_ms: Some(reason.since_ms),
-        shard: reason.shard.map(ShardId::number),
-        group: reason.group.map(GroupId::number),
-        text: reason.text.clone(),
-    })
-    .collect()
+    own_reasons(survey, node)
+        .map(|reason| Reason {
+            code: reason.code,
+            node: address.clone(),
+            node_number: Some(node.number()),
+            since_ms: Some(reason.since_ms),
+            shard: reason.shard.map(ShardId::number),
+            group: reason.group.map(GroupId::number),
+            text: reason.text.clone(),
+        })
+        .collect()
+}
+
+/// The problems that a node reports. A leader is not blamed for a member that is behind because its disk hangs.
+pub(super) fn own_reasons(survey: &Survey, node: NodeId) -> impl Iterator<Item = &HealthReason> {
+    let is_of_hung_disk = move |reason: &HealthReason| {
+        let mut hung = survey.map.nodes.iter().filter(|it| hangs(survey, it.node));
+        reason.code == Code::MemberBehind.number()
+            && hung.any(|it| reason.text.starts_with(&format!("node {} is ", it.node)))
+    };
+    let told = survey.status(node).into_iter().flat_map(|it| &it.health);
+    told.filter(move |reason| !is_of_hung_disk(reason))
 }
 
 fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {

@@ -154,6 +154,15 @@ fn a_disk_that_hangs_is_not_taken_for_a_fault_of_the_network() {
     let hung = || reporting(follower(TWO), Code::DiskHangs, None);
     assert_eq!(codes(leader_that_waits(5_000), hung()), [240]);
     assert_eq!(codes(follower(ONE), hung()), [240, 305]);
+    let complaining = || {
+        let mut leader = reporting(leader_that_waits(0), Code::MemberBehind, None);
+        if let Seen::Up(status) = &mut leader {
+            status.health[0].text = "node 2 is 9 entries behind in 1 group".to_owned();
+        }
+        leader
+    };
+    assert_eq!(codes(complaining(), hung()), [240]);
+    assert_eq!(codes(complaining(), follower(TWO)), [217]);
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub(super) struct Commands {
 impl<S: Seams> Shard<S> {
     /// An operator's request has reached the shard that it is for.
     pub(crate) fn note_command(&mut self, to: Requester, request: &OperatorRequest) {
-        let Some(wording) = wording_of(request) else {
+        let Some(wording) = wording_of(request, &self.context.nodes) else {
             return;
         };
         self.tell_commands(Moment::Running);
@@ -77,7 +77,10 @@ impl<S: Seams> Shard<S> {
             Some(Ok(output)) => command.wording.outcome(&output),
             // The operator asks again, here or elsewhere.
             Some(Err(
-                Refusal::NotLeader { .. } | Refusal::NotReady { .. } | Refusal::UnknownGroup,
+                Refusal::NotLeader { .. }
+                | Refusal::NotReady { .. }
+                | Refusal::UnknownGroup
+                | Refusal::NotFormed,
             )) => return,
             Some(Err(Refusal::LeadershipLost { .. })) => {
                 "the leader changed; it may still take effect".to_owned()

@@ -19,7 +19,7 @@ use crate::shard::shard::Shard;
 use commands::Commands;
 use groups::{Leaderless, Sums};
 use lines::Lines;
-use margay_wire::admin::{NodeRow, NodeTable};
+use margay_wire::admin::NodeRow;
 
 pub(crate) use groups::GroupJournal;
 
@@ -63,19 +63,19 @@ impl<S: Seams> Shard<S> {
     }
 }
 
-/// What has changed between two tables of nodes. The first table that a node gets is no change.
-pub(crate) fn node_changes(before: &NodeTable, after: &NodeTable) -> Vec<String> {
+/// What has changed between two lists of nodes. One that came and went unseen is old history.
+pub(crate) fn node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String> {
     let in_words = |row: &NodeRow| {
         let end = row.end.map(|end| format!(": {end}")).unwrap_or_default();
-        format!("node {} ({}) is {}{end}", row.node, row.address, row.state)
+        let (node, address, incarnation) = (row.node, &row.address, row.incarnation);
+        format!(
+            "node {node} ({address}, incarnation {incarnation}) is {}{end}",
+            row.state
+        )
     };
-    let is_new = |row: &&NodeRow| {
-        let facts = (row.incarnation, &row.address, row.state);
-        !before
-            .rows
-            .iter()
-            .any(|it| (it.incarnation, &it.address, it.state) == facts)
+    let is_new = |row: &&NodeRow| match before.iter().find(|it| it.incarnation == row.incarnation) {
+        Some(known) => (&known.address, known.state) != (&row.address, row.state),
+        None => !row.is_gone(),
     };
-    let rows = after.rows.iter().filter(|_| !before.rows.is_empty());
-    rows.filter(is_new).map(in_words).collect()
+    after.iter().filter(is_new).map(in_words).collect()
 }

@@ -3,10 +3,12 @@
 //! A request gets a line unless it is named here as one that changes nothing. One that is not named at all gets a line
 //! with the name of its type.
 
+use crate::shard::membership::NodeStates;
 use margay_types::{Incarnation, NodeId};
 use margay_wire::admin::{
-    Intent, KeyspaceCreate, NodeAddress, NodeChange, NodeChangeRequest, NodeReplace,
-    OperatorRequest, Order, RecoverStep, RecoveryAction, Request, UpgradeRequest, read_answer,
+    ClusterSetting, Intent, KeyspaceCreate, NodeAddress, NodeChange, NodeChangeRequest,
+    NodeReplace, OperatorRequest, Order, RecoverStep, RecoveryAction, Request, UpgradeRequest,
+    read_answer,
 };
 use margay_wire::genesis::Genesis;
 use std::fmt::{self, Debug, Display};
@@ -47,7 +49,7 @@ impl Display for Wording {
 
 /// `None` if the request changes nothing.
 #[expect(clippy::too_many_lines, reason = "a table: one arm for each request")]
-pub(super) fn wording_of(request: &OperatorRequest) -> Option<Wording> {
+pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Option<Wording> {
     use OperatorRequest as Asked;
     let group = request.group();
     let unless_planned = |intent: Intent| (intent == Intent::Begin).then_some(());
@@ -79,7 +81,7 @@ pub(super) fn wording_of(request: &OperatorRequest) -> Option<Wording> {
             let NodeChangeRequest::Make(change) = it else {
                 return None;
             };
-            Wording::of(it, node_change(change))
+            Wording::of(it, node_change(change, nodes))
         }
         Asked::AddressesSet(it) => Wording::of(it, addresses(&it.0)),
         Asked::ChangeOrder(it) => {
@@ -87,7 +89,9 @@ pub(super) fn wording_of(request: &OperatorRequest) -> Option<Wording> {
             Wording::of(it, order(&it.order))
         }
         Asked::Settings(it) => match it.put.as_ref()? {
-            (name, Some(value)) => Wording::of(it, format!("set {name} to {value}")),
+            (name, Some(value)) => {
+                Wording::of(it, format!("set {name} to {}", setting(name, *value)))
+            }
             (name, None) => Wording::of(it, format!("set {name} to its default")),
         },
         Asked::GroupTransfer(it) => {
@@ -149,6 +153,14 @@ fn creation(asked: &KeyspaceCreate) -> String {
     )
 }
 
+fn setting(name: &str, value: u64) -> String {
+    match ClusterSetting::named(name).and_then(|it| it.word(value)) {
+        Some(word) => word.to_owned(),
+        None if value == ClusterSetting::NEVER => "never".to_owned(),
+        None => format!("{value} ms"),
+    }
+}
+
 fn replacement(asked: &NodeReplace) -> String {
     match asked {
         NodeReplace::Replace { new, .. } => format!("replace node {} by {}", new.node, new.address),
@@ -177,25 +189,23 @@ fn raise(asked: &UpgradeRequest) -> Option<Wording> {
     Some(Wording { text, outcome })
 }
 
-fn node_change(change: &NodeChange) -> String {
-    let of = |incarnation: &Incarnation| {
-        format!(
-            "{} the node with incarnation {incarnation}",
-            variant_in_words(change)
-        )
+fn node_change(change: &NodeChange, nodes: &NodeStates) -> String {
+    let name = |node: &Incarnation| match nodes.row_of(*node) {
+        Some(row) => format!("node {} ({})", row.node, row.address),
+        None => format!("the node with incarnation {node}"),
     };
     match change {
         NodeChange::Join { address, .. } => format!("join {address}"),
         NodeChange::Move(moved) => addresses(moved),
         NodeChange::Zone(node, zone) => {
-            format!("put the node with incarnation {node} into zone {zone}")
+            format!("put {} into zone {zone}", name(node))
         }
         NodeChange::Activate(node)
         | NodeChange::Drain(node)
         | NodeChange::Undrain(node)
         | NodeChange::Leave(node)
         | NodeChange::Release(node)
-        | NodeChange::Remove(node) => of(node),
+        | NodeChange::Remove(node) => format!("{} {}", variant_in_words(change), name(node)),
         NodeChange::Merge { .. } => "settle the nodes after a recovery".to_owned(),
         _ => variant_in_words(change),
     }

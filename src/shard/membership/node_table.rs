@@ -21,7 +21,7 @@ use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, StorageError};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, NodeId, Revision, Rules, ShardId};
+use margay_types::{GroupId, Incarnation, NodeId, Revision, Rules, ShardId};
 use margay_wire::admin::system::NodeRows;
 use margay_wire::admin::{KeptNodes, NodeEnd, NodeRow, NodeState, NodeTable};
 use margay_wire::frame::{AnyFrame, AnyKind};
@@ -90,6 +90,11 @@ impl NodeStates {
     pub(crate) fn state_of(&self, node: NodeId) -> Option<NodeState> {
         let at = self.rows.binary_search_by_key(&node, |row| row.node);
         Some(self.rows[at.ok()?].state)
+    }
+
+    /// The row of a data directory, unless it is gone.
+    pub(crate) fn row_of(&self, incarnation: Incarnation) -> Option<&NodeRow> {
+        self.rows.iter().find(|row| row.incarnation == incarnation)
     }
 
     /// Shall a node lead only what no other can?
@@ -172,7 +177,11 @@ impl<S: Seams> Shard<S> {
         if self.own_end().is_some() {
             return;
         }
-        for text in node_changes(&self.membership.nodes.kept.table, &table) {
+        let before = match self.membership.nodes.is_in_force() {
+            true => &self.membership.nodes.kept.table.rows,
+            false => &self.context.nodes.rows,
+        };
+        for text in node_changes(before, &table.rows) {
             self.record(Code::NodeChanged, &text);
         }
         let kept = &mut self.membership.nodes.kept;

@@ -90,14 +90,9 @@ impl Create {
                 let what = format!("`{}` keeps entries, and that", self.machine);
                 return Err(self.rules_needed(&what, Rules::KEEPING));
             }
-            KeyspaceCreated::Refused(refusal @ KeyspaceRefusal::Exists) => {
-                let failure = self.refused(&refusal, &offers);
-                return Err(match self.difference(globals) {
-                    Some(difference) => failure.with("it has", difference),
-                    None => failure,
-                });
+            KeyspaceCreated::Refused(refusal) => {
+                return Err(self.refused(&refusal, &offers, globals));
             }
-            KeyspaceCreated::Refused(refusal) => return Err(self.refused(&refusal, &offers)),
         };
         let remark = offers.remark(&self.machine, keyspace.machine_version);
         if let Some(remark) = remark.filter(|_| !existed && self.machine_version == 1) {
@@ -181,13 +176,24 @@ impl Create {
         )
     }
 
-    fn refused(&self, refusal: &KeyspaceRefusal, offers: &MachineOffers<'_>) -> Failure {
+    fn refused(
+        &self,
+        refusal: &KeyspaceRefusal,
+        offers: &MachineOffers<'_>,
+        globals: &Globals,
+    ) -> Failure {
         let failure = Failure::new(Code::Refused).with("keyspace", &self.name);
         match refusal {
             KeyspaceRefusal::Exists => failure
                 .with(
                     "reason",
                     "a keyspace with this name exists, but with other settings",
+                )
+                .with(
+                    "it has",
+                    self.difference(globals)
+                        .as_deref()
+                        .unwrap_or("unknown ones"),
                 )
                 .remedy(format!(
                     "margay keyspace show {}   shows it; take another name",

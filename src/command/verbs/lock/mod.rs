@@ -65,7 +65,7 @@ pub(crate) struct Lock {
     #[arg(long, default_value = "locks")]
     keyspace: String,
 
-    /// Give up after this time; --timeout only limits reaching the cluster [default: never]
+    /// Give up after this time [default: never]
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     wait: Option<Duration>,
 

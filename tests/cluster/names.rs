@@ -87,6 +87,14 @@ fn a_peer_whose_name_does_not_resolve_any_more_is_told_once_and_found_where_it_w
     let Some((mut cluster, names)) = cluster_by_names() else {
         return;
     };
+    // Two followers may not have met yet, so the third node leads until both others have heard it.
+    let group = cluster.groups()[0];
+    eventually("both others have reached the third node", || {
+        cluster.operator(&["group", "transfer", &group.to_string(), "--to", "3"]);
+        let leader = |node: &Node| replica(node, group).ok()?.leader.map(|it| it.number());
+        let leaders: Vec<_> = cluster.nodes.iter().map(leader).collect();
+        (leaders == [Some(3); 3]).then_some(()).ok_or(leaders)
+    });
     let mut load = Load::start(&cluster, Shape::default());
     names.forget();
     cluster.nodes[2].kill();

@@ -135,6 +135,12 @@ codes! {
     NodeLeft = 131, Done, "the node has left its cluster";
     /// A node has not finished what a verb asked of it in time. It goes on.
     NodeNotDone = 132, ConditionFalse, "the node is not done yet";
+    /// A shard of the node still reads its log, so the node is not ready.
+    NodeRecovering = 133, Done, "the node still reads its log";
+    /// The node is joining, draining or leaving, so it is not ready.
+    NodeNotActive = 134, Done, "the node is not active";
+    /// The address in `http.listen` is in use, or this machine does not have it.
+    HttpRefused = 135, Configuration, "the HTTP port cannot be opened";
     /// A node that starts waits for its address or its data directory.
     StartWaits = 136, Done, "the start waits for an address or a disk";
     /// The data directory is on tmpfs, or on a disk that is made of memory.

@@ -24,6 +24,7 @@ pub mod codes;
 mod command;
 pub mod config;
 pub mod limits;
+mod monitor;
 pub mod runtime;
 mod server;
 mod service;

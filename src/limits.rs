@@ -19,6 +19,7 @@
 
 mod journal;
 mod kept;
+pub mod monitor;
 
 pub use self::{journal::*, kept::*};
 

@@ -8,15 +8,17 @@ mod preparation;
 
 use self::preparation::{Preparation, Publisher};
 use crate::codes::Code;
-use crate::command::Start;
+use crate::command::{Start, describe_cluster};
 use crate::config::Config;
 use crate::limits;
+use crate::limits::monitor::HTTP_DESCRIPTORS;
+use crate::monitor::{Monitor, Setup};
 use crate::runtime::disk_probe::{self, DiskFacts, Hazard};
 use crate::runtime::host::service_manager::Notifier;
 use crate::runtime::probe;
 use crate::runtime::{
     CoreSeams, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, RuntimeError, ShardCore,
-    Shards,
+    ShardPlacement, Shards,
 };
 use crate::shard::{BootError, BootPlace, NodeFacts, Process, Shard, boot, prepare, timeout_ticks};
 use crate::storage::manifest::ManifestError;
@@ -56,6 +58,10 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         signals,
         lock,
     } = start;
+    let reserved = config.http_listen.map_or(0, |_| HTTP_DESCRIPTORS);
+    let shares = probe::descriptor_shares_beside(probe::process_limits(), shards.len(), reserved)?;
+    // It comes before the first write, so that it answers if the disk does not.
+    let monitor = monitor(&config, &shards, shares.clients_max)?;
     let disk = disk_probe::probe(&config.data)?;
     if let Some(hazard) = disk.hazard {
         hazard.warn(&config.data);
@@ -63,7 +69,6 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     let data = config.data.clone();
     let [life, seed, secret] = draw()?;
     let life = ProcessLife::new(life);
-    let shares = probe::descriptor_shares(probe::process_limits(), shards.len())?;
     let plan = Plan {
         log: LogOptions {
             segments_max: shares.segments_max,
@@ -82,6 +87,7 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     let executor = Executor::start(
         ExecutorConfig {
             kept: Some(Arc::new(kept)),
+            clients_max: shares.clients_max,
             ..ExecutorConfig::new(shards, config.listen)
         },
         Some(&signals),
@@ -90,6 +96,9 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     tracing::info!(address = %executor.address(), "listening");
     let shards = executor.shards();
     let notifier = Notifier::start(shards.numbers().map(|it| shards.facts_of(it)).collect());
+    if let Some(monitor) = &monitor {
+        monitor.attach(&executor);
+    }
     let watch = watch(&data, &lock, executor.shards());
     let ended = executor.wait();
     drop(notifier);
@@ -102,6 +111,24 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         }),
         None => ended.map(|exit| exit.failure),
     }
+}
+
+/// Opens the HTTP port, if there is to be one.
+fn monitor(
+    config: &Config,
+    shards: &[ShardPlacement],
+    clients_max: usize,
+) -> Result<Option<Monitor>, RuntimeError> {
+    let start = |listen| {
+        Monitor::start(Setup {
+            listen,
+            data: config.data.clone(),
+            shards: shards.to_vec(),
+            clients_max,
+            describe: describe_cluster,
+        })
+    };
+    config.http_listen.map(start).transpose()
 }
 
 /// Stops all shards if the data directory disappears. The watch starts with the first shard, because the logs are

@@ -14,6 +14,7 @@ mod host;
 mod journal;
 mod lock;
 mod log;
+mod monitor;
 mod nodes;
 mod process;
 mod reaching;
@@ -77,6 +78,9 @@ impl Code {
             Self::NodeGone => &nodes::NODE_GONE,
             Self::NodeLeft => &nodes::NODE_LEFT,
             Self::NodeNotDone => &nodes::NODE_NOT_DONE,
+            Self::NodeRecovering => &monitor::NODE_RECOVERING,
+            Self::NodeNotActive => &monitor::NODE_NOT_ACTIVE,
+            Self::HttpRefused => &monitor::HTTP_REFUSED,
             Self::StartWaits => &host::START_WAITS,
             Self::DataInMemory => &host::DATA_IN_MEMORY,
             Self::NoFlushes => &host::NO_FLUSHES,

@@ -24,6 +24,7 @@ use std::ffi::OsString;
 use terminal::{Console, Outcome, print_error_object};
 use verbs::Verb;
 
+pub(crate) use cluster::describe_cluster;
 pub use verbs::decisions;
 pub(crate) use verbs::{Program, Start};
 

@@ -50,6 +50,8 @@ pub struct Config {
     pub data: PathBuf,
     /// `listen`: the address that clients and other nodes connect to.
     pub listen: SocketAddr,
+    /// `http.listen`: the address of metrics, probes and the page, if there is one.
+    pub http_listen: Option<SocketAddr>,
     /// `shards.cores`: the cores that run a shard.
     pub cores: Cores,
     /// `log.*`.
@@ -95,6 +97,8 @@ impl Config {
     fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
         let data = layers.value(&setting::DATA, value::path, problems);
         let listen = layers.value(&setting::LISTEN, value::address, problems);
+        let http_listen = layers.value(&setting::HTTP_LISTEN, value::optional_address, problems);
+        problems.extend(shared_port(layers, listen, http_listen.flatten()));
         let cores = layers.value(&setting::CORES, Cores::parse, problems);
         let in_flight_writes = layers.value(&setting::IN_FLIGHT_WRITES, value::number, problems);
         let segment_bytes = layers.value(&setting::SEGMENT_BYTES, value::blocks, problems);
@@ -104,6 +108,7 @@ impl Config {
             election_timeout_min_ms: timeout_ms?,
             data: data?,
             listen: listen?,
+            http_listen: http_listen?,
             cores: cores?,
             log: LogConfig {
                 in_flight_writes: in_flight_writes?,
@@ -112,6 +117,21 @@ impl Config {
             },
         })
     }
+}
+
+/// The problem if `http.listen` would take the port of `listen`.
+fn shared_port(
+    layers: &Layers,
+    listen: Option<SocketAddr>,
+    http: Option<SocketAddr>,
+) -> Option<Problem> {
+    let (listen, http, key) = (listen?, http?, setting::HTTP_LISTEN.key);
+    let is_any = listen.ip().is_unspecified() || http.ip().is_unspecified();
+    let is_shared = listen.port() == http.port() && (is_any || listen.ip() == http.ip());
+    let (text, source) = layers.get(key).filter(|_| is_shared)?;
+    let problem = Problem::new(Code::ValueRefused, Subject::Setting(key.to_owned()));
+    let problem = problem.value(text).source(source.clone());
+    Some(problem.reason("`listen` has this port; the usual one is 7480"))
 }
 
 #[cfg(test)]
@@ -125,6 +145,28 @@ mod tests {
         let config = Config::new(&layers).expect("nothing is wrong");
         assert_eq!(config.data, PathBuf::from("/data/n1"));
         assert_eq!(config.cores, Cores::Auto);
+    }
+
+    #[test]
+    fn the_http_port_is_off_or_a_whole_address_of_its_own() {
+        let read = |text: &str| {
+            let mut layers = Layers::new();
+            layers.add_set("data=/data/n1");
+            layers.add_set(&format!("http.listen={text}"));
+            Config::new(&layers).ok().map(|config| config.http_listen)
+        };
+        assert_eq!(read("off"), Some(None));
+        assert_eq!(read("[::1]:7480"), Some("[::1]:7480".parse().ok()));
+        for wrong in [
+            "",
+            "on",
+            "7480",
+            "127.0.0.1",
+            "127.0.0.1:0",
+            "127.0.0.1:7400",
+        ] {
+            assert_eq!(read(wrong), None, "{wrong}");
+        }
     }
 
     #[test]

@@ -132,6 +132,16 @@ pub(super) const LISTEN: Setting = Setting {
     restart: Restart::Needed,
 };
 
+pub(super) const HTTP_LISTEN: Setting = Setting {
+    key: "http.listen",
+    default: Some("off"),
+    range: None,
+    unit: "off, or address:port",
+    consequence: "the address of the node's metrics, probes and page, usually with port 7480; it changes nothing and \
+                  asks for no password, and shows the names of nodes and keyspaces to whoever reaches it",
+    restart: Restart::Needed,
+};
+
 pub(super) const CORES: Setting = Setting {
     key: "shards.cores",
     default: Some("auto"),
@@ -183,9 +193,10 @@ pub(super) const ELECTION_TIMEOUT_MIN: Setting = Setting {
 };
 
 /// All settings, in the order of the reference.
-pub const SETTINGS: [&Setting; 7] = [
+pub const SETTINGS: [&Setting; 8] = [
     &DATA,
     &LISTEN,
+    &HTTP_LISTEN,
     &CORES,
     &IN_FLIGHT_WRITES,
     &SEGMENT_BYTES,

@@ -22,6 +22,15 @@ pub(super) fn address(_: &Setting, text: &str) -> Result<SocketAddr, String> {
     address.map_err(|_| "it must be an IP address with a port, such as 0.0.0.0:7400".to_owned())
 }
 
+/// An address that has no default port, or `off`.
+pub(super) fn optional_address(_: &Setting, text: &str) -> Result<Option<SocketAddr>, String> {
+    match text.trim().parse::<SocketAddr>() {
+        Ok(address) if address.port() != 0 => Ok(Some(address)),
+        _ if text.trim() == "off" => Ok(None),
+        _ => Err("it must be off, or an IP address with a port, such as 127.0.0.1:7480".to_owned()),
+    }
+}
+
 /// A count, within the setting's range.
 pub(super) fn number(setting: &Setting, text: &str) -> Result<u64, String> {
     let number = text

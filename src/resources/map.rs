@@ -33,8 +33,8 @@ use core::error::Error;
 use core::fmt;
 use core::time::Duration;
 use margay_machine::{
-    Answer, Apply, Commit, Context, Machine, Residual, SessionChange, SessionId, TimerKey, View,
-    operations, shared,
+    Answer, Apply, Commit, Context, Fullness, Machine, Residual, SessionChange, SessionId,
+    TimerKey, View, operations, shared,
 };
 use serde::{Deserialize, Serialize};
 use state::entry_bytes;
@@ -328,6 +328,10 @@ impl Machine for Map {
 
     fn on_timer(&mut self, (_, session): TimerKey, context: &mut Context<Self>) {
         self.clear(session, context);
+    }
+
+    fn fullness(&self) -> Option<Fullness> {
+        Some(Fullness::new(self.state_bytes).limited(self.state_bytes, self.limits.state_bytes_max))
     }
 }
 

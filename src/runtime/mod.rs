@@ -43,4 +43,5 @@ pub use host::placement::{ShardPlacement, allowed_cores, parse_core_list};
 pub use host::signal::Signals;
 pub use host::{disk_probe, huge_pages, probe};
 pub use kernel::buffers::ReceiveBufferSizes;
+pub(crate) use kernel::listener::bind;
 pub use sockets::outbox::RingOutbox;

@@ -7,7 +7,7 @@ use crate::shard::facts::NodeFacts;
 use crate::shard::group::agenda::Agenda;
 use crate::shard::group::budget::Budget;
 use crate::shard::group::reads::Deferred;
-use crate::shard::health::Notices;
+use crate::shard::health::{Meters, Notices};
 use crate::shard::journal::Journal;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::clock::Clock;
@@ -99,6 +99,8 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) journal: Journal,
     /// The addresses of clients and operators.
     pub(crate) origins: Origins,
+    /// What is counted for the metrics.
+    pub(crate) meters: Meters,
     /// The first failure of the log in this turn. It ends the shard.
     pub(crate) failure: Option<StorageError>,
 }
@@ -144,6 +146,7 @@ impl<S: Seams> ShardContext<S> {
             news: Notices::default(),
             journal: Journal::default(),
             origins: Origins::default(),
+            meters: Meters::default(),
             agenda: Agenda::default(),
             budget: Budget::default(),
             failure: None,
@@ -157,6 +160,7 @@ impl<S: Seams> ShardContext<S> {
 
     /// Answers a request with a refusal.
     pub(crate) fn refuse(&mut self, to: Requester, head: ResponseHead, refusal: &Refusal) {
+        self.meters.on_refused(refusal.code());
         self.responses.refused(to, head, refusal, &mut self.outbox);
     }
 

@@ -75,6 +75,7 @@ pub use disk::recovery::{DamagedGroup, RecoveredReplica, RecoveredReplicas, Repl
 pub use disk::{boot, recovery};
 pub use facts::NodeFacts;
 pub use health::News;
+pub(crate) use health::{Counts, Inventory, KeyspaceInventory, Latencies, Pulse};
 pub use inspection::ReplicaView;
 pub use links::address::{ConnectionId, PeerAddress, PeerId};
 pub use links::clock::Clock;

@@ -266,6 +266,7 @@ impl<S: Seams> Shard<S> {
         }
         let (log_durable, now_ns) = (self.context.log.durable(), self.context.now_ns);
         self.context.pacer.on_write_completed(log_durable, now_ns);
+        self.context.meters.on_write_completed(log_durable, now_ns);
         self.on_records_durable(log_durable);
         self.start_repaired();
         self.start_invited();
@@ -346,6 +347,7 @@ impl<S: Seams> Shard<S> {
         if let Some(newest) = self.context.log.newest_submitted() {
             let now_ns = self.context.now_ns;
             self.context.pacer.on_write_submitted(newest, now_ns);
+            self.context.meters.on_write_submitted(newest, now_ns);
         }
     }
 

@@ -1,6 +1,6 @@
 //! A cluster in the foreground, from one command: it serves, it survives a node, and it leaves nothing behind.
 
-use crate::harness::{Dev, eventually, margay, text};
+use crate::harness::{Dev, Http, eventually, margay, text};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -65,6 +65,12 @@ fn a_cluster_in_the_foreground_serves_survives_a_node_and_leaves_nothing() {
     assert!(pushed.status.success(), "{pushed:?}");
     let healthy = operator(&ready, &["health", "--wait"]);
     assert_eq!(healthy.status.code(), Some(0), "{healthy:?}");
+
+    for node in ready["nodes"].as_array().expect("a list") {
+        let page = node["http"].as_str().expect("text");
+        let address = page.trim_start_matches("http://").trim_end_matches('/');
+        Http::at(address).says("/readyz", 200, "ready");
+    }
 
     let nodes = processes(&ready);
     kill_process(nodes[1], Signal::KILL).expect("it runs");

@@ -29,6 +29,7 @@
 //! * `full_disk` — a node on a disk that has no room left.
 //! * `hostile_peers` — connections that pass for one of us.
 //! * `measurements` — what the load generator tells of runs that do not go well.
+//! * `monitoring` — metrics, probes and the page, also for Prometheus and a browser.
 //! * `open_loop` — the load generator at a given rate.
 //! * `studies` — its faults, threads, sweeps and pages.
 //! * `hosts` — offline cores, quotas, disks that are not durable, and root.
@@ -79,6 +80,7 @@ mod lost_entries;
 mod manual;
 mod many_groups;
 mod measurements;
+mod monitoring;
 mod moves;
 mod names;
 mod nodes;

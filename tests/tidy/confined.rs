@@ -47,6 +47,7 @@ const CONFINED: [Confined; 13] = [
             "src/runtime/",
             "src/command/",
             "src/client/drivers/epoll.rs",
+            "src/monitor/",
             "src/client/look_up.rs",
             "src/client/operator/",
             "src/client/fake_server.rs",
@@ -107,7 +108,7 @@ const CONFINED: [Confined; 13] = [
     Confined {
         word: "tokio",
         places: &[
-            "src/admin/http.rs",
+            "src/monitor/",
             "src/client/lib.rs",
             "src/client/asynchronous/",
             "src/client/drivers/tokio/",

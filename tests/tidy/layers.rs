@@ -27,7 +27,7 @@ const ROOTS: [&str; 4] = ["lib", "main", "server", "service"];
 const LEAVES: [&str; 1] = ["codes"];
 
 /// The architecture's table. `types` holds ids without behaviour, so all may import it; its `lib.rs` says why.
-const LAYERS: [Layer; 18] = [
+const LAYERS: [Layer; 19] = [
     layer("types", &[]),
     layer("raft", &["types"]),
     layer("machine", &["types"]),
@@ -52,6 +52,8 @@ const LAYERS: [Layer; 18] = [
             "shard", "storage", "wire", "admin", "machine", "config", "limits", "types",
         ],
     ),
+    // The HTTP port of a node looks at the shards from a thread of its own.
+    layer("monitor", &["runtime", "shard", "wire", "limits", "types"]),
     layer(
         "command",
         &[
@@ -62,6 +64,7 @@ const LAYERS: [Layer; 18] = [
             "config",
             "admin",
             "runtime",
+            "monitor",
             "limits",
             "types",
         ],

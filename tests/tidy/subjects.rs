@@ -19,7 +19,11 @@ const HOLDERS: [&str; 6] = [
 ];
 
 /// Structs with open fields that are nobody's state: name, and what it is.
-const PLAIN_DATA: [(&str, &str); 4] = [
+const PLAIN_DATA: [(&str, &str); 8] = [
+    ("Counts", "what a shard has counted"),
+    ("Pulse", "a copy of a shard's own numbers"),
+    ("Inventory", "sums over the replicas of a shard"),
+    ("KeyspaceInventory", "the same for one keyspace"),
     ("News", "a line for the node's log"),
     ("ReplicaView", "what the simulator sees of a replica"),
     ("Opening", "the decoded beginning of a checkpoint"),

@@ -54,6 +54,12 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
             .with("reason", message)
             .remedy("check that nothing in the directory was moved, changed or deleted, and that its disk works;")
             .remedy("if there are other members, leave this node down and check them: margay status"),
+        RuntimeError::Core {
+            message,
+            code: Code::HttpRefused,
+        } => failure
+            .with("reason", message)
+            .remedy("set `http.listen` to a free port above 1023 on an address of this machine, or to off"),
         RuntimeError::Core { message, code: _ } => failure.with("reason", message),
     }
 }

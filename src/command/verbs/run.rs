@@ -77,11 +77,18 @@ impl Run {
         for (code, text) in warnings {
             tracing::warn!(%code, "{text}");
         }
-        if patience
-            .wait_for_address(start.config.listen, &start.signals)?
-            .is_break()
+        for address in start
+            .config
+            .http_listen
+            .into_iter()
+            .chain([start.config.listen])
         {
-            return Ok(Exit::Done);
+            if patience
+                .wait_for_address(address, &start.signals)?
+                .is_break()
+            {
+                return Ok(Exit::Done);
+            }
         }
         huge_pages::refuse();
         let data = start.config.data.clone();

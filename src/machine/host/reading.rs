@@ -6,6 +6,7 @@ use crate::entries::command_header::{CommandView, HeaderError, Level};
 use crate::entries::limits::{Limits, OUTPUT_OVERHEAD_BYTES};
 use crate::host::host::{Host, Stopped};
 use crate::interface::context::View;
+use crate::interface::fullness::Fullness;
 use crate::interface::operations::{SKIP, Unfit};
 use crate::results::code::Code;
 use crate::results::event::{Awaited, Event};
@@ -373,6 +374,14 @@ impl Host {
     #[must_use]
     pub fn stopped(&self) -> Option<&Stopped> {
         self.stopped.as_deref()
+    }
+
+    /// What the machine says about its size. `None` if it says nothing, has stopped, or panics.
+    #[must_use]
+    pub fn fullness(&self) -> Option<Fullness> {
+        let (machine, mut fullness) = (self.machine.as_ref()?, None);
+        (self.guard)(&mut || fullness = machine.fullness()).ok()?;
+        fullness
     }
 
     /// The machine's name, and the version that is in force.

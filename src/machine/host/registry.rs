@@ -7,6 +7,7 @@ use crate::entries::limits::Limits;
 use crate::entries::settings::{OutputLimit, Settings};
 use crate::guard::{self, Guard};
 use crate::interface::context::{Context, SessionChange, View};
+use crate::interface::fullness::Fullness;
 use crate::interface::machine::Machine;
 use crate::interface::operations::{Call, Frozen, Operations, Thawed, Unfit};
 use crate::interface::surroundings::Surroundings;
@@ -49,6 +50,7 @@ pub(crate) trait AnyMachine: core::any::Any {
     ) -> Result<(), Unfit>;
     fn freeze(&self, version: u32) -> Box<dyn Frozen>;
     fn digest(&self, digest: &mut Digest);
+    fn fullness(&self) -> Option<Fullness>;
     fn raise(self: Box<Self>, version: u32, options: &[u8]) -> Made;
 }
 
@@ -104,6 +106,10 @@ impl<M: Operations> AnyMachine for M {
 
     fn digest(&self, digest: &mut Digest) {
         Machine::digest(self, digest);
+    }
+
+    fn fullness(&self) -> Option<Fullness> {
+        Machine::fullness(self)
     }
 
     fn raise(self: Box<Self>, version: u32, options_bytes: &[u8]) -> Made {

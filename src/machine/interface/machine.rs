@@ -4,6 +4,7 @@ use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::digest::Digest;
 use crate::encoding::pieces::{DecodeError, Sink};
 use crate::interface::context::{Commit, Context, SessionChange, View};
+use crate::interface::fullness::Fullness;
 use crate::interface::surroundings::PublishError;
 use crate::interface::timers::TimerKey;
 use crate::kept::entry::Live;
@@ -140,6 +141,12 @@ pub trait Machine: Sized + 'static {
     /// this for state that is restored but not part of the residual.
     fn digest(&self, digest: &mut Digest) {
         let _ = digest;
+    }
+
+    /// How large the state is, and how near to its limits, for the metrics of the keyspace. Any replica may be asked
+    /// once a second, so it must be quick. It has no effect on the state, so a change needs no new version.
+    fn fullness(&self) -> Option<Fullness> {
+        None
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod context;
 #[doc(hidden)]
 pub mod expansion;
+pub(crate) mod fullness;
 #[doc(hidden)]
 pub mod kept_expansion;
 mod listing;

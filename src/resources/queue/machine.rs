@@ -1,6 +1,6 @@
 //! The machine: how items move between queue, lease and pile, and the work of its one timer.
 
-use crate::queue::operations::{BATCH_ITEMS_MAX, Limits, Ready, Receipt};
+use crate::queue::operations::{BATCH_ITEMS_MAX, Limits, QUEUES_MAX, Ready, Receipt};
 use crate::queue::state::{Chore, Lane, Owner, State};
 use crate::queue::store::{Key, Name, Store};
 use alloc::string::String;
@@ -8,7 +8,9 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Reverse;
 use core::time::Duration;
-use margay_machine::{Context, Digest, Machine, Residual, SessionChange, SessionId, TimerKey};
+use margay_machine::{
+    Context, Digest, Fullness, Machine, Residual, SessionChange, SessionId, TimerKey,
+};
 
 /// The timer for the earliest chore.
 const TIMER: TimerKey = (1, 0);
@@ -292,6 +294,20 @@ impl Machine for Queues {
 
     fn digest(&self, digest: &mut Digest) {
         self.store.digest(digest);
+    }
+
+    /// Each queue has limits of its own, so the fullest one counts.
+    fn fullness(&self) -> Option<Fullness> {
+        let (mut state_bytes, mut items, mut bytes) = (0, 0, 0);
+        for usage in self.store.usages() {
+            state_bytes += usage.bytes;
+            (items, bytes) = (usage.items.max(items), usage.bytes.max(bytes));
+        }
+        let fullness = Fullness::new(state_bytes)
+            .limited(items, self.limits.queue_items_max)
+            .limited(bytes, self.limits.queue_bytes_max)
+            .limited(self.state.queues.len() as u64, QUEUES_MAX as u64);
+        Some(fullness)
     }
 }
 

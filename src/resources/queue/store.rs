@@ -58,6 +58,10 @@ impl Store {
         self.usage.get(name).copied().unwrap_or_default()
     }
 
+    pub(super) fn usages(&self) -> impl Iterator<Item = &Usage> {
+        self.usage.values()
+    }
+
     pub(super) fn bytes(&self, key: Key) -> Option<&[u8]> {
         self.items.get(&key).map(|bytes| &***bytes)
     }

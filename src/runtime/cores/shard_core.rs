@@ -38,6 +38,11 @@ impl ShardCore {
         }
     }
 
+    /// The shard, for a visitor who looks at it.
+    pub(crate) fn shard(&mut self) -> &mut Shard<RingSeams> {
+        &mut self.shard
+    }
+
     /// Stops at once, as after a write that failed: nothing more is acknowledged.
     pub(crate) fn give_up(&mut self, code: Code) {
         self.failure.get_or_insert(code);

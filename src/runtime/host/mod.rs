@@ -14,3 +14,4 @@ mod root;
 pub(crate) mod service_manager;
 pub(crate) mod signal;
 pub(crate) mod survey;
+pub(crate) mod usage;

@@ -201,6 +201,7 @@ impl Group {
                 let now_ns = context.clock.now_ns();
                 let took_ns = now_ns.saturating_sub(since_ns);
                 since_ns = now_ns;
+                context.meters.on_applied(took_ns);
                 context.budget.ns_left = context.budget.ns_left.saturating_sub(took_ns);
                 if took_ns >= BUDGET_NS {
                     self.on_applied_in(context, &entry, took_ns);
@@ -357,9 +358,15 @@ impl Leader<'_> {
         answers: &Answers,
     ) {
         let term = self.replica.term();
+        let appended_ns = self.state.waiters.oldest_ns();
         let mut requester = self.state.waiters.take_appended(index, |_| {
             unreachable!("every appended entry that somebody waits for is applied in order")
         });
+        if let (Some(Purpose::Output), Some(appended_ns)) =
+            (requester.map(|to| to.purpose), appended_ns)
+        {
+            context.meters.on_command(context.now_ns - appended_ns);
+        }
         for answer in answers.iter() {
             let head = ResponseHead {
                 term,

@@ -201,6 +201,7 @@ impl Group {
         }
         self.end_leadership(context, self.routing().leader_node());
         if let Some(term) = led {
+            context.meters.on_elected();
             self.tenure
                 .begin(context.alarms.tick(), context.homing_ticks);
             let sequencing = self.sequencing_of_tail(context);

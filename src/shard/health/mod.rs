@@ -4,6 +4,7 @@
 //!   over time    hung_disk, space_forecast, laggards, slow_machine     warn before anything stops
 //!   on request   surveys ─> status of each shard ─> one for the node
 //!                kept                                                  live entries, and the versions that they need
+//!                meters ─> samples                                     the numbers behind a node's metrics
 //!   as it comes  news                                                  a line in the log, and a reason while it lasts
 //!                losses                                                a reason until an operator acknowledges it
 //! ```
@@ -14,8 +15,10 @@ mod hung_disk;
 mod kept;
 mod laggards;
 mod losses;
+mod meters;
 mod news;
 mod reason;
+mod samples;
 mod slow_machine;
 mod space_forecast;
 mod status;
@@ -35,10 +38,12 @@ use reason::{HOLDERS_NAMED_MAX, entries};
 use space_forecast::SpaceForecast;
 use surveys::Surveys;
 
+pub(crate) use meters::{Counts, Latencies, Meters};
 pub use news::News;
 pub(crate) use news::Notices;
 pub(crate) use news::lost_in_words;
 pub(crate) use reason::reason;
+pub(crate) use samples::{Inventory, KeyspaceInventory, Pulse};
 pub(crate) use slow_machine::{BUDGET_NS, Overruns, SLOW_APPLY_NS, SlowEntries};
 
 /// What a shard has observed about itself, and the questions to its siblings that are under way.

@@ -216,6 +216,7 @@ impl<S: Seams> Shard<S> {
                 .ok_or(Refusal::BadRequest)?
         };
         let (group, context) = self.group_of_clients(query.group)?;
+        context.meters.on_query();
         group.on_query(context, to, session, (&query, age_ms_max));
         if let Some(session) = session {
             group.on_heard(context, session);

@@ -130,6 +130,11 @@ impl Peers {
         self.count_full();
     }
 
+    /// The peers that should be connected.
+    pub(crate) fn addresses(&self) -> &[PeerAddress] {
+        &self.addresses
+    }
+
     /// The peers that are connected.
     pub(crate) fn connected(&self) -> Vec<PeerId> {
         self.links.iter().map(|(peer, _)| *peer).collect()

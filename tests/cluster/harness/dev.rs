@@ -17,6 +17,7 @@ use tempfile::TempDir;
 pub(crate) struct Dev {
     process: Option<Process>,
     ports: Vec<Port>,
+    http_ports: Vec<Port>,
     directory: TempDir,
 }
 
@@ -28,6 +29,7 @@ impl Dev {
         Self {
             process: None,
             ports: Port::draw(nodes).expect("ports are free"),
+            http_ports: Port::draw(nodes).expect("ports are free"),
             directory: directory.expect("the build folder is writable"),
         }
     }
@@ -50,6 +52,7 @@ impl Dev {
         let output = File::create(self.path("stdout")).expect("the directory is ours");
         command
             .args(arguments)
+            .args(["--http-port", &self.http_ports[0].number().to_string()])
             .env("TMPDIR", self.directory())
             .stdin(Stdio::null())
             .stdout(output);

@@ -24,6 +24,7 @@ mod cluster;
 mod dev;
 mod files;
 mod host;
+mod http;
 mod lease;
 mod load;
 mod node;
@@ -45,6 +46,7 @@ pub(crate) use files::{
     wait_for_written_commit,
 };
 pub(crate) use host::{after, is_root, name_spaces};
+pub(crate) use http::Http;
 pub(crate) use lease::Lease;
 pub(crate) use load::{Load, Shape};
 pub(crate) use node::{Node, formatted, margay, node_on, text};

@@ -15,8 +15,9 @@ use crate::command::local::placement::placements;
 use crate::command::local::settings::{self, SettingOptions};
 use crate::command::terminal::{Console, Globals, table};
 use crate::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
+use crate::limits::monitor::HTTP_DESCRIPTORS;
 use crate::runtime::HostCores;
-use crate::runtime::probe::{demand_locked_memory, descriptor_shares, process_limits};
+use crate::runtime::probe::{demand_locked_memory, descriptor_shares_beside, process_limits};
 use clap::Args;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -115,7 +116,8 @@ fn home(config: &Config, layers: &Layers) -> Option<Problem> {
         Err(misplaced) => (misplaced.code, (misplaced.reason, Some(misplaced.remedy))),
         Ok(placed) => {
             let limits = process_limits();
-            let shares = descriptor_shares(limits, placed.len()).map(|_| ());
+            let reserved = config.http_listen.map_or(0, |_| HTTP_DESCRIPTORS);
+            let shares = descriptor_shares_beside(limits, placed.len(), reserved).map(|_| ());
             let refused = shares.and_then(|()| demand_locked_memory(limits)).err()?;
             (refused.code(), (refused.to_string(), None))
         }

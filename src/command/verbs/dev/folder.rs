@@ -88,6 +88,8 @@ pub(super) struct DevPlace {
     /// The name: `n1`, `n2`, ...
     pub(super) name: String,
     pub(super) address: SocketAddr,
+    /// The address of its HTTP port. The folder does not store it, so it is chosen at each start.
+    pub(super) http: Option<SocketAddr>,
     pub(super) data: PathBuf,
     pub(super) log: PathBuf,
 }
@@ -140,6 +142,7 @@ impl DevFolder {
         let place = |(port, number): (&u16, usize)| DevPlace {
             name: format!("n{number}"),
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, *port)),
+            http: None,
             data: self.path.join(format!("n{number}")),
             log: self.path.join(format!("n{number}.log")),
         };

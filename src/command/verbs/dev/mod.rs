@@ -11,6 +11,7 @@
 //! people use `dev` to see what a cluster does without one of its nodes.
 
 mod folder;
+mod http_ports;
 mod nodes;
 
 use super::bootstrap::Bootstrap;
@@ -66,6 +67,11 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "PORT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     port: Option<u16>,
+
+    /// HTTP port of the first node; the others use the next ones [default: the first free one from --port + 80]
+    #[arg(long, value_name = "PORT")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
+    http_port: Option<u16>,
 }
 
 /// The running cluster, for programs.
@@ -88,6 +94,7 @@ struct Report {
 struct ReportNode {
     name: String,
     address: String,
+    http: Option<String>,
     process: Option<u32>,
     data: String,
     log: String,
@@ -126,7 +133,8 @@ impl Dev {
         folder.demand_ports()?;
         folder.write_plan()?;
         folder.format_nodes()?;
-        let places = folder.places();
+        let mut places = folder.places();
+        http_ports::assign(&mut places, self.http_port);
         console.note(&greeting(&folder, &places));
         let endpoints = places.iter().map(|place| place.address.to_string());
         let endpoints: Vec<String> = endpoints.collect();
@@ -242,6 +250,7 @@ impl ReportNode {
         Self {
             name: place.name.clone(),
             address: place.address.to_string(),
+            http: place.http.map(|address| format!("http://{address}/")),
             process: node.process(),
             data: place.data.display().to_string(),
             log: place.log.display().to_string(),
@@ -357,11 +366,17 @@ fn text(report: &Report, folder: &DevFolder) -> String {
         vec![
             node.name.clone(),
             node.address.clone(),
+            node.http.clone().unwrap_or_default(),
             format!("process {}", node.process.unwrap_or_default()),
             format!("log {}", node.log),
         ]
     });
     let mut lines = vec![columns(rows)];
+    if let Some(page) = report.nodes.iter().find_map(|node| node.http.as_ref()) {
+        lines.push(format!(
+            "In a browser: {page}   for Prometheus: {page}metrics"
+        ));
+    }
     lines.push("In another terminal:".to_owned());
     let endpoints = report.endpoints.join(",");
     lines.push(format!("  export MARGAY_ENDPOINTS={endpoints}"));

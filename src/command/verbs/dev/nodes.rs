@@ -205,6 +205,9 @@ fn run_arguments(place: &DevPlace) -> Vec<String> {
         "--set".to_owned(),
         format!("listen={}", place.address),
     ];
+    if let Some(http) = place.http {
+        arguments.extend(["--set".to_owned(), format!("http.listen={http}")]);
+    }
     arguments.extend(SHARED_MACHINE.map(str::to_owned));
     arguments
 }
@@ -254,6 +257,7 @@ mod tests {
         let place = DevPlace {
             name: "n1".to_owned(),
             address: SocketAddr::from(([127, 0, 0, 1], 7400)),
+            http: None,
             data: folder.join("n1"),
             log: folder.join("n1.log"),
         };

@@ -1,7 +1,9 @@
 //! `margay generate`: prints files for other programs. They have the name of this binary, which may be somebody's own
 //! server.
 
+mod alerts;
 mod completion;
+mod dashboard;
 mod man;
 mod systemd;
 mod unit_word;
@@ -22,6 +24,8 @@ pub(crate) struct Generate {
 #[derive(Debug, Subcommand)]
 enum GenerateVerb {
     Systemd(systemd::Systemd),
+    Alerts(alerts::Alerts),
+    Dashboard(dashboard::Dashboard),
     Completion(completion::Completion),
     Man(man::Man),
 }
@@ -44,6 +48,9 @@ impl Generate {
         let named = || definitions().name(program::name());
         let text = match &self.verb {
             GenerateVerb::Systemd(systemd) => systemd.text(console, globals)?,
+            // These have a structure of their own for programs.
+            GenerateVerb::Alerts(alerts) => return alerts.execute(console),
+            GenerateVerb::Dashboard(dashboard) => return dashboard.execute(console),
             GenerateVerb::Completion(completion) => completion.text(named()),
             GenerateVerb::Man(man) => man.text(named())?,
         };

@@ -1,0 +1,161 @@
+//! What the page of a node shows of its cluster: what `status`, `health`, `group list` and `change list` show.
+
+use super::groups::GroupOverview;
+use super::overview::Overview;
+use super::reason::{Reason, rows};
+use super::survey::Survey;
+use crate::codes::{Code, program};
+use crate::limits::monitor::{PAGE_CHANGES_TIME, PAGE_REASONS_MAX, PAGE_SURVEY_TIME};
+use crate::monitor::Description;
+use margay_client::operator::{Deadline, ask_cluster};
+use margay_types::{ClusterId, NodeId};
+use margay_wire::admin::ChangeListRequest;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
+/// Asks all nodes. It needs no quorum, except for the changes.
+///
+/// # Errors
+/// Why no node has described this cluster.
+pub(crate) fn describe_cluster(
+    cluster: ClusterId,
+    endpoints: &[String],
+) -> Result<Description, String> {
+    let survey = Survey::of(endpoints, Deadline::after(PAGE_SURVEY_TIME));
+    let survey = survey.map_err(|failure| failure.summary())?;
+    if survey.map.cluster != cluster {
+        return Err("this node does not answer, and another cluster does".to_owned());
+    }
+    let up = survey.up().map(|(node, _)| survey.reach(node).to_owned());
+    let mut page = describe(&survey);
+    page["changes"] = changes(&up.collect::<Vec<_>>());
+    Ok(Description {
+        json: page.to_string(),
+        group_count: survey.map.groups.len(),
+    })
+}
+
+fn describe(survey: &Survey) -> Value {
+    let (overview, groups) = (Overview::new(survey), GroupOverview::all(survey));
+    let keyspaces = survey.map.keyspaces.iter();
+    let keyspaces = keyspaces.map(|it| json!({ "name": it.name, "machine": it.machine }));
+    let (shown, omitted) = first_of_each(&overview.health);
+    json!({
+        "cluster": overview.cluster,
+        "nodes": overview.nodes,
+        "keyspaces": keyspaces.collect::<Vec<_>>(),
+        "groups": groups.iter().map(group).collect::<Vec<_>>(),
+        "explanations": explanations(&overview.health),
+        "reasons": shown,
+        "reasons_omitted": omitted,
+    })
+}
+
+/// A list and not an object, because there may be ten thousand.
+fn group(group: &GroupOverview<'_>) -> Value {
+    let nodes = |is_present: bool| {
+        let members = group.members.iter();
+        let members = members.filter(|it| it.told.is_some() == is_present);
+        members.map(|it| it.node.number()).collect::<Vec<_>>()
+    };
+    let lag = group.members.iter().filter_map(|it| it.lag_entries).max();
+    json!([
+        group.group.number(),
+        group.keyspace,
+        group.state.word(),
+        group.leader.map(NodeId::number),
+        nodes(true),
+        nodes(false),
+        group.term.number(),
+        group.commit.number(),
+        lag,
+        group.sessions,
+    ])
+}
+
+/// The lines of `health`, and the number of those left out. Each code has its share, so that none hides another.
+fn first_of_each(reasons: &[Reason]) -> (Vec<Vec<String>>, usize) {
+    let mut by_code: BTreeMap<u16, Vec<Reason>> = BTreeMap::new();
+    for reason in reasons {
+        by_code.entry(reason.code).or_default().push(reason.clone());
+    }
+    let (mut shown, mut omitted) = (Vec::new(), 0);
+    for reasons in by_code.values() {
+        let (all, share) = (rows(reasons), (PAGE_REASONS_MAX / by_code.len()).max(1));
+        omitted += all.len().saturating_sub(share);
+        shown.extend(all.into_iter().take(share));
+    }
+    (shown, omitted)
+}
+
+fn explanations(reasons: &[Reason]) -> Map<String, Value> {
+    let is_there = |code: &&Code| reasons.iter().any(|it| it.code == code.number());
+    let explained = Code::ALL.iter().filter(is_there).map(|code| {
+        let it = code.explanation();
+        let parts = json!({
+            "meaning": program::commands(it.meaning),
+            "danger": program::commands(it.danger),
+            "done": program::commands(it.done),
+            "remedy": program::commands(it.remedy),
+            "avoid": program::commands(it.avoid),
+        });
+        (code.to_string(), parts)
+    });
+    explained.collect()
+}
+
+/// Null if the leader of group 0 does not tell them.
+fn changes(endpoints: &[String]) -> Value {
+    let deadline = Deadline::after(PAGE_CHANGES_TIME);
+    let Ok(Ok(changes)) = ask_cluster(endpoints, &ChangeListRequest::default(), deadline) else {
+        return Value::Null;
+    };
+    let changes = changes.iter().map(|it| {
+        json!({
+            "change": it.cause.to_string(),
+            "groups_left": it.left_count,
+            "done_bytes": it.done_bytes,
+            "left_bytes": it.left_bytes,
+            "stuck": it.stuck_text(),
+        })
+    });
+    changes.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{ONE, down, group, survey, up};
+    use super::*;
+    use margay_wire::admin::ReplicaRole;
+
+    #[test]
+    fn ten_thousand_groups_without_a_quorum_are_a_few_lines_and_under_a_megabyte() {
+        let numbers: Vec<u32> = (0..10_000).collect();
+        let replicas = numbers
+            .iter()
+            .map(|it| group(*it, ReplicaRole::Follower, 5, 5));
+        let page = describe(&survey(&numbers, up(ONE, replicas.collect()), down()));
+        assert_eq!(page["groups"][9_999][2], "no-quorum");
+        assert_eq!(page["reasons"].as_array().unwrap().len(), 2);
+        assert!(page["explanations"]["M305"]["remedy"].is_string());
+        assert!(page.to_string().len() < 1 << 20);
+    }
+
+    #[test]
+    fn many_reasons_of_one_code_hide_no_other() {
+        let reason = |code, number: usize| Reason {
+            code,
+            node: None,
+            node_number: None,
+            since_ms: None,
+            shard: None,
+            group: None,
+            text: number.to_string(),
+        };
+        let mut reasons: Vec<Reason> = (0..500).map(|number| reason(211, number)).collect();
+        reasons.push(reason(305, 0));
+        let (shown, omitted) = first_of_each(&reasons);
+        assert_eq!(shown.last().unwrap()[0], "M305");
+        assert!(shown.len() <= PAGE_REASONS_MAX && shown.len() + omitted == 501);
+    }
+}

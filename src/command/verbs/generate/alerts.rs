@@ -1,0 +1,163 @@
+//! `margay generate alerts`: alerting rules for Prometheus, over the table of metrics.
+
+use crate::codes::{Exit, program};
+use crate::command::terminal::{Console, Outcome, argument_value};
+use crate::monitor::table::{self, Metric};
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// Print alerting rules for Prometheus
+#[derive(Args, Debug)]
+pub(super) struct Alerts {
+    /// The job under which Prometheus scrapes the nodes of one cluster
+    #[arg(long, value_name = "NAME", default_value = "margay")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    job: String,
+
+    /// Let each alert fire after this time, to try them [default: 1 to 15 minutes]
+    #[arg(long = "for", value_name = "TIME", value_parser = argument_value::time)]
+    patience: Option<Duration>,
+}
+
+/// One rule.
+struct Alert {
+    name: &'static str,
+    severity: &'static str,
+    minutes: u64,
+    expression: String,
+    summary: &'static str,
+    remedy: &'static str,
+}
+
+macro_rules! alerts {
+    ($(
+        $name:literal, $severity:ident, $minutes:literal,
+        $summary:literal, $remedy:literal, $expression:expr;
+    )*) => {
+        vec![$(Alert {
+            name: concat!("Margay", $name),
+            severity: stringify!($severity),
+            minutes: $minutes,
+            expression: $expression,
+            summary: $summary,
+            remedy: $remedy,
+        }),*]
+    };
+}
+
+impl Alerts {
+    pub(super) fn execute(&self, console: &Console) -> Outcome {
+        // A string of JSON is one of PromQL, and of YAML.
+        let job = format!("job={}", json!(self.job));
+        let alerts = failures(&job).into_iter().chain(warnings(&job));
+        let rules: Vec<Value> = alerts.map(|alert| self.rule(&alert)).collect();
+        let file = json!({ "groups": [{ "name": self.job, "rules": rules }] });
+        console.result(&file, |_| yaml(&self.job, &rules));
+        Ok(Exit::Done)
+    }
+
+    fn rule(&self, alert: &Alert) -> Value {
+        let patience = match self.patience {
+            Some(time) => format!("{}ms", time.as_millis()),
+            None => format!("{}m", alert.minutes),
+        };
+        json!({
+            "alert": alert.name,
+            "expr": alert.expression,
+            "for": patience,
+            "labels": { "severity": alert.severity },
+            "annotations": {
+                "summary": alert.summary,
+                "description": program::commands(alert.remedy),
+            },
+        })
+    }
+}
+
+/// What is broken now.
+fn failures(job: &str) -> Vec<Alert> {
+    let of = |metric: &Metric| format!("{}{{{job}}}", metric.name);
+    let reasons = table::REASONS.name;
+    let urgent = table::URGENT.map(|code| code.to_string()).join("|");
+    alerts! {
+        "NodeDown", critical, 1, "{{ $labels.instance }} does not answer",
+            "`margay health` shows whether the other nodes reach it, and whether groups lack a quorum.",
+            format!("up{{{job}}} == 0");
+        "NotScraped", critical, 5, "Prometheus knows no node of job {{ $labels.job }}",
+            "No other alert can fire. Add the nodes to this job, or generate the rules with another --job.",
+            format!("absent(up{{{job}}})");
+        "ShardHangs", critical, 1, "A shard of {{ $labels.instance }} hangs",
+            "Its /livez names the shard. See `margay explain M215`.",
+            format!("{} == 0", of(&table::LIVE));
+        "NoLeader", critical, 1, "{{ $value }} replicas on {{ $labels.instance }} know no leader",
+            "Their groups have no quorum, or this node is cut off. `margay health` says which.",
+            format!("{} > 0", of(&table::WITHOUT_LEADER));
+        "InDanger", critical, 1, "{{ $labels.instance }} reports {{ $labels.code }}",
+            "See `margay health`, and `margay explain {{ $labels.code }}`.",
+            format!("{reasons}{{{job},code=~\"{urgent}\"}} > 0");
+        "Unwell", warning, 10, "{{ $labels.instance }} has reported {{ $labels.code }} for a while",
+            "See `margay health`, and `margay explain {{ $labels.code }}`.",
+            format!("{reasons}{{{job},code!~\"{urgent}\"}} > 0");
+        "PeerSilent", warning, 2, "{{ $labels.instance }} does not hear node {{ $labels.peer }}",
+            "That node is down, or the network between the two is. See `margay health`.",
+            format!("{} == 0", of(&table::PEER_UP));
+        "NotReady", warning, 15, "{{ $labels.instance }} is not ready",
+            "Its /readyz says why.",
+            format!("{} == 0", of(&table::READY));
+    }
+}
+
+/// What is slow, or will break.
+fn warnings(job: &str) -> Vec<Alert> {
+    let of = |metric: &Metric| format!("{}{{{job}}}", metric.name);
+    let p99 = |metric: &Metric| {
+        let name = metric.name;
+        format!("histogram_quantile(0.99, rate({name}_bucket{{{job}}}[5m]))")
+    };
+    let (refusals, limit) = (table::REFUSALS.name, of(&table::CONNECTIONS_LIMIT));
+    alerts! {
+        "DiskFilling", warning, 5, "{{ $labels.instance }} has less than 15 % of its disk left",
+            "Commands are refused when the disks of a quorum are full. See `margay explain M212`.",
+            format!("{} / {} < 0.15", of(&table::DISK_FREE), of(&table::DISK_SIZE));
+        "KeyspaceFilling", warning, 5, "Keyspace {{ $labels.keyspace }} is above 85 % of its limit",
+            "Its machine refuses to grow at the limit. `margay keyspace show {{ $labels.keyspace }}` shows it.",
+            format!("max by (job, keyspace) ({}) > 0.85", of(&table::FULL));
+        "SlowDisk", warning, 10, "One in 100 log writes of {{ $labels.instance }} takes over 100 ms",
+            "Check the device, and what else writes to it.",
+            format!("{} > 0.1", p99(&table::WRITE_TIME));
+        "SlowCommands", warning, 10, "One in 100 commands at {{ $labels.instance }} takes over 1 s",
+            "Compare the latencies of log writes and of apply, and the round trips between the nodes.",
+            format!("{} > 1", p99(&table::COMMAND_TIME));
+        "ManyElections", warning, 15, "Leaders on {{ $labels.instance }} change again and again",
+            "Look for pauses of the hosts or of the network, or raise `election_timeout`.",
+            format!("increase({}[10m]) > 3 * {}", of(&table::ELECTIONS), of(&table::REPLICAS));
+        "Refusing", warning, 10, "{{ $labels.instance }} keeps refusing: {{ $labels.code }}",
+            "Clients ask for more than the node can take.",
+            format!("rate({refusals}{{{job},code=~\"overloaded|no_space|too_many_sessions\"}}[2m]) > 0");
+        "ManyConnections", warning, 5, "A shard of {{ $labels.instance }} nears its limit of connections",
+            "See `margay explain M406`.",
+            format!("{} / ignoring (shard) group_left {limit} > 0.85", of(&table::CONNECTIONS));
+    }
+}
+
+fn yaml(job: &str, rules: &[Value]) -> String {
+    let mut text = format!("groups:\n  - name: {}\n    rules:", json!(job));
+    for rule in rules {
+        let (labels, notes) = (&rule["labels"], &rule["annotations"]);
+        for (key, value) in [
+            ("- alert:", &rule["alert"]),
+            ("  expr:", &rule["expr"]),
+            ("  for:", &rule["for"]),
+            ("  labels:\n          severity:", &labels["severity"]),
+            ("  annotations:\n          summary:", &notes["summary"]),
+            ("    description:", &notes["description"]),
+        ] {
+            // Between single quotes, only these must be escaped.
+            let value = value.as_str().unwrap_or_default().replace('\'', "''");
+            text += &format!("\n      {key} '{value}'");
+        }
+    }
+    text
+}

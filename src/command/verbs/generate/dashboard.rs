@@ -1,0 +1,133 @@
+//! `margay generate dashboard`: a dashboard for Grafana, with a panel for each row of the table of metrics.
+
+use crate::codes::Exit;
+use crate::command::terminal::{Console, Outcome};
+use crate::monitor::table::{INFO, METRICS, Metric, Source};
+use clap::Args;
+use serde_json::{Value, json};
+
+/// Panels in a line, and the size of each in Grafana's grid.
+const COLUMNS: usize = 3;
+const WIDTH: usize = 8;
+const HEIGHT: usize = 7;
+
+/// The nodes that the viewer has chosen.
+const CHOSEN: &str = r#"{job="$job",instance=~"$instance"}"#;
+
+/// Print a dashboard for Grafana
+#[derive(Args, Debug)]
+pub(super) struct Dashboard {}
+
+impl Dashboard {
+    #[expect(
+        clippy::unused_self,
+        reason = "a verb without options is a verb all the same"
+    )]
+    pub(super) fn execute(&self, console: &Console) -> Outcome {
+        let dashboard = json!({
+            "uid": "margay",
+            "title": "Margay",
+            "tags": ["margay"],
+            "schemaVersion": 39,
+            "graphTooltip": 1,
+            "refresh": "30s",
+            "time": { "from": "now-1h", "to": "now" },
+            "templating": { "list": variables() },
+            "panels": panels(),
+        });
+        console.result(&dashboard, |dashboard| format!("{dashboard:#}"));
+        Ok(Exit::Done)
+    }
+}
+
+fn source() -> Value {
+    json!({ "type": "prometheus", "uid": "${source}" })
+}
+
+fn variables() -> Value {
+    let name = INFO.name;
+    json!([
+        { "name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus" },
+        {
+            "name": "job", "label": "Job", "type": "query", "datasource": source(), "refresh": 2,
+            "query": format!("label_values({name}, job)"),
+        },
+        {
+            "name": "instance", "label": "Node", "type": "query", "datasource": source(),
+            "query": format!("label_values({name}{{job=\"$job\"}}, instance)"),
+            "refresh": 2, "multi": true, "includeAll": true, "allValue": ".*",
+            "current": { "text": "All", "value": "$__all" },
+        },
+    ])
+}
+
+fn panels() -> Vec<Value> {
+    let (mut panels, mut top) = (Vec::new(), 0);
+    for section in METRICS.chunk_by(|one, next| one.section == next.section) {
+        panels.push(json!({
+            "id": panels.len() + 1, "type": "row", "title": section[0].section, "collapsed": false,
+            "gridPos": { "x": 0, "y": top, "w": COLUMNS * WIDTH, "h": 1 },
+        }));
+        top += 1;
+        for line in section.chunks(COLUMNS) {
+            let width = COLUMNS * WIDTH / line.len();
+            for (column, metric) in line.iter().enumerate() {
+                panels.push(json!({
+                    "id": panels.len() + 1,
+                    "type": "timeseries",
+                    "title": metric.title,
+                    "description": metric.help,
+                    "datasource": source(),
+                    "gridPos": { "x": column * width, "y": top, "w": width, "h": HEIGHT },
+                    "fieldConfig": { "defaults": { "unit": unit(metric), "min": 0 }, "overrides": [] },
+                    "targets": targets(metric),
+                }));
+            }
+            top += HEIGHT;
+        }
+    }
+    panels
+}
+
+fn targets(metric: &Metric) -> Vec<Value> {
+    let name = metric.name;
+    let labels = ["instance"].iter().chain(metric.labels);
+    let legend: Vec<String> = labels.map(|label| format!("{{{{{label}}}}}")).collect();
+    let target = |id: &str, query: String, suffix: &str| {
+        let legend = legend.join(" ") + suffix;
+        json!({ "refId": id, "expr": query, "legendFormat": legend })
+    };
+    let rate = |suffix: &str| format!("rate({name}{suffix}{CHOSEN}[$__rate_interval])");
+    let quantile = |share: f64| format!("histogram_quantile({share}, {})", rate("_bucket"));
+    let query = match metric.source {
+        Source::Gauge(_) => format!("{name}{CHOSEN}"),
+        Source::Counter(_) => rate(""),
+        Source::Histogram(_) => {
+            return vec![
+                target("A", quantile(0.5), " p50"),
+                target("B", quantile(0.99), " p99"),
+            ];
+        }
+    };
+    if metric.labels != ["code"] {
+        return vec![target("A", query, "")];
+    }
+    // Most codes are zero, and would fill the legend.
+    let all = format!("sum by (instance) ({query})");
+    let shown = format!("{query} > 0 or on (instance) {all}");
+    vec![target("A", shown, "")]
+}
+
+/// Grafana's name for the unit that the name of a metric ends with.
+fn unit(metric: &Metric) -> &'static str {
+    let units = [
+        ("_bytes_total", "binBps"),
+        ("_seconds_total", "percentunit"),
+        ("_total", "ops"),
+        ("_bytes", "bytes"),
+        ("_seconds", "s"),
+        ("_ratio", "percentunit"),
+    ];
+    let unit = units.iter().find(|(end, _)| metric.name.ends_with(end));
+    unit.map_or("short", |(_, unit)| unit)
+}

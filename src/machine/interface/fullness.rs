@@ -1,0 +1,43 @@
+//! What a machine tells operators about the size of its state.
+
+/// The size of a state, and how near it is to a limit: see [`Machine::fullness`](crate::Machine::fullness).
+///
+/// ```
+/// use margay_machine::Fullness;
+///
+/// let (bytes, orders) = (4_000, 50);
+/// let fullness = Fullness::new(bytes).limited(bytes, 16_000).limited(orders, 100);
+/// assert_eq!(fullness.ratio, Some(0.5));
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Fullness {
+    /// The size of the state, as the machine counts it.
+    pub state_bytes: u64,
+    /// How much of the nearest limit is used. At 1 the machine refuses to grow. `None` if it has no limit.
+    pub ratio: Option<f64>,
+}
+
+impl Fullness {
+    /// A state of this size, without a limit.
+    #[must_use]
+    pub const fn new(state_bytes: u64) -> Self {
+        Self {
+            state_bytes,
+            ratio: None,
+        }
+    }
+
+    /// Adds a limit, in any unit. Of several, the nearest one counts.
+    #[must_use]
+    pub fn limited(self, used: u64, limit: u64) -> Self {
+        let ratio = match limit {
+            0 => 1.0,
+            _ => used as f64 / limit as f64,
+        };
+        Self {
+            ratio: Some(ratio.max(self.ratio.unwrap_or_default())),
+            ..self
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! What the process uses of its host, and what its file system has left.
+
+use std::fs;
+use std::path::Path;
+
+/// The unit of processor time in `/proc`, which is the same on all architectures that Margay runs on.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// Each number is `None` if the kernel does not tell it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Usage {
+    pub(crate) disk_free_bytes: Option<u64>,
+    pub(crate) disk_size_bytes: Option<u64>,
+    pub(crate) resident_bytes: Option<u64>,
+    pub(crate) cpu_seconds: Option<f64>,
+}
+
+impl Usage {
+    /// Blocks for as long as the file system of `data` does not answer.
+    pub(crate) fn read(data: &Path) -> Self {
+        let disk = rustix::fs::statvfs(data).ok();
+        let disk = disk.as_ref();
+        Self {
+            disk_free_bytes: disk.map(|it| it.f_bavail.saturating_mul(it.f_frsize)),
+            disk_size_bytes: disk.map(|it| it.f_blocks.saturating_mul(it.f_frsize)),
+            resident_bytes: resident_bytes(),
+            cpu_seconds: cpu_seconds(),
+        }
+    }
+}
+
+fn resident_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let (_, rest) = status.split_once("\nVmRSS:")?;
+    let kibibytes: u64 = rest.split_whitespace().next()?.parse().ok()?;
+    Some(kibibytes << 10)
+}
+
+fn cpu_seconds() -> Option<f64> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    // The name of the program may have spaces. User and system time are the 12th and 13th word after it.
+    let (_, rest) = stat.rsplit_once(')')?;
+    let times = rest.split_whitespace().skip(11).take(2);
+    let ticks: Option<f64> = times.map(|word| word.parse::<f64>().ok()).sum();
+    Some(ticks? / TICKS_PER_SECOND)
+}

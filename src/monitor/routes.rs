@@ -132,8 +132,8 @@ impl Routes {
                 "code": it.code.to_string(),
                 "title": it.code.title(),
                 "facts": it.text,
-                "meaning": program::commands(explanation.meaning),
-                "remedy": program::commands(explanation.remedy),
+                "meaning": program::short_commands(explanation.meaning),
+                "remedy": program::short_commands(explanation.remedy),
             })
         });
         json!({

@@ -93,11 +93,11 @@ fn explanations(reasons: &[Reason]) -> Map<String, Value> {
     let explained = Code::ALL.iter().filter(is_there).map(|code| {
         let it = code.explanation();
         let parts = json!({
-            "meaning": program::commands(it.meaning),
-            "danger": program::commands(it.danger),
-            "done": program::commands(it.done),
-            "remedy": program::commands(it.remedy),
-            "avoid": program::commands(it.avoid),
+            "meaning": program::short_commands(it.meaning),
+            "danger": program::short_commands(it.danger),
+            "done": program::short_commands(it.done),
+            "remedy": program::short_commands(it.remedy),
+            "avoid": program::short_commands(it.avoid),
         });
         (code.to_string(), parts)
     });

@@ -3,7 +3,7 @@
 
 const PAUSE_MS = 2000;
 const TIMEOUT_MS = 12000;
-const CHART_MS = 300000;
+const CHART_MINUTES = 5;
 const GROUPS_SHOWN = 25;
 // The states of a group, the worst first.
 const STATES = ["no-quorum", "stopped", "not-led", "degraded", "ok"];
@@ -83,21 +83,37 @@ function problems(rows, explanations) {
   });
 }
 
-// Each line is its key in a point, its name and its colour.
-function chart(points, lines, format) {
-  const [width, height, left, top, bottom] = [380, 130, 50, 8, 112];
-  const most = Math.max(0, ...points.flatMap((point) => lines.map(([key]) => point[key] ?? 0)));
-  const power = 10 ** Math.floor(Math.log10(most || 1));
+// An axis is its marks, and the height of a value from 0 to 1.
+function linear(values) {
+  const most = Math.max(1, ...values);
+  const power = 10 ** Math.floor(Math.log10(most));
   const ceiling = [1, 2, 4, 6, 8, 10].map((it) => it * power).find((it) => it >= most);
+  return [[0, ceiling / 2, ceiling], (value) => value / ceiling];
+}
+
+// For latencies, where one slow moment would flatten all others.
+function logarithmic(values) {
+  const powers = (values.length ? values : [2e-3]).map(Math.log10);
+  const [low, high] = [Math.floor(Math.min(...powers)), Math.floor(Math.max(...powers)) + 1];
+  const marks = Array.from({ length: high - low + 1 }, (_, at) => Number(`1e${low + at}`));
+  return [marks, (value) => (Math.log10(value) - low) / (high - low)];
+}
+
+// Each line is its key in a point, its name and its colour.
+function chart(points, lines, format, axis) {
+  const [width, height, left, top, bottom] = [380, 130, 50, 8, 112];
+  const values = points.flatMap((point) => lines.map(([key]) => point[key])).filter((it) => it !== null);
+  const [marks, heightOf] = axis(values);
   const last = points.at(-1);
-  const x = (point) => width - 2 - ((last.at_ms - point.at_ms) / CHART_MS) * (width - 2 - left);
-  const y = (value) => bottom - (value / ceiling) * (bottom - top);
+  const minutes = Math.min(CHART_MINUTES, Math.ceil((last?.at_ms - points[0]?.at_ms) / 6e4) || 1);
+  const x = (point) => width - 2 - ((last.at_ms - point.at_ms) / (minutes * 6e4)) * (width - 2 - left);
+  const y = (value) => bottom - heightOf(value) * (bottom - top);
   const picture = shape("svg", { viewBox: `0 0 ${width} ${height}`, "aria-hidden": "true" });
-  for (const value of most ? [0, ceiling / 2, ceiling] : [0]) {
+  for (const value of marks) {
     picture.append(shape("line", { x1: left, x2: width, y1: y(value), y2: y(value) }));
     picture.append(shape("text", { x: left - 6, y: y(value) + 3, "text-anchor": "end" }, format(value)));
   }
-  picture.append(shape("text", { x: left, y: height - 3 }, "5 min ago"));
+  picture.append(shape("text", { x: left, y: height - 3 }, `${minutes} min ago`));
   picture.append(shape("text", { x: width, y: height - 3, "text-anchor": "end" }, "now"));
   for (const [key, , colour] of [...lines].reverse()) {
     let [path, isDrawing] = ["", false];
@@ -121,9 +137,9 @@ function showOwn(own) {
     problems(all.map((it) => [it.code, it.title, "", it.facts]), Object.fromEntries(all.map((it) => [it.code, it]))));
   const rates = [["commands", "commands led", "a"], ["queries", "queries", "b"], ["applied", "entries applied", "c"]];
   const quantiles = (of) => [[`${of}_p50`, "median", "a"], [`${of}_p99`, "99th percentile", "b"]];
-  draw("rate", own.points, (points) => chart(points, rates, rate));
-  draw("commands", own.points, (points) => chart(points, quantiles("command"), time));
-  draw("writes", own.points, (points) => chart(points, quantiles("write"), time));
+  draw("rate", own.points, (points) => chart(points, rates, rate, linear));
+  draw("commands", own.points, (points) => chart(points, quantiles("command"), time, logarithmic));
+  draw("writes", own.points, (points) => chart(points, quantiles("write"), time, logarithmic));
 }
 
 function nodeTable(nodes) {
@@ -219,7 +235,8 @@ function showVerdict() {
   const { node: isGone, cluster: failure } = view.errors;
   const old = view.cluster ? ` The tables are from ${view.clusterTime}.` : "";
   const count = view.cluster ? view.cluster.reasons.length + view.cluster.reasons_omitted : null;
-  let [text, tone] = count === null ? ["asking", "dim"] : count ? [counted(count, "problem"), "bad"] : ["healthy", "good"];
+  let [text, tone] = count ? [counted(count, "problem"), "bad"] : ["healthy", "good"];
+  if (count === null) [text, tone] = ["asking", "dim"];
   if (isGone || failure) [text, tone] = ["unknown", "warn"];
   byId("summary").hidden = Boolean(isGone || failure);
   byId("notice").hidden = !(isGone || failure);

@@ -70,7 +70,7 @@ impl Alerts {
             "labels": { "severity": alert.severity },
             "annotations": {
                 "summary": alert.summary,
-                "description": program::commands(alert.remedy),
+                "description": program::short_commands(alert.remedy),
             },
         })
     }

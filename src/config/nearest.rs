@@ -8,14 +8,13 @@ pub(super) fn nearest<'a>(
     names
         .into_iter()
         .map(|name| {
-            (
-                distance(wrong, name).min(distance_to_part(wrong, name)),
-                name,
-            )
+            // Of two names with the same key, the one that is nearer as a whole.
+            let whole = distance(wrong, name);
+            (whole.min(distance_to_part(wrong, name)), whole, name)
         })
         .min()
-        .filter(|(distance, name)| *distance <= 1.max(name.len() / 3))
-        .map(|(_, name)| name)
+        .filter(|(distance, _, name)| *distance <= 1.max(name.len() / 3))
+        .map(|(.., name)| name)
 }
 
 /// Finds a key without its table, and a table without its key.

@@ -55,7 +55,7 @@ pub(crate) struct Dev {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=NODES_MAX as i64))]
     nodes: Option<u16>,
 
-    /// Keep the cluster in this folder, to start it again [default: a temporary one]
+    /// Keep the cluster in this folder, for later [default: a temporary one]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 
@@ -68,7 +68,7 @@ pub(crate) struct Dev {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     port: Option<u16>,
 
-    /// HTTP port of the first node; the others use the next ones [default: the first free one from --port + 80]
+    /// The same for HTTP [default: the first free one from --port + 80]
     #[arg(long, value_name = "PORT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     http_port: Option<u16>,

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Print alerting rules for Prometheus
 #[derive(Args, Debug)]
 pub(super) struct Alerts {
-    /// The job under which Prometheus scrapes the nodes of one cluster
+    /// The job of Prometheus that scrapes the cluster
     #[arg(long, value_name = "NAME", default_value = "margay")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     job: String,

@@ -13,6 +13,7 @@
 //! | M140..M149 | reaching another node |
 //! | M150..M159 | what a cluster refuses |
 //! | M160..M169 | the nodes that `dev` starts |
+//! | M180..M189 | backups |
 //! | M190..M199 | a node as a service |
 //! | M200..M219 | the log of a running node |
 //! | M300..M319 | the cluster as a whole |
@@ -197,6 +198,19 @@ codes! {
     LockLost = 170, OutcomeUnknown, "the lock is lost";
     /// The command of `margay lock` or `margay queue work` is not there, or cannot be run.
     NotStarted = 171, Usage, "the command cannot be started";
+
+    /// The directory of a new backup exists, is full, or cannot be written.
+    BackupNotWritten = 180, Configuration, "the backup cannot be written";
+    /// A file of a backup is missing, cut short or changed.
+    BackupDamaged = 181, ConditionFalse, "the backup is damaged";
+    /// A backup is of a newer format, lacks groups, or needs a machine that the cluster lacks.
+    BackupUnfit = 182, Refused, "the backup cannot be used here";
+    /// A group could not be saved, or the command was interrupted.
+    BackupNotTaken = 183, NotReached, "no backup was made";
+    /// A restore has created a keyspace, and has not opened it.
+    RestoreUnfinished = 184, OutcomeUnknown, "the restore is not finished";
+    /// A group waits for `margay restore`.
+    BeingRestored = 185, Done, "a keyspace is being restored";
 
     /// A variable gives a setting another value than the configuration file does.
     FileOverridden = 190, Done, "a variable overrides the file";

@@ -17,11 +17,12 @@
 //! Numbers that affect files (`*_BYTES_MAX` of batches, directories and records) are frozen: a smaller number would
 //! refuse data that an earlier version wrote. The others may be tuned, within the assertions.
 
+mod backup;
 mod journal;
 mod kept;
 pub mod monitor;
 
-pub use self::{journal::*, kept::*};
+pub use self::{backup::*, journal::*, kept::*};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;

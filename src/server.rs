@@ -69,6 +69,7 @@ impl Server {
         let program = Program {
             serve: &|start| service::run(&machines, start),
             judge: &|group, created, stream| trial_of(&machines, group, created, stream),
+            machines: &machines,
         };
         command::main(arguments, program)
     }

@@ -219,7 +219,7 @@ impl System {
     }
 
     /// The same, with the members that the leader chose.
-    fn place(
+    pub(super) fn place(
         &mut self,
         (index, time): (Index, LogTime),
         place: KeyspacePlace,

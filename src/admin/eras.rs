@@ -31,9 +31,14 @@ fn hash_of(name: &str) -> u16 {
 impl Eras {
     /// The settings with which the groups of a new keyspace begin, if they are not those that were asked for.
     pub(super) fn settings_of(&self, name: &str, asked: &Settings<'_>) -> Option<Vec<u8>> {
+        let era = self.next_of(name);
+        (era > asked.era()).then(|| asked.encode_in_era(era))
+    }
+
+    /// The first era that no keyspace of this name has used.
+    pub(super) fn next_of(&self, name: &str) -> u32 {
         let next = self.next.get(&hash_of(name)).copied().unwrap_or(0);
-        let era = next.max(self.least);
-        (era > 0).then(|| asked.encode_in_era(era))
+        next.max(self.least)
     }
 
     /// A keyspace is deleted. It began with these settings, and no group of it is known to have more recoveries.

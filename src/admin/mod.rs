@@ -10,6 +10,7 @@ mod founding;
 mod nodes;
 mod placements;
 mod places;
+mod restoring;
 pub mod system;
 
 pub use checkpoint::FrozenSystem;

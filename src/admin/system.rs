@@ -10,7 +10,8 @@
 //! Version 2 limits the size of a keyspace's settings and names, because every map contains the names. It also records
 //! the settings with which groups start, and the versions of machines that all nodes have. Version 3 can spread the
 //! keys of a keyspace over its groups, by slots. Version 4 stamps groups and deletes keyspaces: see `deletions`.
-//! Version 6 lets nodes and the members of groups change: see `nodes` and `placements`.
+//! Version 6 lets nodes and the members of groups change: see `nodes` and `placements`. Version 9 restores
+//! keyspaces: see `restoring`.
 //!
 //! Invariants:
 //! * Group ids are assigned in ascending order and never reused.
@@ -25,6 +26,7 @@ use super::placements::Placements;
 use margay_machine::{Answer, Apply, Commit, Context, Machine, Never, View, operations, shared};
 use margay_types::Stamp;
 use margay_wire::admin::GroupsCountOn;
+use margay_wire::admin::backup::RestorePlace;
 use margay_wire::admin::placement::{
     GroupsOn, KeyspacePlace, KeyspacePlaceSpread, PlacementsEdit, PlacementsRead, SettingPut,
 };
@@ -79,6 +81,7 @@ operations! { System {
     command 17 KeyspacePlaceSpread;
     command 18 PlacementsEdit;
     command 19 SettingPut;
+        command 40 RestorePlace;
     query 1 Creations;
     query 2 Directory;
     query 3 KeyspaceListRequest;

@@ -3,6 +3,7 @@
 //! Each group of codes has a file. The texts describe this version; a commit that makes one untrue corrects it. A test
 //! checks that the settings, options, verbs and codes in them exist.
 
+mod backup;
 mod cluster;
 mod configuration;
 mod connections;
@@ -110,6 +111,12 @@ impl Code {
             Self::ParentEnded => &dev::PARENT_ENDED,
             Self::LockLost => &lock::LOCK_LOST,
             Self::NotStarted => &lock::NOT_STARTED,
+            Self::BackupNotWritten => &backup::BACKUP_NOT_WRITTEN,
+            Self::BackupDamaged => &backup::BACKUP_DAMAGED,
+            Self::BackupUnfit => &backup::BACKUP_UNFIT,
+            Self::BackupNotTaken => &backup::BACKUP_NOT_TAKEN,
+            Self::RestoreUnfinished => &backup::RESTORE_UNFINISHED,
+            Self::BeingRestored => &backup::BEING_RESTORED,
             Self::LogDeviceFailed => &log::LOG_DEVICE_FAILED,
             Self::ReplicaDiverged => &log::REPLICA_DIVERGED,
             Self::ReplicaForgot => &forgetting::REPLICA_FORGOT,

@@ -50,13 +50,14 @@ pub use entries::payload::{
     SESSION_TIMEOUT_MS_DEFAULT, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN, SessionNumber,
     Skip,
 };
-pub use entries::serials::serial_at;
+pub use entries::serials::{era_of, serial_at};
 pub use entries::settings::{OUTPUTS_MAX, OutputLimit, Settings};
 pub use host::checkpoint::FrozenHost;
 pub use host::handles::Remains;
 pub use host::host::{Host, StopReason, Stopped};
 pub use host::host_error::HostError;
 pub use host::keep_alives::KeepAlives;
+pub use host::outline::Outline;
 pub use host::reading::{CheckedCommand, Outcome, QueryError, Refusal, SessionView};
 pub use host::registry::{Registry, UnknownMachine};
 pub use host::revoking::ListedSession;

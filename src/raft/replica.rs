@@ -118,6 +118,8 @@ pub struct Replica {
     pub(crate) all_vote: bool,
     /// The host would rather have another voter lead.
     pub(crate) is_reluctant: bool,
+    /// See [`Replica::begin_with_state`].
+    pub(crate) begins_with_state: bool,
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
     /// The length of the silent start: the election timeout at the start, which outlasts all earlier promises.
@@ -221,6 +223,7 @@ impl Replica {
             applies: Applies::Yes,
             wants_checkpoint: false,
             is_reluctant: false,
+            begins_with_state: false,
             last_request: 0,
             memory,
             reported: (Role::Follower, hard_state.term, None),

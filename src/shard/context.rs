@@ -1,7 +1,7 @@
 //! What all groups of a shard share: the log, the outputs, the clock and reusable buffers.
 
 use crate::shard::catch_up::Pacer;
-use crate::shard::checkpoint::Workers;
+use crate::shard::checkpoint::{Pins, Workers};
 use crate::shard::cleaning::Cleaner;
 use crate::shard::facts::NodeFacts;
 use crate::shard::group::agenda::Agenda;
@@ -75,6 +75,8 @@ pub(crate) struct ShardContext<S: Seams> {
     /// The threads that encode and decode large states.
     pub(crate) workers: Workers,
     pub(crate) cleaner: Cleaner,
+    /// The checkpoints that are kept for backups.
+    pub(crate) pins: Pins,
     /// The versions that groups should have.
     pub(crate) versions: Rc<Versions>,
     /// The log format that may be written.
@@ -136,6 +138,7 @@ impl<S: Seams> ShardContext<S> {
             loads: Loads::default(),
             workers: Workers::default(),
             cleaner: Cleaner::default(),
+            pins: Pins::default(),
             registry,
             versions: Rc::default(),
             format: Format::default(),

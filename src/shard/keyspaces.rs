@@ -1,17 +1,18 @@
-//! Operators create, delete and list keyspaces. The leader of group 0 checks a request, and the machine of group 0
-//! (`src/admin/creation.rs`) decides it.
+//! Operators create, restore, delete and list keyspaces. The leader of group 0 checks a request, and the machine of
+//! group 0 (`src/admin/creation.rs`) decides it.
 
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use margay_machine::Settings;
 use margay_types::{Ballot, Rules};
+use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace};
 use margay_wire::admin::placement::{KeyspacePlace, KeyspacePlaceSpread};
 use margay_wire::admin::system::{
     BirthSettings, Creations, Directory, KeyspaceFound, KeyspaceFoundSpread, SystemQuery,
 };
 use margay_wire::admin::{
-    KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
+    Intent, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
     KeyspaceDetails, KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
     Spread, SpreadCreated,
 };
@@ -67,6 +68,60 @@ impl<S: Seams> Shard<S> {
             }
         };
         self.send_answer::<KeyspaceCreateSpread>(to, &answer)
+    }
+
+    /// Proposes a keyspace whose groups wait for the states of a backup, unless it is there already.
+    pub(crate) fn on_keyspace_restore(
+        &mut self,
+        to: Requester,
+        restore: KeyspaceRestore,
+    ) -> Result<(), Refusal> {
+        self.demand_system_leader()?;
+        if restore.states.len() != restore.asked.groups as usize {
+            return Err(Refusal::BadRequest);
+        }
+        let refused = |refusal| KeyspaceRestored::Answered(KeyspaceCreated::Refused(refusal));
+        let mut keyspaces = self.ask_system(&Directory)?.keyspaces.into_iter();
+        let known = keyspaces.find(|it| it.name == restore.asked.name);
+        let answer = match (known, self.restored_settings(&restore.asked)) {
+            _ if self.rules() < Rules::RESTORING => KeyspaceRestored::RulesNeeded(Rules::RESTORING),
+            (Some(known), _) => {
+                let above = known.created.previous();
+                let creations = self.ask_system(&Creations { above })?.creations;
+                match restore.has_made(creations.iter().filter(|it| it.created == known.created)) {
+                    true => KeyspaceRestored::Answered(KeyspaceCreated::Existed(known)),
+                    false => refused(KeyspaceRefusal::Exists),
+                }
+            }
+            (None, Err(refusal)) => refused(refusal),
+            (None, Ok(_)) if restore.intent != Intent::Begin => KeyspaceRestored::Possible,
+            (None, Ok(settings)) => {
+                let asked = restore.asked.clone();
+                match self.place_keyspace(KeyspaceFound { asked, settings })? {
+                    Ok(place) => {
+                        return self
+                            .propose_to_system(Some(to), &RestorePlace::new(place, restore));
+                    }
+                    Err(refusal) => refused(refusal),
+                }
+            }
+        };
+        self.send_answer::<KeyspaceRestore>(to, &answer)
+    }
+
+    /// The settings of a restored keyspace. It has the version of its backup, which must not be ahead of the cluster.
+    fn restored_settings(&self, asked: &KeyspaceCreate) -> Result<Vec<u8>, KeyspaceRefusal> {
+        let (registry, unknown) = (&self.context.registry, |_| KeyspaceRefusal::UnknownMachine);
+        let (oldest, newest) = registry.versions(&asked.machine).map_err(unknown)?;
+        let newest = self.context.versions.of(&asked.machine).unwrap_or(newest);
+        if !(oldest..=newest).contains(&asked.machine_version) {
+            return Err(KeyspaceRefusal::UnknownMachine);
+        }
+        let wanted = (self.rules(), asked.machine_version);
+        let settings = registry.first_settings(&asked.machine, &asked.options, wanted);
+        settings
+            .map_err(unknown)?
+            .ok_or(KeyspaceRefusal::BadOptions)
     }
 
     /// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied.

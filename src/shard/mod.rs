@@ -70,6 +70,7 @@ mod timing;
 mod upkeep;
 mod versions;
 
+pub(crate) use checkpoint::{Replay, StoredReplica};
 pub use disk::boot::{BootError, BootPlace, Node, Process, RecoveredShard, boot, prepare};
 pub use disk::recovery::{DamagedGroup, RecoveredReplica, RecoveredReplicas, ReplicaError};
 pub use disk::{boot, recovery};

@@ -215,6 +215,7 @@ impl<S: Seams> Shard<S> {
             ColdDone::Repaired { group: id, result } => self.on_repaired(id, result),
             ColdDone::Scrubbed { segment, is_intact } => self.on_scrubbed(segment, is_intact),
             ColdDone::NodesKept { files, result } => self.on_nodes_kept(files, result),
+            ColdDone::ForBackup { key, to, read } => self.on_read_for_backup(key, to, read),
             ColdDone::Cleaning(done) => self.on_cleaned(done),
             ColdDone::Free(bytes) => self.on_free_bytes(bytes),
             ColdDone::CatchUpsDue => self.on_catch_ups_due(),

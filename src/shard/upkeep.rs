@@ -94,6 +94,7 @@ impl<S: Seams> Shard<S> {
         self.follow_own_row();
         self.drive_changes();
         self.scrub_if_due();
+        self.end_pins();
         self.look_at_kept_entries();
         self.visit_groups();
         self.retry_removals();

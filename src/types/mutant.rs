@@ -204,6 +204,12 @@ mutants! {
     /// A stream is installed without the entries that live at its checkpoint.
     /// Test: `a_stream_brings_the_live_entries_that_the_member_lacks`.
     StreamWithoutEntries = "stream-without-entries",
+    /// A backup takes the newest checkpoint, however old that is.
+    /// Test: `a_backup_has_all_that_was_acknowledged_before`.
+    BackupOfOldCheckpoint = "backup-of-old-checkpoint",
+    /// A restored group keeps the sessions of its backup.
+    /// Test: `a_restored_group_ends_its_sessions_and_goes_on_in_a_later_era`.
+    SessionsOutliveRestore = "sessions-outlive-restore",
     /// Raising the version of a machine drops its handles.
     /// Test: `a_raise_keeps_the_handles`.
     RaiseDropsHandles = "raise-drops-handles",

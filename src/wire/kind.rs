@@ -208,6 +208,12 @@ kinds! {
         GroupAcknowledge = 0x042A, Operator;
         /// The entries that a replica keeps (`admin::KeptRequest`). Since protocol 8.
         Kept = 0x042B, Operator;
+        /// A step of the backup of a group (`admin::backup::BackupStep`). Since protocol 9.
+        BackupStep = 0x0430, Operator;
+        /// Creates a keyspace for a backup (`admin::backup::KeyspaceRestore`). Since protocol 9.
+        KeyspaceRestore = 0x0431, Operator;
+        /// A step of the restore of a group (`admin::backup::RestoreStep`). Since protocol 9.
+        RestoreStep = 0x0432, Operator;
         /// The logs of a node (`admin::LogsRequest`). Since protocol 8.
         Logs = 0x042C, Operator;
         /// Asks to be told when the log has refreshed a session (`client::Renew`). Since protocol 7.

@@ -51,6 +51,7 @@
 mod harness;
 
 mod addresses;
+mod backups;
 mod bootstraps;
 mod clocks;
 mod crowds;

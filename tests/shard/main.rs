@@ -9,6 +9,7 @@
 )]
 
 mod askers;
+mod backups;
 mod births;
 mod caller;
 mod changes;

@@ -155,6 +155,14 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         Mutant::StreamWithoutEntries,
         "keeping::a_stream_brings_the_live_entries_that_the_member_lacks",
     ),
+    (
+        Mutant::BackupOfOldCheckpoint,
+        "backups::a_backup_has_all_that_was_acknowledged_before",
+    ),
+    (
+        Mutant::SessionsOutliveRestore,
+        "backups::a_restored_group_ends_its_sessions_and_goes_on_in_a_later_era",
+    ),
 ];
 
 #[test]

@@ -10,7 +10,7 @@ struct Confined {
 }
 
 /// Why nobody looks at the wall clock: it is set, and jumps.
-const WALL_CLOCK: &str = "no wall clock decides anything; folders of reports are named by it";
+const WALL_CLOCK: &str = "no wall clock decides anything; folders of reports are named by it, and backups say their time";
 
 const CONFINED: [Confined; 13] = [
     Confined {
@@ -72,8 +72,11 @@ const CONFINED: [Confined; 13] = [
     },
     Confined {
         word: "SystemTime",
-        // It shows the time of each round of a watch, and decides nothing by it.
-        places: &["src/command/terminal/rounds.rs"],
+        // They show the time of a round of a watch and of a backup, and decide nothing by it.
+        places: &[
+            "src/command/terminal/rounds.rs",
+            "src/command/verbs/backup/manifest.rs",
+        ],
         reason: WALL_CLOCK,
     },
     Confined {

@@ -100,7 +100,17 @@ struct Grant {
     reason: &'static str,
 }
 
-const GRANTS: [Grant; 3] = [
+const GRANTS: [Grant; 5] = [
+    Grant {
+        file: "src/command/verbs/backup/",
+        import: "storage",
+        reason: "a backup has kept entries as the records of a log",
+    },
+    Grant {
+        file: "src/command/verbs/backup/stopped.rs",
+        import: "shard",
+        reason: "applies the log of a stopped node as its shard would",
+    },
     Grant {
         file: "src/command/local/identity.rs",
         import: "storage",

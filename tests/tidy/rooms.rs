@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 56] = [
+const ROOMS: [Room; 57] = [
     room("command", "arguments", &["verbs", "terminal"]),
     room("command", "verbs", &["cluster", "local", "terminal"]),
     room("command", "cluster", &["terminal"]),
@@ -48,6 +48,8 @@ const ROOMS: [Room; 56] = [
     room("command/verbs", "dev", &["bootstrap", "format"]),
     // A worker's command runs under the guard of `margay lock`.
     room("command/verbs", "queue", &["lock"]),
+    // The files of a stopped node are read in one way.
+    room("command/verbs", "backup", &["inspect"]),
     room("command/verbs", "*", &[]),
     // Subjects and the structs that hold their state call each other: `subjects` checks that the state is private.
     // The parts below them know no shard and no group, only the data of some subjects.
@@ -59,7 +61,7 @@ const ROOMS: [Room; 56] = [
     room(
         "shard",
         "schedule",
-        &["links", "disk", "checkpoint", "catch_up"],
+        &["links", "disk", "checkpoint", "catch_up", "requests"],
     ),
     room("shard", "requests", &["links"]),
     room("shard", "links", &["membership", "timing", "versions"]),

@@ -26,6 +26,53 @@ pub fn ask<Q: Question>(
     ask_within(address, question, deadline, deadline)
 }
 
+/// Asks one node many times, over one connection. After a failure it connects again.
+pub struct Line {
+    address: String,
+    link: Option<Link>,
+}
+
+impl Line {
+    /// A line to this node. It connects at the first request.
+    #[must_use]
+    pub const fn to(address: String) -> Self {
+        Self {
+            address,
+            link: None,
+        }
+    }
+
+    /// The node, as the caller wrote it.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Asks once.
+    ///
+    /// # Errors
+    /// See [`OperatorError`].
+    pub fn ask<Q: Question>(
+        &mut self,
+        question: &Q,
+        deadline: Deadline,
+    ) -> Result<Q::Answer, OperatorError> {
+        let frame = frame_of(question)?;
+        let mut link = match self.link.take() {
+            Some(link) => link,
+            None => Link::open(&self.address, deadline)?,
+        };
+        let answer = link.ask::<Q>(&frame, deadline);
+        // A late answer must not be taken for that of the next request.
+        let is_answered = answer
+            .as_ref()
+            .err()
+            .is_none_or(|it| it.refusal().is_some());
+        self.link = is_answered.then_some(link);
+        answer
+    }
+}
+
 /// Asks a cluster: the first of these nodes that can answer.
 ///
 /// Skips nodes that cannot be reached, hang, or are blank. While all refusals are transient, for example during an
@@ -113,7 +160,7 @@ pub(super) fn round<Q: Question>(
 /// Asks a node that answered the greeting, and then the leader, if the node names one. If that leader cannot be
 /// reached, there will soon be a new one, so the answer of the node is returned.
 fn ask_on<Q: Question>(
-    link: Link,
+    mut link: Link,
     question: &Q,
     frame: &[u8],
     deadline: Deadline,

@@ -1,6 +1,6 @@
-//! A connection for a single request.
+//! A connection for one request at a time.
 //!
-//! Each request opens a new connection. Operators ask rarely, and a connection that is not kept cannot be stale.
+//! Most requests open a new connection. Operators ask rarely, and a connection that is not kept cannot be stale.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
@@ -15,7 +15,7 @@ use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-/// The request number; a connection has only one request.
+/// The request number; a connection has only one request at a time.
 pub(super) const REQUEST: u64 = 1;
 /// Most bytes read from the socket at once.
 const PIECE_BYTES: usize = 64 << 10;
@@ -68,13 +68,13 @@ impl Link {
 
     /// Sends a request and waits for its answer.
     pub(super) fn ask<Q: Question>(
-        mut self,
+        &mut self,
         frame: &[u8],
         deadline: Deadline,
     ) -> Result<Q::Answer, OperatorError> {
         if self.newest_rules < Q::SINCE {
             return Err(OperatorError::Refused {
-                address: self.address,
+                address: self.address.clone(),
                 refusal: Refusal::BadRequest,
             });
         }

@@ -19,7 +19,7 @@ mod link;
 pub(crate) mod name;
 mod question;
 
-pub use asking::{PAUSE, ask, ask_cluster};
+pub use asking::{Line, PAUSE, ask, ask_cluster};
 pub use cluster_choice::{ChoiceError, ChosenCluster, Sighting, choose_cluster};
 pub use deadline::Deadline;
 pub use detours::locate;

@@ -1,6 +1,7 @@
 //! The requests of operators, and whether they change anything.
 
 use margay_types::Rules;
+use margay_wire::admin::backup::{BackupStep, KeyspaceRestore, RestoreStep};
 use margay_wire::admin::{
     AddressesSet, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest, Claim,
     GroupAcknowledge, GroupSkip, GroupTransfer, KeyspaceCreate, KeyspaceCreateSpread,
@@ -140,6 +141,23 @@ impl Question for KeyspaceDelete {
 impl Question for GroupSkip {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::EVENTS;
+}
+
+/// A pin ends by itself.
+impl Question for BackupStep {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::RESTORING;
+}
+
+impl Question for KeyspaceRestore {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::RESTORING;
+}
+
+/// Done step by step.
+impl Question for RestoreStep {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::RESTORING;
 }
 
 impl Question for KeptRequest {

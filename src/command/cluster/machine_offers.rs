@@ -92,6 +92,23 @@ impl<'a> MachineOffers<'a> {
             .any(|it| it == machine)
     }
 
+    /// The nodes that have said that they lack one of these versions of a machine, or all of it.
+    pub(crate) fn lacking(&self, machine: &str, (oldest, newest): (u32, u32)) -> Vec<NodeId> {
+        let has = |told: &Upgrade| {
+            offer(told, machine).is_some_and(|it| it.oldest <= oldest && newest <= it.newest)
+        };
+        self.told
+            .iter()
+            .filter(|told| !has(told))
+            .map(|told| told.node)
+            .collect()
+    }
+
+    /// The newest rules that a node knows to be in force.
+    pub(crate) fn rules_in_force(&self) -> Option<Rules> {
+        self.told.iter().map(|told| told.rules_in_force).max()
+    }
+
     /// The names of the machines that any node has.
     pub(crate) fn names(&self) -> BTreeSet<&str> {
         let offers = self.told.iter().flat_map(|told| &told.machines);

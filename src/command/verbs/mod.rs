@@ -7,6 +7,7 @@
 //!   all others                       ask the nodes of a cluster over the network, and print the answers
 //! ```
 
+mod backup;
 mod bootstrap;
 mod change;
 mod check;
@@ -43,6 +44,8 @@ pub(crate) struct Program<'a> {
     pub(crate) serve: &'a Serve<'a>,
     /// Checks whether this binary can run a group.
     pub(crate) judge: &'a Judge<'a>,
+    /// The machines themselves, for the backup of a stopped node.
+    pub(crate) machines: &'a margay_machine::Registry,
 }
 
 /// What to do.
@@ -60,6 +63,8 @@ pub(crate) enum Verb {
     Group(group::Group),
     Session(session::Session),
     Change(change::Change),
+    Backup(backup::Backup),
+    Restore(backup::Restore),
     Recover(recover::Recover),
     Format(format::Format),
     Run(run::Run),
@@ -96,6 +101,8 @@ impl Verb {
             Self::Group(group) => group.execute(console, globals),
             Self::Session(session) => session.execute(console, globals),
             Self::Change(change) => change.execute(console, globals),
+            Self::Backup(backup) => backup.execute(console, globals, program.machines),
+            Self::Restore(restore) => restore.execute(console, globals),
             Self::Recover(recover) => recover.execute(console, globals),
             Self::Config(config) => config.execute(console, globals),
             Self::Check(check) => check.execute(console, globals),
@@ -124,6 +131,8 @@ impl Verb {
             | Self::Group(_)
             | Self::Session(_)
             | Self::Change(_)
+            | Self::Backup(_)
+            | Self::Restore(_)
             | Self::Recover(_)
             | Self::Upgrade(_)
             | Self::Explain(_) => false,
@@ -144,7 +153,9 @@ impl Verb {
             | Self::Group(_)
             | Self::Session(_)
             | Self::Change(_)
+            | Self::Restore(_)
             | Self::Recover(_) => true,
+            Self::Backup(backup) => backup.asks_cluster(),
             Self::Config(config) => config.asks_cluster(),
             Self::Format(_)
             | Self::Run(_)

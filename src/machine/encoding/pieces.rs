@@ -142,6 +142,14 @@ impl Stream {
         rest
     }
 
+    /// Some of what is left; `None` at the end.
+    pub fn take_some(&mut self) -> Option<&[u8]> {
+        self.advance().then(|| {
+            let from = core::mem::replace(&mut self.at, self.piece.len());
+            &self.piece[from..]
+        })
+    }
+
     /// Reads all that is left, and keeps nothing.
     pub fn skip_rest(&mut self) {
         while self.advance() {

@@ -17,3 +17,9 @@ pub(crate) fn serial_base(era: u64) -> u64 {
 pub const fn serial_at(near: u64, index: u64) -> u64 {
     (near - near % ERA_SERIALS).saturating_add(index % ERA_SERIALS)
 }
+
+/// The era of a serial number, such as a version or a fence.
+#[must_use]
+pub fn era_of(serial: u64) -> u32 {
+    u32::try_from(serial / ERA_SERIALS).unwrap_or(u32::MAX)
+}

@@ -229,7 +229,7 @@ fn put_count(sink: &mut dyn Sink, count: usize) {
 }
 
 /// Bytes with their length, as `Stream::bytes` reads them.
-fn put_bytes(sink: &mut dyn Sink, bytes: &[u8]) {
+pub(super) fn put_bytes(sink: &mut dyn Sink, bytes: &[u8]) {
     put_u64(sink, bytes.len() as u64);
     sink.put(bytes);
 }

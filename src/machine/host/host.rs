@@ -124,6 +124,8 @@ pub struct Host {
     pub(crate) skips: Option<Box<Skips>>,
     /// What [`Context::serial`](crate::Context::serial) adds to an index.
     pub(crate) serial_base: u64,
+    /// A restored group is closed while the base is below this.
+    pub(crate) opens_at: u64,
     pub(crate) sessions: SessionTable,
     pub(crate) expiry: ExpiryQueue,
     pub(crate) skipped: shared::Map<u64, ()>,
@@ -255,6 +257,7 @@ impl Host {
             timers: None,
             skips: None,
             serial_base: 0,
+            opens_at: 0,
             sessions: SessionTable::default(),
             expiry: ExpiryQueue::default(),
             chain: EffectChain::new(),
@@ -375,7 +378,7 @@ impl Host {
                 self.limits = limits;
                 Code::Output
             }
-            Input::Raise(settings) => self.apply_raise(entry, &settings)?,
+            Input::Raise(settings) => self.apply_raise(entry, &settings, answers)?,
             Input::Skip(skipped) => self.apply_skip(entry, skipped)?,
             Input::SkipCallback(callback) => self.apply_callback_skip(entry, callback)?,
             Input::Configuration | Input::Tick | Input::Checkpoint => Code::Output,

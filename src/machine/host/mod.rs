@@ -8,6 +8,7 @@
 //!                            ├──> keeping, handles      kept entries, and the rebuild from them
 //!                            ├──> revoking              sessions that an operator ends
 //!                            ├──> thawed                the state of bytes
+//!                            ├──> outline, restoring    backups, and groups that go on from one
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
 //! ```
 
@@ -25,9 +26,11 @@ pub(crate) mod host_error;
 pub(crate) mod invariants;
 pub(crate) mod keep_alives;
 pub(crate) mod keeping;
+pub(crate) mod outline;
 pub(crate) mod raising;
 pub(crate) mod reading;
 pub(crate) mod registry;
+pub(crate) mod restoring;
 pub(crate) mod revoking;
 pub(crate) mod session_apply;
 pub(crate) mod skips;

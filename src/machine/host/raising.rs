@@ -12,6 +12,7 @@ use crate::entries::settings::{OutputLimit, Settings};
 use crate::host::host::{Entry, Host, StopReason, Stopped};
 use crate::host::host_error::HostError;
 use crate::host::registry::{AnyMachine, Registry, Wanted};
+use crate::results::answers::Answers;
 use crate::results::code::Code;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
@@ -108,11 +109,13 @@ impl Host {
         settings.encode()
     }
 
-    /// Applies new settings. If the version of the machine changes, the machine is rebuilt from its own state.
+    /// Applies new settings. If the version of the machine changes, the machine is rebuilt from its own state. A
+    /// later era opens a restored group.
     pub(crate) fn apply_raise(
         &mut self,
         entry: Entry,
         settings: &Settings<'_>,
+        answers: &mut Answers,
     ) -> Result<Code, Stopped> {
         if let Err(error) = self.check_settings(settings) {
             return Err(self.refuse(entry, error.to_string()));
@@ -137,7 +140,11 @@ impl Host {
                 }
             }
         }
+        let base_before = self.serial_base;
         self.put_in_force(settings);
+        if self.serial_base > base_before && self.rules >= Rules::RESTORING {
+            self.end_all_sessions(entry, answers)?;
+        }
         Ok(Code::Output)
     }
 

@@ -146,6 +146,24 @@ impl Host {
         Ok(Code::Output)
     }
 
+    /// Ends the sessions that came with a backup. Their clients know only the group of before.
+    pub(crate) fn end_all_sessions(
+        &mut self,
+        entry: Entry,
+        answers: &mut Answers,
+    ) -> Result<(), Stopped> {
+        #[cfg(feature = "mutants")]
+        if mutant::is(Mutant::SessionsOutliveRestore) {
+            return Ok(());
+        }
+        for session in self.sessions.ids().collect::<alloc::vec::Vec<_>>() {
+            if let Some(slot) = self.sessions.find(session) {
+                self.end(entry, slot, End::Expired, answers)?;
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn apply_refresh(
         &mut self,
         entry: Entry,

@@ -169,7 +169,7 @@ impl ThawedHost {
 
 impl InForce {
     /// Reads version, options, limits and rules.
-    fn read(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
+    pub(super) fn read(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
         if format >= FORMAT_2 {
             return Ok(Self::Settings(bytes.bytes()?.to_vec()));
         }
@@ -214,15 +214,15 @@ impl InForce {
 }
 
 /// A checkpoint taken apart, up to the machine's residual.
-struct Parts {
-    position: Position,
-    live: LiveSet,
+pub(super) struct Parts {
+    pub(super) position: Position,
+    pub(super) live: LiveSet,
     chain: [u8; 16],
     history: VecDeque<(Index, [u8; 16])>,
     skipped: shared::Map<u64, ()>,
-    sessions: SessionTable,
+    pub(super) sessions: SessionTable,
     supplement: Supplement,
-    serial_base: u64,
+    pub(super) serial_base: u64,
 }
 
 impl Parts {
@@ -255,7 +255,7 @@ impl Parts {
         Ok((host, in_force, parts))
     }
 
-    fn decode(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
+    pub(super) fn decode(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
         let (position, live) = read_position(format, bytes)?;
         let chain = bytes.array()?;
         let history = decode_history(bytes)?;
@@ -290,7 +290,7 @@ impl Parts {
     }
 }
 
-fn read_format(bytes: &mut Stream) -> Result<u16, DecodeError> {
+pub(super) fn read_format(bytes: &mut Stream) -> Result<u16, DecodeError> {
     let (magic, format) = (bytes.array()?, bytes.u16()?);
     if magic == MAGIC && (FORMAT_1..=FORMAT_5).contains(&format) {
         Ok(format)

@@ -153,6 +153,27 @@ impl LiveSet {
         })
     }
 
+    /// The entries in the order in which a checkpoint lists them, after the one of this command and index.
+    pub fn listed_after(
+        &self,
+        operation: OperationId,
+        index: Index,
+    ) -> impl Iterator<Item = LiveEntry> {
+        let lists = self
+            .operations
+            .iter()
+            .filter(move |it| it.operation >= operation);
+        lists.flat_map(move |it| {
+            let first = if it.operation == operation {
+                index.next()
+            } else {
+                Index::ZERO
+            };
+            let entries = it.entries.range(Key::of(first)..);
+            entries.map(|(at, item)| it.entry(at.index(), *item))
+        })
+    }
+
     /// The living parts of a kept entry, in ascending order.
     pub fn parts(&self, index: Index) -> impl Iterator<Item = u16> {
         let mut listed = self.listed_parts(index).peekable();
@@ -302,6 +323,44 @@ impl LiveSet {
         }
         Ok(set)
     }
+}
+
+/// Copies an encoded set without keeping it. Each entry gets the checksum that `checksum_of` returns.
+pub(crate) fn copy(
+    bytes: &mut Stream,
+    sink: &mut dyn Sink,
+    checksum_of: &mut dyn FnMut(LiveEntry) -> Option<u32>,
+) -> Result<(), DecodeError> {
+    fn pass<T: TryFrom<u64> + Into<u64> + Copy>(
+        bytes: &mut Stream,
+        sink: &mut dyn Sink,
+    ) -> Result<T, DecodeError> {
+        take(bytes).inspect(|number: &T| put(sink, (*number).into()))
+    }
+    for _ in 0..2 * u64::from(pass::<u32>(bytes, sink)?) {
+        pass::<u64>(bytes, sink)?;
+    }
+    for _ in 0..pass::<u64>(bytes, sink)? {
+        let (operation, mut index) = (OperationId::new(pass(bytes, sink)?), 0_u64);
+        for _ in 0..pass::<u64>(bytes, sink)? {
+            index = index.saturating_add(pass(bytes, sink)?);
+            let (size, checksum) = (pass(bytes, sink)?, bytes.u32()?);
+            let item = Item { checksum, size };
+            let entry = LiveEntry {
+                index: Index::new(index),
+                operation,
+                checksum,
+                bytes: item.bytes(),
+            };
+            sink.put(&checksum_of(entry).ok_or(DecodeError)?.to_le_bytes());
+            if item.has_parts() {
+                for _ in 0..pass::<u16>(bytes, sink)? {
+                    pass::<u16>(bytes, sink)?;
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 fn read_parts(bytes: &mut Stream, mut on_part: impl FnMut(u16)) -> Result<(), DecodeError> {

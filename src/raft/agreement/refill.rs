@@ -30,6 +30,24 @@ pub enum Refill {
 }
 
 impl Replica {
+    /// The log of this group begins behind a state from outside, which counts as committed. Until this replica has a
+    /// state, it votes and does not campaign: as a leader it would begin another log.
+    pub fn begin_with_state(&mut self) {
+        self.begins_with_state = true;
+    }
+
+    /// Does it wait for such a state, or for a later one?
+    #[must_use]
+    pub fn lacks_first_state(&self) -> bool {
+        self.begins_with_state && self.log.last_index() == Index::ZERO
+    }
+
+    /// That first state is about to come from outside. No leader has told its term.
+    pub fn expect_first_state(&mut self, at: Position, effects: &mut Vec<Effect>) {
+        self.learn_term(at.term, effects);
+        self.settle(effects);
+    }
+
     /// What the committed state at `at` would mean for the log here. `None` if it cannot be used: this replica leads,
     /// its log begins later, or it has another committed entry there. Nor does a state replace a log of a split group:
     /// an operator decides which side is kept.

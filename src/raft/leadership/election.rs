@@ -265,6 +265,7 @@ impl Replica {
         self.may_be_needed()
             && self.is_whole()
             && !self.is_silent()
+            && !self.lacks_first_state()
             && !self.is_disk_stalled()
             && self.hard_state.term < Term::new(u32::MAX)
     }

@@ -9,7 +9,7 @@
 //! where it was after a restart of either side, even with a newer checkpoint.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, STREAM_PATIENCE_NS, STREAM_REPEAT_NS};
-use crate::shard::checkpoint::incoming::Stage;
+use crate::shard::checkpoint::incoming::{Sender, Stage};
 use crate::shard::cleaning::{Next, id_of};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
@@ -37,7 +37,7 @@ pub(super) struct Fetch {
     /// When entries last arrived, or the first pass last went on.
     pub(super) advanced_ns: u64,
     /// The batch with the last copies.
-    stored: Sequence,
+    pub(super) stored: Sequence,
 }
 
 impl Fetch {
@@ -58,6 +58,17 @@ impl Fetch {
             advanced_ns: now_ns,
             stored: Sequence(0),
         })
+    }
+
+    /// Does this entry live at the state?
+    pub(super) fn lists(&self, entry: &RecordView<'_>) -> bool {
+        self.live.get(entry.index()).map(id_of) == Some(EntryId::of(entry))
+    }
+
+    /// An operator has sent the entries unasked. That counts as the first pass.
+    pub(super) fn on_all_sent(&mut self, now_ns: u64) {
+        (self.next, self.has_asked, self.has_received) = (None, true, true);
+        (self.asked_ns, self.advanced_ns) = (now_ns, now_ns);
     }
 
     /// Goes on with the pass, and returns the entries to ask for.
@@ -84,7 +95,8 @@ impl Group {
     /// Asks for the next entries of the state that comes in, or installs it when all are here.
     pub(crate) fn step_fetch<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Next {
         let (group, now_ns) = (self.id(), context.now_ns);
-        let Some(incoming) = &mut self.checkpoints.incoming else {
+        let incoming = self.checkpoints.incoming.as_mut();
+        let Some(incoming) = incoming.filter(|it| it.sender != Sender::Operator) else {
             return Next::Never;
         };
         let (Stage::Read(arrived), Some(fetch)) = (&incoming.stage, &mut incoming.fetch) else {
@@ -149,9 +161,7 @@ impl Group {
         };
         fetch.under_way = fetch.under_way.saturating_sub(1);
         entries.retain(|entry| {
-            let id = EntryId::of(entry);
-            fetch.live.get(id.index).map(id_of) == Some(id)
-                && context.log.kept_bytes(group, id).is_none()
+            fetch.lists(entry) && context.log.kept_bytes(group, EntryId::of(entry)).is_none()
         });
         let written = context.log.write_copies(group, &entries, why);
         let count = *written.as_ref().unwrap_or(&0);

@@ -22,11 +22,22 @@ pub(super) enum Stage {
     Read(Box<DecodedState>),
 }
 
+/// Where a stream comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sender {
+    Leader,
+    /// An operator restores the group. Nothing is installed yet, because the backup may still turn out to be damaged.
+    Operator,
+    /// That operator has sent all.
+    OperatorDone,
+}
+
 /// A stream that is being received. Its chunks are already in the log.
 pub(super) struct Incoming {
     pub(super) at: Position,
     pub(super) offer: StreamOffer,
     pub(super) stage: Stage,
+    pub(super) sender: Sender,
     /// While the state is read, and entries that live at it are missing.
     pub(super) fetch: Option<Fetch>,
     /// The next chunk to store.
@@ -49,6 +60,7 @@ impl Incoming {
             at,
             offer,
             stage: Stage::Receiving,
+            sender: Sender::Leader,
             fetch: None,
             next: 0,
             asked: 0,
@@ -121,6 +133,10 @@ impl Incoming {
             return true;
         }
         self.stage = Stage::Stored(batch);
-        self.hash.digest128().to_le_bytes() == self.offer.hash
+        let hash = self.hash.digest128().to_le_bytes();
+        if self.sender != Sender::Leader {
+            self.offer.hash = hash;
+        }
+        hash == self.offer.hash
     }
 }

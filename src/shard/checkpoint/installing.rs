@@ -1,9 +1,9 @@
 //! Switches a replica to a state that arrived: core, log and machine together, in one turn.
 
-use crate::shard::checkpoint::incoming::{Incoming, Stage};
+use crate::shard::checkpoint::incoming::{Incoming, Sender, Stage};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
-use crate::shard::health::News;
+
 use crate::shard::links::seams::Seams;
 use crate::storage::payload::{CheckpointPointer, Tail};
 use margay_raft::{Configuration, Refill, Role};
@@ -25,20 +25,20 @@ impl Group {
         if matches!(stage, Some(Stage::Read(it)) if !context.format.demand(it.rules())) {
             return;
         }
-        let Some((incoming, arrived)) = self.take_arrived(context) else {
+        let Some((mut incoming, arrived)) = self.take_arrived(context) else {
             return;
         };
         let (host, configuration) = match arrived.restore(&context.registry) {
             Ok(restored) => restored,
             Err(error) => {
-                let news = News::of_useless_state(self.id(), &error.to_string());
-                context.news.tell(news);
                 context.log.drop_chunks(self.id());
-                self.delay_refill(context);
-                return;
+                return self.on_useless_state(context, &error.to_string());
             }
         };
 
+        if incoming.sender != Sender::Leader {
+            incoming.offer.effect_chain = host.chain();
+        }
         self.note_state_replaced(context);
         self.switch(context, &incoming, &configuration);
         self.on_live_set_written(context, host.live().cloned().unwrap_or_default(), 0);

@@ -7,6 +7,9 @@
 //!   stream   leader: sending, outgoing ── Offer ─────────────────────> member: receiving, incoming
 //!            (pins checkpoint and log)  <── Ask, some chunks at a time ──  (chunks go into its log)
 //!                                       ── Chunk ──> ...                   all there: decoding, fetching, installing
+//!
+//!   backup   pins ── pieces ──> operator ── pieces ──> restoring: one member of a new group takes them as a stream
+//!            replay: the state of a replica in the files of a stopped node
 //! ```
 //!
 //! The member writes the chunks beside its present state, and switches with one record. It asks for what it lacks, so a
@@ -20,8 +23,11 @@ mod format;
 mod incoming;
 mod installing;
 mod outgoing;
+mod pins;
 mod receiving;
 mod release;
+mod replay;
+mod restoring;
 mod sending;
 mod writing;
 
@@ -44,6 +50,8 @@ use writing::Writing;
 pub(crate) use decoding::{DecodedState, NotRead};
 pub(crate) use encoding::Piece;
 pub(crate) use format::Stream;
+pub(crate) use pins::Pins;
+pub(crate) use replay::{Replay, StoredReplica};
 
 /// The checkpoints of one replica.
 #[derive(Default)]
@@ -65,6 +73,8 @@ pub(crate) struct Checkpoints {
     incoming: Option<Box<Incoming>>,
     /// No state is received before this time, because the last one found no space.
     refill_after_ns: u64,
+    /// Why the last state that arrived could not be used.
+    useless: Option<Box<str>>,
 }
 
 /// What asks for the next checkpoint of one instance of a machine.
@@ -208,13 +218,18 @@ impl Group {
         self.checkpoints.refill_after_ns = context.now_ns + STREAM_USELESS_NS;
     }
 
-    /// The live sets of the checkpoints that are kept for members, each with its index.
-    pub(crate) fn pinned_live_sets(&self) -> impl Iterator<Item = (Index, &LiveSet)> {
+    /// The live sets of the checkpoints that are kept for members and backups, each with its index.
+    pub(crate) fn pinned_live_sets<'a>(
+        &'a self,
+        pins: &'a Pins,
+    ) -> impl Iterator<Item = (Index, &'a LiveSet)> {
         let streams = self
             .leader_state()
             .into_iter()
             .flat_map(|it| &it.streams.outgoing);
-        streams.map(|stream| (stream.at.index, &stream.live))
+        streams
+            .map(|stream| (stream.at.index, &stream.live))
+            .chain(pins.live_sets(self.id()))
     }
 
     /// The replica is set aside. It forgets the checkpoints that it was receiving and writing.

@@ -1,9 +1,9 @@
 //! A member receives a checkpoint: it asks for the chunks, and writes them into its log beside its present state.
 
-use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_USELESS_NS, STREAM_WITHOUT_ROOM_NS};
+use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_WITHOUT_ROOM_NS};
 use crate::shard::checkpoint::decoding::{DecodedState, NotRead};
 use crate::shard::checkpoint::fetching::Fetch;
-use crate::shard::checkpoint::incoming::{Incoming, Stage};
+use crate::shard::checkpoint::incoming::{Incoming, Sender, Stage};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::health::News;
@@ -138,7 +138,7 @@ impl Group {
     }
 
     /// A chunk arrived. Without space it is dropped, and asked for again later: the reserve is for what frees space.
-    fn on_chunk<S: Seams>(
+    pub(super) fn on_chunk<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
@@ -185,6 +185,10 @@ impl Group {
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
+        if incoming.sender != Sender::Leader && self.replica.leader().is_some() {
+            // Another member has been restored, and may have gone on.
+            return self.drop_incoming(context);
+        }
         let at = incoming.at;
         let without_space_ns = incoming.without_space_ns;
         if without_space_ns.is_some_and(|since| now_ns - since > STREAM_WITHOUT_ROOM_NS) {
@@ -249,10 +253,7 @@ impl Group {
             }
             Ok(_) => self.drop_incoming(context),
             Err(NotRead::Bad(reason)) => {
-                context
-                    .news
-                    .tell(News::of_useless_state(self.id(), &reason));
-                self.checkpoints.refill_after_ns = context.now_ns + STREAM_USELESS_NS;
+                self.on_useless_state(context, &reason);
                 self.drop_incoming(context);
             }
             // No thread was free, or the shard stops.
@@ -260,12 +261,24 @@ impl Group {
         }
     }
 
+    /// This binary cannot run the state that has arrived.
+    pub(super) fn on_useless_state<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        reason: &str,
+    ) {
+        context.news.tell(News::of_useless_state(self.id(), reason));
+        self.checkpoints.useless = Some(reason.into());
+        self.delay_refill(context);
+    }
+
     /// Takes the state if it can be installed now. Drops it if it is of no use any more.
     pub(super) fn take_arrived<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
     ) -> Option<(Incoming, DecodedState)> {
-        let at = self.checkpoints.incoming.as_ref()?.at;
+        let incoming = self.checkpoints.incoming.as_ref();
+        let at = incoming.filter(|it| it.sender != Sender::Operator)?.at;
         if !self.would_use(at) {
             self.drop_incoming(context);
             return None;

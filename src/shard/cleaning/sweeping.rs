@@ -1,7 +1,7 @@
 //! Tells the log which kept entries it may reclaim: those that no needed checkpoint has in its live set.
 //!
-//! Needed are the newest checkpoint, once it is covered, and those that are pinned for members. Entries above the
-//! newest one stay, and nothing is swept while a state comes in.
+//! Needed are the newest checkpoint, once it is covered, and those that are pinned for members or backups. Entries
+//! above the newest one stay, and nothing is swept while a state comes in.
 
 use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER_STEP};
 use crate::shard::cleaning::{KeptEntries, Next, id_of};
@@ -94,8 +94,7 @@ impl Group {
         let before = std::mem::replace(&mut sweeps.live, live);
         (sweeps.is_unknown, sweeps.released_bytes) = (false, released_bytes);
         sweeps.resume_until_ns = 0;
-        let bytes = before.count() * SET_BYTES_PER_ENTRY;
-        context.drop_aside(before, bytes);
+        context.drop_live_set(before);
         self.sweep_again(context);
     }
 
@@ -112,7 +111,7 @@ impl Group {
     /// What only a pinned checkpoint needed can go when its pin has ended.
     pub(super) fn look_at_pins<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let newest = self.checkpoints.index();
-        let pinned = self.pinned_live_sets().map(|(at, _)| at);
+        let pinned = self.pinned_live_sets(&context.pins).map(|(at, _)| at);
         let pinned: Vec<Index> = pinned.filter(|at| *at < newest).collect();
         let before = std::mem::replace(&mut self.kept.sweeps.pinned, pinned);
         if before
@@ -174,7 +173,7 @@ impl Group {
         };
         let tail = self.checkpoints.index().next()..=context.log.last(group).index;
         let needed = self
-            .pinned_live_sets()
+            .pinned_live_sets(&context.pins)
             .map(|(_, live)| live)
             .chain([newest]);
         let needed = needed.map(|live| live.from(first.index).map(id_of).peekable());
@@ -194,6 +193,14 @@ impl Group {
     pub(super) fn unswept_bytes(&self) -> u64 {
         let released = self.machine.host.released_bytes();
         released.saturating_sub(self.kept.sweeps.released_bytes)
+    }
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// Drops a live set, on another thread if it is large.
+    pub(crate) fn drop_live_set(&self, live: LiveSet) {
+        let bytes = live.count() * SET_BYTES_PER_ENTRY;
+        self.drop_aside(live, bytes);
     }
 }
 

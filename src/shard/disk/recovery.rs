@@ -187,7 +187,7 @@ impl RecoveredReplicas {
 pub(crate) struct Base {
     pub(crate) created: Created,
     pub(crate) description: Description,
-    configuration: (Index, Configuration),
+    pub(crate) configuration: (Index, Configuration),
     /// The machine's host part. `None` for a birth.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
     checkpoint_bytes: u64,

@@ -106,6 +106,7 @@ impl Group {
         let bytes_before = self.state_bytes();
         let before =
             std::mem::replace(&mut self.machine, MachineInstance::new(host, configuration));
+        self.follow_seed();
         let is_open = |session| self.machine.host.session(session).is_some();
         context.attachments.keep_open(self.id, is_open);
         self.look_at_listeners(context);

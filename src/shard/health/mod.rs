@@ -78,8 +78,10 @@ impl<S: Seams> Shard<S> {
         let mut reasons: Vec<HealthReason> = Vec::new();
         let own = self.facts.shard;
         let stopped = self.groups.iter().filter_map(|(id, group)| {
-            let stopped = group.machine.stopped.as_ref()?;
-            Some(News::of_stopped(id, stopped))
+            let stopped = group.machine.stopped.as_ref();
+            group
+                .news_of_restore()
+                .or_else(|| Some(News::of_stopped(id, stopped?)))
         });
         let now_ns = self.context.now_ns;
         let slow = self.groups.values();

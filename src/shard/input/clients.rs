@@ -85,7 +85,11 @@ impl<S: Seams> Shard<S> {
         if group == GroupId::SYSTEM {
             return Err(Refusal::BadRequest);
         }
-        self.enter(group)
+        let (group, context) = self.enter(group)?;
+        if group.machine.host.is_closed() {
+            return Err(group.refusal_while_closed());
+        }
+        Ok((group, context))
     }
 
     /// Handles a frame that belongs to this shard.

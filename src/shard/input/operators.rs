@@ -35,6 +35,9 @@ impl<S: Seams> Shard<S> {
             }
             OperatorRequest::KeyspaceList(asked) => self.answer_with(to, asked, Self::keyspaces),
             OperatorRequest::Status(asked) => self.survey(to, Question::Status(asked)),
+            OperatorRequest::BackupStep(asked) => self.on_backup_step(to, asked),
+            OperatorRequest::KeyspaceRestore(asked) => self.on_keyspace_restore(to, asked),
+            OperatorRequest::RestoreStep(asked) => self.answer_with(to, asked, Self::restore_step),
             OperatorRequest::Logs(_) => self.survey(to, Question::Logs),
             OperatorRequest::Kept(asked) => self.answer_with(to, asked, Self::report_kept),
             OperatorRequest::Chain(asked) => {

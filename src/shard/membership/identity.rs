@@ -4,6 +4,7 @@ use crate::storage::payload::Created;
 use margay_machine::{Host, HostError, Limits, Registry, Settings};
 use margay_raft::{Configuration, Member};
 use margay_types::{GroupId, History, Incarnation, Index, NodeId, ReplicaNumber, Rules, Stamp};
+use margay_wire::admin::backup::Seed;
 use margay_wire::admin::system::Creation;
 use margay_wire::genesis::Genesis;
 use margay_wire::peer::{Invitation, Proof};
@@ -25,7 +26,7 @@ const RESTART_NUMBER: u16 = 100;
 const NO_MACHINE: &str = "(removed)";
 
 /// Does this record only say that the replicas up to its number have left?
-pub(super) fn is_tombstone(created: &Created) -> bool {
+pub(crate) fn is_tombstone(created: &Created) -> bool {
     created.machine == NO_MACHINE
 }
 
@@ -39,7 +40,7 @@ pub(crate) struct Description {
     pub(super) keyspace: String,
     /// The version of the machine that the group starts with.
     machine_version: u32,
-    /// The machine's options.
+    /// The machine's options, under the first rules. Later groups have none here, or their [`Seed`].
     pub(super) options: Vec<u8>,
     /// The initial configuration, in the core's encoding.
     configuration: Vec<u8>,
@@ -127,7 +128,12 @@ impl Description {
 
     /// Can this replica begin with the first entry?
     pub(crate) fn is_enough_for(&self, replica: ReplicaNumber) -> bool {
-        self.is_whole() || self.is_first_member(replica)
+        self.seed().is_none() && (self.is_whole() || self.is_first_member(replica))
+    }
+
+    /// What the group began with, if it was restored from a backup.
+    pub(crate) fn seed(&self) -> Option<Seed> {
+        Seed::of_options(&self.options).filter(|_| self.format != FORMAT)
     }
 
     /// The keyspace; empty for group 0.
@@ -162,7 +168,7 @@ impl Description {
     }
 
     /// Was this replica there from the start? Others are created when the leader of the group asks for them.
-    pub(super) fn is_first_member(&self, replica: ReplicaNumber) -> bool {
+    pub(crate) fn is_first_member(&self, replica: ReplicaNumber) -> bool {
         let configuration = self.configuration();
         configuration.is_some_and(|first| first.is_member(replica))
     }
@@ -334,6 +340,10 @@ impl NewReplica {
         };
         let mut description = Description::of_creation(creation, Vec::new());
         configuration.encode(&mut description.configuration);
+        // It waits for no backup.
+        if Seed::of_options(&description.options).is_some() {
+            description.options.clear();
+        }
         let machine = &creation.machine;
         let mut new_replica = Self::new(creation.group, number, incarnation, machine, description);
         new_replica.created.recovery_number = recovery_number;

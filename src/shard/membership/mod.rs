@@ -58,7 +58,7 @@ use std::rc::Rc;
 use tombstones::Tombstones;
 
 pub(crate) use histories::whole_history;
-pub(crate) use identity::{Description, Identity, NewReplica};
+pub(crate) use identity::{Description, Identity, NewReplica, is_tombstone};
 pub use node_table::NodeCopy;
 pub(crate) use node_table::NodeStates;
 pub(crate) use reconfiguration::Reconfiguration;

@@ -91,6 +91,7 @@ impl<S: Seams> Shard<S> {
 
     /// Adds a replica to the shard, and starts its time and its upkeep.
     pub(super) fn add_group(&mut self, mut group: Group) {
+        group.follow_seed();
         group.adopt_history();
         self.membership.other_histories.forget(group.id());
         if let Some(stopped) = group.machine.host.stopped().cloned() {

@@ -11,6 +11,7 @@ use crate::shard::catch_up::CatchUpId;
 use crate::shard::checkpoint::{DecodedState, NotRead, Piece};
 use crate::shard::disk::recovery::{RecoveredReplica, ReplicaError};
 use crate::shard::links::address::PeerId;
+use crate::shard::requests::requester::Requester;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, Loaded, LoadedKept, SegmentName, StorageError};
@@ -60,6 +61,15 @@ pub(crate) enum Cleaned {
     ToLend((PeerId, Envelope), LoadedKept),
     /// Entries for a machine that is rebuilt.
     ToReinstate(GroupId, PieceId, LoadedKept),
+}
+
+/// What was read for a backup.
+#[derive(Debug)]
+pub(crate) enum ForBackup {
+    /// The chunk with this number.
+    Chunk(u32, Result<Vec<u8>, StorageError>),
+    /// Kept entries.
+    Entries(Result<LoadedKept, StorageError>),
 }
 
 /// The result of a cold task.
@@ -132,6 +142,15 @@ pub(crate) enum ColdDone<D: Disk> {
         replica: ReplicaNumber,
         /// The piece, or the end of the stream.
         piece: Piece,
+    },
+    /// A piece of a backup was read.
+    ForBackup {
+        /// The group and the run.
+        key: (GroupId, u64),
+        /// The operator.
+        to: Requester,
+        /// The piece.
+        read: ForBackup,
     },
     /// The work on kept entries can go on.
     Cleaning(Cleaned),

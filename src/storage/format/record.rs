@@ -141,6 +141,14 @@ pub const fn record_bytes(payload_bytes: usize) -> usize {
     (RECORD_HEADER_BYTES + payload_bytes).next_multiple_of(RECORD_ALIGNMENT)
 }
 
+/// Bytes of the record with this header, including padding. Nothing is checked.
+#[must_use]
+pub fn claimed_bytes(header: &[u8; RECORD_HEADER_BYTES]) -> usize {
+    let header: &Header = zerocopy::transmute_ref!(header);
+    let [a, b, c] = header.length;
+    record_bytes(usize::from(a) | usize::from(b) << 8 | usize::from(c) << 16)
+}
+
 /// A checked record, borrowed from the bytes that contain it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordView<'a> {
@@ -289,6 +297,31 @@ impl<'a> RecordView<'a> {
         self.bytes
             .first_chunk()
             .map_or(0, |bytes| u32::from_le_bytes(*bytes))
+    }
+
+    /// The bytes of the same record in another group.
+    #[must_use]
+    pub fn moved_to(&self, group: GroupId) -> Vec<u8> {
+        encode(
+            &RecordFields {
+                group,
+                ..self.fields
+            },
+            self.payload,
+        )
+    }
+
+    /// The checksum of that record.
+    #[must_use]
+    pub fn checksum_in(&self, group: GroupId) -> u32 {
+        let [a, b, c, d, ..] = header(
+            &RecordFields {
+                group,
+                ..self.fields
+            },
+            &[self.payload],
+        );
+        u32::from_le_bytes([a, b, c, d])
     }
 
     /// The payload, without padding.

@@ -9,6 +9,7 @@
 //! added to a request or an answer: a new request takes its place. Only [`ClusterMap`] grows.
 
 mod address;
+pub mod backup;
 mod ballots;
 mod census;
 mod chain;

@@ -3,6 +3,9 @@
 //! A new request is a row here and an arm in the shard's dispatch. Requests may share a kind if no body decodes as two
 //! of them.
 
+use super::backup::{
+    BackupAnswer, BackupStep, KeyspaceRestore, KeyspaceRestored, RestoreStage, RestoreStep,
+};
 use super::ballots::{
     GroupsCountOn, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
@@ -152,6 +155,9 @@ requests! {
     Timing(TimingRequest) = Timing -> NodeTiming, for Cluster;
     Logs(LogsRequest) = Logs -> LogsReport, for Cluster;
     Kept(KeptRequest) = Kept -> KeptReport, for Group;
+    BackupStep(BackupStep) = BackupStep -> BackupAnswer, for Group;
+    KeyspaceRestore(KeyspaceRestore) = KeyspaceRestore -> KeyspaceRestored, for Cluster;
+    RestoreStep(RestoreStep) = RestoreStep -> RestoreStage, for Group;
     Chain(ChainRequest) = Chain -> Chain, for Group;
     GroupTransfer(GroupTransfer) = GroupTransfer -> Transferred, for Group;
     ReplicaReplace(ReplicaReplace) = GroupMembers -> Replacement, for Group;

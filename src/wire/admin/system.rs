@@ -24,7 +24,7 @@
 //!             10 NodeChangeCheck     -> Result<Vec<NodeRow>, NodeRefusal>
 //! ```
 //!
-//! Those from 16 on are in [`placement`](super::placement).
+//! Those from 16 on are in [`placement`](super::placement), and command 40 is in [`backup`](super::backup).
 
 use super::census::{Census, CensusRequest};
 use super::keyspace::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted};

@@ -22,6 +22,7 @@ mod manifest_view;
 mod place;
 mod read_only_disk;
 mod refusal;
+mod replicas;
 mod table_view;
 mod verdict;
 mod verify;
@@ -29,6 +30,7 @@ mod verify;
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
+pub(crate) use replicas::{FoundReplica, StoppedNode};
 pub(crate) use verify::Judge;
 
 /// Look into the files of a stopped node; never changes them

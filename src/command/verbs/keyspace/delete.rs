@@ -76,7 +76,7 @@ impl Delete {
             console.result(&report, text);
             return Err(Failure::new(Code::Unconfirmed)
                 .with("would delete", &self.name)
-                .with("then", "nothing can bring its data back")
+                .with("then", "only a backup can bring its data back")
                 .remedy("repeat with --yes"));
         }
         match operator::keyspace_delete(&endpoints, &request, left()).map_err(failed)? {

@@ -1,0 +1,74 @@
+//! Backups and restores.
+
+use super::Explanation;
+
+pub(super) const BACKUP_NOT_WRITTEN: Explanation = Explanation {
+    meaning: "The directory that --to names exists already, another backup is being written to it, or its disk is \
+        full or refuses to write.",
+    danger: "There is no new backup. The cluster and older backups are as they were.",
+    done: "Removed what was written.",
+    remedy: "Name a directory that does not exist yet, on a disk with room, and repeat the command.",
+    avoid: "Do not delete the last good backup to make room for the next one.",
+    concerns: &["margay backup create", "--to"],
+};
+
+pub(super) const BACKUP_DAMAGED: Explanation = Explanation {
+    meaning: "A file of the backup is missing, is cut short, or has other bytes than were written. A copy may have \
+        been interrupted, or a disk may be failing.",
+    danger: "The keyspace with that file cannot be restored from this backup.",
+    done: "Stopped. A restore checks all that it needs before it creates anything.",
+    remedy: "Use another copy of the backup, or take a new one. Other keyspaces of this one may be whole: \
+        restore them with --keyspace.",
+    avoid: "Do not edit the files of a backup.",
+    concerns: &["margay backup verify", "margay restore", "--keyspace"],
+};
+
+pub(super) const BACKUP_UNFIT: Explanation = Explanation {
+    meaning: "The backup is not damaged, but a newer version of Margay wrote it, or it needs a machine or a version \
+        of one that the nodes lack. Or it comes from a stopped node that did not have all groups of a keyspace.",
+    danger: "None: nothing was changed.",
+    done: "Stopped before anything was created.",
+    remedy: "Use a binary that has what the message names, on all nodes and for this command. Add the backups of \
+        other stopped nodes with further --from.",
+    avoid: "Do not edit the manifest of a backup.",
+    concerns: &["margay restore", "margay upgrade status", "--from"],
+};
+
+pub(super) const BACKUP_NOT_TAKEN: Explanation = Explanation {
+    meaning: "A group had no leader that could write and send a checkpoint within --timeout, or the command was \
+        interrupted. A group whose node fails is begun again by itself, a few times.",
+    danger: "There is no new backup. The cluster and older backups are as they were.",
+    done: "Removed what was written. The nodes let go of their checkpoints within half a minute.",
+    remedy: "See what the group waits for with `margay health`, and repeat the command. Save the other keyspaces with \
+        --keyspace. If the group is lost, save what a stopped node has of it with --data.",
+    avoid: "Do not let a script pass over the exit code.",
+    concerns: &[
+        "margay backup create",
+        "margay health",
+        "--timeout",
+        "--data",
+    ],
+};
+
+pub(super) const RESTORE_UNFINISHED: Explanation = Explanation {
+    meaning: "The keyspace was created, but the command was interrupted, too few nodes answer, or a node has no \
+        space for the state or cannot run it.",
+    danger: "The keyspace has its name, and serves nobody. If the command ended in its last step, some of its groups \
+        serve already, with all their data.",
+    done: "Kept what has arrived. Keyspaces that were reported as restored are complete.",
+    remedy: "Remove the cause, and repeat the same command: it goes on where it was. To give up, run \
+        `margay keyspace delete`.",
+    avoid: "Do not use `margay recover` on its groups: they have lost nothing.",
+    concerns: &["margay restore", "margay keyspace delete", "M185"],
+};
+
+pub(super) const BEING_RESTORED: Explanation = Explanation {
+    meaning: "`margay restore` has created the keyspace of this group, and has not ended. It is still at work, or it \
+        was interrupted.",
+    danger: "Requests to the keyspace wait until they time out. Nobody sees an empty or partial state.",
+    done: "Keeps the group closed until all groups of its keyspace have their state on a quorum.",
+    remedy: "Wait for the command. If it runs no more, repeat it with the same backup, or run \
+        `margay keyspace delete`.",
+    avoid: "Do not use `margay recover` on the group: it has lost nothing.",
+    concerns: &["margay restore", "margay keyspace delete", "M184"],
+};

@@ -1,0 +1,215 @@
+//! Writes and reads the compressed files of a backup, a piece at a time.
+
+use super::manifest::{SavedFile, damaged};
+use super::pace::Pace;
+use crate::codes::{Code, Failure};
+use crate::limits::{CHECKPOINT_CHUNK_BYTES, RECORD_BYTES_MAX};
+use crate::storage::record::{self, RECORD_HEADER_BYTES, RecordView};
+use margay_machine::{Sink, Stream};
+use rustix::fs::{Advice, fadvise};
+use std::cell::Cell;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use xxhash_rust::xxh3::Xxh3;
+use zstd::{Decoder, Encoder};
+
+/// The error when the directory of a new backup does not take something.
+pub(super) fn unwritten(path: &Path, reason: impl Display) -> Failure {
+    Failure::new(Code::BackupNotWritten)
+        .with("path", path.display())
+        .with("reason", reason)
+        .remedy("name a new directory with --to, on a disk that has room and can be written")
+}
+
+/// A file, with the size and the hash of what it was given.
+struct Hashed {
+    file: File,
+    hash: Box<Xxh3>,
+    bytes: u64,
+}
+
+impl Write for Hashed {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let count = self.file.write(bytes)?;
+        self.hash.update(&bytes[..count]);
+        self.bytes += count as u64;
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+/// A file that is being written.
+pub(super) struct Writer {
+    path: PathBuf,
+    encoder: BufWriter<Encoder<'static, Hashed>>,
+    plain_bytes: u64,
+    /// The first error. A machine that encodes its state cannot be stopped by one.
+    failed: Option<io::Error>,
+}
+
+impl Writer {
+    /// Begins the file, also if an earlier attempt has left one.
+    pub(super) fn create(path: PathBuf) -> Result<Self, Failure> {
+        let encoder = File::create(&path).and_then(|file| {
+            let hashed = Hashed {
+                file,
+                hash: Box::default(),
+                bytes: 0,
+            };
+            let mut encoder = Encoder::new(hashed, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+            encoder.include_checksum(true)?;
+            Ok(BufWriter::new(encoder))
+        });
+        let encoder = encoder.map_err(|error| unwritten(&path, error))?;
+        Ok(Self {
+            path,
+            encoder,
+            plain_bytes: 0,
+            failed: None,
+        })
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        self.put(bytes);
+        self.failed
+            .as_ref()
+            .map_or(Ok(()), |error| Err(unwritten(&self.path, error)))
+    }
+
+    /// Makes the file durable.
+    pub(super) fn finish(mut self) -> Result<SavedFile, Failure> {
+        self.write(&[])?;
+        let encoder = self
+            .encoder
+            .into_inner()
+            .map_err(io::IntoInnerError::into_error);
+        let hashed = encoder
+            .and_then(Encoder::finish)
+            .and_then(|it| it.file.sync_all().map(|()| it));
+        let hashed = hashed.map_err(|error| unwritten(&self.path, error))?;
+        // The check that follows should read the disk. If the kernel does not agree, it reads the cache.
+        let _ = fadvise(&hashed.file, 0, None, Advice::DontNeed);
+        Ok(SavedFile {
+            name: self
+                .path
+                .file_name()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .into_owned(),
+            bytes: hashed.bytes,
+            plain_bytes: self.plain_bytes,
+            hash: format!("{:032x}", hashed.hash.digest128()),
+        })
+    }
+}
+
+impl Sink for Writer {
+    fn put(&mut self, bytes: &[u8]) {
+        if self.failed.is_none() {
+            self.plain_bytes += bytes.len() as u64;
+            self.failed = self.encoder.write_all(bytes).err();
+        }
+    }
+}
+
+/// Compares a file with the size and the hash that it was written with.
+pub(super) fn demand_unchanged(
+    directory: &Path,
+    saved: &SavedFile,
+    pace: &mut Pace<'_>,
+) -> Result<(), Failure> {
+    let path = directory.join(&saved.name);
+    let unread = |error| damaged(&path, error);
+    let file = File::open(&path).map_err(unread)?;
+    let (found, written) = (file.metadata().map_err(unread)?.len(), saved.bytes);
+    if found != written {
+        let how = if found < written {
+            "cut short"
+        } else {
+            "too long"
+        };
+        return Err(damaged(
+            &path,
+            format!("it is {how}: it has {found} bytes, and {written} were written"),
+        ));
+    }
+    let (mut file, mut hash) = (
+        BufReader::with_capacity(CHECKPOINT_CHUNK_BYTES, file),
+        Xxh3::new(),
+    );
+    while let piece @ [_, ..] = file.fill_buf().map_err(unread)? {
+        hash.update(piece);
+        let count = piece.len();
+        file.consume(count);
+        pace.count(0)?;
+    }
+    match format!("{:032x}", hash.digest128()) == saved.hash {
+        true => Ok(()),
+        false => Err(damaged(&path, "it has other bytes than were written")),
+    }
+}
+
+fn open(path: &Path) -> Result<Decoder<'static, BufReader<File>>, Failure> {
+    File::open(path)
+        .and_then(Decoder::new)
+        .map_err(|error| damaged(path, error))
+}
+
+/// The content of a file, and its size once it has been read to an intact end. It ends early at an error.
+pub(super) fn stream(path: &Path) -> Result<(Stream, Rc<Cell<Option<u64>>>), Failure> {
+    let (mut decoder, whole_bytes) = (open(path)?, Rc::new(Cell::new(None)));
+    let (told, mut bytes) = (Rc::clone(&whole_bytes), 0);
+    let pieces = std::iter::from_fn(move || {
+        let mut piece = Vec::with_capacity(CHECKPOINT_CHUNK_BYTES);
+        let mut limited = decoder.by_ref().take(CHECKPOINT_CHUNK_BYTES as u64);
+        let count = limited.read_to_end(&mut piece).ok()?;
+        bytes += count as u64;
+        told.set((count == 0).then_some(bytes));
+        (count > 0).then_some(piece)
+    });
+    Ok((Stream::new(pieces.fuse()), whole_bytes))
+}
+
+/// Reads a file of records.
+pub(super) struct Records {
+    path: PathBuf,
+    decoder: BufReader<Decoder<'static, BufReader<File>>>,
+    record: Vec<u8>,
+}
+
+impl Records {
+    pub(super) fn open(path: PathBuf) -> Result<Self, Failure> {
+        let decoder = BufReader::new(open(&path)?);
+        Ok(Self {
+            path,
+            decoder,
+            record: Vec::new(),
+        })
+    }
+
+    /// The next record, which is checked. `None` at the end.
+    pub(super) fn read(&mut self) -> Result<Option<RecordView<'_>>, Failure> {
+        let unread = |error| damaged(&self.path, error);
+        if self.decoder.fill_buf().map_err(unread)?.is_empty() {
+            return Ok(None);
+        }
+        let mut header = [0; RECORD_HEADER_BYTES];
+        self.decoder.read_exact(&mut header).map_err(unread)?;
+        self.record.clear();
+        self.record.extend_from_slice(&header);
+        self.record
+            .resize(record::claimed_bytes(&header).min(RECORD_BYTES_MAX), 0);
+        self.decoder
+            .read_exact(&mut self.record[RECORD_HEADER_BYTES..])
+            .map_err(unread)?;
+        RecordView::parse(&self.record)
+            .map(Some)
+            .map_err(|error| damaged(&self.path, error))
+    }
+}

@@ -1,0 +1,193 @@
+//! The format of a backup.
+//!
+//! ```text
+//!   manifest.json        the format, the keyspaces, and for each file its size and hash
+//!   manifest.xxh128      the hash of that, as `xxhsum -H2` prints it
+//!   group-N.state.zst    the host's part of a checkpoint: settings, sessions, timers, live set, the machine's state
+//!   group-N.kept.zst     the records of the entries that live at it, in the order of the live set
+//! ```
+//!
+//! Every later format keeps the two files of the manifest and its key `format`, so that a newer backup can be told
+//! from a damaged one.
+
+use crate::codes::{Code, Failure};
+use margay_types::GroupId;
+use margay_wire::admin::Slots;
+use serde::{Deserialize, Serialize};
+use std::fmt::Display;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+use xxhash_rust::xxh3::xxh3_128;
+
+/// The format that this version writes, and the newest that it reads.
+pub(super) const FORMAT: u32 = 1;
+
+pub(super) const MANIFEST: &str = "manifest.json";
+pub(super) const MANIFEST_HASH: &str = "manifest.xxh128";
+
+/// What a backup has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    pub(super) format: u32,
+    /// When it was begun, by the clock of the command's host.
+    pub(super) taken: String,
+    /// The id of the cluster, in its short form.
+    pub(super) cluster: String,
+    /// The stopped node that it was read from. Null if the leaders of a running cluster sent it.
+    pub(super) stopped_node: Option<String>,
+    pub(super) keyspaces: Vec<SavedKeyspace>,
+    /// What a stopped node had that could not be saved.
+    pub(super) left_out: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SavedKeyspace {
+    pub(super) name: String,
+    pub(super) machine: String,
+    /// The entry of group 0 that created it. It tells keyspaces of the same name apart.
+    pub(super) created: u64,
+    /// The number of members of its first group; 0 if that is unknown.
+    pub(super) replicas: usize,
+    /// Null if the stopped node did not know. `all_groups` then has only those that were found.
+    pub(super) keys: Option<Keys>,
+    /// The numbers of its groups, in their order.
+    pub(super) all_groups: Vec<u32>,
+    /// Those that were saved.
+    pub(super) groups: Vec<SavedGroup>,
+}
+
+/// Which groups of a keyspace have the slots of its keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Keys {
+    FirstGroup,
+    Spread,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SavedGroup {
+    pub(super) group: u32,
+    /// The last entry that its state has applied.
+    pub(super) index: u64,
+    pub(super) term: u32,
+    /// The entries up to this one are known to be committed. It is below `index` only for a stopped node.
+    pub(super) committed: u64,
+    pub(super) state: SavedFile,
+    pub(super) kept: SavedFile,
+    /// What else an operator must know about a replica of a stopped node.
+    pub(super) remarks: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SavedFile {
+    pub(super) name: String,
+    /// The size of the file, and of its content without compression.
+    pub(super) bytes: u64,
+    pub(super) plain_bytes: u64,
+    /// The XXH3-128 of the file, in hexadecimal.
+    pub(super) hash: String,
+}
+
+impl Manifest {
+    /// The manifest of a backup that begins now.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the time is only shown, and decides nothing"
+    )]
+    pub(super) fn new(cluster: impl Display) -> Self {
+        Self {
+            format: FORMAT,
+            taken: humantime::format_rfc3339_seconds(std::time::SystemTime::now()).to_string(),
+            cluster: cluster.to_string(),
+            stopped_node: None,
+            keyspaces: Vec::new(),
+            left_out: Vec::new(),
+        }
+    }
+
+    /// The names and the contents of its two files.
+    pub(super) fn files(&self) -> [(&'static str, Vec<u8>); 2] {
+        let mut text = serde_json::to_vec_pretty(self).expect("its keys are text");
+        text.push(b'\n');
+        let hash = hash_line(&text).into_bytes();
+        [(MANIFEST, text), (MANIFEST_HASH, hash)]
+    }
+
+    /// Reads and checks the manifest of a backup.
+    pub(super) fn read(directory: &Path) -> Result<Self, Failure> {
+        #[derive(Deserialize)]
+        struct Head {
+            format: u32,
+        }
+        let (path, hash_path) = (directory.join(MANIFEST), directory.join(MANIFEST_HASH));
+        let text = fs::read(&path).map_err(|error| match error.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => Failure::new(Code::BackupDamaged)
+                .with("directory", directory.display())
+                .with(
+                    "reason",
+                    format!("it has no {MANIFEST}: it is no backup, or one that was not finished"),
+                )
+                .remedy("name the directory that `margay backup create --to` has made"),
+            _ => damaged(&path, error),
+        })?;
+        let hash = fs::read(&hash_path).map_err(|error| damaged(&hash_path, error))?;
+        if hash != hash_line(&text).as_bytes() {
+            return Err(damaged(
+                &path,
+                format!("its hash is not the one in {MANIFEST_HASH}"),
+            ));
+        }
+        let Head { format } =
+            serde_json::from_slice(&text).map_err(|error| damaged(&path, error))?;
+        if format > FORMAT {
+            return Err(Failure::new(Code::BackupUnfit)
+                .with("directory", directory.display())
+                .with(
+                    "reason",
+                    format!("it has format {format}, and this version reads up to {FORMAT}"),
+                )
+                .remedy("use the version of Margay that wrote it, or a later one"));
+        }
+        serde_json::from_slice(&text).map_err(|error| damaged(&path, error))
+    }
+}
+
+impl Keys {
+    /// What the slots of these groups come to. `None` if a later version has divided them in another way.
+    pub(super) fn of(slots: Option<Slots>, groups: &[GroupId]) -> Option<Self> {
+        match slots.is_none() || slots == groups.first().copied().map(Slots::all_in) {
+            true => Some(Self::FirstGroup),
+            false => (slots == Slots::even(groups)).then_some(Self::Spread),
+        }
+    }
+}
+
+impl SavedGroup {
+    /// The size of its state and its entries, without compression.
+    pub(super) const fn plain_bytes(&self) -> u64 {
+        self.state.plain_bytes.saturating_add(self.kept.plain_bytes)
+    }
+
+    /// What sets it apart from a backup of a running cluster, line by line.
+    pub(super) fn caveats(&self) -> impl Iterator<Item = String> {
+        let (first, last) = (self.committed.saturating_add(1), self.index);
+        let tail = (first <= last).then(|| {
+            format!("has entries {first} to {last} from behind its checkpoint; the last may never have been committed")
+        });
+        let lines = tail.into_iter().chain(self.remarks.iter().cloned());
+        lines.map(|line| format!("group {}: {line}", self.group))
+    }
+}
+
+fn hash_line(manifest: &[u8]) -> String {
+    format!("{:032x}  {MANIFEST}\n", xxh3_128(manifest))
+}
+
+/// The error about one file of a backup.
+pub(super) fn damaged(file: &Path, reason: impl Display) -> Failure {
+    Failure::new(Code::BackupDamaged)
+        .with("file", file.display())
+        .with("reason", reason)
+        .remedy("use another copy of the backup, or take a new one")
+}

@@ -1,0 +1,63 @@
+//! `margay backup` and `margay restore`.
+//!
+//! ```text
+//!   running   leaders ───────┐                                                    ┌─> plan: what, and may it be?
+//!                            ├─> target ──> DIR: manifest, files ──> saved: checks ┤
+//!   stopped   a node's files ┘                                                    └─> filling ──> new groups
+//! ```
+//!
+//! The command holds one piece of a state at a time. Only the backup of a stopped node runs machines, one after the
+//! other.
+
+mod create;
+mod files;
+mod filling;
+mod manifest;
+mod nodes;
+mod pace;
+mod plan;
+mod report;
+mod restore;
+mod running;
+mod saved;
+mod stopped;
+mod target;
+mod verify;
+
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::{Args, Subcommand};
+use margay_machine::Registry;
+
+pub(crate) use restore::Restore;
+
+/// Save keyspaces to a directory, and check such a backup
+#[derive(Args, Debug)]
+pub(crate) struct Backup {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    Create(create::Create),
+    Verify(verify::Verify),
+}
+
+impl Backup {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        machines: &Registry,
+    ) -> Outcome {
+        match &self.verb {
+            Verb::Create(create) => create.execute(console, globals, machines),
+            Verb::Verify(verify) => verify.execute(console),
+        }
+    }
+
+    /// Whether it asks the nodes of `--endpoints`.
+    pub(super) const fn asks_cluster(&self) -> bool {
+        matches!(&self.verb, Verb::Create(create) if create.asks_cluster())
+    }
+}

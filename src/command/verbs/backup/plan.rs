@@ -1,0 +1,165 @@
+//! What a restore takes from its backups: the keyspaces, and for each group the newest state. All of it is checked.
+
+use super::manifest::{Keys, Manifest, SavedGroup, SavedKeyspace, damaged};
+use super::pace::Pace;
+use crate::codes::{Code, Failure};
+use margay_machine::Outline;
+use std::path::{Path, PathBuf};
+
+/// A keyspace in one or more backups.
+pub(super) struct Found {
+    cluster: String,
+    /// Its `groups` are in `states`.
+    pub(super) keyspace: SavedKeyspace,
+    states: Vec<(PathBuf, SavedGroup)>,
+}
+
+/// The state of one group, which was checked.
+pub(super) struct Source {
+    pub(super) directory: PathBuf,
+    pub(super) saved: SavedGroup,
+    pub(super) outline: Outline,
+    /// The hash by which the new group knows it.
+    pub(super) hash: u128,
+}
+
+/// The keyspaces with these names, or all. Backups of stopped nodes add up.
+pub(super) fn find(directories: &[PathBuf], names: &[String]) -> Result<Vec<Found>, Failure> {
+    let (mut all, mut others) = (Vec::<Found>::new(), Vec::new());
+    for directory in directories {
+        let manifest = Manifest::read(directory)?;
+        for mut keyspace in manifest.keyspaces {
+            if !names.is_empty() && !names.contains(&keyspace.name) {
+                others.push(keyspace.name);
+                continue;
+            }
+            let states = keyspace
+                .groups
+                .drain(..)
+                .map(|it| (directory.clone(), it))
+                .collect();
+            let found = Found {
+                cluster: manifest.cluster.clone(),
+                keyspace,
+                states,
+            };
+            match all
+                .iter_mut()
+                .find(|it| it.keyspace.name == found.keyspace.name)
+            {
+                Some(known) => known.add(found, directory)?,
+                None => all.push(found),
+            }
+        }
+    }
+    let failure = Failure::new(Code::BackupUnfit);
+    match names
+        .iter()
+        .find(|name| all.iter().all(|it| it.keyspace.name != **name))
+    {
+        Some(name) => Err(failure
+            .with("keyspace", name)
+            .with("reason", "the backup has no such keyspace")
+            .remedy(format!("name one of: {}", others.join(" ")))),
+        None if all.is_empty() => Err(failure.with("reason", "the backup has no keyspace")),
+        None => Ok(all),
+    }
+}
+
+impl Found {
+    fn add(&mut self, other: Self, directory: &Path) -> Result<(), Failure> {
+        let (own, theirs) = (&mut self.keyspace, other.keyspace);
+        if (&self.cluster, own.created) != (&other.cluster, theirs.created) {
+            let reason = format!("{} has another keyspace of this name", directory.display());
+            return Err(self.unfit(&reason).remedy("name only one of these backups"));
+        }
+        match (own.keys, theirs.keys) {
+            (Some(_), _) => {}
+            (None, Some(_)) => *own = theirs,
+            (None, None) => {
+                own.all_groups.extend(theirs.all_groups);
+                own.all_groups.sort_unstable();
+                own.all_groups.dedup();
+            }
+        }
+        self.states.extend(other.states);
+        Ok(())
+    }
+
+    /// Where its keys are: as the backup says, or else as the operator does.
+    pub(super) fn keys(&self, named: Option<Keys>) -> Result<Keys, Failure> {
+        self.keyspace.keys.or(named).ok_or_else(|| {
+            self.unfit("the stopped node did not know how many groups it has, and where its keys are")
+                .with("groups found", numbers(&self.keyspace.all_groups))
+                .remedy("if these are all its groups, add --keys spread or --keys first-group, as it was created")
+        })
+    }
+
+    /// Fails if a group is in no backup.
+    pub(super) fn demand_all_groups(&self) -> Result<(), Failure> {
+        let mut missing = self.keyspace.all_groups.clone();
+        missing.retain(|group| self.newest(*group).is_none());
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(self
+            .unfit("the backup lacks some of its groups")
+            .with("missing", numbers(&missing))
+            .remedy("add the backups of nodes that had them, each with --from;")
+            .remedy("or let these groups begin empty, with --empty-if-missing"))
+    }
+
+    /// Reads the state of each group, in the order of the groups.
+    pub(super) fn check(&self, pace: &mut Pace<'_>) -> Result<Vec<Option<Source>>, Failure> {
+        let (groups, mut sources) = (&self.keyspace.all_groups, Vec::new());
+        for group in groups {
+            pace.enter(sources.len(), groups.len());
+            pace.begin(format!("checking {}, group {group}", self.keyspace.name), 0);
+            let source = self.newest(*group).cloned().map(|(directory, saved)| {
+                let outline = saved.check(&directory, pace)?;
+                let hash = u128::from_str_radix(&saved.state.hash, 16);
+                let hash = hash.map_err(|error| damaged(&directory, error))?;
+                Ok(Source {
+                    directory,
+                    saved,
+                    outline,
+                    hash,
+                })
+            });
+            sources.push(
+                source
+                    .transpose()
+                    .map_err(|it: Failure| it.with("keyspace", &self.keyspace.name))?,
+            );
+        }
+        Ok(sources)
+    }
+
+    /// As in an election: the log that is most up to date.
+    fn newest(&self, group: u32) -> Option<&(PathBuf, SavedGroup)> {
+        let states = self.states.iter().filter(|(_, it)| it.group == group);
+        states.max_by_key(|(_, it)| {
+            (
+                it.term,
+                it.index,
+                std::cmp::Reverse(it.remarks.len()),
+                &it.state.hash,
+            )
+        })
+    }
+
+    /// The error when it cannot be restored as it is.
+    pub(super) fn unfit(&self, reason: &str) -> Failure {
+        Failure::new(Code::BackupUnfit)
+            .with("keyspace", &self.keyspace.name)
+            .with("reason", reason)
+    }
+}
+
+fn numbers(groups: &[u32]) -> String {
+    groups
+        .iter()
+        .map(u32::to_string)
+        .collect::<Vec<_>>()
+        .join(" ")
+}

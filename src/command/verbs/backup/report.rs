@@ -1,0 +1,82 @@
+//! What `backup create` and `backup verify` print about a backup.
+
+use super::manifest::{Manifest, SavedGroup, SavedKeyspace};
+use crate::command::terminal::{Console, counted, rough_size, table};
+use serde::Serialize;
+use std::path::Path;
+
+/// A backup, for programs.
+#[derive(Serialize)]
+struct Report<'a> {
+    schema: u32,
+    directory: String,
+    #[serde(flatten)]
+    manifest: &'a Manifest,
+}
+
+/// Prints a backup whose files were all checked.
+pub(super) fn print(console: &Console, directory: &Path, manifest: &Manifest) {
+    let report = Report {
+        schema: 1,
+        directory: directory.display().to_string(),
+        manifest,
+    };
+    console.result(&report, text);
+}
+
+fn text(
+    Report {
+        directory,
+        manifest,
+        ..
+    }: &Report<'_>,
+) -> String {
+    let (count, taken) = (
+        counted(manifest.keyspaces.len(), "keyspace"),
+        &manifest.taken,
+    );
+    let mut lines = vec![format!(
+        "backup {directory} is verified: {count} of cluster {}, taken {taken}",
+        manifest.cluster
+    )];
+    if !manifest.keyspaces.is_empty() {
+        lines.push(table(
+            &["KEYSPACE", "MACHINE", "GROUPS", "SIZE", "COMPRESSED"],
+            manifest.keyspaces.iter().map(row),
+        ));
+    }
+    if let Some(node) = &manifest.stopped_node {
+        lines.push(format!(
+            "from a stopped node, which may lack the last commands of its cluster: {node}"
+        ));
+    }
+    for keyspace in &manifest.keyspaces {
+        let unknown = "group 0 of the node does not know it, so it may have more groups than these";
+        let unknown = keyspace.keys.is_none().then(|| unknown.to_owned());
+        let caveats = unknown
+            .into_iter()
+            .chain(keyspace.groups.iter().flat_map(SavedGroup::caveats));
+        lines.extend(caveats.map(|it| format!("  {}, {it}", keyspace.name)));
+    }
+    lines.extend(
+        manifest
+            .left_out
+            .iter()
+            .map(|it| format!("  left out: {it}")),
+    );
+    lines.join("\n")
+}
+
+fn row(keyspace: &SavedKeyspace) -> Vec<String> {
+    let (groups, all) = (&keyspace.groups, keyspace.all_groups.len());
+    vec![
+        keyspace.name.clone(),
+        keyspace.machine.clone(),
+        match groups.len() == all {
+            true => all.to_string(),
+            false => format!("{} of {all}", groups.len()),
+        },
+        rough_size(groups.iter().map(SavedGroup::plain_bytes).sum()),
+        rough_size(groups.iter().map(|it| it.state.bytes + it.kept.bytes).sum()),
+    ]
+}

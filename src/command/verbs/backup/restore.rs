@@ -1,0 +1,397 @@
+//! `margay restore`: makes keyspaces from a backup.
+//!
+//! ```text
+//!   all keyspaces   read and check the files ──> ask the cluster for obstacles        nothing is changed so far
+//!   each keyspace   create ──> fill each group ──> all have a quorum ──> open each group
+//! ```
+
+use super::filling::{Filling, Reached};
+use super::manifest::Keys;
+use super::nodes::Nodes;
+use super::pace::{self, Pace};
+use super::plan::{self, Found, Source};
+use crate::codes::{Code, Exit, Failure, program};
+use crate::command::cluster::{MachineOffers, Named, node_names, operator_failure};
+use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted, rough_size};
+use crate::limits::REPLICAS_DEFAULT;
+use clap::Args;
+use margay_client::operator::{Deadline, ask_cluster};
+use margay_machine::era_of;
+use margay_types::{GroupId, Rules};
+use margay_wire::Refusal;
+use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored};
+use margay_wire::admin::{
+    Intent, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Spread,
+};
+use serde::Serialize;
+use std::path::PathBuf;
+
+/// The eras that a keyspace may have used after its backup, by recoveries or by being made anew. Another cluster
+/// cannot know.
+const ERAS_AFTER_BACKUP: u32 = 16;
+
+/// The greatest value of `--above`. The eras after it must have numbers left.
+const ABOVE_MAX: u64 = u64::MAX / 2;
+
+/// Make keyspaces from a backup; repeat it to go on after an interruption
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+A restore replaces nothing: the names must be free. A keyspace serves once all of it is there.
+
+Examples:
+  margay restore --from /backups/monday
+  margay restore --from /backups/monday --keyspace orders --as orders-monday"))]
+pub(crate) struct Restore {
+    /// Directory of the backup; repeat it for those of several stopped nodes
+    #[arg(long, value_name = "DIR", required = true)]
+    from: Vec<PathBuf>,
+    /// Restore only this keyspace; can be repeated [default: all]
+    #[arg(long, value_name = "NAME")]
+    keyspace: Vec<String>,
+    /// Give that keyspace another name
+    #[arg(long = "as", value_name = "NAME", value_parser = argument_value::name, requires = "keyspace")]
+    new_name: Option<String>,
+    /// Number of copies of each group [default: 3, or one per node; more if it had more]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    replicas: Option<u16>,
+    /// Most bytes per second to send to the cluster, such as 20MiB
+    #[arg(long, value_name = "SIZE", value_parser = pace::rate)]
+    rate: Option<u64>,
+    /// New versions and fences are above this one, too
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=ABOVE_MAX))]
+    above: Option<u64>,
+    /// Groups that a stopped node did not have begin empty
+    #[arg(long)]
+    empty_if_missing: bool,
+    /// Where the keys are, if a stopped node did not know
+    #[arg(long, value_enum, value_name = "WHERE")]
+    keys: Option<Keys>,
+}
+
+/// One keyspace to restore.
+struct Job {
+    found: Found,
+    sources: Vec<Option<Source>>,
+    request: KeyspaceRestore,
+}
+
+/// What was restored, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    keyspaces: Vec<Restored>,
+}
+
+#[derive(Serialize)]
+struct Restored {
+    name: String,
+    machine: String,
+    /// Whether an earlier command had restored it, so that this one has left it alone.
+    existed: bool,
+    groups: Vec<u32>,
+    replicas: usize,
+    bytes: u64,
+    /// The sessions in the backup, which have ended.
+    sessions: usize,
+}
+
+impl Restore {
+    pub(crate) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        if self.new_name.is_some() && self.keyspace.len() > 1 {
+            return Ok(console.misused("--as takes exactly one --keyspace"));
+        }
+        let (all, mut nodes) = (
+            plan::find(&self.from, &self.keyspace)?,
+            Nodes::find(globals)?,
+        );
+        let mut pace = Pace::new(console, self.rate);
+        let jobs = all
+            .into_iter()
+            .map(|found| self.prepare(found, &nodes, &mut pace));
+        let jobs = jobs.collect::<Result<Vec<Job>, Failure>>()?;
+        let offers = MachineOffers::ask(&nodes.map, &nodes.globals.addresses(), globals.timeout());
+        let mut known = Vec::new();
+        for job in &jobs {
+            job.demand_machine(&offers, &nodes)?;
+            known.push(job.ask(&nodes.globals, Intent::Plan)?);
+        }
+        pace.catch_signals();
+        let mut keyspaces = Vec::new();
+        for (job, known) in jobs.iter().zip(known) {
+            let restored = job.run(known, &mut nodes, &mut pace)?;
+            if jobs.len() > 1 && !restored.existed {
+                pace.note(&format!("keyspace {} serves", restored.name));
+            }
+            keyspaces.push(restored);
+        }
+        drop(pace);
+        if let Some(job) = jobs
+            .first()
+            .filter(|_| keyspaces.iter().all(|it| it.existed))
+        {
+            return Err(
+                job.exists("it was restored from this backup already, and may have changed since")
+            );
+        }
+        console.result(
+            &Report {
+                schema: 1,
+                keyspaces,
+            },
+            text,
+        );
+        Ok(Exit::Done)
+    }
+
+    fn prepare(&self, found: Found, nodes: &Nodes, pace: &mut Pace<'_>) -> Result<Job, Failure> {
+        let keys = found.keys(self.keys)?;
+        if !self.empty_if_missing {
+            found.demand_all_groups()?;
+        }
+        let sources = found.check(pace)?;
+        let outlines = || sources.iter().flatten().map(|it| &it.outline);
+        let newest = outlines().max_by_key(|it| it.version);
+        let newest = newest.ok_or_else(|| found.unfit("the backup has none of its groups"))?;
+        let had = u16::try_from(found.keyspace.replicas).unwrap_or(0);
+        let keeps_count = had > REPLICAS_DEFAULT && usize::from(had) <= nodes.map.nodes.len();
+        let asked = KeyspaceCreate {
+            name: self
+                .new_name
+                .clone()
+                .unwrap_or_else(|| found.keyspace.name.clone()),
+            machine: newest.machine.clone(),
+            machine_version: newest.version,
+            options: newest.options.clone(),
+            groups: u32::try_from(sources.len()).unwrap_or(u32::MAX),
+            replicas: self.replicas.unwrap_or(if keeps_count { had } else { 0 }),
+        };
+        let eras = outlines().map(|it| it.era.saturating_add(ERAS_AFTER_BACKUP));
+        let era = eras
+            .chain(self.above.map(|it| era_of(it) + 1))
+            .max()
+            .unwrap_or(0);
+        let states = sources.iter().map(|it| it.as_ref().map(|it| it.hash));
+        let mut request = KeyspaceRestore::new(asked, era, states.collect());
+        request.spread = (keys == Keys::Spread).then_some(Spread::Even);
+        Ok(Job {
+            found,
+            sources,
+            request,
+        })
+    }
+}
+
+impl Job {
+    /// Any node may get a replica, now or later.
+    fn demand_machine(&self, offers: &MachineOffers<'_>, nodes: &Nodes) -> Result<(), Failure> {
+        let KeyspaceCreate {
+            machine,
+            machine_version,
+            ..
+        } = &self.request.asked;
+        let outlines = || self.sources.iter().flatten().map(|it| &it.outline);
+        let oldest = outlines()
+            .map(|it| it.version_oldest)
+            .fold(*machine_version, u32::min);
+        let rules = outlines().map(|it| it.rules).fold(Rules::FIRST, Rules::max);
+        if let Some(in_force) = offers.rules_in_force().filter(|it| *it < rules) {
+            return Err(self.rules_needed(rules).with("in force", in_force));
+        }
+        let lacking = offers.lacking(machine, (oldest, *machine_version));
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let versions = match oldest == *machine_version {
+            true => format!("version {oldest}"),
+            false => format!("versions {oldest} to {machine_version}"),
+        };
+        Err(self
+            .found
+            .unfit(&format!("it needs {versions} of the machine `{machine}`"))
+            .with("lacking on", node_names(&nodes.map, lacking))
+            .remedy("run all nodes with a binary that has it; margay upgrade status   shows what they have"))
+    }
+
+    /// Asks group 0. Returns the keyspace, unless this is only a plan and there is none yet.
+    fn ask(&self, globals: &Globals, intent: Intent) -> Result<Option<Keyspace>, Failure> {
+        let mut request = self.request.clone();
+        request.intent = intent;
+        match ask_cluster(
+            &globals.addresses(),
+            &request,
+            Deadline::after(globals.timeout()),
+        ) {
+            Ok(KeyspaceRestored::Answered(
+                KeyspaceCreated::Created(it) | KeyspaceCreated::Existed(it),
+            )) => Ok(Some(it)),
+            Ok(KeyspaceRestored::Answered(KeyspaceCreated::Refused(refusal))) => {
+                Err(self.refused(&refusal))
+            }
+            Ok(KeyspaceRestored::RulesNeeded(rules)) => Err(self.rules_needed(rules)),
+            Ok(KeyspaceRestored::Possible | _) => Ok(None),
+            Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
+                Err(self.rules_needed(Rules::RESTORING))
+            }
+            Err(error) => Err(operator_failure(error, Named::WithEndpoints)),
+        }
+    }
+
+    /// `known` is the keyspace, if an earlier command has created it for these states.
+    fn run(
+        &self,
+        known: Option<Keyspace>,
+        nodes: &mut Nodes,
+        pace: &mut Pace<'_>,
+    ) -> Result<Restored, Failure> {
+        let is_new = known.is_none();
+        let keyspace = match known {
+            Some(known) => Some(known),
+            None => self.ask(&nodes.globals, Intent::Begin)?,
+        };
+        let keyspace = keyspace.ok_or_else(|| self.rules_needed(Rules::RESTORING))?;
+        nodes.refresh();
+        let sources = keyspace.groups.iter().zip(&self.sources);
+        let groups: Vec<(GroupId, &Source)> = sources
+            .filter_map(|(id, it)| Some((*id, it.as_ref()?)))
+            .collect();
+        let is_open = |&(group, source): &(GroupId, &Source)| {
+            Filling {
+                nodes,
+                pace,
+                group,
+                source,
+            }
+            .reached()
+                == Reached::Open
+        };
+        let existed = !is_new && groups.iter().all(is_open);
+        for caveat in groups
+            .iter()
+            .flat_map(|(_, it)| it.saved.caveats())
+            .filter(|_| !existed)
+        {
+            pace.note(&format!(
+                "note: in the backup of {}, {caveat}",
+                self.found.keyspace.name
+            ));
+        }
+        for goal in [Reached::Filled, Reached::Ready, Reached::Open] {
+            for (done, &(group, source)) in groups.iter().enumerate() {
+                pace.enter(done, groups.len());
+                Filling {
+                    nodes,
+                    pace,
+                    group,
+                    source,
+                }
+                .reach(goal)
+                .map_err(|it| self.unfinished(&it))?;
+            }
+        }
+        Ok(Restored {
+            replicas: keyspace
+                .groups
+                .first()
+                .map_or(0, |it| nodes.members(*it).len()),
+            name: keyspace.name,
+            machine: keyspace.machine,
+            existed,
+            groups: keyspace.groups.iter().map(|it| it.number()).collect(),
+            bytes: groups.iter().map(|(_, it)| it.saved.plain_bytes()).sum(),
+            sessions: groups.iter().map(|(_, it)| it.outline.sessions).sum(),
+        })
+    }
+
+    fn unfinished(&self, cause: &Failure) -> Failure {
+        let name = &self.request.asked.name;
+        let failure = Failure::new(Code::RestoreUnfinished).with("keyspace", name);
+        let failure = cause
+            .facts()
+            .fold(failure, |all, (key, value)| all.with(key, value));
+        failure
+            .remedy("repeat the command: it goes on where it was;")
+            .remedy(format!("or give up: margay keyspace delete {name} --yes"))
+    }
+
+    fn exists(&self, reason: &str) -> Failure {
+        Failure::new(Code::Refused)
+            .with("keyspace", &self.request.asked.name)
+            .with("reason", reason)
+            .with("changed", "nothing")
+            .remedy(format!(
+                "restore it beside that one: --keyspace {} --as NAME",
+                self.found.keyspace.name
+            ))
+            .remedy("or delete that one first, or name the other keyspaces with --keyspace")
+    }
+
+    fn rules_needed(&self, rules: Rules) -> Failure {
+        self.found
+            .unfit(&format!(
+                "to restore it needs rules {rules}, but older ones are in force"
+            ))
+            .remedy(
+                "margay upgrade finalize   puts them in force once all nodes run the new version",
+            )
+    }
+
+    fn refused(&self, refusal: &KeyspaceRefusal) -> Failure {
+        let KeyspaceCreate {
+            name,
+            machine,
+            machine_version,
+            groups,
+            ..
+        } = &self.request.asked;
+        let failure = Failure::new(Code::Refused).with("keyspace", name);
+        match refusal {
+            KeyspaceRefusal::Exists => self.exists("a keyspace with this name exists"),
+            KeyspaceRefusal::BadName => failure
+                .with("reason", "this is no name for a keyspace")
+                .remedy("give it one with --as"),
+            KeyspaceRefusal::UnknownMachine => self
+                .found
+                .unfit(&format!(
+                    "version {machine_version} of the machine `{machine}` is not in force"
+                ))
+                .remedy("run all nodes with a binary that has it, then: margay upgrade finalize"),
+            KeyspaceRefusal::BadOptions => self.found.unfit(&format!(
+                "the machine `{machine}` of the nodes does not accept its options"
+            )),
+            KeyspaceRefusal::BadGroupCount { max } => failure.with(
+                "reason",
+                format!("it has {groups} groups, and the cluster has room for {max}"),
+            ),
+            KeyspaceRefusal::BadReplicaCount { max } => failure
+                .with(
+                    "reason",
+                    format!("with the nodes that answer, a group can have at most {max} members"),
+                )
+                .remedy("start the nodes that are down, or choose another number with --replicas"),
+        }
+    }
+}
+
+fn text(report: &Report) -> String {
+    let line = |it: &Restored| match it.existed {
+        true => format!(
+            "keyspace {} was restored from this backup before, and is left as it is",
+            it.name
+        ),
+        false => format!(
+            "keyspace {} restored: machine {}, {} with {}, {}; {} ended",
+            it.name,
+            it.machine,
+            counted(it.groups.len(), "group"),
+            counted(it.replicas, "replica"),
+            rough_size(it.bytes),
+            counted(it.sessions, "session"),
+        ),
+    };
+    report
+        .keyspaces
+        .iter()
+        .map(line)
+        .collect::<Vec<_>>()
+        .join("\n")
+}

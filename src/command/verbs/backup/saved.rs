@@ -1,0 +1,127 @@
+//! One group in a backup: it is checked, and read for a new group.
+//!
+//! The checksum of a record covers the number of its group, and a live set names entries by their checksums. So a new
+//! group gets other records and another live set. Both files have the same order, and are read side by side.
+
+use super::files::{Records, demand_unchanged, stream};
+use super::manifest::{SavedGroup, damaged};
+use super::pace::{Pace, Setback};
+use crate::codes::{Code, Failure};
+use crate::limits::{CHECKPOINT_CHUNK_BYTES, KEPT_PIECE_BYTES};
+use margay_machine::{LiveEntry, Outline, Sink};
+use margay_types::GroupId;
+use std::path::Path;
+
+/// Takes the pieces of a state, or of its entries.
+pub(super) type Taker<'a> = dyn FnMut(Vec<u8>) -> Result<(), Setback> + 'a;
+
+impl SavedGroup {
+    /// Reads all of it, and returns what its state says about itself.
+    pub(super) fn check(&self, directory: &Path, pace: &mut Pace<'_>) -> Result<Outline, Failure> {
+        demand_unchanged(directory, &self.state, pace)?;
+        demand_unchanged(directory, &self.kept, pace)?;
+        let path = directory.join(&self.state.name);
+        // The bytes are those that were written.
+        let outline = Outline::read(&mut stream(&path)?.0).map_err(|_| {
+            Failure::new(Code::BackupUnfit)
+                .with("file", path.display())
+                .with("reason", "this version cannot read the state in it")
+                .remedy("use a binary of the version that the nodes ran, or a later one")
+        })?;
+        let mut count = |chunk: Vec<u8>| Ok(pace.count(chunk.len())?);
+        match self.read_state(directory, GroupId::new(self.group), &mut count) {
+            Ok(()) => Ok(outline),
+            Err(Setback::Final(failure)) => Err(failure),
+            Err(Setback::Again(reason)) => Err(damaged(&path, reason)),
+        }
+    }
+
+    /// Reads the state, in chunks, as the group `to` needs it.
+    pub(super) fn read_state(
+        &self,
+        directory: &Path,
+        to: GroupId,
+        take: &mut Taker<'_>,
+    ) -> Result<(), Setback> {
+        let (path, kept_path) = (
+            directory.join(&self.state.name),
+            directory.join(&self.kept.name),
+        );
+        let (mut state, whole_bytes) = stream(&path)?;
+        let (mut records, mut unread) = (Records::open(kept_path.clone())?, None);
+        let mut checksum_of = |entry: LiveEntry| {
+            let record = records
+                .read()
+                .map_err(|failure| unread = Some(failure))
+                .ok()??;
+            let found = (record.index(), record.checksum(), record.bytes().len());
+            (found == (entry.index, entry.checksum, entry.bytes as usize))
+                .then(|| record.checksum_in(to))
+        };
+        let mut chunks = Chunks {
+            chunk: Vec::new(),
+            take,
+            taken: Ok(()),
+        };
+        let copied = Outline::copy_head(&mut state, &mut chunks, &mut checksum_of);
+        unread.map_or(Ok(()), Err)?;
+        if copied.is_err() || records.read()?.is_some() {
+            return Err(
+                damaged(&kept_path, "its entries are not those that the state keeps").into(),
+            );
+        }
+        while let Some(bytes) = state.take_some().filter(|_| chunks.taken.is_ok()) {
+            chunks.put(bytes);
+        }
+        chunks.taken?;
+        if whole_bytes.get() != Some(self.state.plain_bytes) {
+            return Err(damaged(&path, "it cannot be read to its end").into());
+        }
+        match chunks.chunk.is_empty() {
+            true => Ok(()),
+            false => (chunks.take)(chunks.chunk),
+        }
+    }
+
+    /// Reads the kept entries, some at a time, as the group `to` needs them.
+    pub(super) fn read_entries(
+        &self,
+        directory: &Path,
+        to: GroupId,
+        take: &mut Taker<'_>,
+    ) -> Result<(), Setback> {
+        let (mut records, mut piece) =
+            (Records::open(directory.join(&self.kept.name))?, Vec::new());
+        while let Some(record) = records.read()? {
+            if !piece.is_empty() && piece.len() + record.bytes().len() > KEPT_PIECE_BYTES {
+                take(std::mem::take(&mut piece))?;
+            }
+            piece.extend(record.moved_to(to));
+        }
+        match piece.is_empty() {
+            true => Ok(()),
+            false => take(piece),
+        }
+    }
+}
+
+/// Cuts a state into chunks. After an error it drops the rest.
+struct Chunks<'a, 'b> {
+    chunk: Vec<u8>,
+    take: &'a mut Taker<'b>,
+    taken: Result<(), Setback>,
+}
+
+impl Sink for Chunks<'_, '_> {
+    fn put(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() && self.taken.is_ok() {
+            let (fitting, rest) =
+                bytes.split_at(bytes.len().min(CHECKPOINT_CHUNK_BYTES - self.chunk.len()));
+            self.chunk.extend_from_slice(fitting);
+            bytes = rest;
+            if self.chunk.len() == CHECKPOINT_CHUNK_BYTES {
+                self.taken = (self.take)(std::mem::take(&mut self.chunk));
+            }
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! Saves the replicas in the files of a stopped node.
+//!
+//! A log does not say how much of it is committed. All of it is applied, as by a forced recovery, because its end has
+//! the last answered commands. The backup says from where on that is uncertain, and what could not be saved.
+
+use super::manifest::{Keys, Manifest, SavedGroup, SavedKeyspace};
+use super::pace::{Pace, Setback};
+use super::target::{GroupFiles, Target};
+use crate::codes::{Code, Failure};
+use crate::command::verbs::inspect::{FoundReplica, StoppedNode};
+use crate::shard::{Replay, StoredReplica};
+use crate::storage::EntryId;
+use crate::storage::recovery::{Damage, GroupStatus};
+use margay_machine::{Host, LiveEntry, LiveSet, Registry, guard};
+use margay_types::{GroupId, Index, OperationId};
+use margay_wire::admin::system::{Directory, DirectoryAnswer, SpreadKeyspaces, SystemQuery};
+use margay_wire::admin::{KeyspaceSlots, decode};
+
+/// Saves the replicas of these keyspaces, or all.
+pub(super) fn save(
+    node: &StoppedNode,
+    names: &[String],
+    machines: &Registry,
+    target: &Target,
+    pace: &mut Pace<'_>,
+) -> Result<Manifest, Failure> {
+    let mut manifest = Manifest::new(node.cluster());
+    manifest.stopped_node = Some(node.title());
+    let mut layout = None;
+    let unread = node.visit_replicas(&mut |found| {
+        let id = found.group.group;
+        let created = found
+            .group
+            .created
+            .as_ref()
+            .map(|(created, _)| created.clone());
+        let stored = match StoredReplica::of(id, created, found.checkpoint()) {
+            Ok(Some(stored)) => stored,
+            Ok(None) => return Ok(()),
+            Err(_) => {
+                manifest.left_out.push(format!(
+                    "group {id}: neither its checkpoint nor its creation can be read"
+                ));
+                return Ok(());
+            }
+        };
+        pace.begin(format!("{}, group {id}", stored.keyspace()), 0);
+        let mut saving = Saving {
+            found,
+            stored: &stored,
+            machines,
+            pace,
+            remarks: Vec::new(),
+        };
+        if id == GroupId::SYSTEM {
+            layout = saving
+                .replay()
+                .ok()
+                .and_then(|mut it| Layout::of(it.host()));
+        } else if names.is_empty() || names.iter().any(|name| name == stored.keyspace()) {
+            match saving.save(target) {
+                Ok(saved) => add(&mut manifest, &stored, saved),
+                Err(Setback::Final(failure)) => return Err(failure),
+                Err(Setback::Again(reason)) => {
+                    target.drop_group(id);
+                    manifest.left_out.push(format!(
+                        "group {id} of keyspace {}: {reason}",
+                        stored.keyspace()
+                    ));
+                }
+            }
+        }
+        Ok(())
+    })?;
+    manifest.left_out.extend(unread);
+    if let Some(layout) = layout {
+        layout.complete(&mut manifest, names);
+    }
+    demand_found(&manifest, names)?;
+    name_apart(&mut manifest.keyspaces);
+    Ok(manifest)
+}
+
+fn add(manifest: &mut Manifest, stored: &StoredReplica, saved: SavedGroup) {
+    let (name, created) = (stored.keyspace(), stored.origin().0.number());
+    let keyspaces = &mut manifest.keyspaces;
+    let known = keyspaces
+        .iter()
+        .position(|it| it.name == name && it.created == created);
+    let at = known.unwrap_or_else(|| {
+        keyspaces.push(SavedKeyspace {
+            name: name.to_owned(),
+            machine: stored.machine().to_owned(),
+            created,
+            replicas: 0,
+            keys: None,
+            all_groups: Vec::new(),
+            groups: Vec::new(),
+        });
+        keyspaces.len() - 1
+    });
+    let keyspace = &mut keyspaces[at];
+    let place = keyspace.all_groups.partition_point(|it| *it < saved.group);
+    keyspace.all_groups.insert(place, saved.group);
+    keyspace.groups.insert(place, saved);
+}
+
+fn demand_found(manifest: &Manifest, names: &[String]) -> Result<(), Failure> {
+    let missing = names
+        .iter()
+        .find(|name| manifest.keyspaces.iter().all(|it| it.name != **name));
+    let reason = match missing {
+        Some(name) => format!("the node has nothing of keyspace {name} that can be saved"),
+        None if manifest.keyspaces.is_empty() => {
+            "the node has no replica that can be saved".to_owned()
+        }
+        None => return Ok(()),
+    };
+    let failure = Failure::new(Code::BackupNotTaken).with("reason", reason);
+    let failure = manifest
+        .left_out
+        .iter()
+        .fold(failure, |all, it| all.with("left out", it));
+    Err(failure.remedy("margay inspect verify --data DIR   shows what the node has"))
+}
+
+/// A keyspace that was set aside may have the name of another one.
+fn name_apart(keyspaces: &mut [SavedKeyspace]) {
+    let names: Vec<String> = keyspaces.iter().map(|it| it.name.clone()).collect();
+    for keyspace in keyspaces.iter_mut().filter(|it| it.keys.is_none()) {
+        if names.iter().filter(|name| **name == keyspace.name).count() > 1 {
+            keyspace.name = format!("{}.{}", keyspace.name, keyspace.created);
+        }
+    }
+}
+
+/// The keyspaces, as the node's replica of group 0 has them.
+struct Layout {
+    directory: DirectoryAnswer,
+    spread: Vec<KeyspaceSlots>,
+}
+
+impl Layout {
+    fn of(host: &Host) -> Option<Self> {
+        fn ask<Q: SystemQuery>(host: &Host) -> Option<Q::Output> {
+            let mut output = Vec::new();
+            host.answer(Q::OPERATION, &[], None, &mut output).ok()?;
+            decode("answer of group 0", &output).ok()
+        }
+        Some(Self {
+            directory: ask::<Directory>(host)?,
+            spread: ask::<SpreadKeyspaces>(host).unwrap_or_default(),
+        })
+    }
+
+    /// Says of each keyspace which groups it has, and which of them have its keys.
+    fn complete(&self, manifest: &mut Manifest, names: &[String]) {
+        for known in &self.directory.keyspaces {
+            let all_groups: Vec<u32> = known.groups.iter().map(|it| it.number()).collect();
+            let saved = manifest.keyspaces.iter_mut().find(|it| {
+                let has_groups = it.all_groups.iter().all(|group| all_groups.contains(group));
+                it.name == known.name && it.created == known.created.number() && has_groups
+            });
+            let Some(saved) = saved else {
+                if names.is_empty() {
+                    manifest.left_out.push(format!(
+                        "keyspace {}: the node has no state of it",
+                        known.name
+                    ));
+                }
+                continue;
+            };
+            let slots = self.spread.iter().find(|it| it.keyspace == known.name);
+            let first = self
+                .directory
+                .groups
+                .iter()
+                .find(|it| Some(&it.group) == known.groups.first());
+            saved.keys = Keys::of(slots.map(|it| it.slots.clone()), &known.groups);
+            saved.replicas = first.map_or(0, |it| it.members.len());
+            saved.all_groups = all_groups;
+        }
+    }
+}
+
+/// One replica on its way into the backup. [`Setback::Again`] says why it is left out.
+struct Saving<'a, 'b, 'c, 'd> {
+    found: &'a mut FoundReplica<'b, 'c>,
+    stored: &'a StoredReplica,
+    machines: &'a Registry,
+    pace: &'a mut Pace<'d>,
+    remarks: Vec<String>,
+}
+
+impl Saving<'_, '_, '_, '_> {
+    fn save(&mut self, target: &Target) -> Result<SavedGroup, Setback> {
+        let group = self.found.group;
+        let files = match self.save_replayed(target) {
+            Err(Setback::Again(reason)) if self.stored.state().is_some() => {
+                self.remarks = vec![format!("only its checkpoint is saved: {reason}")];
+                self.save_checkpoint(target)?
+            }
+            files => files?,
+        };
+        let mut saved = target.end_group(files, self.pace)?;
+        let checkpoint = group
+            .checkpoint
+            .as_ref()
+            .map_or(0, |it| it.pointer.at.index.number());
+        saved.committed = checkpoint.min(saved.index);
+        if let GroupStatus::Damaged { reason, .. } = &group.status {
+            self.remarks
+                .push(format!("the replica is damaged: {reason}"));
+        }
+        if saved.index < group.last.index.number() {
+            self.remarks.push(format!(
+                "entries {} to {} are not saved",
+                saved.index + 1,
+                group.last.index
+            ));
+        }
+        saved.remarks = std::mem::take(&mut self.remarks);
+        Ok(saved)
+    }
+
+    fn save_replayed(&mut self, target: &Target) -> Result<GroupFiles, Setback> {
+        let mut replay = self.replay()?;
+        let host = replay.host();
+        if host.applied_index() == Index::ZERO {
+            return Err(Setback::Again(
+                "it has neither a state nor entries".to_owned(),
+            ));
+        }
+        let frozen = host
+            .freeze()
+            .map_err(|stopped| Setback::Again(stopped.to_string()))?;
+        let mut files = target.begin_group(self.found.group.group)?;
+        guard::catch(&mut || frozen.encode_to(&mut files.state)).map_err(Setback::Again)?;
+        self.save_entries(&host.live().cloned().unwrap_or_default(), files)
+    }
+
+    /// This needs no machine.
+    fn save_checkpoint(&mut self, target: &Target) -> Result<GroupFiles, Setback> {
+        let live = self
+            .stored
+            .state()
+            .and_then(|mut it| LiveSet::of_checkpoint(&mut it).ok());
+        let unread = || Setback::Again("this version cannot read its checkpoint".to_owned());
+        let (live, mut state) = live.zip(self.stored.state()).ok_or_else(unread)?;
+        let mut files = target.begin_group(self.found.group.group)?;
+        while let Some(bytes) = state.take_some() {
+            files.state.write(bytes)?;
+        }
+        self.save_entries(&live, files)
+    }
+
+    fn save_entries(
+        &mut self,
+        live: &LiveSet,
+        mut files: GroupFiles,
+    ) -> Result<GroupFiles, Setback> {
+        for entry in live.listed_after(OperationId::new(0), Index::ZERO) {
+            let lost = || Setback::Again(format!("the kept entry {} is damaged", entry.index));
+            files.kept.write(
+                self.found
+                    .kept_entry(id_of(entry))
+                    .ok_or_else(lost)?
+                    .bytes(),
+            )?;
+            self.pace.count(0)?;
+        }
+        Ok(files)
+    }
+
+    /// Applies as much of the log as can be trusted, and as the machine takes.
+    fn replay(&mut self) -> Result<Replay, Setback> {
+        let mut last = match &self.found.group.status {
+            GroupStatus::Serves
+            | GroupStatus::Damaged {
+                reason: Damage::HardState | Damage::TwoVotes,
+                ..
+            } => self.found.group.last.index,
+            GroupStatus::Damaged { range, .. } => {
+                Index::new(range.start().number().saturating_sub(1))
+            }
+        };
+        loop {
+            let (mut replay, lost) = self.rebuild()?;
+            let (base, mut result) = (replay.host().applied_index(), Ok(()));
+            self.found.entries(base, last, |entry| {
+                replay.preview(entry);
+                true
+            });
+            self.found.entries(base, last, |entry| {
+                result = replay
+                    .apply(entry)
+                    .map_err(|stopped| (entry.index(), stopped));
+                result.is_ok() && self.pace.count(0).is_ok()
+            });
+            self.pace.count(0)?;
+            let Err((index, stopped)) = result else {
+                let text = |first| {
+                    format!(
+                        "{} kept entries are damaged and left out, the first at {first}",
+                        lost.len()
+                    )
+                };
+                self.remarks.extend(lost.first().map(text));
+                return Ok(replay);
+            };
+            // A machine that has stopped has lost its state.
+            self.remarks.push(stopped.to_string());
+            last = index.previous();
+        }
+    }
+
+    /// The machine at its checkpoint, and the kept entries that it had to do without.
+    fn rebuild(&mut self) -> Result<(Replay, Vec<Index>), Setback> {
+        let replay = self.stored.replay(self.machines);
+        let mut replay = replay
+            .map_err(|error| Setback::Again(format!("this binary cannot run it: {error}")))?;
+        if let Some(stopped) = replay.host().stopped() {
+            return Err(Setback::Again(stopped.message.clone()));
+        }
+        let mut lost = Vec::new();
+        while let Some(next) = replay.host().next_to_reinstate() {
+            if let Some(record) = self.found.kept_entry(id_of(next)) {
+                replay
+                    .reinstate(&record)
+                    .map_err(|stopped| Setback::Again(stopped.to_string()))?;
+            } else {
+                replay.host().give_up_entry();
+                lost.push(next.index);
+            }
+            self.pace.count(0)?;
+        }
+        Ok((replay, lost))
+    }
+}
+
+const fn id_of(entry: LiveEntry) -> EntryId {
+    EntryId {
+        index: entry.index,
+        checksum: entry.checksum,
+    }
+}

@@ -1,0 +1,38 @@
+//! `margay backup verify`: reads all of a backup. It needs no cluster, and none of its machines.
+
+use super::manifest::Manifest;
+use super::pace::Pace;
+use super::report;
+use crate::codes::Exit;
+use crate::command::terminal::{Console, Outcome};
+use clap::Args;
+use std::path::PathBuf;
+
+/// Check that a backup is whole, and show what it has; needs no cluster
+#[derive(Args, Debug)]
+pub(super) struct Verify {
+    /// Directory of the backup
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+}
+
+impl Verify {
+    pub(super) fn execute(&self, console: &Console) -> Outcome {
+        let manifest = Manifest::read(&self.directory)?;
+        let keyspaces = manifest.keyspaces.iter();
+        let groups: Vec<_> = keyspaces
+            .flat_map(|it| it.groups.iter().map(|group| (&it.name, group)))
+            .collect();
+        let mut pace = Pace::new(console, None);
+        for (done, (keyspace, group)) in groups.iter().enumerate() {
+            pace.enter(done, groups.len());
+            pace.begin(format!("checking {keyspace}, group {}", group.group), 0);
+            group
+                .check(&self.directory, &mut pace)
+                .map_err(|it| it.with("keyspace", keyspace))?;
+        }
+        drop(pace);
+        report::print(console, &self.directory, &manifest);
+        Ok(Exit::Done)
+    }
+}

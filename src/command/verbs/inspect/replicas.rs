@@ -1,0 +1,137 @@
+//! Reads the replicas of a stopped node as a start would find them: checkpoint, kept entries and log.
+
+use super::data_directory::DataDirectory;
+use super::read_only_disk::{ReadOnlyDisk, run};
+use super::refusal::{demand_readable, unreadable};
+use crate::codes::Failure;
+use crate::command::terminal::Console;
+use crate::limits::WRITE_UNIT_BYTES;
+use crate::storage::record::{self, RecordView};
+use crate::storage::recovery::RecoveredGroup;
+use crate::storage::recovery::inspecting::streams;
+use crate::storage::recovery::judging::findings::find;
+use crate::storage::recovery::reading::scan::Extent;
+use crate::storage::recovery::reading::window::Window;
+use crate::storage::{EntryId, SegmentName};
+use margay_types::{ClusterId, Index};
+use std::collections::VecDeque;
+use std::path::PathBuf;
+
+/// A data directory that no server uses.
+pub(crate) struct StoppedNode(DataDirectory);
+
+/// One replica in it.
+pub(crate) struct FoundReplica<'a, 'b> {
+    /// What recovery makes of its records.
+    pub(crate) group: &'a RecoveredGroup,
+    window: &'a mut Window<'b, ReadOnlyDisk>,
+}
+
+impl StoppedNode {
+    /// Opens the directory, as `inspect` does.
+    pub(crate) fn open(path: PathBuf, console: &Console) -> Result<Self, Failure> {
+        DataDirectory::open(path, console).map(Self)
+    }
+
+    /// The directory, the node and its cluster, in one line.
+    pub(crate) fn title(&self) -> String {
+        self.0.title()
+    }
+
+    /// Its cluster. Zero if its manifest is damaged.
+    pub(crate) fn cluster(&self) -> ClusterId {
+        self.0
+            .node
+            .said
+            .as_ref()
+            .map_or(ClusterId::ZERO, |it| it.cluster)
+    }
+
+    /// Shows each replica to `visit`. Returns the logs that cannot be read, in words.
+    pub(crate) fn visit_replicas(
+        &self,
+        visit: &mut dyn FnMut(&mut FoundReplica<'_, '_>) -> Result<(), Failure>,
+    ) -> Result<Vec<String>, Failure> {
+        let (disk, mut unread) = (&self.0.disk, Vec::new());
+        for log in &self.0.logs {
+            let Ok(manifest) = &log.manifest.said else {
+                unread.push(format!(
+                    "all replicas in log {}: its manifest is damaged",
+                    log.id
+                ));
+                continue;
+            };
+            let findings = run(find(disk, &log.path, manifest));
+            demand_readable(disk)?;
+            let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
+            let window = &mut Window::new(disk, &log.path, manifest);
+            for group in &findings.groups {
+                visit(&mut FoundReplica { group, window })?;
+            }
+        }
+        demand_readable(disk)?;
+        self.0.demand_unused().map(|()| unread)
+    }
+}
+
+impl FoundReplica<'_, '_> {
+    /// The chunks of its checkpoint. `None` if it has none, or a damaged one.
+    pub(crate) fn checkpoint(&mut self) -> Option<VecDeque<Vec<u8>>> {
+        run(streams::read(self.group.checkpoint.as_ref()?, self.window))
+    }
+
+    /// A kept entry, if it is intact.
+    pub(crate) fn kept_entry(&mut self, id: EntryId) -> Option<RecordView<'_>> {
+        let (place, group) = (self.group.kept.get(id)?, self.group.group);
+        let record =
+            RecordView::parse(self.bytes(place.segment(), place.offset(), place.length())).ok()?;
+        (record.group() == group && EntryId::of(&record) == id).then_some(record)
+    }
+
+    /// Shows `take` the entries after `after`, up to `last` or the first gap, for as long as it returns `true`.
+    pub(crate) fn entries(
+        &mut self,
+        after: Index,
+        last: Index,
+        mut take: impl FnMut(&RecordView<'_>) -> bool,
+    ) {
+        let (group, mut next) = (self.group, after.next());
+        for item in group.index.from(next) {
+            let records = record::records(self.bytes(item.segment, item.offset, item.length));
+            for record in records
+                .map_while(Result::ok)
+                .filter(|it| it.entry().is_some())
+            {
+                if (record.group(), record.index(), record.term()) == (group.group, next, item.term)
+                    && next <= item.last
+                {
+                    if next > last || !take(&record) {
+                        return;
+                    }
+                    next = next.next();
+                }
+            }
+            if next <= item.last {
+                return;
+            }
+        }
+    }
+
+    fn bytes(&mut self, number: u32, offset: u32, length: u32) -> &[u8] {
+        let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
+        let skipped = offset % unit;
+        let extent = Extent {
+            // Only the number says which file is read.
+            segment: SegmentName {
+                number,
+                generation: 0,
+            },
+            offset: offset - skipped,
+            length: (skipped + length).next_multiple_of(unit),
+        };
+        let bytes = run(self.window.bytes(&extent));
+        bytes
+            .get(skipped as usize..(skipped + length) as usize)
+            .unwrap_or_default()
+    }
+}

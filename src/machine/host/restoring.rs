@@ -1,0 +1,49 @@
+//! A group that goes on from a backup. It is *closed* until one entry opens it.
+//!
+//! ```text
+//!   era of the backup  <  closed: timers fire, nobody is served  <  open
+//!                                                                └─ settings with this era: all sessions end
+//! ```
+//!
+//! The era says which it is, so checkpoints need nothing new. Whatever happens after the backup gets serial numbers
+//! above those that the first group may have given.
+
+use crate::entries::serials::{era_of, serial_base};
+use crate::entries::settings::Settings;
+use crate::host::host::Host;
+use crate::host::registry::Wanted;
+use alloc::vec::Vec;
+use margay_types::Rules;
+
+impl Host {
+    /// The eras of a closed group. A forced recovery takes one, and must not open it.
+    pub const CLOSED_ERAS: u32 = 4;
+
+    /// The group was restored, and opens in this era. Each of its hosts is told so before it applies anything.
+    pub fn close_until(&mut self, era: u32) {
+        let closed = era.saturating_sub(Self::CLOSED_ERAS);
+        self.serial_base = self.serial_base.max(serial_base(closed.into()));
+        self.opens_at = serial_base(era.into());
+    }
+
+    /// Does the group wait for the entry that opens it, as far as this host has applied?
+    #[inline]
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.serial_base < self.opens_at
+    }
+
+    /// The settings that open a closed group. `None` if the machine does not take its own options.
+    #[must_use]
+    pub fn opening_settings(&self) -> Option<Vec<u8>> {
+        let wanted = Wanted {
+            rules: self.rules.max(Rules::RESTORING),
+            limits: self.limits,
+            machine_version: self.version,
+        };
+        let settings = self
+            .kind
+            .settings(self.guard, wanted, self.version, &self.options)?;
+        Some(Settings::decode(&settings)?.encode_in_era(era_of(self.opens_at)))
+    }
+}

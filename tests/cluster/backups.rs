@@ -1,0 +1,456 @@
+//! `backup` and `restore` with real processes: under load, with killed nodes and commands, and with bad input.
+
+use crate::harness::{
+    Cluster, Load, Shape, Verb, after, bytes_below, eventually, margay, name_spaces, replica, text,
+};
+use margay_client::operator;
+use margay_types::{GroupId, Random};
+use rustix::process::Signal;
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::time::Duration;
+use xxhash_rust::xxh3::xxh3_128;
+
+/// A backup in the first format: see `tests/released/README.md`.
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/backup-1");
+
+fn formed(nodes: usize) -> Cluster {
+    let cluster = Cluster::blank(nodes);
+    cluster.succeeds(&[
+        "bootstrap",
+        "--name",
+        "new",
+        "--nodes",
+        &cluster.endpoints().join(","),
+    ]);
+    cluster
+}
+
+fn json(cluster: &Cluster, words: &[&str]) -> Value {
+    serde_json::from_str(&cluster.succeeds(&[words, &["-o", "json"]].concat())).expect("it is JSON")
+}
+
+#[track_caller]
+fn demand(output: &Output, exit: i32, words: &[&str]) {
+    let printed =
+        String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(exit), "{printed}");
+    assert!(
+        words.iter().all(|it| printed.contains(it)),
+        "{words:?} in {printed}"
+    );
+}
+
+fn run(words: &[&str]) -> Output {
+    margay(words).output().expect("it was built")
+}
+
+/// Creates a keyspace with a key `large`, whose value cannot be compressed, and returns that.
+fn with_large_value(cluster: &Cluster, keyspace: &str) -> Vec<u8> {
+    let (mut random, file) = (Random::new(1), cluster.directory().join("value"));
+    let value: Vec<u8> = (0..7_500)
+        .flat_map(|_| random.next_number().to_le_bytes())
+        .collect();
+    fs::write(&file, &value).expect("it is ours");
+    cluster.succeeds(&["keyspace", "create", keyspace, "--machine", "map"]);
+    for key in ["large", "1", "2", "3", "4", "5", "6", "7", "8", "9"] {
+        cluster.succeeds(&[
+            "kv",
+            "put",
+            "--keyspace",
+            keyspace,
+            key,
+            "--file",
+            text(&file),
+        ]);
+    }
+    value
+}
+
+fn large_value(cluster: &Cluster, keyspace: &str) -> Vec<u8> {
+    cluster
+        .operator(&["kv", "get", "--keyspace", keyspace, "large"])
+        .stdout
+}
+
+fn await_file(path: &Path) {
+    eventually("a file", || path.metadata());
+}
+
+fn copy_of_released(cluster: &Cluster, name: &str) -> PathBuf {
+    let copy = cluster.directory().join(name);
+    fs::create_dir(&copy).expect("it is ours");
+    for file in fs::read_dir(RELEASED)
+        .expect("it is kept")
+        .map(|it| it.expect("it is kept"))
+    {
+        fs::copy(file.path(), copy.join(file.file_name())).expect("it is ours");
+    }
+    copy
+}
+
+fn change(file: &Path, edit: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = fs::read(file).expect("it is there");
+    edit(&mut bytes);
+    fs::write(file, bytes).expect("it is ours");
+}
+
+/// Changes a manifest as a program would that knows the format.
+fn rewrite_manifest(backup: &Path, edit: impl FnOnce(&mut Value)) {
+    change(&backup.join("manifest.json"), |bytes| {
+        let mut manifest = serde_json::from_slice(bytes).expect("it is JSON");
+        edit(&mut manifest);
+        *bytes = manifest.to_string().into_bytes();
+        let line = format!("{:032x}  manifest.json\n", xxh3_128(bytes));
+        fs::write(backup.join("manifest.xxh128"), line).expect("it is ours");
+    });
+}
+
+#[test]
+fn a_backup_under_load_with_a_killed_leader_restores_to_a_state_that_the_log_had() {
+    let mut cluster = Cluster::with_groups(1);
+    // Its name comes first, so the load has another leader or another quorum when its own turn comes.
+    let value = with_large_value(&cluster, "a");
+    let (bench, slow) = (GroupId::new(1), GroupId::new(2));
+    let mut load = Load::start(&cluster, Shape::default());
+    load.advance(margay_wire::admin::CHAIN_SAMPLE_STEP);
+    let before = replica(&cluster.nodes[cluster.leader(bench)], bench)
+        .expect("it answers")
+        .commit;
+    let to = cluster.directory().join("backup");
+    let mut backup = Verb::start(
+        &cluster,
+        &["backup", "create", "--to", text(&to), "--rate", "256KiB"],
+    );
+    await_file(&to.with_extension("partial").join("group-2.state.zst"));
+    let killed = cluster.leader(slow);
+    cluster.nodes[killed].kill();
+    let chain = |cluster: &Cluster, group| {
+        let address = cluster.nodes[cluster.leader(group)].address();
+        operator::chain(&address, group, Duration::from_secs(10))
+            .expect("it answers")
+            .samples
+    };
+    let mut had = chain(&cluster, bench);
+    backup.demand_exit(0);
+    had.extend(chain(&cluster, bench));
+    load.advance(10);
+    load.finish();
+
+    let saved = json(&cluster, &["backup", "verify", text(&to)]);
+    let index = saved["keyspaces"][1]["groups"][0]["index"]
+        .as_u64()
+        .expect("a number");
+    assert!(index > before.number(), "{saved}");
+    cluster.nodes[killed].start();
+    cluster.succeeds(&[
+        "restore",
+        "--from",
+        text(&to),
+        "--keyspace",
+        "bench",
+        "--as",
+        "bench-2",
+    ]);
+    cluster.succeeds(&[
+        "restore",
+        "--from",
+        text(&to),
+        "--keyspace",
+        "a",
+        "--as",
+        "a-2",
+    ]);
+    assert_eq!(large_value(&cluster, "a-2"), value);
+    // The effect chain is a hash over all that was applied.
+    let restored = chain(&cluster, GroupId::new(3));
+    let last = restored
+        .iter()
+        .rfind(|it| it.index.number() <= index)
+        .expect("it has samples");
+    assert!(had.contains(last), "{last:?} in {had:?}");
+    cluster.demand_agreement(GroupId::new(3));
+}
+
+#[test]
+fn the_released_backup_is_restored_with_its_locks_free_and_its_items_back() {
+    let cluster = formed(1);
+    demand(
+        &run(&["backup", "verify", RELEASED]),
+        0,
+        &["is verified", "3 keyspaces"],
+    );
+    cluster.succeeds(&["restore", "--from", RELEASED]);
+    for (key, value) in [("a", "one"), ("b", "two"), ("c", "three"), ("d", "four")] {
+        assert_eq!(cluster.succeeds(&["kv", "get", key]), value);
+    }
+    let version = |key| {
+        json(&cluster, &["kv", "get", key])["version"]
+            .as_u64()
+            .expect("a number")
+    };
+    cluster.succeeds(&["kv", "put", "e", "five"]);
+    assert!(version("a") < 100 && margay_machine::era_of(version("e")) > 16);
+    // Its holder had a session of ten minutes, and so had the worker that had leased the first item.
+    let mut lock = Verb::start(
+        &cluster,
+        &[
+            "lock",
+            "nightly",
+            "--",
+            "sh",
+            "-c",
+            "echo fence $MARGAY_FENCE",
+        ],
+    );
+    assert!(margay_machine::era_of(lock.says("fence ").parse().expect("a number")) > 16);
+    lock.demand_exit(0);
+    let taken = cluster.succeeds(&["queue", "take", "jobs", "--count", "3", "--wait", "30s"]);
+    let mut items: Vec<&str> = taken.lines().collect();
+    items.sort_unstable();
+    assert_eq!(items, ["first", "second", "third"]);
+    demand(
+        &cluster.operator(&["restore", "--from", RELEASED]),
+        5,
+        &["restored from this backup already"],
+    );
+}
+
+#[test]
+fn a_bad_backup_is_named_and_nothing_is_created() {
+    let cluster = formed(1);
+    let refuse = |backup: &Path, exit, words: &[&str]| {
+        demand(&run(&["backup", "verify", text(backup)]), exit, words);
+        demand(
+            &cluster.operator(&["restore", "--from", text(backup)]),
+            exit,
+            words,
+        );
+    };
+    for file in [
+        "manifest.json",
+        "manifest.xxh128",
+        "group-2.state.zst",
+        "group-4.kept.zst",
+    ] {
+        let copy = copy_of_released(&cluster, file);
+        change(&copy.join(file), |bytes| bytes[20] ^= 1);
+        refuse(&copy, 10, &["M181", file]);
+        change(&copy.join(file), |bytes| bytes.truncate(20));
+        refuse(&copy, 10, &["M181", file]);
+        fs::remove_file(copy.join(file)).expect("it is ours");
+        refuse(&copy, 10, &["M181", file]);
+    }
+    let newer = copy_of_released(&cluster, "newer");
+    rewrite_manifest(&newer, |manifest| manifest["format"] = 2.into());
+    refuse(&newer, 5, &["M182", "format 2"]);
+
+    let foreign = copy_of_released(&cluster, "foreign");
+    rewrite_manifest(&foreign, |manifest| {
+        let file = &mut manifest["keyspaces"][1]["groups"][0]["state"];
+        change(
+            &foreign.join(file["name"].as_str().expect("a name")),
+            |bytes| {
+                let mut state = zstd::decode_all(&bytes[..]).expect("it is whole");
+                let name = state
+                    .windows(4)
+                    .position(|it| it == b"lock")
+                    .expect("it names its machine");
+                state[name] = b'r';
+                *bytes = zstd::encode_all(&state[..], 0).expect("it is in memory");
+                (file["bytes"], file["hash"]) = (
+                    bytes.len().into(),
+                    format!("{:032x}", xxh3_128(bytes)).into(),
+                );
+            },
+        );
+    });
+    demand(
+        &cluster.operator(&["restore", "--from", text(&foreign)]),
+        5,
+        &["M182", "machine `rock`"],
+    );
+    demand(
+        &cluster.operator(&["restore", "--from", RELEASED, "--keyspace", "x"]),
+        5,
+        &["M182", "kv"],
+    );
+    cluster.succeeds(&["keyspace", "create", "queues", "--machine", "map"]);
+    demand(
+        &cluster.operator(&["restore", "--from", RELEASED]),
+        5,
+        &["queues", "exists", "--as"],
+    );
+    assert_eq!(
+        json(&cluster, &["keyspace", "list"])["keyspaces"]
+            .as_array()
+            .map(Vec::len),
+        Some(1)
+    );
+}
+
+#[test]
+fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
+    let mut cluster = formed(1);
+    let value = with_large_value(&cluster, "kv");
+    let to = cluster.directory().join("backup");
+    let (create, partial) = (
+        ["backup", "create", "--to", text(&to)],
+        to.with_extension("partial"),
+    );
+    for signal in [Signal::INT, Signal::KILL] {
+        let backup = Verb::start(&cluster, &[&create[..], &["--rate", "64KiB"]].concat());
+        await_file(&partial.join("group-1.state.zst"));
+        demand(&cluster.operator(&create), 3, &["M180", "another backup"]);
+        backup.signal(signal);
+        assert!(!backup.wait().success() && !to.exists());
+        assert_eq!(partial.exists(), signal == Signal::KILL);
+    }
+    demand(
+        &run(&["backup", "verify", text(&partial)]),
+        10,
+        &["not finished"],
+    );
+    cluster.succeeds(&create);
+    assert!(!partial.exists());
+    demand(&cluster.operator(&create), 3, &["M180", "exists"]);
+
+    let put = json(&cluster, &["kv", "put", "late", "x"]);
+    cluster.succeeds(&["keyspace", "delete", "kv", "--yes"]);
+    let restore = ["restore", "--from", text(&to)];
+    let mut slow = Verb::start(&cluster, &[&restore[..], &["--rate", "64KiB"]].concat());
+    let await_reason = |cluster: &Cluster| {
+        eventually("health says it", || {
+            let health =
+                String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
+            health.contains("M185").then_some(()).ok_or(health)
+        });
+    };
+    await_reason(&cluster);
+    slow.signal(Signal::INT);
+    slow.demand_exit(6);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    await_reason(&cluster);
+    demand(
+        &cluster.operator_within(&["kv", "get", "large"], "1s"),
+        4,
+        &[],
+    );
+    cluster.succeeds(&restore);
+    assert_eq!(large_value(&cluster, "kv"), value);
+    assert!(
+        json(&cluster, &["kv", "put", "late", "y"])["version"].as_u64() > put["version"].as_u64()
+    );
+}
+
+#[test]
+fn a_target_that_fills_up_is_named_and_emptied() {
+    let Some(mut words) = name_spaces(&["--mount"]) else {
+        return;
+    };
+    let cluster = formed(1);
+    with_large_value(&cluster, "kv");
+    let small = cluster.directory().join("small");
+    fs::create_dir(&small).expect("it is ours");
+    words.extend(after(
+        "mount -t tmpfs -o size=16k none \"$0\"",
+        text(&small),
+    ));
+    let script = "\"$0\" backup create --to \"$1/backup\" -e \"$2\" --timeout 30s; exit=$?; echo \"left: [$(ls \"$1\")]\"; exit $exit";
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]).args([
+        "sh",
+        "-c",
+        script,
+        env!("CARGO_BIN_EXE_margay"),
+        text(&small),
+        &cluster.endpoints()[0],
+    ]);
+    demand(
+        &command.output().expect("it was tried"),
+        3,
+        &["M180", "No space left", "left: []"],
+    );
+}
+
+#[test]
+fn the_backups_of_stopped_nodes_add_up_and_have_the_end_of_their_logs() {
+    let mut old = formed(2);
+    old.succeeds(&[
+        "keyspace",
+        "create",
+        "kv",
+        "--machine",
+        "map",
+        "--groups",
+        "2",
+        "--spread",
+        "--replicas",
+        "1",
+    ]);
+    old.succeeds(&["keyspace", "create", "queues", "--machine", "queue"]);
+    old.succeeds(&["queue", "push", "jobs", "below"]);
+    // This takes a checkpoint.
+    old.succeeds(&[
+        "backup",
+        "create",
+        "--to",
+        text(&old.directory().join("live")),
+    ]);
+    old.succeeds(&["queue", "push", "jobs", "above"]);
+    let keys = ["a", "b", "c", "d", "e", "f"];
+    for key in keys {
+        old.succeeds(&["kv", "put", key, key]);
+    }
+    let backups = ["one", "two"].map(|name| old.directory().join(name));
+    for (node, to) in old.nodes.iter_mut().zip(&backups) {
+        let data = node.data().to_owned();
+        let create = ["backup", "create", "--data", text(&data), "--to", text(to)];
+        demand(&run(&create), 20, &["M110"]);
+        node.kill();
+        let before = bytes_below(&data);
+        demand(
+            &run(&create),
+            0,
+            &["1 of 2", "stopped node", "may never have been committed"],
+        );
+        assert_eq!(bytes_below(&data), before);
+    }
+    let ([one, two], node) = (backups.each_ref().map(|it| text(it)), &mut old.nodes[0]);
+    node.wipe();
+    node.start();
+    old.nodes.truncate(1);
+    old.succeeds(&["bootstrap", "--name", "new", "--nodes", &old.endpoints()[0]]);
+    demand(
+        &old.operator(&["restore", "--from", one]),
+        5,
+        &["M182", "lacks some of its groups"],
+    );
+    old.succeeds(&["restore", "--from", one, "--from", two]);
+    for key in keys {
+        assert_eq!(old.succeeds(&["kv", "get", key]), key);
+    }
+    assert_eq!(
+        old.succeeds(&["queue", "take", "jobs", "--count", "2"]),
+        "below\nabove\n"
+    );
+    old.succeeds(&[
+        "restore",
+        "--from",
+        one,
+        "--keyspace",
+        "kv",
+        "--as",
+        "half",
+        "--empty-if-missing",
+    ]);
+    let is_there = |key: &&&str| {
+        old.operator(&["kv", "get", "--keyspace", "half", key])
+            .status
+            .success()
+    };
+    assert!((1..keys.len()).contains(&keys.iter().filter(is_there).count()));
+}

@@ -59,14 +59,14 @@ def fill(cluster: Any, mebibytes: int) -> int:
     count, file = (mebibytes << 19) // VALUE_BYTES, cluster.directory / "value"
     for number in range(count):
         file.write_bytes(os.urandom(VALUE_BYTES))
-        ask(cluster, "kv", "put", "--keyspace", "a-map", str(number), "--file", str(file))
+        ask(cluster, "kv", "put", "a-map", str(number), "--file", str(file))
         ask(cluster, "queue", "push", "jobs", "--file", str(file))
     return count
 
 
 def contents(cluster: Any, count: int) -> list[Any]:
     keys = range(0, count, max(1, count // 20))
-    values = [ask(cluster, "kv", "get", "--keyspace", "a-map", str(key)) for key in keys]
+    values = [ask(cluster, "kv", "get", "a-map", str(key)) for key in keys]
     return [[(value["version"], value["value_hex"]) for value in values], ask(cluster, "queue", "list")["queues"]]
 
 

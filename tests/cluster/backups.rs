@@ -56,23 +56,13 @@ fn with_large_value(cluster: &Cluster, keyspace: &str) -> Vec<u8> {
     fs::write(&file, &value).expect("it is ours");
     cluster.succeeds(&["keyspace", "create", keyspace, "--machine", "map"]);
     for key in ["large", "1", "2", "3", "4", "5", "6", "7", "8", "9"] {
-        cluster.succeeds(&[
-            "kv",
-            "put",
-            "--keyspace",
-            keyspace,
-            key,
-            "--file",
-            text(&file),
-        ]);
+        cluster.succeeds(&["kv", "put", keyspace, key, "--file", text(&file)]);
     }
     value
 }
 
 fn large_value(cluster: &Cluster, keyspace: &str) -> Vec<u8> {
-    cluster
-        .operator(&["kv", "get", "--keyspace", keyspace, "large"])
-        .stdout
+    cluster.operator(&["kv", "get", keyspace, "large"]).stdout
 }
 
 fn await_file(path: &Path) {
@@ -184,16 +174,16 @@ fn the_released_backup_is_restored_with_its_locks_free_and_its_items_back() {
     );
     cluster.succeeds(&["restore", "--from", RELEASED]);
     for (key, value) in [("a", "one"), ("b", "two"), ("c", "three"), ("d", "four")] {
-        assert_eq!(cluster.succeeds(&["kv", "get", key]), value);
+        assert_eq!(cluster.succeeds(&["kv", "get", "kv", key]), value);
     }
     let version = |key| {
-        json(&cluster, &["kv", "get", key])["version"]
+        json(&cluster, &["kv", "get", "kv", key])["version"]
             .as_u64()
             .expect("a number")
     };
-    cluster.succeeds(&["kv", "put", "e", "five"]);
+    cluster.succeeds(&["kv", "put", "kv", "e", "five"]);
     assert!(version("a") < 100 && margay_machine::era_of(version("e")) > 16);
-    // Its holder had a session of ten minutes, and so had the worker that had leased the first item.
+    // Its holder had a session of ten minutes, and the first item was leased for as long.
     let mut lock = Verb::start(
         &cluster,
         &[
@@ -317,7 +307,7 @@ fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
     assert!(!partial.exists());
     demand(&cluster.operator(&create), 3, &["M180", "exists"]);
 
-    let put = json(&cluster, &["kv", "put", "late", "x"]);
+    let put = json(&cluster, &["kv", "put", "kv", "late", "x", "--print-token"]);
     cluster.succeeds(&["keyspace", "delete", "kv", "--yes"]);
     let restore = ["restore", "--from", text(&to)];
     let mut slow = Verb::start(&cluster, &[&restore[..], &["--rate", "64KiB"]].concat());
@@ -335,14 +325,18 @@ fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
     cluster.nodes[0].start();
     await_reason(&cluster);
     demand(
-        &cluster.operator_within(&["kv", "get", "large"], "1s"),
+        &cluster.operator_within(&["kv", "get", "kv", "large"], "1s"),
         4,
         &[],
     );
     cluster.succeeds(&restore);
     assert_eq!(large_value(&cluster, "kv"), value);
+    let token = put["token"].as_str().expect("it was asked for");
+    let stale = cluster.operator(&["kv", "get", "kv", "large", "--at-least", token]);
+    demand(&stale, 5, &["token", "was deleted"]);
     assert!(
-        json(&cluster, &["kv", "put", "late", "y"])["version"].as_u64() > put["version"].as_u64()
+        json(&cluster, &["kv", "put", "kv", "late", "y"])["version"].as_u64()
+            > put["version"].as_u64()
     );
 }
 
@@ -359,7 +353,8 @@ fn a_target_that_fills_up_is_named_and_emptied() {
         "mount -t tmpfs -o size=16k none \"$0\"",
         text(&small),
     ));
-    let script = "\"$0\" backup create --to \"$1/backup\" -e \"$2\" --timeout 30s; exit=$?; echo \"left: [$(ls \"$1\")]\"; exit $exit";
+    let script = "\"$0\" backup create --to \"$1/backup\" -e \"$2\" --timeout 30s; \
+        exit=$?; echo \"left: [$(ls \"$1\")]\"; exit $exit";
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).args([
         "sh",
@@ -403,7 +398,7 @@ fn the_backups_of_stopped_nodes_add_up_and_have_the_end_of_their_logs() {
     old.succeeds(&["queue", "push", "jobs", "above"]);
     let keys = ["a", "b", "c", "d", "e", "f"];
     for key in keys {
-        old.succeeds(&["kv", "put", key, key]);
+        old.succeeds(&["kv", "put", "kv", key, key]);
     }
     let backups = ["one", "two"].map(|name| old.directory().join(name));
     for (node, to) in old.nodes.iter_mut().zip(&backups) {
@@ -431,7 +426,7 @@ fn the_backups_of_stopped_nodes_add_up_and_have_the_end_of_their_logs() {
     );
     old.succeeds(&["restore", "--from", one, "--from", two]);
     for key in keys {
-        assert_eq!(old.succeeds(&["kv", "get", key]), key);
+        assert_eq!(old.succeeds(&["kv", "get", "kv", key]), key);
     }
     assert_eq!(
         old.succeeds(&["queue", "take", "jobs", "--count", "2"]),
@@ -447,10 +442,6 @@ fn the_backups_of_stopped_nodes_add_up_and_have_the_end_of_their_logs() {
         "half",
         "--empty-if-missing",
     ]);
-    let is_there = |key: &&&str| {
-        old.operator(&["kv", "get", "--keyspace", "half", key])
-            .status
-            .success()
-    };
+    let is_there = |key: &&&str| old.operator(&["kv", "get", "half", key]).status.success();
     assert!((1..keys.len()).contains(&keys.iter().filter(is_there).count()));
 }

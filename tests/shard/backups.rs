@@ -225,7 +225,7 @@ fn saved_shelves() -> (Shelves, Saved) {
     (0..6).for_each(|key| _ = shelves.put(key, 1_001 + key as usize));
     shelves.remove(2, 3);
     let saved = save(&mut shelves.world, shelves.group);
-    shelves.group = GROUP;
+    (shelves.group, shelves.is_restored) = (GROUP, true);
     shelves.leave();
     (shelves, saved)
 }
@@ -335,7 +335,13 @@ fn a_restored_group_ends_its_sessions_and_goes_on_in_a_later_era() {
     });
     let leader = leader_of(&mut world, GROUP).unwrap();
     let mut client = Client::connect(&mut world, leader, 1);
-    let session = client.open(&mut world);
+    let request = client.send_open(&mut world, 60_000);
+    assert_eq!(
+        client.wait(&mut world, request),
+        Told::Refused(Refusal::SessionExpired)
+    );
+    let request = client.send_replace(&mut world);
+    let session = client.bound(&mut world, request);
     let request = client.command(&mut world, session, (1, 1), (9, &[]));
     let Told::Done(serial) = client.wait(&mut world, request) else {
         panic!("it serves")

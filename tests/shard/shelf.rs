@@ -128,6 +128,8 @@ pub(crate) struct Shelves {
     /// With the number of its last command.
     writer: Option<(Client, Session, u64)>,
     clients: u64,
+    /// The group has ended the first session of the writer, so it opens its second.
+    pub(crate) is_restored: bool,
 }
 
 pub(crate) fn view(world: &mut World, place: usize) -> ReplicaView<'_> {
@@ -151,6 +153,7 @@ impl Shelves {
             group: GROUP,
             writer: None,
             clients: 0,
+            is_restored: false,
         }
     }
 
@@ -177,7 +180,11 @@ impl Shelves {
             self.world.steps(10);
             let leader = self.leader();
             let mut client = self.connect(leader);
-            let session = client.open(&mut self.world);
+            let request = match self.is_restored {
+                true => client.send_replace(&mut self.world),
+                false => client.send_open(&mut self.world, 60_000),
+            };
+            let session = client.bound(&mut self.world, request);
             self.writer = Some((client, session, session.attached.next.number() - 1));
         }
         let (client, session, last) = self.writer.as_mut().unwrap();

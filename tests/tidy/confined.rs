@@ -10,7 +10,8 @@ struct Confined {
 }
 
 /// Why nobody looks at the wall clock: it is set, and jumps.
-const WALL_CLOCK: &str = "no wall clock decides anything; folders of reports are named by it, and backups say their time";
+const WALL_CLOCK: &str =
+    "no wall clock decides anything; it names folders of reports, and dates backups";
 
 const CONFINED: [Confined; 13] = [
     Confined {

@@ -42,7 +42,7 @@ Examples:
   margay restore --from /backups/monday
   margay restore --from /backups/monday --keyspace orders --as orders-monday"))]
 pub(crate) struct Restore {
-    /// Directory of the backup; repeat it for those of several stopped nodes
+    /// Directory of the backup; repeat it for several stopped nodes
     #[arg(long, value_name = "DIR", required = true)]
     from: Vec<PathBuf>,
     /// Restore only this keyspace; can be repeated [default: all]
@@ -51,7 +51,7 @@ pub(crate) struct Restore {
     /// Give that keyspace another name
     #[arg(long = "as", value_name = "NAME", value_parser = argument_value::name, requires = "keyspace")]
     new_name: Option<String>,
-    /// Number of copies of each group [default: 3, or one per node; more if it had more]
+    /// Number of copies of each group [default: 3 or more, or one per node]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
     /// Most bytes per second to send to the cluster, such as 20MiB
@@ -63,8 +63,8 @@ pub(crate) struct Restore {
     /// Groups that a stopped node did not have begin empty
     #[arg(long)]
     empty_if_missing: bool,
-    /// Where the keys are, if a stopped node did not know
-    #[arg(long, value_enum, value_name = "WHERE")]
+    /// `spread` or `first-group`, if a stopped node did not know
+    #[arg(long, value_enum, value_name = "WHERE", hide_possible_values = true)]
     keys: Option<Keys>,
 }
 

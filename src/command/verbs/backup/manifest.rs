@@ -16,7 +16,6 @@ use margay_wire::admin::Slots;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -121,16 +120,15 @@ impl Manifest {
             format: u32,
         }
         let (path, hash_path) = (directory.join(MANIFEST), directory.join(MANIFEST_HASH));
-        let text = fs::read(&path).map_err(|error| match error.kind() {
-            ErrorKind::NotFound | ErrorKind::NotADirectory => Failure::new(Code::BackupDamaged)
+        if !path.try_exists().unwrap_or(directory.is_dir()) {
+            let reason =
+                format!("it has no {MANIFEST}: it is no backup, or one that was not finished");
+            return Err(Failure::new(Code::BackupDamaged)
                 .with("directory", directory.display())
-                .with(
-                    "reason",
-                    format!("it has no {MANIFEST}: it is no backup, or one that was not finished"),
-                )
-                .remedy("name the directory that `margay backup create --to` has made"),
-            _ => damaged(&path, error),
-        })?;
+                .with("reason", reason)
+                .remedy("name the directory that `margay backup create --to` has made"));
+        }
+        let text = fs::read(&path).map_err(|error| damaged(&path, error))?;
         let hash = fs::read(&hash_path).map_err(|error| damaged(&hash_path, error))?;
         if hash != hash_line(&text).as_bytes() {
             return Err(damaged(

@@ -24,10 +24,17 @@ pub(super) struct Source {
 }
 
 /// The keyspaces with these names, or all. Backups of stopped nodes add up.
-pub(super) fn find(directories: &[PathBuf], names: &[String]) -> Result<Vec<Found>, Failure> {
+pub(super) fn find(
+    directories: &[PathBuf],
+    names: &[String],
+    pace: &Pace<'_>,
+) -> Result<Vec<Found>, Failure> {
     let (mut all, mut others) = (Vec::<Found>::new(), Vec::new());
     for directory in directories {
         let manifest = Manifest::read(directory)?;
+        for lacking in manifest.left_out.iter().filter(|_| names.is_empty()) {
+            pace.note(&format!("note: {} lacks {lacking}", directory.display()));
+        }
         for mut keyspace in manifest.keyspaces {
             if !names.is_empty() && !names.contains(&keyspace.name) {
                 others.push(keyspace.name);

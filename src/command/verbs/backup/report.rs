@@ -51,7 +51,8 @@ fn text(
         ));
     }
     for keyspace in &manifest.keyspaces {
-        let unknown = "group 0 of the node does not know it, so it may have more groups than these";
+        let unknown =
+            "as a whole: the node does not know it any more, so it may have more groups than these";
         let unknown = keyspace.keys.is_none().then(|| unknown.to_owned());
         let caveats = unknown
             .into_iter()

@@ -100,11 +100,10 @@ impl Restore {
         if self.new_name.is_some() && self.keyspace.len() > 1 {
             return Ok(console.misused("--as takes exactly one --keyspace"));
         }
-        let (all, mut nodes) = (
-            plan::find(&self.from, &self.keyspace)?,
-            Nodes::find(globals)?,
-        );
         let mut pace = Pace::new(console, self.rate);
+        let all = plan::find(&self.from, &self.keyspace, &pace)?;
+        let mut nodes = Nodes::find(globals)?;
+
         let jobs = all
             .into_iter()
             .map(|found| self.prepare(found, &nodes, &mut pace));

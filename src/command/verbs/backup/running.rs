@@ -19,6 +19,9 @@ use std::hash::{BuildHasher, RandomState};
 /// How often a group is begun. Then the backup fails.
 const ATTEMPTS_MAX: usize = 5;
 
+/// How many checkpoints a group may begin before one is pinned. A node without space begins one after the other.
+const CHECKPOINTS_MAX: usize = 5;
+
 /// Saves these keyspaces, or all.
 pub(super) fn save(
     globals: &Globals,
@@ -142,6 +145,7 @@ impl Saving<'_, '_> {
         let timeout = self.nodes.globals.timeout();
         let (mut deadline, mut reason) = (Deadline::after(timeout), None);
         let mut members = self.nodes.members(self.group).into_iter().peekable();
+        let (mut checkpoints, mut is_writing) = (0, false);
         while deadline.left().is_some() {
             let Some(node) = members.peek().copied() else {
                 self.pace.wait(PAUSE)?;
@@ -152,7 +156,14 @@ impl Saving<'_, '_> {
                 }
                 continue;
             };
-            match self.ask(node, BackupAction::Pin) {
+            let answer = self.ask(node, BackupAction::Pin);
+            let was_writing =
+                std::mem::replace(&mut is_writing, answer == Ok(BackupAnswer::Writing));
+            checkpoints += usize::from(is_writing && !was_writing);
+            match answer {
+                _ if checkpoints > CHECKPOINTS_MAX => {
+                    return Err(self.not_taken(&format!("node {node} cannot finish a checkpoint")));
+                }
                 Ok(BackupAnswer::Pinned { chunks, bytes }) => return Ok((node, chunks, bytes)),
                 // That takes as long as the state is large.
                 Ok(BackupAnswer::Writing) => deadline = Deadline::after(timeout),

@@ -78,6 +78,9 @@ pub(super) fn save(
     }
     demand_found(&manifest, names)?;
     name_apart(&mut manifest.keyspaces);
+    manifest
+        .keyspaces
+        .sort_by(|one, other| one.name.cmp(&other.name));
     Ok(manifest)
 }
 

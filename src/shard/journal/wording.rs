@@ -5,6 +5,7 @@
 
 use crate::shard::membership::NodeStates;
 use margay_types::{Incarnation, NodeId};
+use margay_wire::admin::backup::RestoreAction;
 use margay_wire::admin::{
     ClusterSetting, Intent, KeyspaceCreate, NodeAddress, NodeChange, NodeChangeRequest,
     NodeReplace, OperatorRequest, Order, RecoverStep, RecoveryAction, Request, UpgradeRequest,
@@ -66,6 +67,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::Logs(_)
         | Asked::Kept(_)
         | Asked::Chain(_)
+        | Asked::BackupStep(_)
         | Asked::SessionList(_) => return None,
         Asked::Bootstrap(it) => {
             let genesis = Genesis::decode(&it.genesis);
@@ -74,6 +76,14 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         }
         Asked::KeyspaceCreate(it) => Wording::of(it, creation(it)),
         Asked::KeyspaceCreateSpread(it) => Wording::of(it, creation(&it.asked)),
+        Asked::KeyspaceRestore(it) => {
+            unless_planned(it.intent)?;
+            Wording::of(it, format!("restore keyspace {}", it.asked.name))
+        }
+        Asked::RestoreStep(it) => {
+            (it.action == RestoreAction::Open).then_some(())?;
+            Wording::of(it, format!("open the restored group {group}"))
+        }
         Asked::KeyspaceDelete(it) => Wording::of(it, format!("delete keyspace {}", it.name)),
         Asked::Upgrade(it) => raise(it)?,
         Asked::NodeReplace(it) => Wording::of(it, replacement(it)),

@@ -37,6 +37,20 @@ fn the_unit_runs_what_was_typed_and_waits_for_what_that_needs() {
 }
 
 #[test]
+fn the_unit_does_not_override_the_http_port_of_the_file() {
+    let (_folder, path) = file("data = '/srv/a'\nhttp.listen = '10.0.0.1:9000'\n");
+    let run = margay(&[
+        "generate",
+        "systemd",
+        "-c",
+        text(&path),
+        "--binary",
+        "/opt/m",
+    ]);
+    assert!(!run.succeeds().contains("MARGAY_HTTP_LISTEN"));
+}
+
+#[test]
 fn the_sandbox_hides_nothing_that_the_node_needs() {
     for (data, lines) in [
         ("/srv/a", ["ProtectHome=yes", "PrivateTmp=yes"]),
@@ -55,6 +69,7 @@ fn no_unit_is_printed_that_could_not_work() {
         (["--set", "data=here"], "whole path"),
         (["--data", "/a\nUser=root"], "M123"),
         (["--user", "a b"], "--user"),
+        (["--set", "listen=10.0.0.1:7480"], "http.listen"),
         (["--binary", "/bob's/m"], "quotes"),
     ] {
         let run = margay(&[&["generate", "systemd"], &options[..]].concat());

@@ -18,6 +18,7 @@ use crate::command::terminal::Globals;
 use crate::runtime::host::service_manager;
 use crate::runtime::limits::{ADDRESS_PATIENCE, SERVICE_PATIENCE};
 use crate::runtime::{DirectoryLock, Signals};
+use std::fs;
 use std::io::{ErrorKind, IsTerminal, stderr};
 use std::net::{SocketAddr, UdpSocket};
 use std::ops::ControlFlow;
@@ -55,14 +56,19 @@ impl Patience {
 
     /// Waits until the directory has a node.
     pub(crate) fn wait_for_directory(&self, data: &Path, signals: &Signals) -> Waited {
-        let is_blank = || demand_formatted(data).is_err_and(|it| it.code() == Code::NotFormatted);
+        // The bare mount point may be root's alone.
+        let is_closed =
+            || fs::read_dir(data).is_err_and(|it| it.kind() == ErrorKind::PermissionDenied);
+        let is_blank = || {
+            is_closed() || demand_formatted(data).is_err_and(|it| it.code() == Code::NotFormatted)
+        };
         if !is_blank() {
             return Ok(ControlFlow::Continue(()));
         }
         // If the node comes from `format`, that holds the lock until it is done.
         let is_missing = || is_blank() || matches!(DirectoryLock::holder_of(data), Ok(Some(_)));
         let what = format!(
-            "a node in {}: is its disk mounted, and was it formatted?",
+            "a node in {}: is its disk mounted, was it formatted, and may this user read it?",
             data.display()
         );
         wait(&what, self.directory, signals, is_missing)

@@ -33,6 +33,8 @@ pub(crate) fn end_with(parent: i32) -> Result<(), Failure> {
 /// When the kernel does not say which program this is.
 pub(crate) fn own_program(arguments: &[&str]) -> io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
+    // A service manager listens to the parent.
+    command.env_remove("NOTIFY_SOCKET");
     command
         .arg("--parent")
         .arg(getpid().as_raw_nonzero().to_string())

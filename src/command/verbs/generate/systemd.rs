@@ -195,6 +195,13 @@ impl Service {
         ) {
             // The port is open to no more networks than the node is.
             let mut address = self.config.listen;
+            if address.port() == HTTP_PORT {
+                return Err(Failure::new(Code::ValueRefused)
+                    .with("listen", address)
+                    .remedy(
+                        "the unit would serve metrics on that port: set http.listen to another one",
+                    ));
+            }
             address.set_port(HTTP_PORT);
             lines += "# Metrics and probes. This overrides the file: to set http.listen there, remove it.\n";
             lines += &format!(

@@ -91,7 +91,7 @@ def measure(cluster: Any, words: list[str], meanwhile: Callable[[], None] = lamb
 
 
 def back_up(cluster: Any, to: Path) -> dict[str, Any]:
-    group = ask(cluster, "keyspace", "show", "a-map")["keyspace"]["groups"][0]
+    group = ask(cluster, "keyspace", "show", "a-map")["groups"][0]["group"]
     leader = next(it["leader"] for it in ask(cluster, "group", "list")["groups"] if it["group"] == group)
     victim, first_file = cluster.nodes[leader - 1], to.with_suffix(".partial") / f"group-{group}.state.zst"
 

@@ -58,7 +58,7 @@ pub(super) const RESTORE_UNFINISHED: Explanation = Explanation {
     done: "Kept what has arrived. Keyspaces that were reported as restored are complete.",
     remedy: "Remove the cause, and repeat the same command: it goes on where it was. To give up, run \
         `margay keyspace delete`.",
-    avoid: "Do not use `margay recover` on its groups: they have lost nothing.",
+    avoid: "Do not use `margay recover apply` on its groups: they have lost nothing.",
     concerns: &["margay restore", "margay keyspace delete", "M185"],
 };
 
@@ -69,6 +69,6 @@ pub(super) const BEING_RESTORED: Explanation = Explanation {
     done: "Keeps the group closed until all groups of its keyspace have their state on a quorum.",
     remedy: "Wait for the command. If it runs no more, repeat it with the same backup, or run \
         `margay keyspace delete`.",
-    avoid: "Do not use `margay recover` on the group: it has lost nothing.",
+    avoid: "Do not use `margay recover apply` on the group: it has lost nothing.",
     concerns: &["margay restore", "margay keyspace delete", "M184"],
 };

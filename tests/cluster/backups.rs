@@ -8,6 +8,7 @@ use margay_types::{GroupId, Random};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -324,6 +325,18 @@ fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
     cluster.nodes[0].kill();
     cluster.nodes[0].start();
     await_reason(&cluster);
+    let other = cluster.directory().join("other");
+    let all = ["backup", "create", "--to", text(&other)];
+    demand(
+        &cluster.operator(&[&all[..], &["--keyspace", "kv"]].concat()),
+        4,
+        &["M183", "being restored"],
+    );
+    demand(
+        &cluster.operator(&all),
+        0,
+        &["left out: keyspace kv: it is being restored"],
+    );
     demand(
         &cluster.operator_within(&["kv", "get", "kv", "large"], "1s"),
         4,
@@ -337,6 +350,74 @@ fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
     assert!(
         json(&cluster, &["kv", "put", "kv", "late", "y"])["version"].as_u64()
             > put["version"].as_u64()
+    );
+}
+
+#[test]
+fn only_what_a_killed_backup_has_left_is_taken_over() {
+    let cluster = formed(1);
+    let create = |name: &str| {
+        cluster.operator(&[
+            "backup",
+            "create",
+            "--to",
+            text(&cluster.directory().join(name)),
+        ])
+    };
+    demand(&create("new.partial"), 3, &["M180", "unfinished"]);
+    let whole = copy_of_released(&cluster, "whole.partial");
+    let before = bytes_below(&whole);
+    demand(&create("whole"), 3, &["M180", "whole backup"]);
+    symlink(&whole, cluster.directory().join("link.partial")).expect("it is ours");
+    demand(&create("link"), 3, &["M180", "is a link"]);
+    assert_eq!(bytes_below(&whole), before);
+
+    let left = cluster.directory().join("left.partial");
+    fs::create_dir(&left).expect("it is ours");
+    fs::set_permissions(&left, fs::Permissions::from_mode(0o755)).expect("it is ours");
+    let (foreign, own) = (
+        left.join("group-mine.state.zst"),
+        left.join("group-9.state.zst"),
+    );
+    fs::write(&foreign, "x").expect("it is ours");
+    demand(&create("left"), 3, &["M180", "no backup wrote"]);
+    fs::rename(foreign, own).expect("it has stayed");
+    demand(&create("left"), 0, &[]);
+    let named = left.with_extension("").metadata().expect("it was made");
+    assert_eq!(named.permissions().mode() & 0o777, 0o700);
+}
+
+#[test]
+fn a_file_that_goes_meanwhile_fails_a_backup_and_a_deleted_keyspace_is_left_out() {
+    let cluster = formed(1);
+    cluster.succeeds(&["keyspace", "create", "a", "--machine", "map"]);
+    with_large_value(&cluster, "b");
+    cluster.succeeds(&["keyspace", "create", "c", "--machine", "map"]);
+    let to = cluster.directory().join("backup");
+    let partial = to.with_extension("partial");
+    let held_at_b = || {
+        let backup = Verb::start(
+            &cluster,
+            &["backup", "create", "--to", text(&to), "--rate", "128KiB"],
+        );
+        await_file(&partial.join("group-2.state.zst"));
+        backup.signal(Signal::STOP);
+        backup
+    };
+    let mut backup = held_at_b();
+    fs::remove_file(partial.join("group-1.state.zst")).expect("it is ours");
+    backup.signal(Signal::CONT);
+    backup.demand_exit(3);
+    assert!(!to.exists());
+
+    let mut backup = held_at_b();
+    cluster.succeeds(&["keyspace", "delete", "c", "--yes"]);
+    backup.signal(Signal::CONT);
+    backup.demand_exit(0);
+    demand(
+        &run(&["backup", "verify", text(&to)]),
+        0,
+        &["2 keyspaces", "left out: keyspace c: it was deleted"],
     );
 }
 

@@ -252,6 +252,18 @@ fn a_leader_that_is_cut_off_pins_nothing() {
     }
 }
 
+/// A backup lists the keyspaces at the node that has pinned group 0.
+#[test]
+fn only_a_leader_of_group_0_that_has_a_quorum_pins_it() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
+    pin(&mut world, leader, (GroupId::SYSTEM, 1));
+    world.isolate(leader);
+    for _ in 0..200 {
+        assert!(back_up(&mut world, leader, (GroupId::SYSTEM, 2), BackupAction::Pin).is_err());
+    }
+}
+
 #[test]
 fn a_pin_keeps_entries_that_the_machine_has_released() {
     let mut shelves = Shelves::new(1, 1);
@@ -284,6 +296,36 @@ fn pins_are_limited_and_end_by_themselves() {
     let ended = back_up(&mut world, 0, (GROUP, 0), BackupAction::Chunk(0));
     assert!(matches!(ended, Ok(BackupAnswer::Ended(_))), "{ended:?}");
     pin(&mut world, 0, (GROUP, 99));
+}
+
+#[test]
+fn a_checkpoint_that_does_not_fit_on_the_disk_is_not_begun() {
+    let mut world = formed(1, 1);
+    let mut client = Client::connect(&mut world, 0, 1);
+    world.steps(10);
+    let sessions = client.open_many(&mut world, 2);
+    // Outputs that are not acknowledged make the state larger than the spare segments.
+    for sequence in 1..=60 {
+        let request = client.count(&mut world, sessions[0], (sequence, 1), 60_000);
+        client.wait(&mut world, request);
+    }
+    pin(&mut world, 0, (GROUP, 1));
+    back_up(&mut world, 0, (GROUP, 1), BackupAction::Release).unwrap();
+    world.nodes[0].disk.set_capacity_bytes(0);
+    let is_full = (1..=300).any(|sequence| {
+        let request = client.count_large(&mut world, sessions[1], sequence, LARGE_BYTES);
+        matches!(
+            client.wait(&mut world, request),
+            Told::Refused(Refusal::NoSpace { .. })
+        )
+    });
+    assert!(is_full);
+    world.steps(300);
+    let short = BackupAnswer::Ended(BackupAnswer::SHORT_OF_SPACE.to_owned());
+    assert_eq!(
+        back_up(&mut world, 0, (GROUP, 2), BackupAction::Pin),
+        Ok(short)
+    );
 }
 
 #[test]

@@ -67,7 +67,7 @@ impl Outline {
             index: parts.position.index,
             term: parts.position.term,
             era: era_of(parts.serial_base),
-            sessions: parts.sessions.len(),
+            sessions: parts.session_count,
         })
     }
 

@@ -11,6 +11,7 @@
 //! Index and ordinal name an event, so its payload is written once, however many sessions wait for it.
 
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
+use crate::encoding::trial;
 use crate::entries::payload::Callback;
 use crate::host::skips::Skips;
 use crate::interface::timers::{Timer, Timers};
@@ -75,7 +76,14 @@ impl KnownEvents {
             let (time, payload) = match self.read.entry((index, ordinal)) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(place) => {
-                    place.insert((LogTime::new(bytes.u64()?), Arc::from(bytes.bytes()?)))
+                    let (time, payload) = (LogTime::new(bytes.u64()?), bytes.bytes()?);
+                    // A trial only needs to know that the event was read.
+                    let kept = if trial::is_under_way() {
+                        &payload[..0]
+                    } else {
+                        payload
+                    };
+                    place.insert((time, Arc::from(kept)))
                 }
             };
             #[cfg(feature = "mutants")]

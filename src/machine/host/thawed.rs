@@ -220,7 +220,9 @@ pub(super) struct Parts {
     chain: [u8; 16],
     history: VecDeque<(Index, [u8; 16])>,
     skipped: shared::Map<u64, ()>,
-    pub(super) sessions: SessionTable,
+    /// In a trial, the open sessions are only counted.
+    sessions: SessionTable,
+    pub(super) session_count: usize,
     supplement: Supplement,
     pub(super) serial_base: u64,
 }
@@ -264,7 +266,7 @@ impl Parts {
             skipped.insert(bytes.u64()?, ());
         }
         let events = (format >= FORMAT_3).then(KnownEvents::default);
-        let mut sessions = decode_sessions(bytes, position, events)?;
+        let (mut sessions, session_count) = decode_sessions(bytes, position, events)?;
         let supplement = match format >= FORMAT_3 {
             true => Supplement::read(bytes)?,
             false => Supplement::default(),
@@ -284,6 +286,7 @@ impl Parts {
             history,
             skipped,
             sessions,
+            session_count,
             supplement,
             serial_base: base,
         })
@@ -325,11 +328,12 @@ fn decode_history(bytes: &mut Stream) -> Result<VecDeque<(Index, [u8; 16])>, Dec
     }
 }
 
+/// Returns the table, and the number of open sessions. A trial checks each of those, and drops it.
 fn decode_sessions(
     bytes: &mut Stream,
     position: Position,
     mut events: Option<KnownEvents>,
-) -> Result<SessionTable, DecodeError> {
+) -> Result<(SessionTable, usize), DecodeError> {
     let refresh_floor = LogTime::new(bytes.u64()?);
     let mut table = SessionTable::default();
     table.floors_mut().refreshed = refresh_floor;
@@ -350,16 +354,19 @@ fn decode_sessions(
         }
         table.restore_ended(ended);
     }
-    for _ in 0..bytes.u32()? {
+    let (count, mut last) = (bytes.u32()?, None);
+    for _ in 0..count {
         let session = decode_session(bytes, position, events.as_mut())?;
-        let is_in_order = table.last_id() < Some(session.id);
+        let is_in_order = last.replace(session.id) < Some(session.id);
         let has_ended = table.why_missing(session.id) != Code::UnknownSession;
         if session.id.number() > position.index.number() || !is_in_order || has_ended {
             return Err(DecodeError);
         }
-        table.restore_open(session);
+        if !trial::is_under_way() {
+            table.restore_open(session);
+        }
     }
-    Ok(table)
+    Ok((table, count as usize))
 }
 
 /// Reads a session and checks what the host relies on, because the bytes come from a disk or from another node.
@@ -401,4 +408,41 @@ fn decode_session(
         events.read(&mut session, bytes)?;
     }
     Ok(session)
+}
+
+#[cfg(test)]
+#[cfg(feature = "std")]
+mod tests {
+    use super::*;
+    use alloc::vec::Vec;
+
+    /// How many of these sessions are kept, and how many are counted.
+    fn decode(ids: [u64; 2]) -> Option<(usize, usize)> {
+        let mut bytes = Vec::from([0_u8; 8 + 4]);
+        bytes.extend(2_u32.to_le_bytes());
+        for id in ids {
+            bytes.extend(id.to_le_bytes());
+            bytes.extend([id.to_le_bytes()[0]; size_of::<ClientId>()]);
+            bytes.extend(
+                [1, 1_000, 0, 0, 0, 1]
+                    .into_iter()
+                    .flat_map(u64::to_le_bytes),
+            );
+            bytes.extend(0_u32.to_le_bytes());
+        }
+        let position = Position {
+            index: Index::new(9),
+            term: Term::new(1),
+            time: LogTime::ZERO,
+        };
+        let (table, count) = decode_sessions(&mut Stream::of(bytes), position, None).ok()?;
+        Some((table.len(), count))
+    }
+
+    #[test]
+    fn a_trial_checks_and_counts_sessions_and_keeps_none() {
+        assert_eq!(decode([1, 2]), Some((2, 2)));
+        assert_eq!(trial::run(|| decode([1, 2])), Some((0, 2)));
+        assert_eq!(trial::run(|| decode([2, 1])), None);
+    }
 }

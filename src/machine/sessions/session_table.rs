@@ -473,9 +473,4 @@ impl SessionTable {
         self.event_bytes += session.event_bytes();
         self.open.push(session.id, session);
     }
-
-    /// The highest id of an open session.
-    pub(crate) fn last_id(&self) -> Option<SessionId> {
-        self.open.last()
-    }
 }

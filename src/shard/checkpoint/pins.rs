@@ -159,7 +159,7 @@ impl Group {
             return Ok(pinned(kept));
         }
         if self.replica.lacks_first_state() && self.replica.leader().is_none() {
-            return Ok(BackupAnswer::Ended("it is being restored".to_owned()));
+            return Ok(BackupAnswer::Ended(BackupAnswer::BEING_RESTORED.to_owned()));
         }
         self.serving()?;
         if !context.pins.0.contains_key(&key) && context.pins.0.len() >= BACKUP_PINS_MAX {
@@ -189,8 +189,18 @@ impl Group {
             let live = self.kept.live_at_checkpoint().clone();
             return Ok(pinned(pin.kept.insert((checkpoint, live))));
         }
-        if self.is_writing_checkpoint() {
-            return Ok(BackupAnswer::Writing);
+        if let Some(writing) = &self.checkpoints.writing {
+            return Ok(BackupAnswer::Writing {
+                bytes: writing.stream_bytes,
+            });
+        }
+        if !self.can_take_checkpoint(u64::MAX) {
+            return Err(NOT_READY);
+        }
+        // Its chunks would use up the reserve with which other groups free space.
+        if !self.can_take_checkpoint(context.log.upkeep_bytes_left()) {
+            context.unpin(key);
+            return Ok(BackupAnswer::Ended(BackupAnswer::SHORT_OF_SPACE.to_owned()));
         }
         self.serving()?.propose_checkpoint(context);
         Err(NOT_READY)

@@ -56,7 +56,10 @@ pub enum BackupAction {
 #[non_exhaustive]
 pub enum BackupAnswer {
     /// The checkpoint is being written. Ask again.
-    Writing,
+    Writing {
+        /// How much of it is in the log.
+        bytes: u64,
+    },
     /// The checkpoint is kept.
     Pinned {
         /// The number of chunks of the state.
@@ -222,6 +225,14 @@ impl<'a> Deserialize<'a> for Blob {
 
         deserializer.deserialize_bytes(Whole)
     }
+}
+
+impl BackupAnswer {
+    /// The reason of a leader whose disk has no room for a checkpoint.
+    pub const SHORT_OF_SPACE: &str = "short of space";
+
+    /// The reason of a member that waits for its first state.
+    pub const BEING_RESTORED: &str = "it is being restored";
 }
 
 impl BackupStep {

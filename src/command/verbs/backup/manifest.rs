@@ -36,7 +36,7 @@ pub(super) struct Manifest {
     /// The stopped node that it was read from. Null if the leaders of a running cluster sent it.
     pub(super) stopped_node: Option<String>,
     pub(super) keyspaces: Vec<SavedKeyspace>,
-    /// What a stopped node had that could not be saved.
+    /// What could not be saved, each with the reason.
     pub(super) left_out: Vec<String>,
 }
 

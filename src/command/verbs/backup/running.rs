@@ -12,15 +12,22 @@ use margay_client::operator::{self, Deadline, OperatorError, PAUSE};
 use margay_machine::CommandView;
 use margay_types::{GroupId, Index, NodeId, OperationId};
 use margay_wire::Refusal;
-use margay_wire::admin::Keyspace;
 use margay_wire::admin::backup::{BackupAction, BackupAnswer, BackupStep, Blob};
+use margay_wire::admin::{Keyspace, KeyspaceList, KeyspaceListRequest};
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
 
 /// How often a group is begun. Then the backup fails.
 const ATTEMPTS_MAX: usize = 5;
 
 /// How many checkpoints a group may begin before one is pinned. A node without space begins one after the other.
 const CHECKPOINTS_MAX: usize = 5;
+
+/// How long a checkpoint may stand still, at least. It may wait for the encoder, which another group has.
+const STANDSTILL_TIME: Duration = Duration::from_secs(60);
+
+const DELETED: &str = "it was deleted meanwhile";
 
 /// Saves these keyspaces, or all.
 pub(super) fn save(
@@ -31,107 +38,179 @@ pub(super) fn save(
 ) -> Result<Manifest, Failure> {
     let mut nodes = Nodes::find(globals)?;
     let mut manifest = Manifest::new(nodes.map.cluster);
-    let chosen = choose(&nodes.globals, names)?;
-    let (mut done, count) = (0, chosen.iter().map(|(it, _)| it.groups.len()).sum());
-    for (keyspace, keys) in chosen {
-        let mut groups = Vec::new();
-        for group in keyspace.groups.iter().copied() {
-            pace.enter(done, count);
-            let mut saving = Saving {
-                nodes: &mut nodes,
-                pace,
-                keyspace: &keyspace.name,
-                group,
-                run: 0,
-            };
-            groups.push(saving.save(target)?);
-            done += 1;
+    let mut chosen = confirmed_list(&mut nodes, pace)?.keyspaces;
+    names
+        .iter()
+        .try_for_each(|name| keyspaces::named(&chosen, name).map(drop))?;
+    chosen.retain(|it| names.is_empty() || names.contains(&it.name));
+    let (mut done, count) = (0, chosen.iter().map(|it| it.groups.len()).sum::<usize>());
+    for keyspace in &chosen {
+        match save_keyspace(&mut nodes, keyspace, target, pace, (done, count)) {
+            Ok(saved) => manifest.keyspaces.push(saved),
+            Err(Setback::Final(failure)) => return Err(failure),
+            Err(Setback::Again(reason)) if names.is_empty() => {
+                keyspace.groups.iter().for_each(|it| target.drop_group(*it));
+                manifest
+                    .left_out
+                    .push(format!("keyspace {}: {reason}", keyspace.name));
+            }
+            Err(Setback::Again(reason)) => {
+                return Err(
+                    not_taken(keyspace, &reason).remedy("repeat the command without this keyspace")
+                );
+            }
         }
-        manifest.keyspaces.push(SavedKeyspace {
-            replicas: keyspace
-                .groups
-                .first()
-                .map_or(0, |it| nodes.members(*it).len()),
-            name: keyspace.name,
-            machine: keyspace.machine,
-            created: keyspace.created.number(),
-            keys: Some(keys),
-            all_groups: keyspace.groups.iter().map(|it| it.number()).collect(),
-            groups,
-        });
+        done += keyspace.groups.len();
     }
     Ok(manifest)
 }
 
-/// The keyspaces, from the leader of group 0, because another node may not know the newest one yet.
-fn choose(globals: &Globals, names: &[String]) -> Result<Vec<(Keyspace, Keys)>, Failure> {
-    let (mut endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
-    let failed = |error| operator_failure(error, Named::WithEndpoints);
-    let mut all = operator::keyspace_list(&endpoints, globals.timeout())
-        .map_err(failed)?
-        .keyspaces;
-    names
-        .iter()
-        .try_for_each(|name| keyspaces::named(&all, name).map(drop))?;
-    all.retain(|it| names.is_empty() || names.contains(&it.name));
-    let mut known = operator::slot_map(&endpoints, globals.timeout()).map_err(failed)?;
-    let mut chosen = Vec::new();
-    for keyspace in all {
-        let not_taken = |reason| {
-            Failure::new(Code::BackupNotTaken)
-                .with("keyspace", &keyspace.name)
-                .with("reason", reason)
+/// All keyspaces that were created before now. A deposed leader of group 0 would list too few. It cannot pin a
+/// checkpoint, because a quorum must commit an entry for that.
+fn confirmed_list(nodes: &mut Nodes, pace: &mut Pace<'_>) -> Result<KeyspaceList, Failure> {
+    let mut saving = Saving {
+        nodes,
+        pace,
+        keyspace: None,
+        group: GroupId::SYSTEM,
+        run: 0,
+    };
+    let mut reason = String::new();
+    for _ in 0..ATTEMPTS_MAX {
+        let node = match saving.pin() {
+            Ok((node, ..)) => node,
+            Err(Setback::Final(failure)) => return Err(failure),
+            Err(Setback::Again(reason)) => return Err(saving.not_taken(&reason)),
         };
-        while known.map.keyspace(&keyspace.name).map(|it| it.created) != Some(keyspace.created) {
-            if !deadline.pause(PAUSE) {
-                return Err(not_taken("it was deleted meanwhile").remedy("repeat the command"));
-            }
-            endpoints.rotate_left(1);
-            known = operator::slot_map(&endpoints, globals.timeout()).map_err(failed)?;
+        // Otherwise the pin ends by itself.
+        let _ = saving.ask(node, BackupAction::Release);
+        match saving.nodes.ask(node, &KeyspaceListRequest) {
+            Ok(list) => return Ok(list),
+            Err(error) => reason = error.to_string(),
         }
-        let keys = Keys::of(known.slots_of(&keyspace.name), &keyspace.groups);
-        let keys = keys.ok_or_else(|| {
-            not_taken("this version cannot save its slots").remedy("use the binary of the nodes")
-        })?;
-        chosen.push((keyspace, keys));
     }
-    Ok(chosen)
+    Err(saving.not_taken(&reason))
+}
+
+/// [`Setback::Again`] says why there is nothing to save: the keyspace is gone, or has no state yet.
+fn save_keyspace(
+    nodes: &mut Nodes,
+    keyspace: &Keyspace,
+    target: &Target,
+    pace: &mut Pace<'_>,
+    (done, count): (usize, usize),
+) -> Result<SavedKeyspace, Setback> {
+    let keys = keys_of(&nodes.globals, keyspace)?;
+    let mut groups = Vec::new();
+    for group in keyspace.groups.iter().copied() {
+        pace.enter(done + groups.len(), count);
+        let mut saving = Saving {
+            nodes,
+            pace,
+            keyspace: Some(keyspace),
+            group,
+            run: 0,
+        };
+        groups.push(saving.save(target)?);
+    }
+    Ok(SavedKeyspace {
+        replicas: keyspace
+            .groups
+            .first()
+            .map_or(0, |it| nodes.members(*it).len()),
+        name: keyspace.name.clone(),
+        machine: keyspace.machine.clone(),
+        created: keyspace.created.number(),
+        keys: Some(keys),
+        all_groups: keyspace.groups.iter().map(|it| it.number()).collect(),
+        groups,
+    })
+}
+
+/// How the keys of a keyspace are spread. Some nodes may not know it yet.
+fn keys_of(globals: &Globals, keyspace: &Keyspace) -> Result<Keys, Setback> {
+    let (mut endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
+    loop {
+        let known = operator::slot_map(&endpoints, globals.timeout())
+            .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+        if known.map.keyspace(&keyspace.name).map(|it| it.created) == Some(keyspace.created) {
+            return Keys::of(known.slots_of(&keyspace.name), &keyspace.groups).ok_or_else(|| {
+                let failure = not_taken(keyspace, "this version cannot save its slots");
+                Setback::Final(failure.remedy("use the binary of the nodes"))
+            });
+        }
+        demand_undeleted(globals, keyspace)?;
+        if !deadline.pause(PAUSE) {
+            let failure = not_taken(keyspace, "the nodes that answer do not know it yet");
+            return Err(Setback::Final(failure.remedy("repeat the command")));
+        }
+        endpoints.rotate_left(1);
+    }
+}
+
+/// A map or a list without the keyspace proves nothing if it is from before its creation.
+fn demand_undeleted(globals: &Globals, keyspace: &Keyspace) -> Result<(), Setback> {
+    let is_it = |it: &Keyspace| it.name == keyspace.name && it.created == keyspace.created;
+    match operator::keyspace_list(&globals.addresses(), globals.timeout()) {
+        Ok(list) if list.index >= keyspace.created && !list.keyspaces.iter().any(is_it) => {
+            Err(Setback::Again(DELETED.to_owned()))
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+fn not_taken(keyspace: &Keyspace, reason: &str) -> Failure {
+    Failure::new(Code::BackupNotTaken)
+        .with("keyspace", &keyspace.name)
+        .with("reason", reason)
+}
+
+/// What a leader has said about the checkpoints that it writes.
+#[derive(Default)]
+struct Checkpoints {
+    begun: usize,
+    /// The bytes of the one that is being written.
+    written: Option<u64>,
+}
+
+impl Checkpoints {
+    /// Takes the bytes in the latest answer. Returns how long to wait from now on, if there is progress.
+    fn follow(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
+        let before = std::mem::replace(&mut self.written, written);
+        let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
+        self.begun += usize::from(is_new);
+        (written != before).then(|| written.map_or(timeout, |_| timeout.max(STANDSTILL_TIME)))
+    }
 }
 
 /// One group on its way into the backup.
 struct Saving<'a, 'b> {
     nodes: &'a mut Nodes,
     pace: &'a mut Pace<'b>,
-    keyspace: &'a str,
+    /// `None` for group 0.
+    keyspace: Option<&'a Keyspace>,
     group: GroupId,
     run: u64,
 }
 
 impl Saving<'_, '_> {
-    fn save(&mut self, target: &Target) -> Result<SavedGroup, Failure> {
+    /// [`Setback::Again`] is as for [`save_keyspace`].
+    fn save(&mut self, target: &Target) -> Result<SavedGroup, Setback> {
         let mut attempts = 0;
         loop {
-            self.run = RandomState::new().hash_one(self.group);
-            self.pace.begin(
-                format!(
-                    "{}, group {}: waiting for a checkpoint",
-                    self.keyspace, self.group
-                ),
-                0,
-            );
             let (node, chunks, bytes) = self.pin()?;
-            self.pace
-                .begin(format!("{}, group {}", self.keyspace, self.group), bytes);
+            let title = self.title();
+            self.pace.begin(title, bytes);
             let files = target.begin_group(self.group).map_err(Setback::Final);
             let files = files.and_then(|files| self.copy(node, chunks, files));
             // Otherwise the pin ends by itself.
             let _ = self.ask(node, BackupAction::Release);
             attempts += 1;
             match files {
-                Ok(files) => return target.end_group(files, self.pace),
-                Err(Setback::Final(failure)) => return Err(failure),
+                Ok(files) => return Ok(target.end_group(files, self.pace)?),
+                Err(Setback::Final(failure)) => return Err(Setback::Final(failure)),
                 Err(Setback::Again(reason)) if attempts == ATTEMPTS_MAX => {
-                    return Err(self.not_taken(&reason));
+                    return Err(self.give_up(&reason));
                 }
                 Err(Setback::Again(reason)) => self
                     .pace
@@ -140,33 +219,56 @@ impl Saving<'_, '_> {
         }
     }
 
-    /// Finds the leader, and waits for its checkpoint. Returns the node, the number of chunks, and the size.
-    fn pin(&mut self) -> Result<(NodeId, u32, u64), Failure> {
+    /// Begins a run: finds the leader, and waits for its checkpoint. Returns the node, the number of chunks, and the
+    /// size. [`Setback::Again`] is as for [`save_keyspace`].
+    fn pin(&mut self) -> Result<(NodeId, u32, u64), Setback> {
+        self.run = RandomState::new().hash_one(self.group);
+        let title = self.title();
+        self.pace
+            .begin(format!("{title}: waiting for a checkpoint"), 0);
         let timeout = self.nodes.globals.timeout();
         let (mut deadline, mut reason) = (Deadline::after(timeout), None);
         let mut members = self.nodes.members(self.group).into_iter().peekable();
-        let (mut checkpoints, mut is_writing) = (0, false);
+        let (mut checkpoints, mut empty) = (Checkpoints::default(), BTreeSet::new());
         while deadline.left().is_some() {
             let Some(node) = members.peek().copied() else {
                 self.pace.wait(PAUSE)?;
                 self.nodes.refresh();
                 members = self.nodes.members(self.group).into_iter().peekable();
+                empty.clear();
                 if members.peek().is_none() {
-                    reason = Some("its keyspace was deleted meanwhile".to_owned());
+                    self.demand_undeleted()?;
                 }
                 continue;
             };
             let answer = self.ask(node, BackupAction::Pin);
-            let was_writing =
-                std::mem::replace(&mut is_writing, answer == Ok(BackupAnswer::Writing));
-            checkpoints += usize::from(is_writing && !was_writing);
+            let written = if let Ok(BackupAnswer::Writing { bytes }) = &answer {
+                Some(*bytes)
+            } else {
+                None
+            };
+            deadline = checkpoints
+                .follow(written, timeout)
+                .map_or(deadline, Deadline::after);
             match answer {
-                _ if checkpoints > CHECKPOINTS_MAX => {
-                    return Err(self.not_taken(&format!("node {node} cannot finish a checkpoint")));
+                _ if checkpoints.begun > CHECKPOINTS_MAX => {
+                    return Err(self.give_up(&format!("node {node} cannot finish a checkpoint")));
                 }
                 Ok(BackupAnswer::Pinned { chunks, bytes }) => return Ok((node, chunks, bytes)),
-                // That takes as long as the state is large.
-                Ok(BackupAnswer::Writing) => deadline = Deadline::after(timeout),
+                Ok(BackupAnswer::Writing { .. }) => {
+                    reason = Some(format!("the checkpoint of node {node} makes no progress"));
+                }
+                Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::SHORT_OF_SPACE => {
+                    return Err(self.give_up(&format!("node {node} is {why} for a checkpoint")));
+                }
+                // One member without a state may only be behind the others.
+                Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::BEING_RESTORED => {
+                    empty.insert(node);
+                    if 2 * empty.len() > self.nodes.members(self.group).len() {
+                        return Err(Setback::Again(why));
+                    }
+                    members.next();
+                }
                 Err(error) if matches!(error.refusal(), Some(Refusal::NotReady { .. })) => {
                     reason = Some(format!(
                         "its leader, node {node}, has taken no checkpoint in time"
@@ -182,7 +284,7 @@ impl Saving<'_, '_> {
             }
             self.pace.wait(SHORT_PAUSE)?;
         }
-        Err(self.not_taken(reason.as_deref().unwrap_or("it has no leader")))
+        Err(self.give_up(reason.as_deref().unwrap_or("it has no leader")))
     }
 
     fn copy(
@@ -238,13 +340,37 @@ impl Saving<'_, '_> {
             .ask(node, &BackupStep::new(self.group, self.run, action))
     }
 
+    fn title(&self) -> String {
+        let keyspace = self
+            .keyspace
+            .map_or("the list of keyspaces", |it| it.name.as_str());
+        format!("{keyspace}, group {}", self.group)
+    }
+
+    fn demand_undeleted(&self) -> Result<(), Setback> {
+        self.keyspace
+            .map_or(Ok(()), |it| demand_undeleted(&self.nodes.globals, it))
+    }
+
+    /// The group cannot be saved. That ends the backup, unless its keyspace is gone.
+    fn give_up(&self, reason: &str) -> Setback {
+        self.demand_undeleted()
+            .err()
+            .unwrap_or_else(|| Setback::Final(self.not_taken(reason)))
+    }
+
     fn not_taken(&self, reason: &str) -> Failure {
-        Failure::new(Code::BackupNotTaken)
-            .with("keyspace", self.keyspace)
+        let mut failure = Failure::new(Code::BackupNotTaken)
+            .remedy("margay health   shows what the group waits for; then repeat the command,");
+        if let Some(keyspace) = self.keyspace {
+            failure = failure
+                .with("keyspace", &keyspace.name)
+                .remedy("or name the other keyspaces with --keyspace,");
+        }
+        failure
             .with("group", self.group)
             .with("reason", reason)
-            .remedy("margay health   shows what the group waits for; then repeat the command,")
-            .remedy("or name the other keyspaces with --keyspace")
+            .remedy("or stop a node that has the group, and save its files with --data")
     }
 }
 
@@ -262,5 +388,31 @@ fn in_words(answer: Result<BackupAnswer, OperatorError>) -> String {
             )
         }
         Err(error) => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_checkpoint_that_moves_is_given_more_time() {
+        let (mut checkpoints, timeout) = (Checkpoints::default(), Duration::from_secs(1));
+        let answers = [
+            None,
+            Some(0),
+            Some(0),
+            Some(9),
+            Some(9),
+            Some(0),
+            None,
+            None,
+        ];
+        let long = Some(STANDSTILL_TIME);
+        assert_eq!(
+            answers.map(|it| checkpoints.follow(it, timeout)),
+            [None, long, None, long, None, long, Some(timeout), None]
+        );
+        assert_eq!(checkpoints.begun, 2);
     }
 }

@@ -10,11 +10,12 @@ use crate::codes::{Code, Failure};
 use crate::command::verbs::inspect::{FoundReplica, StoppedNode};
 use crate::shard::{Replay, StoredReplica};
 use crate::storage::EntryId;
-use crate::storage::recovery::{Damage, GroupStatus};
+use crate::storage::recovery::GroupStatus;
 use margay_machine::{Host, LiveEntry, LiveSet, Registry, guard};
 use margay_types::{GroupId, Index, OperationId};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, SpreadKeyspaces, SystemQuery};
 use margay_wire::admin::{KeyspaceSlots, decode};
+use margay_wire::genesis::NAME_BYTES_MAX;
 
 /// Saves the replicas of these keyspaces, or all.
 pub(super) fn save(
@@ -132,9 +133,18 @@ fn name_apart(keyspaces: &mut [SavedKeyspace]) {
     let names: Vec<String> = keyspaces.iter().map(|it| it.name.clone()).collect();
     for keyspace in keyspaces.iter_mut().filter(|it| it.keys.is_none()) {
         if names.iter().filter(|name| **name == keyspace.name).count() > 1 {
-            keyspace.name = format!("{}.{}", keyspace.name, keyspace.created);
+            keyspace.name = numbered(&keyspace.name, keyspace.created);
         }
     }
+}
+
+/// A name with a number at its end, cut so that it is still a name.
+fn numbered(name: &str, number: u64) -> String {
+    let end = format!(".{number}");
+    name.chars()
+        .take(NAME_BYTES_MAX - end.len())
+        .chain(end.chars())
+        .collect()
 }
 
 /// The keyspaces, as the node's replica of group 0 has them.
@@ -277,16 +287,7 @@ impl Saving<'_, '_, '_, '_> {
 
     /// Applies as much of the log as can be trusted, and as the machine takes.
     fn replay(&mut self) -> Result<Replay, Setback> {
-        let mut last = match &self.found.group.status {
-            GroupStatus::Serves
-            | GroupStatus::Damaged {
-                reason: Damage::HardState | Damage::TwoVotes,
-                ..
-            } => self.found.group.last.index,
-            GroupStatus::Damaged { range, .. } => {
-                Index::new(range.start().number().saturating_sub(1))
-            }
-        };
+        let mut last = self.found.group.salvaged_end();
         loop {
             let (mut replay, lost) = self.rebuild()?;
             let (base, mut result) = (replay.host().applied_index(), Ok(()));
@@ -345,5 +346,20 @@ const fn id_of(entry: LiveEntry) -> EntryId {
     EntryId {
         index: entry.index,
         checksum: entry.checksum,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_numbered_name_is_a_name() {
+        assert_eq!(numbered("kv", 7), "kv.7");
+        let long = numbered(&"k".repeat(NAME_BYTES_MAX), 123);
+        assert!(
+            long.len() == NAME_BYTES_MAX && long.ends_with("k.123"),
+            "{long}"
+        );
     }
 }

@@ -7,9 +7,10 @@ use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup};
 use super::pace::Pace;
 use crate::codes::Failure;
 use margay_types::GroupId;
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// See the module.
@@ -18,6 +19,8 @@ pub(super) struct Target {
     partial: PathBuf,
     /// The open directory. Its lock tells another command that this one lives.
     directory: File,
+    /// Opened first, so that a lack of rights shows before the work.
+    parent: File,
     is_named: bool,
 }
 
@@ -36,29 +39,44 @@ impl Target {
             .filter(|_| path.symlink_metadata().is_err());
         let name =
             name.ok_or_else(|| unwritten(&path, "it exists, and a backup replaces nothing"))?;
+        if name.as_encoded_bytes().ends_with(b".partial") {
+            return Err(unwritten(
+                &path,
+                "names that end in .partial are for unfinished backups",
+            ));
+        }
         let partial = path.with_file_name(name).with_added_extension("partial");
+        let above = partial.parent().unwrap_or(&partial);
+        let parent = File::open(above).map_err(|error| {
+            if error.kind() == ErrorKind::NotFound {
+                unwritten(&path, "the directory that should contain it does not exist")
+            } else {
+                unwritten(above, error)
+            }
+        })?;
         let failed = |error| unwritten(&partial, error);
         // It has all the data of the cluster.
-        match DirBuilder::new().mode(0o700).create(&partial) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                return Err(unwritten(
-                    &path,
-                    "the directory that should contain it does not exist",
-                ));
-            }
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(failed(error)),
-            Ok(()) | Err(_) => {}
+        let is_left_over = match DirBuilder::new().mode(0o700).create(&partial) {
+            Ok(()) => false,
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => true,
+            Err(error) => return Err(failed(error)),
+        };
+        if !partial.symlink_metadata().map_err(failed)?.is_dir() {
+            return Err(unwritten(&partial, "it exists, and is a link or a file"));
         }
         let directory = File::open(&partial).map_err(failed)?;
         // A file system without locks can still take a backup.
         if let Err(TryLockError::WouldBlock) = directory.try_lock() {
             return Err(unwritten(&partial, "another backup is being written to it"));
         }
-        clear(&partial).map_err(failed)?;
+        if is_left_over {
+            take_over(&partial, &directory).map_err(failed)?;
+        }
         Ok(Self {
             path: path.with_file_name(name),
             partial,
             directory,
+            parent,
             is_named: false,
         })
     }
@@ -110,16 +128,35 @@ impl Target {
                 .and_then(|mut it| it.write_all(&bytes).and_then(|()| it.sync_all()));
             written.map_err(|error| unwritten(&path, error))?;
         }
-        Manifest::read(&self.partial)?;
+        self.demand_whole(manifest)?;
         let failed = |error| unwritten(&self.path, error);
         self.directory.sync_all().map_err(failed)?;
         // This fails if a backup has got the name meanwhile.
         fs::rename(&self.partial, &self.path).map_err(failed)?;
         self.is_named = true;
-        let parent = self.path.parent().unwrap_or(&self.path);
-        File::open(parent)
-            .and_then(|it| it.sync_all())
-            .map_err(failed)
+        self.parent.sync_all().map_err(failed)
+    }
+
+    /// Where locks fail, or hold only on one host, another command may have cleared the directory.
+    fn demand_whole(&self, manifest: &Manifest) -> Result<(), Failure> {
+        let changed = |name: &str| {
+            unwritten(
+                &self.partial.join(name),
+                "another program has removed or changed it",
+            )
+        };
+        let groups = manifest.keyspaces.iter().flat_map(|it| &it.groups);
+        for file in groups.flat_map(|it| [&it.state, &it.kept]) {
+            // A network file system checks its cache when a file is opened.
+            let found = File::open(self.partial.join(&file.name)).and_then(|it| it.metadata());
+            if !found.is_ok_and(|it| it.len() == file.bytes) {
+                return Err(changed(&file.name));
+            }
+        }
+        match Manifest::read(&self.partial)? == *manifest {
+            true => Ok(()),
+            false => Err(changed(MANIFEST)),
+        }
     }
 }
 
@@ -132,23 +169,47 @@ impl Drop for Target {
     }
 }
 
-/// Empties a directory, if it has only files of a backup.
-fn clear(directory: &Path) -> io::Result<()> {
-    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
-    let names = names.collect::<io::Result<Vec<_>>>()?;
-    let is_own = |name: &str| {
-        let is_group = name.starts_with("group-")
-            && [".state.zst", ".kept.zst"]
-                .iter()
-                .any(|it| name.ends_with(it));
-        is_group || [MANIFEST, MANIFEST_HASH].contains(&name)
-    };
-    if !names.iter().all(|name| name.to_str().is_some_and(is_own)) {
+/// Empties what a killed command has left, and makes it private. Anything else stays as it is.
+fn take_over(path: &Path, directory: &File) -> io::Result<()> {
+    if own_files(path)?.iter().any(|name| name == MANIFEST_HASH) {
         return Err(io::Error::other(
-            "it exists, and has files that no backup wrote",
+            "it exists, and may be a whole backup: rename or remove it",
         ));
     }
-    names
+    if directory.metadata()?.uid() != rustix::process::geteuid().as_raw() {
+        return Err(io::Error::other("it exists, and belongs to another user"));
+    }
+    directory.set_permissions(Permissions::from_mode(0o700))?;
+    clear(path)
+}
+
+/// Empties a directory, if it has only files of a backup.
+fn clear(directory: &Path) -> io::Result<()> {
+    own_files(directory)?
         .iter()
         .try_for_each(|name| fs::remove_file(directory.join(name)))
+}
+
+/// The names in a directory, if it has only files of a backup.
+fn own_files(directory: &Path) -> io::Result<Vec<OsString>> {
+    let is_own = |name: &str| {
+        let group = name
+            .strip_prefix("group-")
+            .and_then(|it| it.split_once('.'));
+        let is_group = group.is_some_and(|(number, kind)| {
+            number.parse::<u32>().is_ok() && ["state.zst", "kept.zst"].contains(&kind)
+        });
+        is_group || [MANIFEST, MANIFEST_HASH].contains(&name)
+    };
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if !entry.file_type()?.is_file() || !entry.file_name().to_str().is_some_and(is_own) {
+            return Err(io::Error::other(
+                "it exists, and has files that no backup wrote",
+            ));
+        }
+        names.push(entry.file_name());
+    }
+    Ok(names)
 }

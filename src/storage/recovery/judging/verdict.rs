@@ -5,7 +5,7 @@
 
 use crate::storage::contents::ReplicaIdentity;
 use crate::storage::format::payload::{Created, Head};
-use crate::storage::memory::index::TailIndex;
+use crate::storage::memory::index::{IndexItem, TailIndex};
 use crate::storage::memory::kept_places::KeptPlaces;
 use crate::storage::recovery::judging::held::Span;
 use crate::storage::recovery::judging::merge::{FoundCheckpoint, Loss, Merged};
@@ -133,6 +133,54 @@ pub struct RecoveredGroup {
     pub status: GroupStatus,
     /// What a repair needs, if it is damaged.
     pub(crate) wound: Option<Box<Wound>>,
+}
+
+impl RecoveredGroup {
+    /// The places of the good entries from `first` on, for a backup. Unlike the index, it has those before a gap.
+    pub(crate) fn salvaged_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
+        let wounded = self.wound.iter().flat_map(|it| it.merged.entries.items());
+        let whole = self.wound.is_none().then(|| self.index.from(first));
+        wounded
+            .skip_while(move |it| it.last < first)
+            .chain(whole.into_iter().flatten())
+    }
+
+    /// How far a backup may apply the log, if it meets no gap: behind that, entries of two histories may be mixed.
+    /// The status names only one finding, and also doubts entries that are intact.
+    pub(crate) fn salvaged_end(&self) -> Index {
+        let last = self.last.index;
+        let Some(wound) = &self.wound else {
+            return last;
+        };
+        if matches!(
+            self.status,
+            GroupStatus::Damaged {
+                reason: Damage::Birth,
+                ..
+            }
+        ) {
+            return Index::ZERO;
+        }
+        let merged = &wound.merged;
+        let checkpoint = merged
+            .checkpoint
+            .as_ref()
+            .map_or(Index::ZERO, |it| it.pointer.at.index);
+        let mut above = merged.entries.spans();
+        above.retain(|span| span.last > checkpoint);
+        let replaced = replaced_perhaps(&above, &wound.unnamed).map(|range| *range.start());
+        let losses = merged.losses.iter().filter(|(_, loss)| match loss {
+            Loss::HardState | Loss::TwoVotes(_) => false,
+            // The pointer of that checkpoint is there, and has said what became of the log.
+            Loss::Other(index) => *index != checkpoint || missing_chunks(merged).is_none(),
+            Loss::Birth | Loss::Truncation(_) | Loss::Pointer(_) | Loss::Head(_) => true,
+        });
+        losses
+            .filter_map(|(_, loss)| judge_loss(*loss, checkpoint, last))
+            .map(|(range, _)| Index::new(range.start().number().saturating_sub(1)))
+            .chain(replaced)
+            .fold(last, Index::min)
+    }
 }
 
 /// Judges one group. `unnamed` are the sequences of batches with losses that cannot be identified.

@@ -189,3 +189,54 @@ fn the_floor_is_where_the_term_is_known() {
     assert_eq!(floor_and_first(7, 6, &[five, six, seven]), (5, Some(5)));
     assert_eq!(floor_and_first(7, 3, &[]), (7, None));
 }
+
+#[test]
+fn a_backup_takes_intact_entries_that_the_status_doubts() {
+    let end = |merged, unnamed: &[u64]| {
+        let group = judge(GroupId::new(1), merged, unnamed);
+        assert_ne!(group.status, GroupStatus::Serves);
+        group.salvaged_end().number()
+    };
+    let entries = [(1, 2, true), (2, 2, true), (3, 2, true)];
+    assert_eq!(end(with_entries(&entries), &[5]), 3);
+    let mut without_chunk = with_checkpoint(2, 0, &entries);
+    without_chunk.checkpoint.as_mut().unwrap().pointer.chunks = 1;
+    assert_eq!(end(without_chunk, &[]), 3);
+    // The status names only the loss that could not be identified.
+    let mut truncated = with_entries(&entries);
+    truncated
+        .losses
+        .push((Origin::default(), Loss::Truncation(Index::new(3))));
+    assert_eq!(end(truncated, &[5]), 2);
+}
+
+#[test]
+fn a_backup_ends_where_a_lost_record_may_have_replaced_entries() {
+    let mut merged = with_entries(&[(1, 1, true), (2, 1, true)]);
+    let later = IndexItem {
+        first: Index::new(3),
+        last: Index::new(3),
+        term: Term::new(2),
+        sequence: 9,
+        segment: PLACE.segment.number,
+        offset: 2 * PLACE.offset,
+        length: PLACE.bytes,
+        first_run: 0,
+    };
+    merged.entries.store(&later, Between::Damaged);
+    assert_eq!(
+        judge(GroupId::new(1), merged, &[5]).salvaged_end(),
+        Index::new(2)
+    );
+}
+
+#[test]
+fn a_backup_finds_the_entries_before_a_gap() {
+    let group = judge(
+        GroupId::new(1),
+        with_entries(&[(1, 1, true), (4, 1, true)]),
+        &[],
+    );
+    let first = group.salvaged_from(Index::new(1)).next();
+    assert_eq!(first.map(|it| it.first), Some(Index::new(1)));
+}

@@ -15,7 +15,7 @@
 //! * `queues` — work queues, from the shell and from both clients.
 //! * `read_histories`, `readers` — reads of all levels at all replicas under faults; passive replicas, and tokens.
 //! * `own_sessions` — sessions that tell how they stand, with threads and on Tokio.
-//! * `manual` — the client programs of the manual.
+//! * `manual` — the client programs of the manual, and its first commands for operators.
 //! * `keyed` — a program that writes by key into several groups.
 //! * `many_groups` — a thousand groups, and restarts.
 //! * `bootstraps` — bootstraps in the middle of which somebody dies.
@@ -29,6 +29,8 @@
 //! * `full_disk` — a node on a disk that has no room left.
 //! * `hostile_peers` — connections that pass for one of us.
 //! * `measurements` — what the load generator tells of runs that do not go well.
+//! * `backups` — keyspaces that are saved and restored.
+//! * `history` — what the log of a node tells, and what operators watch.
 //! * `monitoring` — metrics, probes and the page, also for Prometheus and a browser.
 //! * `open_loop` — the load generator at a given rate.
 //! * `studies` — its faults, threads, sweeps and pages.

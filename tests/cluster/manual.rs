@@ -1,4 +1,4 @@
-//! The programs that the manual quotes. They run against a real cluster.
+//! The programs that the manual quotes, and the first commands of an operator. They run against a real cluster.
 
 use crate::harness::{Cluster, PATIENCE};
 use margay_client::QueryLevel;
@@ -177,4 +177,41 @@ fn the_manual_quotes_these_programs_as_they_are() {
             assert!(source.contains(quoted), "this file lacks:{quoted}");
         }
     }
+}
+
+/// The commands of `margay` in one step of the operator's first chapter, without the name of the program.
+fn commands_of_step(heading: &str) -> Vec<&'static str> {
+    let chapter = include_str!("../../src/manual/operating.md");
+    let (_, rest) = chapter.split_once(heading).expect("the manual has it");
+    let block = rest.split("```").nth(1).expect("it has commands");
+    let lines = block.lines().filter_map(|it| it.strip_prefix("margay "));
+    lines.collect()
+}
+
+#[test]
+fn a_cluster_is_formed_saved_and_restored_as_the_manual_says() {
+    let cluster = Cluster::blank(3);
+    let nodes = cluster.endpoints().join(",");
+    let backup = cluster.directory().join("backup");
+    let backup = backup.to_str().expect("temporary paths are text");
+    let run = |line: &str| {
+        let words = line.split(' ').map(|word| match word {
+            "n1,n2,n3" => nodes.as_str(),
+            "$newest" => backup,
+            other => other,
+        });
+        cluster.succeeds(&words.collect::<Vec<&str>>())
+    };
+    for line in commands_of_step("### 4. Form the cluster") {
+        run(line);
+    }
+    // The manual leaves this one to a timer.
+    run("backup create --to $newest");
+    let trial = commands_of_step("### 7. Try a restore");
+    let printed: Vec<String> = trial.into_iter().map(run).collect();
+    assert!(
+        printed.iter().any(|it| it.trim() == "lovelace"),
+        "{printed:?}"
+    );
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("trial"));
 }

@@ -64,8 +64,8 @@ impl<'a, M> Context<'a, M> {
     }
 
     /// A number for the entry that is applied, to be used for versions and fences. It is the index, until the group is
-    /// recovered or its keyspace is deleted and created again. Indexes then repeat, and this number does not: it goes
-    /// on above all earlier ones, from a multiple of 10^13.
+    /// recovered or restored, or its keyspace is deleted and created again. Indexes then repeat, and this number does
+    /// not: it goes on above all earlier ones, from a multiple of 10^13.
     #[must_use]
     pub fn serial(&self) -> u64 {
         self.around.serial_base + self.around.index.number()

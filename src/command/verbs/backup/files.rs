@@ -161,8 +161,11 @@ fn open(path: &Path) -> Result<Decoder<'static, BufReader<File>>, Failure> {
         .map_err(|error| damaged(path, error))
 }
 
-/// The content of a file, and its size once it has been read to an intact end. It ends early at an error.
-pub(super) fn stream(path: &Path) -> Result<(Stream, Rc<Cell<Option<u64>>>), Failure> {
+/// The size of a content, once it has been read to an intact end.
+type WholeBytes = Rc<Cell<Option<u64>>>;
+
+/// The content of a file, and its size. It ends early at an error.
+pub(super) fn stream(path: &Path) -> Result<(Stream, WholeBytes), Failure> {
     let (mut decoder, whole_bytes) = (open(path)?, Rc::new(Cell::new(None)));
     let (told, mut bytes) = (Rc::clone(&whole_bytes), 0);
     let pieces = std::iter::from_fn(move || {

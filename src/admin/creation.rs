@@ -285,7 +285,7 @@ pub(super) enum Keys {
 
 impl Keys {
     /// With a single group, that group has all slots in any case.
-    fn are_spread_over(self, groups: u32) -> bool {
+    pub(super) fn are_spread_over(self, groups: u32) -> bool {
         self == Self::Spread && groups > 1
     }
 }

@@ -28,6 +28,13 @@ fn hash_of(name: &str) -> u16 {
     u16::from_le_bytes([low, high])
 }
 
+/// The first era above those of a keyspace that began in `first`.
+pub(super) fn after(first: u32, recoveries: usize) -> u32 {
+    // A group that was started again empty has taken two eras for each.
+    let last = first.saturating_add(u32::try_from(2 * recoveries).unwrap_or(u32::MAX));
+    last.saturating_add(ERAS_BETWEEN)
+}
+
 impl Eras {
     /// The settings with which the groups of a new keyspace begin, if they are not those that were asked for.
     pub(super) fn settings_of(&self, name: &str, asked: &Settings<'_>) -> Option<Vec<u8>> {
@@ -41,13 +48,17 @@ impl Eras {
         next.max(self.least)
     }
 
+    /// The first era that no deleted keyspace of any name has used.
+    pub(super) fn next_of_all(&self) -> u32 {
+        let next = self.next.iter().map(|(_, era)| *era);
+        next.fold(self.least, u32::max)
+    }
+
     /// A keyspace is deleted. It began with these settings, and no group of it is known to have more recoveries.
     pub(super) fn on_deleted(&mut self, name: &str, settings: Option<&[u8]>, recoveries: usize) {
         let first = settings.and_then(Settings::decode).map_or(0, |it| it.era());
-        // A group that was started again empty has taken two eras for each.
-        let last = first.saturating_add(u32::try_from(2 * recoveries).unwrap_or(u32::MAX));
         let next = self.next.get_or_insert_with(&hash_of(name), || 0);
-        *next = last.saturating_add(ERAS_BETWEEN).max(*next);
+        *next = after(first, recoveries).max(*next);
     }
 
     /// Group 0 was recovered, and may have forgotten a keyspace of any name. `living` has the settings of the others.

@@ -2,10 +2,92 @@
 //! opens. Group 0 does not follow how far they are: only they can know.
 
 use super::creation::Keys;
+use super::eras;
 use super::system::System;
-use margay_machine::{Apply, Commit, Context, Host, Settings};
-use margay_wire::admin::backup::{KeyspaceRestored, RestorePlace, Seed};
+use margay_machine::{Answer, Apply, Commit, Context, Host, Settings, View, era_of};
+use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace, Seed};
 use margay_wire::admin::{KeyspaceCreated, KeyspaceRefusal};
+
+fn keys_of(restore: &KeyspaceRestore) -> Keys {
+    restore.spread.map_or(Keys::InFirstGroup, |_| Keys::Spread)
+}
+
+impl System {
+    /// `None` if the name is free. A request goes on with an earlier one only if it gets all that it asks for.
+    fn answer_if_taken(&self, restore: &KeyspaceRestore) -> Option<KeyspaceRestored> {
+        let asked = &restore.asked;
+        let known = self.keyspaces.get(&asked.name)?;
+        let creations = || {
+            known
+                .groups
+                .iter()
+                .filter_map(|it| self.groups.get(&it.number()))
+        };
+        let seeds = || creations().map(|it| Seed::of_options(&it.options));
+        let states = seeds().map(|it| it.map(|seed| seed.state));
+        let has_states = states.eq(restore.states.iter().copied());
+        let Some(seed) = seeds().flatten().next().filter(|_| has_states) else {
+            return Some(KeyspaceRestored::Answered(KeyspaceCreated::Refused(
+                KeyspaceRefusal::Exists,
+            )));
+        };
+        let replicas = creations().next().map_or(0, |it| it.members.len());
+        let replicas = u16::try_from(replicas).unwrap_or(u16::MAX);
+        let are_spread = keys_of(restore).are_spread_over(asked.groups);
+        Some(
+            if seed.era < restore.era.saturating_add(Host::CLOSED_ERAS) {
+                KeyspaceRestored::EarlierEra
+            } else if self.slots.contains_key(&known.name) != are_spread {
+                KeyspaceRestored::OtherKeys
+            } else if asked.replicas != 0 && asked.replicas != replicas {
+                KeyspaceRestored::OtherReplicas(replicas)
+            } else {
+                KeyspaceRestored::Answered(KeyspaceCreated::Existed(known.clone()))
+            },
+        )
+    }
+
+    /// The era in which a restored keyspace serves. Any keyspace, living or deleted, may have come from the same
+    /// backup, so it is above all. Only those of one command are known to differ.
+    ///
+    /// The eras in which it is closed need not be: no client gets a fence in them.
+    fn opening_era(&self, restore: &KeyspaceRestore) -> u32 {
+        let own = self.eras.next_of(&restore.asked.name).max(restore.era);
+        let least = own
+            .saturating_add(Host::CLOSED_ERAS)
+            .max(self.eras.next_of_all());
+        let above_all_but = |spared: Option<u32>| {
+            let living = self
+                .keyspaces
+                .iter()
+                .map(|(name, it)| (self.first_era_of(name), it));
+            let others = living.filter(|(first, _)| Some(*first) != spared);
+            others
+                .map(|(first, it)| eras::after(first, self.recoveries_of(it)))
+                .fold(least, u32::max)
+        };
+        let shared = restore.beside.as_ref().map(|name| self.first_era_of(name));
+        shared
+            .filter(|era| *era >= above_all_but(shared))
+            .unwrap_or_else(|| above_all_but(None))
+    }
+
+    fn first_era_of(&self, name: &str) -> u32 {
+        let settings = self
+            .founded
+            .get(name)
+            .and_then(|it| Settings::decode(&it.settings));
+        settings.map_or(0, |it| it.era())
+    }
+}
+
+impl Answer<KeyspaceRestore> for System {
+    type Output<'a> = Option<KeyspaceRestored>;
+
+    fn answer(&self, restore: KeyspaceRestore, _: &View) -> Option<KeyspaceRestored> {
+        self.answer_if_taken(&restore)
+    }
+}
 
 impl Apply<RestorePlace> for System {
     type Output = KeyspaceRestored;
@@ -17,25 +99,18 @@ impl Apply<RestorePlace> for System {
             mut place, restore, ..
         } = commit.command;
         let refused = |refusal| KeyspaceRestored::Answered(KeyspaceCreated::Refused(refusal));
-        let name = &place.found.asked.name;
-        if let Some(known) = self.keyspaces.get(name) {
-            let creations = known
-                .groups
-                .iter()
-                .filter_map(|it| self.groups.get(&it.number()));
-            return match restore.has_made(creations) {
-                true => KeyspaceRestored::Answered(KeyspaceCreated::Existed(known.clone())),
-                false => refused(KeyspaceRefusal::Exists),
-            };
+        if let Some(answer) = self.answer_if_taken(&restore) {
+            return answer;
         }
         let Some(settings) = Settings::decode(&place.found.settings) else {
             return refused(KeyspaceRefusal::BadOptions);
         };
-        let era = self.eras.next_of(name).max(restore.era);
-        let era = era.saturating_add(Host::CLOSED_ERAS);
+        let era = self.opening_era(&restore);
+        if era >= era_of(u64::MAX) {
+            return KeyspaceRestored::NoEraLeft;
+        }
         place.found.settings = settings.encode_in_era(era);
-        let keys = restore.spread.map_or(Keys::InFirstGroup, |_| Keys::Spread);
-        let created = self.place((commit.index, commit.time), place, keys);
+        let created = self.place((commit.index, commit.time), place, keys_of(&restore));
         if let KeyspaceCreated::Created(keyspace) = &created {
             for (group, state) in keyspace.groups.iter().zip(restore.states) {
                 if let (Some(state), Some(mut creation)) =

@@ -26,7 +26,7 @@ use super::placements::Placements;
 use margay_machine::{Answer, Apply, Commit, Context, Machine, Never, View, operations, shared};
 use margay_types::Stamp;
 use margay_wire::admin::GroupsCountOn;
-use margay_wire::admin::backup::RestorePlace;
+use margay_wire::admin::backup::{KeyspaceRestore, RestorePlace};
 use margay_wire::admin::placement::{
     GroupsOn, KeyspacePlace, KeyspacePlaceSpread, PlacementsEdit, PlacementsRead, SettingPut,
 };
@@ -81,7 +81,7 @@ operations! { System {
     command 17 KeyspacePlaceSpread;
     command 18 PlacementsEdit;
     command 19 SettingPut;
-        command 40 RestorePlace;
+    command 40 RestorePlace;
     query 1 Creations;
     query 2 Directory;
     query 3 KeyspaceListRequest;
@@ -95,6 +95,7 @@ operations! { System {
     query 30 LastGroup;
     query 16 PlacementsRead;
     query 17 GroupsOn;
+    query 40 KeyspaceRestore;
     residual
 } }
 

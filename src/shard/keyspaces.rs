@@ -81,18 +81,12 @@ impl<S: Seams> Shard<S> {
             return Err(Refusal::BadRequest);
         }
         let refused = |refusal| KeyspaceRestored::Answered(KeyspaceCreated::Refused(refusal));
-        let mut keyspaces = self.ask_system(&Directory)?.keyspaces.into_iter();
-        let known = keyspaces.find(|it| it.name == restore.asked.name);
-        let answer = match (known, self.restored_settings(&restore.asked)) {
+        let answer = match (
+            self.ask_system(&restore)?,
+            self.restored_settings(&restore.asked),
+        ) {
             _ if self.rules() < Rules::RESTORING => KeyspaceRestored::RulesNeeded(Rules::RESTORING),
-            (Some(known), _) => {
-                let above = known.created.previous();
-                let creations = self.ask_system(&Creations { above })?.creations;
-                match restore.has_made(creations.iter().filter(|it| it.created == known.created)) {
-                    true => KeyspaceRestored::Answered(KeyspaceCreated::Existed(known)),
-                    false => refused(KeyspaceRefusal::Exists),
-                }
-            }
+            (Some(answer), _) => answer,
             (None, Err(refusal)) => refused(refusal),
             (None, Ok(_)) if restore.intent != Intent::Begin => KeyspaceRestored::Possible,
             (None, Ok(settings)) => {

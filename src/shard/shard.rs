@@ -196,10 +196,11 @@ impl<S: Seams> Shard<S> {
             ColdDone::Arrived {
                 group: id,
                 replica,
+                stream,
                 result,
-            } => {
-                self.with_replica(id, replica, |it, context| it.on_arrived(context, result));
-            }
+            } => self.with_replica(id, replica, |it, context| {
+                it.on_arrived(context, stream, result)
+            }),
             ColdDone::Rebuilt {
                 group: id,
                 replica,

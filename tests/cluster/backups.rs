@@ -342,6 +342,10 @@ fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
         4,
         &[],
     );
+    for other in [["--above", "9000000000000000"], ["--replicas", "2"]] {
+        let refused = cluster.operator(&[&restore[..], &other].concat());
+        demand(&refused, 5, &[other[0], "delete it first"]);
+    }
     cluster.succeeds(&restore);
     assert_eq!(large_value(&cluster, "kv"), value);
     let token = put["token"].as_str().expect("it was asked for");

@@ -20,21 +20,22 @@ use margay_wire::admin::backup::{
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Request, read_answer};
 use margay_wire::client::QueryLevel;
 use margay_wire::refusal::Refusal;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Stands for the hash of a state.
-const STATE: u128 = 77;
+pub(crate) const STATE: u128 = 77;
 
 /// The era that a restore asks for.
-const ERA: u32 = 16;
+pub(crate) const ERA: u32 = 16;
 
 /// A backup of one group.
-struct Saved {
+pub(crate) struct Saved {
     state: Vec<u8>,
     entries: Vec<u8>,
 }
 
 /// Asks a node once. `None` if it is down, or goes down.
-fn try_ask<R: Request>(
+pub(crate) fn try_ask<R: Request>(
     world: &mut World,
     place: usize,
     asked: &R,
@@ -95,7 +96,7 @@ fn read(world: &mut World, place: usize, key: (GroupId, u64), chunks: u32) -> Sa
     Saved { state, entries }
 }
 
-fn save(world: &mut World, group: GroupId) -> Saved {
+pub(crate) fn save(world: &mut World, group: GroupId) -> Saved {
     let leader = world.until("a leader", |world| leader_of(world, group));
     let key = (group, world.now_ns);
     let chunks = pin(world, leader, key);
@@ -103,11 +104,11 @@ fn save(world: &mut World, group: GroupId) -> Saved {
 }
 
 impl Saved {
-    fn outline(&self) -> Outline {
+    pub(crate) fn outline(&self) -> Outline {
         Outline::read(&mut Stream::of(self.state.clone())).unwrap()
     }
 
-    fn request(&self, state: u128) -> KeyspaceRestore {
+    pub(crate) fn request(&self, state: u128) -> KeyspaceRestore {
         let Outline {
             machine, options, ..
         } = self.outline();
@@ -123,7 +124,7 @@ impl Saved {
     }
 
     /// A new cluster whose first group waits for this backup.
-    fn new_cluster(&self, nodes: usize) -> World {
+    pub(crate) fn new_cluster(&self, nodes: usize) -> World {
         let mut world = formed(nodes, 0);
         let created = ask(&mut world, &self.request(STATE));
         assert!(
@@ -138,7 +139,7 @@ impl Saved {
     }
 
     /// What a member of the first group needs, in order.
-    fn actions(&self) -> Vec<RestoreAction> {
+    pub(crate) fn actions(&self) -> Vec<RestoreAction> {
         let records = || record::records(&self.entries).map(Result::unwrap);
         let (mut state, mut moved, mut listed) =
             (Stream::of(self.state.clone()), Vec::new(), records());
@@ -160,13 +161,17 @@ impl Saved {
             RestoreAction::Chunk(1, Blob::new(second.to_vec())),
         ];
         actions.extend(records().map(|it| RestoreAction::Entries(Blob::new(it.moved_to(GROUP)))));
-        actions.push(RestoreAction::End);
+        actions.push(RestoreAction::End(xxh3_128(&moved)));
         actions
     }
 }
 
 /// `None` if the node is down.
-fn step(world: &mut World, place: usize, action: &RestoreAction) -> Option<RestoreStage> {
+pub(crate) fn step(
+    world: &mut World,
+    place: usize,
+    action: &RestoreAction,
+) -> Option<RestoreStage> {
     let asked = RestoreStep::new(GROUP, STATE, action.clone());
     world.until("the step is taken", |world| {
         match try_ask(world, place, &asked) {
@@ -176,7 +181,7 @@ fn step(world: &mut World, place: usize, action: &RestoreAction) -> Option<Resto
     })
 }
 
-fn send(world: &mut World, place: usize, actions: &[RestoreAction]) {
+pub(crate) fn send(world: &mut World, place: usize, actions: &[RestoreAction]) {
     actions
         .iter()
         .for_each(|action| drop(step(world, place, action)));
@@ -189,7 +194,7 @@ fn await_stage(world: &mut World, place: usize, action: &RestoreAction, stage: &
 }
 
 /// Opens the group at whichever member leads.
-fn open(world: &mut World) {
+pub(crate) fn open(world: &mut World) {
     world.until("it is open", |world| {
         let mut stages =
             (0..world.nodes.len()).map(|place| step(world, place, &RestoreAction::Open));
@@ -219,7 +224,7 @@ fn demand_closed(world: &mut World, place: usize) {
 }
 
 /// Shelves with some entries in their second group, and its backup. They get the first group of another cluster.
-fn saved_shelves() -> (Shelves, Saved) {
+pub(crate) fn saved_shelves() -> (Shelves, Saved) {
     let mut shelves = Shelves::new(1, 2);
     shelves.group = GroupId::new(2);
     (0..6).for_each(|key| _ = shelves.put(key, 1_001 + key as usize));

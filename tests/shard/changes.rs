@@ -45,7 +45,7 @@ fn order(world: &mut World, order: Order) -> Result<Vec<Move>, ChangeRefusal> {
     ask(world, &ChangeRequest::new(order, Intent::Begin))
 }
 
-fn begin_move(world: &mut World, group: GroupId, from: usize, to: usize) {
+pub(crate) fn begin_move(world: &mut World, group: GroupId, from: usize, to: usize) {
     let (from, to) = (node(from), node(to));
     assert_eq!(
         order(world, Order::Move { group, from, to }),
@@ -76,12 +76,12 @@ fn until_listed(world: &mut World, is_meant: impl Fn(&[Change]) -> bool) {
     panic!("under way: {:?}", listed(world));
 }
 
-fn finish(world: &mut World) {
+pub(crate) fn finish(world: &mut World) {
     until_listed(world, <[Change]>::is_empty);
 }
 
 /// The places of the members of a group, by the map.
-fn mapped(world: &mut World, id: GroupId) -> Vec<usize> {
+pub(crate) fn mapped(world: &mut World, id: GroupId) -> Vec<usize> {
     let map = ask(world, &MapRequest);
     let members = map.group(id).unwrap().members.iter();
     members.map(|it| usize::from(it.number()) - 1).collect()
@@ -94,7 +94,7 @@ fn until_mapped(world: &mut World, is_meant: impl Fn(&[usize]) -> bool) {
 }
 
 /// Waits until exactly these running nodes have a replica, all with the same state.
-fn demand_on(world: &mut World, id: GroupId, places: &[usize]) {
+pub(crate) fn demand_on(world: &mut World, id: GroupId, places: &[usize]) {
     assert_eq!(mapped(world, id), places);
     world.until("the replicas are there, and equal", |world| {
         let mut chains = Vec::new();

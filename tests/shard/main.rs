@@ -50,6 +50,8 @@ mod renewals;
 mod replacing;
 mod restarts;
 mod resting;
+mod restore_faults;
+mod restores;
 mod revocations;
 mod rival_recoveries;
 mod room;

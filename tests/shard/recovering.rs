@@ -9,7 +9,12 @@ use margay_types::{GroupId, Index};
 use margay_wire::admin::{RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
 use margay_wire::refusal::Refusal;
 
-fn tell(world: &mut World, place: usize, group: GroupId, step: RecoverStep) -> ReplicaRecovered {
+pub(crate) fn tell(
+    world: &mut World,
+    place: usize,
+    group: GroupId,
+    step: RecoverStep,
+) -> ReplicaRecovered {
     let mut operator = Client::operate(world, place, 7_000 + world.now_ns);
     operator.insist(world, &ReplicaRecover { group, step })
 }

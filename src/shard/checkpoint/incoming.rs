@@ -32,8 +32,21 @@ pub(super) enum Sender {
     OperatorDone,
 }
 
+/// Tells a stream from all others that its shard has received. They may have the same state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct StreamNumber(u64);
+
+impl StreamNumber {
+    /// Counts on, and returns the new number.
+    pub(super) fn advance(&mut self) -> Self {
+        self.0 += 1;
+        *self
+    }
+}
+
 /// A stream that is being received. Its chunks are already in the log.
 pub(super) struct Incoming {
+    pub(super) number: StreamNumber,
     pub(super) at: Position,
     pub(super) offer: StreamOffer,
     pub(super) stage: Stage,
@@ -46,6 +59,8 @@ pub(super) struct Incoming {
     asked: u32,
     /// Of the chunks so far.
     hash: Xxh3,
+    /// Of those that an operator has sent: all but the preamble.
+    sent_hash: Xxh3,
     /// When a chunk was last stored.
     stored_ns: u64,
     /// When chunks were last asked for again.
@@ -55,8 +70,9 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    pub(crate) fn new(at: Position, offer: StreamOffer, now_ns: u64) -> Self {
+    pub(crate) fn new(number: StreamNumber, at: Position, offer: StreamOffer, now_ns: u64) -> Self {
         Self {
+            number,
             at,
             offer,
             stage: Stage::Receiving,
@@ -65,6 +81,7 @@ impl Incoming {
             next: 0,
             asked: 0,
             hash: Xxh3::new(),
+            sent_hash: Xxh3::new(),
             stored_ns: now_ns,
             asked_ns: now_ns,
             without_space_ns: None,
@@ -74,6 +91,11 @@ impl Incoming {
     /// Is this the same state, byte for byte?
     pub(super) fn is_of(&self, at: Position, offer: &StreamOffer) -> bool {
         self.at == at && self.offer == *offer
+    }
+
+    /// Do the chunks from operators have this hash?
+    pub(super) fn was_sent_with(&self, hash: u128) -> bool {
+        self.sent_hash.digest128() == hash
     }
 
     /// The chunks to ask for now: the first one, and how many.
@@ -116,6 +138,9 @@ impl Incoming {
     /// offered.
     pub(super) fn on_stored(&mut self, chunk: &[u8], batch: Sequence, now_ns: u64) -> bool {
         self.hash.update(chunk);
+        if self.sender != Sender::Leader && self.next > 0 {
+            self.sent_hash.update(chunk);
+        }
         self.next += 1;
         self.asked = self.asked.max(self.next);
         self.stored_ns = now_ns;

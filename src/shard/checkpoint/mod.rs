@@ -50,6 +50,7 @@ use writing::Writing;
 pub(crate) use decoding::{DecodedState, NotRead};
 pub(crate) use encoding::Piece;
 pub(crate) use format::Stream;
+pub(crate) use incoming::StreamNumber;
 pub(crate) use pins::Pins;
 pub(crate) use replay::{Replay, StoredReplica};
 
@@ -115,6 +116,8 @@ pub(crate) struct Streams {
 pub(crate) struct Workers {
     encoders: Encoders,
     decoders: Encoders,
+    /// The last stream that began to arrive.
+    last_stream: StreamNumber,
 }
 
 /// Streams go on, covered entries are released, and the next checkpoint is continued, taken, proposed or asked for.

@@ -3,7 +3,7 @@
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_WITHOUT_ROOM_NS};
 use crate::shard::checkpoint::decoding::{DecodedState, NotRead};
 use crate::shard::checkpoint::fetching::Fetch;
-use crate::shard::checkpoint::incoming::{Incoming, Sender, Stage};
+use crate::shard::checkpoint::incoming::{Incoming, Sender, Stage, StreamNumber};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::health::News;
@@ -102,7 +102,9 @@ impl Group {
                     // The next offer finds the place free.
                     return self.give_up_checkpoint(context);
                 }
-                self.checkpoints.incoming = Some(Box::new(Incoming::new(at, offer, now_ns)));
+                let number = context.workers.last_stream.advance();
+                self.checkpoints.incoming =
+                    Some(Box::new(Incoming::new(number, at, offer, now_ns)));
             }
         }
         self.ask_for_chunks(context);
@@ -223,11 +225,13 @@ impl Group {
             }
             Stage::Stored(batch) if batch <= context.log.durable() => {
                 incoming.stage = Stage::Reading;
+                let stream = incoming.number;
                 let chunks = context.log.read_unfinished(self.id());
                 let (group, replica) = (self.id(), self.replica.number());
                 context.decode_checkpoint(chunks, move |result| ColdDone::Arrived {
                     group,
                     replica,
+                    stream,
                     result,
                 });
             }
@@ -236,13 +240,15 @@ impl Group {
         }
     }
 
-    /// The state was read back.
+    /// The state of a stream was read back. That stream may have been dropped since, and another may have its place.
     pub(crate) fn on_arrived<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
+        stream: StreamNumber,
         result: Result<Box<DecodedState>, NotRead>,
     ) {
-        let Some(incoming) = &mut self.checkpoints.incoming else {
+        let incoming = self.checkpoints.incoming.as_mut();
+        let Some(incoming) = incoming.filter(|it| it.number == stream) else {
             return;
         };
         match result {
@@ -269,7 +275,11 @@ impl Group {
     ) {
         context.news.tell(News::of_useless_state(self.id(), reason));
         self.checkpoints.useless = Some(reason.into());
-        self.delay_refill(context);
+        // The bytes of an operator may have been damaged. They say nothing about what a leader will send.
+        let incoming = self.checkpoints.incoming.as_ref();
+        if incoming.is_none_or(|it| it.sender == Sender::Leader) {
+            self.delay_refill(context);
+        }
     }
 
     /// Takes the state if it can be installed now. Drops it if it is of no use any more.

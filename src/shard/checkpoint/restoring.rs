@@ -54,19 +54,24 @@ impl<S: Seams> Shard<S> {
                 group.store_restored_chunk(context, chunk.bytes())?;
             }
             RestoreAction::Entries(records) if stage == RestoreStage::WantsEntries => {
-                group.store_restored_entries(context, records.bytes())?;
+                let stored = group.store_restored_entries(context, records.bytes());
+                if stored == Err(Refusal::BadRequest) {
+                    // The list in the state may be what is wrong. Then no repeat would get past it.
+                    group.drop_incoming(context);
+                }
+                stored?;
             }
-            RestoreAction::End
+            RestoreAction::End(hash)
                 if matches!(stage, RestoreStage::Reading | RestoreStage::WantsEntries) =>
             {
-                group.end_restore(context);
+                group.end_restore(context, hash);
             }
             RestoreAction::Open if stage == RestoreStage::Ready => group.open(context)?,
             RestoreAction::Look
             | RestoreAction::Begin { .. }
             | RestoreAction::Chunk(..)
             | RestoreAction::Entries(_)
-            | RestoreAction::End
+            | RestoreAction::End(_)
             | RestoreAction::Open => {}
             _ => return Err(Refusal::BadRequest),
         }
@@ -169,7 +174,8 @@ impl Group {
             hash: [0; 16],
             effect_chain: [0; 16],
         };
-        let mut incoming = Incoming::new(at, offer, context.now_ns);
+        let number = context.workers.last_stream.advance();
+        let mut incoming = Incoming::new(number, at, offer, context.now_ns);
         incoming.sender = Sender::Operator;
         self.checkpoints.incoming = Some(Box::new(incoming));
         self.checkpoints.useless = None;
@@ -230,8 +236,12 @@ impl Group {
     }
 
     /// From here on it is like any stream: it is installed when the log has all entries that live at it.
-    fn end_restore<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn end_restore<S: Seams>(&mut self, context: &mut ShardContext<S>, hash: u128) {
         if let Some(incoming) = &mut self.checkpoints.incoming {
+            if !incoming.was_sent_with(hash) {
+                // An earlier sender has left a chunk that it had read wrongly.
+                return self.drop_incoming(context);
+            }
             incoming.sender = Sender::OperatorDone;
             if let Some(fetch) = &mut incoming.fetch {
                 fetch.on_all_sent(context.now_ns);

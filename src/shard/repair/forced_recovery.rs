@@ -263,8 +263,10 @@ impl<S: Seams> Shard<S> {
         let group = self.groups.get_mut(&id).ok_or(NOT_READY)?;
         // A new replica may lack anything until it has the entry that names it.
         let (configuration, own) = (group.replica.configuration(), group.replica.number());
-        if !(configuration.is_voter(own) || asked.ballot.is_some() && configuration.is_member(own))
-        {
+        let is_named =
+            configuration.is_voter(own) || asked.ballot.is_some() && configuration.is_member(own);
+        // A restored one may not campaign without its state, so its take-over would never end.
+        if !is_named || group.replica.lacks_first_state() {
             return Ok(RecoveryAnswer::Step(ReplicaRecovered::NoVote));
         }
         if !context.log.make_room_for_upkeep(record::record_bytes(0)) {

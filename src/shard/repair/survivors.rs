@@ -77,6 +77,14 @@ impl Group {
             greatest: greatest(configuration, replica.number()),
             reason: News::of_standing(self.id(), replica, None).map(|news| news.text),
         });
+        if replica.lacks_first_state()
+            && self
+                .identity
+                .description()
+                .is_first_member(replica.number())
+        {
+            survivor.remains.reason = Some(Survivor::NO_FIRST_STATE.to_owned());
+        }
         survivor.stamp = Some(self.stamps.stamp());
         survivor.history = self.whole_history();
         survivor.committed = self.entry_at(replica.commit_index());

@@ -8,7 +8,7 @@
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
 use crate::shard::catch_up::CatchUpId;
-use crate::shard::checkpoint::{DecodedState, NotRead, Piece};
+use crate::shard::checkpoint::{DecodedState, NotRead, Piece, StreamNumber};
 use crate::shard::disk::recovery::{RecoveredReplica, ReplicaError};
 use crate::shard::links::address::PeerId;
 use crate::shard::requests::requester::Requester;
@@ -92,6 +92,8 @@ pub(crate) enum ColdDone<D: Disk> {
         group: GroupId,
         /// The replica that receives it.
         replica: ReplicaNumber,
+        /// The stream that brought it.
+        stream: StreamNumber,
         /// The state, or why there is none.
         result: Result<Box<DecodedState>, NotRead>,
     },

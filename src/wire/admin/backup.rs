@@ -15,7 +15,7 @@ use super::keyspace::{KeyspaceCreate, KeyspaceCreated};
 use super::members::Intent;
 use super::placement::KeyspacePlace;
 use super::slots::Spread;
-use super::system::{Creation, SystemCommand};
+use super::system::{SystemCommand, SystemQuery};
 use margay_types::{GroupId, Index, OperationId, Rules, Term};
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -87,6 +87,15 @@ pub struct KeyspaceRestore {
     pub states: Vec<Option<u128>>,
     /// Whether to create it, or only to look for obstacles.
     pub intent: Intent,
+    /// Another keyspace that the same command has restored. The two may share an era, so that a backup of many
+    /// keyspaces uses up few.
+    pub beside: Option<String>,
+}
+
+/// As a query, it gets the answer if the name is taken.
+impl SystemQuery for KeyspaceRestore {
+    const OPERATION: OperationId = OperationId::new(40);
+    type Output = Option<KeyspaceRestored>;
 }
 
 /// The answer to a [`KeyspaceRestore`].
@@ -99,6 +108,14 @@ pub enum KeyspaceRestored {
     Answered(KeyspaceCreated),
     /// These rules must be in force first.
     RulesNeeded(Rules),
+    /// It was created for the same states, in an earlier era than this request needs.
+    EarlierEra,
+    /// It was created for the same states, with its keys elsewhere.
+    OtherKeys,
+    /// It was created for the same states, with this other number of replicas.
+    OtherReplicas(u16),
+    /// The era that it would need has no serial numbers.
+    NoEraLeft,
 }
 
 /// The command of group 0 for a [`KeyspaceRestore`].
@@ -159,8 +176,9 @@ pub enum RestoreAction {
     Chunk(u32, Blob),
     /// Some entries, framed for the new group.
     Entries(Blob),
-    /// All was sent, and has passed the checks of the sender.
-    End,
+    /// All was sent, and has passed the checks of the sender. This is the XXH3 of all chunks, also of those that had
+    /// arrived before. A replica that has other bytes drops them.
+    End(u128),
     /// The leader ends the sessions of before, and begins to serve.
     Open,
 }
@@ -253,13 +271,8 @@ impl KeyspaceRestore {
             era,
             states,
             intent: Intent::Begin,
+            beside: None,
         }
-    }
-
-    /// Were these groups created for its states?
-    pub fn has_made<'a>(&self, creations: impl Iterator<Item = &'a Creation>) -> bool {
-        let states = creations.map(|it| Seed::of_options(&it.options).map(|seed| seed.state));
-        states.eq(self.states.iter().copied()) && self.states.iter().any(Option::is_some)
     }
 }
 

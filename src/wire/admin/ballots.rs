@@ -120,6 +120,16 @@ pub struct Survivor {
 }
 
 impl Survivor {
+    /// The reason in [`Remains`] of a member of a restored group that has no state yet. The form of the answer is
+    /// released, so there is no field for it.
+    pub const NO_FIRST_STATE: &str = "waits for `margay restore`";
+
+    /// Does it wait for the state that its group begins with? Then it cannot lead.
+    #[must_use]
+    pub fn lacks_first_state(&self) -> bool {
+        self.remains.reason.as_deref() == Some(Self::NO_FIRST_STATE)
+    }
+
     /// Has the other replica committed an entry that this one lacks?
     #[must_use]
     pub fn lacks_committed_of(&self, other: &Self) -> bool {

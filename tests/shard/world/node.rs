@@ -37,6 +37,8 @@ pub(crate) struct Node {
     pub(crate) shard: Option<Box<Shard<TestSeams>>>,
     /// Whether its durable writes are held back.
     pub(crate) holds_writes: bool,
+    /// Whether its work apart from the loop, such as reading a state back, is held back.
+    pub(crate) holds_tasks: bool,
     /// Whether it is paused, and has no turns.
     pub(crate) is_paused: bool,
     /// Whether the binary of its next start has the machine `counter`.
@@ -118,6 +120,7 @@ impl Node {
             disk,
             shard: None,
             holds_writes: false,
+            holds_tasks: false,
             is_paused: false,
             has_counter: true,
             has_next_shelf: false,
@@ -224,7 +227,9 @@ impl Node {
             .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
         let mut is_first = true;
         loop {
-            self.disk.turn();
+            if !self.holds_tasks {
+                self.disk.turn();
+            }
             self.held.extend(self.disk.take_completions());
             let returned = match self.holds_writes {
                 true => Vec::new(),

@@ -10,6 +10,7 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::Refusal;
 use margay_wire::admin::backup::{Blob, RestoreAction, RestoreStage, RestoreStep};
 use std::time::Duration;
+use xxhash_rust::xxh3::Xxh3;
 
 /// How often the state of a group is sent in one step. Then the restore ends unfinished.
 const ATTEMPTS_MAX: usize = 5;
@@ -180,7 +181,9 @@ impl Filling<'_, '_> {
             bytes,
         };
         let (mut stage, mut number) = (self.step(node, begin)?, 0);
+        let mut hash = Xxh3::new();
         saved.read_state(directory, group, &mut |chunk| {
+            hash.update(&chunk);
             let bytes = chunk.len();
             if stage == RestoreStage::WantsChunk(number) {
                 stage = self.step(node, RestoreAction::Chunk(number, Blob::new(chunk)))?;
@@ -200,19 +203,23 @@ impl Filling<'_, '_> {
             stage = self.step(node, RestoreAction::Entries(Blob::new(records)))?;
             Ok(self.pace.transfer(bytes)?)
         })?;
-        self.step(node, RestoreAction::End).map(drop)
+        self.step(node, RestoreAction::End(hash.digest128()))
+            .map(drop)
     }
 
     /// One request, repeated while the member is busy. It is a setback if the member takes no more before the end.
     fn step(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, Setback> {
         let deadline = Deadline::after(self.nodes.globals.timeout());
         let step = RestoreStep::new(self.group, self.source.hash, action);
+        let is_end = matches!(step.action, RestoreAction::End(_));
         loop {
             let reason = match self.nodes.ask(node, &step) {
-                Ok(stage)
-                    if Reached::of(&stage) == Reached::Begun
-                        || step.action == RestoreAction::End =>
-                {
+                Ok(RestoreStage::Empty) if is_end => {
+                    format!(
+                        "node {node} has dropped what it had got: it may have had other bytes than the backup"
+                    )
+                }
+                Ok(stage) if Reached::of(&stage) == Reached::Begun || is_end => {
                     return Ok(stage);
                 }
                 Ok(RestoreStage::Failed(reason)) => {

@@ -95,6 +95,16 @@ impl Found {
 
     /// Where its keys are: as the backup says, or else as the operator does.
     pub(super) fn keys(&self, named: Option<Keys>) -> Result<Keys, Failure> {
+        let differs = self
+            .keyspace
+            .keys
+            .zip(named)
+            .is_some_and(|(saved, named)| saved != named);
+        if differs && self.keyspace.all_groups.len() > 1 {
+            return Err(self
+                .unfit("the backup says that its keys are elsewhere")
+                .remedy("leave out --keys"));
+        }
         self.keyspace.keys.or(named).ok_or_else(|| {
             self.unfit("the stopped node did not know how many groups it has, and where its keys are")
                 .with("groups found", numbers(&self.keyspace.all_groups))

@@ -73,6 +73,8 @@ struct Job {
     found: Found,
     sources: Vec<Option<Source>>,
     request: KeyspaceRestore,
+    /// The value of `--replicas`.
+    replicas: Option<u16>,
 }
 
 /// What was restored, for programs.
@@ -107,7 +109,11 @@ impl Restore {
         let jobs = all
             .into_iter()
             .map(|found| self.prepare(found, &nodes, &mut pace));
-        let jobs = jobs.collect::<Result<Vec<Job>, Failure>>()?;
+        let mut jobs = jobs.collect::<Result<Vec<Job>, Failure>>()?;
+        let mut previous = None;
+        for Job { request, .. } in &mut jobs {
+            request.beside = previous.replace(request.asked.name.clone());
+        }
         let offers = MachineOffers::ask(&nodes.map, &nodes.globals.addresses(), globals.timeout());
         let mut known = Vec::new();
         for job in &jobs {
@@ -176,6 +182,7 @@ impl Restore {
             found,
             sources,
             request,
+            replicas: self.replicas,
         })
     }
 }
@@ -215,6 +222,10 @@ impl Job {
     fn ask(&self, globals: &Globals, intent: Intent) -> Result<Option<Keyspace>, Failure> {
         let mut request = self.request.clone();
         request.intent = intent;
+        if intent == Intent::Plan {
+            // A repeat that names no number goes on with any.
+            request.asked.replicas = self.replicas.unwrap_or(0);
+        }
         match ask_cluster(
             &globals.addresses(),
             &request,
@@ -227,6 +238,16 @@ impl Job {
                 Err(self.refused(&refusal))
             }
             Ok(KeyspaceRestored::RulesNeeded(rules)) => Err(self.rules_needed(rules)),
+            Ok(KeyspaceRestored::EarlierEra) => {
+                Err(self.differs("with lower versions and fences than --above asks for"))
+            }
+            Ok(KeyspaceRestored::OtherKeys) => Err(self.differs("with other --keys")),
+            Ok(KeyspaceRestored::OtherReplicas(count)) => {
+                Err(self.differs(&format!("with --replicas {count}")))
+            }
+            Ok(KeyspaceRestored::NoEraLeft) => Err(self.found.unfit(
+                "no versions and fences are left above those of the backup and of this cluster",
+            )),
             Ok(KeyspaceRestored::Possible | _) => Ok(None),
             Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
                 Err(self.rules_needed(Rules::RESTORING))
@@ -322,6 +343,19 @@ impl Job {
                 self.found.keyspace.name
             ))
             .remedy("or delete that one first, or name the other keyspaces with --keyspace")
+    }
+
+    /// An earlier command has created it for the same backup, and in another way.
+    fn differs(&self, how: &str) -> Failure {
+        let name = &self.request.asked.name;
+        Failure::new(Code::Refused)
+            .with("keyspace", name)
+            .with("reason", format!("an earlier restore has created it {how}"))
+            .with("changed", "nothing")
+            .remedy(format!(
+                "delete it first, with all that it has got since: margay keyspace delete {name}"
+            ))
+            .remedy("or go on with it as it is: repeat the earlier command")
     }
 
     fn rules_needed(&self, rules: Rules) -> Failure {

@@ -1,7 +1,7 @@
 //! Which replica a group continues with, or why the operator may not choose it.
 
 use super::nodes::Nodes;
-use super::report::lost_option;
+use super::report::{RESTORE_FIRST, lost_option};
 use super::scene::Scene;
 use super::steps::refused;
 use crate::codes::Failure;
@@ -43,6 +43,12 @@ impl Wishes {
         }
         if scene.current().any(|it| it.is_taking_over) {
             return Err(refused("another run has just chosen a replica for it"));
+        }
+        if scene.awaits_restore() {
+            return Err(
+                refused("no replica that answers has got its state from the backup")
+                    .remedy(RESTORE_FIRST),
+            );
         }
         let running = scene.lost_entries.running();
         if !scene.is_stuck() && !running.is_empty() {
@@ -165,6 +171,9 @@ fn named<'a>(scene: &'a Scene, node: NodeId, nodes: &Nodes) -> Result<&'a Surviv
     let name = nodes.name(node);
     let reason = match scene.at(node) {
         Some(kept) if scene.can_keep(kept) => return Ok(kept),
+        Some(it) if it.lacks_first_state() => {
+            format!("the replica of {name} has not got its state from the backup")
+        }
         Some(_) => format!("the replica of {name} is new or out of date, and has no vote"),
         None if !nodes.up.contains_key(&node) => format!("{name} does not answer"),
         None => format!("{name} has no replica of this group"),

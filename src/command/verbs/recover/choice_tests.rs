@@ -302,3 +302,19 @@ fn no_entry_is_given_up_while_a_member_has_it_or_its_effect() {
         "a silent node leads"
     );
 }
+
+#[test]
+fn a_replica_that_waits_for_a_restore_is_not_kept() {
+    let mut empty = replica(1, Whole, 0);
+    empty.remains.last = LogEnd::default();
+    empty.remains.reason = Some(Survivor::NO_FIRST_STATE.to_owned());
+    let advice = "repeat the restore first, or delete the keyspace";
+    let alone = [empty.clone()];
+    assert_refused(&wishes(None, &[2, 3]), &alone, advice);
+    let (scene, nodes) = scene(&alone);
+    assert!(Report::new(&scene, &nodes).text().contains(advice));
+    assert!(Summary::new(&[scene], &nodes).text().contains(advice));
+    let replicas = [empty, replica(2, Forgot, 9)];
+    assert_refused(&wishes(Some(1), &[3]), &replicas, "has not got its state");
+    assert_eq!(kept(&wishes(None, &[3]), &replicas), Ok(2));
+}

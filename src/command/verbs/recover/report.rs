@@ -35,6 +35,8 @@ pub(super) struct Report<'a> {
     #[serde(skip)]
     is_starved: bool,
     #[serde(skip)]
+    awaits_restore: bool,
+    #[serde(skip)]
     nodes: &'a Nodes,
 }
 
@@ -129,14 +131,17 @@ impl<'a> Summary<'a> {
             }
             false => "",
         };
-        let starved = self.groups.iter().filter(|it| it.is_starved);
-        let starved: String = starved
+        let special = self
+            .groups
+            .iter()
+            .filter(|it| it.is_starved || it.awaits_restore);
+        let special: String = special
             .map(|it| format!("\nGroup {}: {}", it.group, it.advice))
             .collect();
         format!(
             "{}\n\n`margay recover plan GROUP` shows what each node has. Bring silent nodes back with their data if \
              you can: then nothing is lost.\nOtherwise each group can continue with its newest log:\n  \
-             margay recover apply --all{}{empty}{starved}",
+             margay recover apply --all{}{empty}{special}",
             table(&header, rows),
             lost_option(&silent)
         )
@@ -161,6 +166,7 @@ impl<'a> Report<'a> {
             needed,
             advice: advice(scene, nodes),
             is_starved: scene.is_starved(),
+            awaits_restore: scene.awaits_restore(),
             replicas: replicas.collect(),
             nodes,
         }
@@ -207,6 +213,9 @@ impl<'a> Report<'a> {
     }
 }
 
+/// What helps a group that waits for a backup.
+pub(super) const RESTORE_FIRST: &str = "repeat the restore first, or delete the keyspace";
+
 fn dash() -> String {
     "-".to_owned()
 }
@@ -222,6 +231,7 @@ fn advice(scene: &Scene, nodes: &Nodes) -> String {
     let (well, needed) = scene.quorum();
     let running = scene.lost_entries.running();
     let mut advice = match scene.leader() {
+        _ if scene.awaits_restore() => advice_when_unrestored(scene, nodes),
         _ if scene.is_starved() => advice_when_starved(scene, nodes),
         _ if !scene.is_stuck() && !running.is_empty() => format!(
             "Its machine has not stopped on {}. If it is being rebuilt there, look again. Otherwise do not restart \
@@ -246,6 +256,17 @@ fn advice(scene: &Scene, nodes: &Nodes) -> String {
         );
     }
     advice
+}
+
+fn advice_when_unrestored(scene: &Scene, nodes: &Nodes) -> String {
+    let first = match scene.silent.is_empty() {
+        true => String::new(),
+        false => format!(
+            "First try to bring {} back: the group may have served there.\n",
+            nodes.names(&scene.silent)
+        ),
+    };
+    format!("{first}No replica that answers has got its state from the backup: {RESTORE_FIRST}.")
 }
 
 fn advice_when_starved(scene: &Scene, nodes: &Nodes) -> String {

@@ -175,6 +175,12 @@ impl Scene {
         !self.replicas.is_empty() && self.replicas.iter().all(is_new)
     }
 
+    /// Is the group being restored, and has no replica that answers got its state?
+    pub(super) fn awaits_restore(&self) -> bool {
+        let is_empty = |it: &Survivor| it.remains.last == LogEnd::default();
+        self.current().any(Survivor::lacks_first_state) && self.current().all(is_empty)
+    }
+
     /// Does any node know which replicas vote?
     pub(super) fn are_voters_known(&self) -> bool {
         self.newest().is_some_and(|it| !it.voters.is_empty())
@@ -213,7 +219,7 @@ impl Scene {
     /// May the group continue with this replica? A new one may lack anything until it has the entry that names it.
     pub(super) fn can_keep(&self, it: &Survivor) -> bool {
         let is_current = self.current().any(|other| other == it);
-        is_current && (it.is_filled || self.has_vote(it))
+        is_current && !it.lacks_first_state() && (it.is_filled || self.has_vote(it))
     }
 
     fn has_vote(&self, it: &Survivor) -> bool {

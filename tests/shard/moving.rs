@@ -51,7 +51,7 @@ fn holders(world: &World) -> Vec<usize> {
 }
 
 /// Takes the frames of a kind that were overheard: sender, receiver and body.
-fn overheard(world: &World, kind: AnyKind) -> Vec<(usize, usize, Vec<u8>)> {
+pub(crate) fn overheard(world: &World, kind: AnyKind) -> Vec<(usize, usize, Vec<u8>)> {
     let mut found = Vec::new();
     for (from, to, bytes) in world.overheard.iter().flatten() {
         let mut splitter = Splitter::default();

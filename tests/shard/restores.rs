@@ -6,6 +6,7 @@ use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::deletions::delete;
 use crate::histories::{await_same, write};
 use crate::machine::Tell;
+use crate::moving::overheard;
 use crate::recovering::{look, recover, tell};
 use crate::shelf::view;
 use crate::world::World;
@@ -20,6 +21,7 @@ use margay_wire::admin::{
 };
 use margay_wire::client::QueryLevel;
 use margay_wire::refusal::Refusal;
+use margay_wire::{AnyKind, peer};
 
 /// A counter at 3.
 pub(crate) fn saved_counter() -> Saved {
@@ -53,25 +55,28 @@ fn try_step(
 fn what_was_read_of_a_dropped_stream_is_not_taken_for_the_next_one() {
     let saved = saved_counter();
     let actions = saved.actions();
-    for delay in 0..12 {
-        let mut world = saved.new_cluster(3);
-        world.isolate(0);
-        send(&mut world, 0, &actions);
-        send(&mut world, 1, &actions[..2]);
-        world.node(1).holds_tasks = true;
-        assert_eq!(
-            try_step(&mut world, 1, &actions[2]),
-            Ok(RestoreStage::Reading)
-        );
-        world.steps(5);
-        world.cuts.clear();
-        world.until("it follows", |world| view(world, 1).replica.leader());
-        world.steps(delay);
-        world.node(1).holds_tasks = false;
-        open(&mut world);
-        await_same(&mut world, &[0, 1, 2]);
-        demand_count(&mut world, 1);
-    }
+    let mut world = saved.new_cluster(3);
+    world.isolate(0);
+    send(&mut world, 0, &actions);
+    send(&mut world, 1, &actions[..2]);
+    world.node(1).holds_tasks = true;
+    assert_eq!(
+        try_step(&mut world, 1, &actions[2]),
+        Ok(RestoreStage::Reading)
+    );
+    world.steps(5);
+    world.cuts.clear();
+    world.overheard = Some(Vec::new());
+    let asked_at = world.until("it asks the leader for chunks", |world| {
+        let mut words = overheard(world, AnyKind::PeerStream).into_iter();
+        let (_, _, body) = words.find(|(from, ..)| *from == 1)?;
+        Some(peer::stream(&body).unwrap().at.index)
+    });
+    assert_eq!(asked_at, saved.outline().index);
+    world.node(1).holds_tasks = false;
+    open(&mut world);
+    await_same(&mut world, &[0, 1, 2]);
+    demand_count(&mut world, 1);
 }
 
 /// A file was read wrongly once. The repeat reads it well, and skips the chunk that is stored.

@@ -329,7 +329,7 @@ mod tests {
         let me = identity(2);
         let hello = Hello {
             protocol_min: 8,
-            protocol_max: 900,
+            protocol_max: 9,
             cluster: ClusterId::ZERO,
             ..dialing_hello(&identity(1), &address(3))
         };

@@ -21,12 +21,18 @@ use arguments::Arguments;
 use clap::CommandFactory;
 use local::parent;
 use std::ffi::OsString;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread;
+use std::time::Duration;
 use terminal::{Console, Outcome, print_error_object};
 use verbs::Verb;
 
 pub(crate) use cluster::describe_cluster;
 pub use verbs::decisions;
 pub(crate) use verbs::{Program, Start};
+
+/// How long a failed server tries to say why.
+const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the command line. The first argument is the name of the program.
 pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>) -> Exit {
@@ -39,15 +45,30 @@ pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>, program: Progr
         Err(refusal) => return refuse(&refusal, &words),
     };
     let console = Console::new(&arguments.globals);
+    let is_server = matches!(arguments.verb, Verb::Run(_));
     let outcome = execute(&console, arguments, program);
     let outcome = outcome.and_then(|exit| console.demand_printed().map(|()| exit));
     match outcome {
         Ok(exit) => exit,
         Err(failure) => {
+            let _printed = is_server.then(|| exit_soon(failure.exit()));
             console.give_up(&failure);
             failure.exit()
         }
     }
+}
+
+/// Ends the process unless the result is dropped in time. A failed server must end, even if nobody reads its output.
+fn exit_soon(exit: Exit) -> Sender<()> {
+    let (printed, dropped) = channel();
+    let wait = move || {
+        if dropped.recv_timeout(LAST_WORDS_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+            std::process::exit(exit.number().into());
+        }
+    };
+    // Without a thread, it prints without a limit.
+    let _ = thread::Builder::new().spawn(wait);
+    printed
 }
 
 fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Outcome {

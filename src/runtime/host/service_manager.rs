@@ -14,6 +14,11 @@ use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::facts::Facts;
 use crate::shard::Clock;
 use sd_notify::NotifyState;
+use std::ffi::OsStr;
+use std::io;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -22,6 +27,8 @@ use std::time::Duration;
 
 /// The pause between two looks at the shards.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How long a message waits for room at the service manager.
+const SEND_TIMEOUT: Duration = Duration::from_millis(500);
 /// The watchdog is fed so often within its time. One late feeding then ends nothing.
 const FEEDINGS: u32 = 4;
 
@@ -33,7 +40,7 @@ pub(crate) fn is_listening() -> bool {
 /// Does standard error go to the journal? The variable alone does not say so: a terminal may have inherited it.
 pub(crate) fn has_journal() -> bool {
     let named = std::env::var("JOURNAL_STREAM");
-    let own = rustix::fs::fstat(std::io::stderr());
+    let own = rustix::fs::fstat(io::stderr());
     own.is_ok_and(|own| named == Ok(format!("{}:{}", own.st_dev, own.st_ino)))
 }
 
@@ -43,13 +50,30 @@ pub(crate) fn tell_status(text: &str) {
     tell(&[NotifyState::Status(&text.replace('\n', " "))]);
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+/// Returns whether the message has left.
+fn tell(states: &[NotifyState<'_>]) -> bool {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
-    if let Err(error) = sd_notify::notify(states)
+    let sent = std::env::var_os("NOTIFY_SOCKET").map_or(Ok(()), |name| send(&name, states));
+    if let Err(error) = &sent
         && !HAS_FAILED.swap(true, Ordering::Relaxed)
     {
         tracing::warn!(code = %Code::ManagerNotTold, %error, "cannot write to NOTIFY_SOCKET");
     }
+    sent.is_ok()
+}
+
+/// The sender of `sd_notify` knows no abstract addresses, and waits for ever for a manager that does not read.
+fn send(name: &OsStr, states: &[NotifyState<'_>]) -> io::Result<()> {
+    let address = match name.as_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(name)?,
+    };
+    let lines: Vec<String> = states.iter().map(|state| format!("{state}\n")).collect();
+    let socket = UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(SEND_TIMEOUT))?;
+    socket
+        .send_to_addr(lines.concat().as_bytes(), &address)
+        .map(drop)
 }
 
 /// The thread that reports on the shards. When this is dropped, the node is said to stop.
@@ -90,8 +114,10 @@ fn report(shards: &[Arc<Facts>], ended: &Receiver<()>) {
     let pause = period.unwrap_or(PAUSE).min(PAUSE);
     while !shards.iter().any(|shard| shard.is_asked_to_stop()) {
         let states = progress.look(BootClock.now_ns());
-        if !states.is_empty() {
-            tell(&states);
+        let has_readiness = states.iter().any(|it| matches!(it, NotifyState::Ready));
+        if !states.is_empty() && !tell(&states) && has_readiness {
+            // The manager would wait for ever.
+            progress.is_ready = false;
         }
         if ended.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
             break;
@@ -165,6 +191,18 @@ impl<'a> Progress<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_manager_at_an_abstract_address_is_reached_and_not_waited_for() {
+        let name = format!("@margay-test-{}", std::process::id());
+        let address = SocketAddr::from_abstract_name(&name[1..]).unwrap();
+        let manager = UnixDatagram::bind_addr(&address).unwrap();
+        let mut sent = (0..100_000).map(|_| send(name.as_ref(), &[NotifyState::Ready]));
+        assert!(sent.any(|it| it.is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock)));
+        let mut message = [0; 64];
+        let length = manager.recv(&mut message).unwrap();
+        assert_eq!(&message[..length], b"READY=1\n");
+    }
 
     #[test]
     fn the_node_is_ready_when_all_shards_are_and_fed_while_all_turn() {

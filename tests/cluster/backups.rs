@@ -325,6 +325,13 @@ fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
     cluster.nodes[0].kill();
     cluster.nodes[0].start();
     await_reason(&cluster);
+    eventually("its groups are left out of the sessions", || {
+        let listed = cluster.operator(&["session", "list"]);
+        let said = String::from_utf8_lossy(&listed.stderr).into_owned();
+        (listed.status.success() && said.contains("M185"))
+            .then_some(())
+            .ok_or(said)
+    });
     let other = cluster.directory().join("other");
     let all = ["backup", "create", "--to", text(&other)];
     demand(
@@ -517,16 +524,9 @@ fn the_backups_of_stopped_nodes_add_up_and_have_the_end_of_their_logs() {
         old.succeeds(&["queue", "take", "jobs", "--count", "2"]),
         "below\nabove\n"
     );
-    old.succeeds(&[
-        "restore",
-        "--from",
-        one,
-        "--keyspace",
-        "kv",
-        "--as",
-        "half",
-        "--empty-if-missing",
-    ]);
+    let half = ["restore", "--from", one, "--keyspace", "kv", "--as", "half"];
+    let half = old.operator(&[&half[..], &["--empty-if-missing"]].concat());
+    demand(&half, 0, &["warning: keyspace half", "began empty"]);
     let is_there = |key: &&&str| old.operator(&["kv", "get", "half", key]).status.success();
     assert!((1..keys.len()).contains(&keys.iter().filter(is_there).count()));
 }

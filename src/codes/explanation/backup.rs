@@ -65,7 +65,8 @@ pub(super) const RESTORE_UNFINISHED: Explanation = Explanation {
 pub(super) const BEING_RESTORED: Explanation = Explanation {
     meaning: "`margay restore` has created the keyspace of this group, and has not ended. It is still at work, or it \
         was interrupted.",
-    danger: "Requests to the keyspace wait until they time out. Nobody sees an empty or partial state.",
+    danger: "Requests to the keyspace wait until they time out. Nobody sees an empty or partial state, except in \
+        the groups that --empty-if-missing lets begin empty: those serve at once.",
     done: "Keeps the group closed until all groups of its keyspace have their state on a quorum.",
     remedy: "Wait for the command. If it runs no more, repeat it with the same backup, or run \
         `margay keyspace delete`.",

@@ -3,9 +3,10 @@
 //! The cluster carries a change out. A verb only watches, so it may end at any time, and be repeated.
 
 use super::choice::with_members;
-use super::leader::{Unanswered, read_map};
+use super::map::read_map;
 use super::named_node::node_name;
 use super::operator_failure::{Named, operator_failure};
+use super::unanswered::Unanswered;
 use crate::codes::{Code, Exit, Failure};
 use crate::command::terminal::{Console, Globals, Outcome, Progress, counted, rough_size, table};
 use clap::Args;

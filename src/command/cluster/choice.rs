@@ -1,6 +1,6 @@
 //! Makes sure, before a verb begins, that its endpoints belong to one cluster, and to the one that the user expects.
 
-use super::leader::read_map;
+use super::map::read_map;
 use super::operator_failure::{Named, operator_failure};
 use super::parallel::at_once;
 use crate::codes::{Code, Failure};

@@ -2,48 +2,14 @@
 
 use super::named_node::node_names;
 use super::operator_failure::{Named, operator_failure};
+use super::restores::groups_being_restored;
+use super::unanswered::Unanswered;
 use crate::codes::{Code, Failure};
 use crate::command::terminal::Globals;
-use margay_client::operator::{self, Deadline, OperatorError, Question, ask_cluster};
+use margay_client::operator::{self, Deadline, OperatorError, Question};
 use margay_types::GroupId;
 use margay_wire::Refusal;
-use margay_wire::admin::{Map, MapRequest};
-
-/// Why the leader of a group has given no answer.
-#[derive(Debug)]
-pub(crate) enum Unanswered {
-    /// The cluster has no such group, or not any more.
-    Gone(GroupId),
-    /// The node runs a version that does not know the request.
-    NotUnderstood,
-    /// Any other cause, with its remedy.
-    Failed(Failure),
-}
-
-impl From<Unanswered> for Failure {
-    fn from(unanswered: Unanswered) -> Self {
-        match unanswered {
-            Unanswered::Gone(group) => Self::new(Code::Refused)
-                .with("group", group)
-                .with("reason", "the cluster has no such group")
-                .remedy("margay group list   shows all groups"),
-            Unanswered::NotUnderstood => Self::new(Code::Refused)
-                .with("reason", "a node runs a version that cannot do this")
-                .remedy("upgrade all nodes, then: margay upgrade finalize"),
-            Unanswered::Failed(failure) => failure,
-        }
-    }
-}
-
-/// The map, from the first endpoint that has one.
-///
-/// # Errors
-/// Why no endpoint has answered within the timeout.
-pub(crate) fn read_map(globals: &Globals) -> Result<Map, Failure> {
-    let deadline = Deadline::after(globals.timeout());
-    ask_cluster(&globals.addresses(), &MapRequest, deadline)
-        .map_err(|error| operator_failure(error, Named::WithEndpoints))
-}
+use margay_wire::admin::Map;
 
 /// Asks the leader of a group, and waits out an election or a move until the deadline. The map may be old.
 ///
@@ -57,12 +23,18 @@ pub(crate) fn ask_leader<Q: Question>(
 ) -> Result<Q::Answer, Unanswered> {
     match operator::ask_leader(&globals.addresses(), (map, group), question, deadline) {
         Ok(answer) => answer.ok_or(Unanswered::Gone(group)),
-        Err(error) => Err(unanswered((map, group), error)),
+        Err(error) => Err(unanswered((map, group), error, || {
+            groups_being_restored(globals).contains(&group)
+        })),
     }
 }
 
 /// That no leader answers says nothing about the data of the group, so the remedy only looks.
-fn unanswered((map, group): (&Map, GroupId), error: OperatorError) -> Unanswered {
+fn unanswered(
+    (map, group): (&Map, GroupId),
+    error: OperatorError,
+    is_being_restored: impl FnOnce() -> bool,
+) -> Unanswered {
     let is_leaderless = match error.refusal() {
         Some(Refusal::BadRequest) => return Unanswered::NotUnderstood,
         Some(refusal) => matches!(refusal, Refusal::NotLeader { .. } | Refusal::UnknownGroup),
@@ -70,6 +42,15 @@ fn unanswered((map, group): (&Map, GroupId), error: OperatorError) -> Unanswered
     };
     if !is_leaderless {
         return Unanswered::Failed(operator_failure(error, Named::WithEndpoints));
+    }
+    if is_being_restored() {
+        let reason = format!("its keyspace is being restored ({})", Code::BeingRestored);
+        let failure = Failure::new(Code::Refused)
+            .with("group", group)
+            .with("reason", reason);
+        return Unanswered::Failed(
+            failure.remedy("wait for `margay restore`; if that was interrupted, repeat it"),
+        );
     }
     let members = map.group(group).map_or(&[][..], |it| &it.members);
     let failure = Failure::new(Code::Refused)
@@ -96,7 +77,15 @@ mod tests {
             address: "n1:7400".to_owned(),
             refusal: Refusal::UnknownGroup,
         };
-        let told = Failure::from(unanswered((&map, GroupId::new(4)), error)).to_string();
+        let tell = |is_restored: bool| {
+            Failure::from(unanswered((&map, GroupId::new(4)), error.clone(), || {
+                is_restored
+            }))
+            .to_string()
+        };
+        let told = tell(true);
+        assert!(told.contains("M185") && !told.contains("recover"), "{told}");
+        let told = tell(false);
         assert!(
             told.contains("node 1 (n1:7400), node 2 (n2:7400)"),
             "{told}"

@@ -2,8 +2,9 @@
 //!
 //! The group does the work by itself. So whoever waits here may give up at any time, and wait again later.
 
-use super::leader::{Unanswered, ask_leader};
+use super::leader::ask_leader;
 use super::named_node::node_name;
+use super::unanswered::Unanswered;
 use crate::codes::{Code, Failure};
 use crate::command::terminal::Globals;
 use margay_client::operator::Deadline;

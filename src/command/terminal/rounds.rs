@@ -5,6 +5,7 @@ use super::globals::Output;
 use crate::codes::Failure;
 use margay_client::operator::Deadline;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::termios::tcgetwinsize;
 use serde::Serialize;
 use std::io::{IsTerminal, stdout};
 use std::time::{Duration, SystemTime};
@@ -62,7 +63,11 @@ impl<'a> Rounds<'a> {
         let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
         self.console
             .result(&Round { time, seen }, |round| match self.redraws {
-                true => format!("{CLEAR}{}\n{}", round.time, text()),
+                true => {
+                    let size = tcgetwinsize(stdout()).map_or((0, 0), |it| (it.ws_row, it.ws_col));
+                    let whole = format!("{}\n{}", round.time, text());
+                    format!("{CLEAR}{}", head(&whole, size.0.into(), size.1.into()))
+                }
                 false => format!("{}\n{}\n", round.time, text()),
             });
     }
@@ -77,6 +82,24 @@ impl<'a> Rounds<'a> {
     }
 }
 
+/// The first lines of a text, so that none scrolls off a terminal of this size. The cursor takes the last row.
+fn head(text: &str, rows: usize, columns: usize) -> String {
+    let height = |line: &str| line.chars().count().div_ceil(columns).max(1);
+    if rows == 0 || columns == 0 || text.lines().map(height).sum::<usize>() < rows {
+        return text.to_owned();
+    }
+    let (mut shown, mut used) = (String::new(), 0);
+    for line in text.lines() {
+        used += height(line);
+        if used + 2 > rows {
+            break;
+        }
+        shown.extend([line, "\n"]);
+    }
+    let cut = text.lines().count() - shown.lines().count();
+    format!("{shown}... {cut} more lines do not fit")
+}
+
 /// Whether the other end of standard output is still there, so that `watch | head` ends.
 pub(crate) fn has_reader() -> bool {
     let mut output = [PollFd::from_borrowed_fd(
@@ -84,4 +107,19 @@ pub(crate) fn has_reader() -> bool {
         PollFlags::empty(),
     )];
     poll(&mut output, Some(&Timespec::default())) != Ok(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_terminal_shows_the_head_and_says_what_is_cut() {
+        let text = "a\nb\nc\nd";
+        assert_eq!(head(text, 5, 80), text);
+        assert_eq!(head(text, 0, 0), text);
+        assert_eq!(head(text, 4, 80), "a\nb\n... 2 more lines do not fit");
+        let wrapped = format!("{}\nb\nc", "a".repeat(81));
+        assert!(head(&wrapped, 4, 80).ends_with("a\n... 2 more lines do not fit"));
+    }
 }

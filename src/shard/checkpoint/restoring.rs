@@ -94,14 +94,21 @@ impl Group {
         self.leading().err().unwrap_or(NOT_READY)
     }
 
+    /// Was this replica created for a backup, and has neither its state nor a leader that could send it?
+    pub(crate) fn awaits_backup(&self) -> bool {
+        self.replica.lacks_first_state()
+            && self.replica.leader().is_none()
+            && self
+                .identity
+                .description()
+                .is_first_member(self.replica.number())
+    }
+
     /// Says that the group serves nobody. A member that merely waits for its leader's state does not.
     pub(crate) fn news_of_restore(&self) -> Option<News> {
         let description = self.identity.description();
         let is_meant = match self.replica.lacks_first_state() {
-            true => {
-                self.replica.leader().is_none()
-                    && description.is_first_member(self.replica.number())
-            }
+            true => self.awaits_backup(),
             false => self.machine.host.is_closed() && self.machine.stopped.is_none(),
         };
         (is_meant && !self.is_set_aside()).then(|| News {

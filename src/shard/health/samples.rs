@@ -95,7 +95,8 @@ impl Inventory {
         let (replica, host) = (&group.replica, &group.machine.host);
         let mut sessions = 0;
         self.replicas += 1;
-        self.stopped += u64::from(group.machine.stopped.is_some());
+        let stopped = group.machine.stopped.as_ref();
+        self.stopped += u64::from(stopped.is_some_and(|it| !it.awaits_state()));
         let commit = replica.commit_index().number();
         self.apply_lag += commit.saturating_sub(host.applied_index().number());
         if let Some(state) = group.leader_state() {
@@ -107,7 +108,7 @@ impl Inventory {
                 let lag = commit.saturating_sub(member.match_index.number());
                 self.member_lag_max = self.member_lag_max.max(lag);
             }
-        } else if replica.leader().is_none() {
+        } else if replica.leader().is_none() && !group.awaits_backup() {
             self.without_leader += 1;
         }
         if group.id() == GroupId::SYSTEM {

@@ -104,7 +104,11 @@ impl<S: Seams> Shard<S> {
             return;
         }
         let groups = self.groups.iter();
-        let stopped = groups.filter_map(|(id, group)| group.machine.stopped.as_ref().map(|_| id));
+        // A machine that waits for its state keeps no entries. The log grows by that state, and then no more.
+        let stopped = groups.filter_map(|(id, group)| {
+            let stopped = group.machine.stopped.as_ref()?;
+            (!stopped.awaits_state()).then_some(id)
+        });
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let kept = damaged.chain(stopped).map(Keeper::Group);
         self.health.forecast.keepers = kept.chain(self.away().map(Keeper::Node)).collect();

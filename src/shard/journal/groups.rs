@@ -165,7 +165,9 @@ impl<S: Seams> Shard<S> {
         let (journal, now_ns) = (&mut self.context.journal, self.context.now_ns);
         let Leaderless { since_ns, untold } = &mut journal.leaderless;
         let here = |id: &GroupId| self.groups.get(id).filter(|it| !it.is_set_aside());
-        since_ns.retain(|id, _| here(id).is_some_and(|it| it.replica.leader().is_none()));
+        since_ns.retain(|id, _| {
+            here(id).is_some_and(|it| it.replica.leader().is_none() && !it.awaits_backup())
+        });
         let is_over = |id: &GroupId| {
             since_ns
                 .get(id)

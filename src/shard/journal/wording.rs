@@ -1,11 +1,11 @@
 //! The requests of operators and their answers, in words.
 //!
-//! A request gets a line unless it is named here as one that changes nothing. One that is not named at all gets a line
-//! with the name of its type.
+//! A request gets a line unless it is named here as one that changes nothing, or is only a step. One that is not
+//! named at all gets a line with the name of its type.
 
 use crate::shard::membership::NodeStates;
-use margay_types::{Incarnation, NodeId};
-use margay_wire::admin::backup::RestoreAction;
+use margay_types::{GroupId, Incarnation, NodeId};
+use margay_wire::admin::backup::BackupAction;
 use margay_wire::admin::{
     ClusterSetting, Intent, KeyspaceCreate, NodeAddress, NodeChange, NodeChangeRequest,
     NodeReplace, OperatorRequest, Order, RecoverStep, RecoveryAction, Request, UpgradeRequest,
@@ -67,7 +67,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::Logs(_)
         | Asked::Kept(_)
         | Asked::Chain(_)
-        | Asked::BackupStep(_)
+        | Asked::RestoreStep(_)
         | Asked::SessionList(_) => return None,
         Asked::Bootstrap(it) => {
             let genesis = Genesis::decode(&it.genesis);
@@ -80,9 +80,10 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             unless_planned(it.intent)?;
             Wording::of(it, format!("restore keyspace {}", it.asked.name))
         }
-        Asked::RestoreStep(it) => {
-            (it.action == RestoreAction::Open).then_some(())?;
-            Wording::of(it, format!("open the restored group {group}"))
+        Asked::BackupStep(it) => {
+            // A backup begins with a pin of group 0. It asks for that many times, and releases it once.
+            (it.group == GroupId::SYSTEM && it.action == BackupAction::Release).then_some(())?;
+            Wording::plain("begin a backup".to_owned())
         }
         Asked::KeyspaceDelete(it) => Wording::of(it, format!("delete keyspace {}", it.name)),
         Asked::Upgrade(it) => raise(it)?,

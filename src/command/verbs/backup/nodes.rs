@@ -3,9 +3,9 @@
 use crate::codes::Failure;
 use crate::command::cluster::{read_map, with_members};
 use crate::command::terminal::Globals;
-use margay_client::operator::{Deadline, Line, OperatorError, Question, locate};
+use margay_client::operator::{Deadline, Line, OperatorError, Question, keyspace_list, locate};
 use margay_types::{GroupId, NodeId};
-use margay_wire::admin::{Map, NodeInfoRequest};
+use margay_wire::admin::{Keyspace, Map, NodeInfoRequest};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -14,6 +14,14 @@ const GREETING_TIME: Duration = Duration::from_secs(1);
 
 /// A node that did not answer in time is passed over for this long. Otherwise each group would wait for it.
 const SILENT_TIME: Duration = Duration::from_secs(2);
+
+/// Is this keyspace known to be gone? Another one may have its name. A list without it proves nothing if it is from
+/// before its creation.
+pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
+    let is_it = |it: &Keyspace| it.name == keyspace.name && it.created == keyspace.created;
+    keyspace_list(&globals.addresses(), globals.timeout())
+        .is_ok_and(|list| list.index >= keyspace.created && !list.keyspaces.iter().any(is_it))
+}
 
 /// See the module.
 pub(super) struct Nodes {

@@ -7,7 +7,7 @@
 
 use super::filling::{Filling, Reached};
 use super::manifest::Keys;
-use super::nodes::Nodes;
+use super::nodes::{Nodes, is_deleted};
 use super::pace::{self, Pace};
 use super::plan::{self, Found, Source};
 use crate::codes::{Code, Exit, Failure, program};
@@ -91,6 +91,8 @@ struct Restored {
     /// Whether an earlier command had restored it, so that this one has left it alone.
     existed: bool,
     groups: Vec<u32>,
+    /// Those of `groups` that the backup lacks. They have begun empty.
+    empty_groups: Vec<u32>,
     replicas: usize,
     bytes: u64,
     /// The sessions in the backup, which have ended.
@@ -130,6 +132,9 @@ impl Restore {
             keyspaces.push(restored);
         }
         drop(pace);
+        for restored in keyspaces.iter().filter(|it| !it.empty_groups.is_empty()) {
+            console.warn(&empty_warning(restored));
+        }
         if let Some(job) = jobs
             .first()
             .filter(|_| keyspaces.iter().all(|it| it.existed))
@@ -285,15 +290,8 @@ impl Job {
                 == Reached::Open
         };
         let existed = !is_new && groups.iter().all(is_open);
-        for caveat in groups
-            .iter()
-            .flat_map(|(_, it)| it.saved.caveats())
-            .filter(|_| !existed)
-        {
-            pace.note(&format!(
-                "note: in the backup of {}, {caveat}",
-                self.found.keyspace.name
-            ));
+        if !existed {
+            self.note_caveats(pace);
         }
         for goal in [Reached::Filled, Reached::Ready, Reached::Open] {
             for (done, &(group, source)) in groups.iter().enumerate() {
@@ -305,10 +303,14 @@ impl Job {
                     source,
                 }
                 .reach(goal)
-                .map_err(|it| self.unfinished(&it))?;
+                .map_err(|it| self.unfinished(&it, &nodes.globals, &keyspace))?;
             }
         }
+        let sources = keyspace.groups.iter().zip(&self.sources);
+        let empty = sources.filter(|(_, source)| source.is_none());
+        let empty_groups = empty.map(|(group, _)| group.number()).collect();
         Ok(Restored {
+            empty_groups,
             replicas: keyspace
                 .groups
                 .first()
@@ -322,8 +324,27 @@ impl Job {
         })
     }
 
-    fn unfinished(&self, cause: &Failure) -> Failure {
+    fn note_caveats(&self, pace: &Pace<'_>) {
+        let name = &self.found.keyspace.name;
+        for caveat in self
+            .sources
+            .iter()
+            .flatten()
+            .flat_map(|it| it.saved.caveats())
+        {
+            pace.note(&format!("note: in the backup of {name}, {caveat}"));
+        }
+    }
+
+    /// If the keyspace is gone, its name may be that of somebody else's. Then nothing is to be deleted.
+    fn unfinished(&self, cause: &Failure, globals: &Globals, keyspace: &Keyspace) -> Failure {
         let name = &self.request.asked.name;
+        if is_deleted(globals, keyspace) {
+            return Failure::new(Code::Refused)
+                .with("keyspace", name)
+                .with("reason", "it was deleted while it was being restored")
+                .remedy("if it is still wanted, restore it again, under a name that is free");
+        }
         let failure = Failure::new(Code::RestoreUnfinished).with("keyspace", name);
         let failure = cause
             .facts()
@@ -403,6 +424,16 @@ impl Job {
                 .remedy("start the nodes that are down, or choose another number with --replicas"),
         }
     }
+}
+
+fn empty_warning(restored: &Restored) -> String {
+    let groups: Vec<String> = restored.empty_groups.iter().map(u32::to_string).collect();
+    format!(
+        "warning: keyspace {} lacks the data of {}, which began empty: {}",
+        restored.name,
+        counted(groups.len(), "group"),
+        groups.join(" ")
+    )
 }
 
 fn text(report: &Report) -> String {

@@ -1,7 +1,7 @@
 //! Saves the groups of a running cluster, one after the other. Each leader pins a checkpoint, and sends it in pieces.
 
 use super::manifest::{Keys, Manifest, SavedGroup, SavedKeyspace};
-use super::nodes::Nodes;
+use super::nodes::{Nodes, is_deleted};
 use super::pace::{Pace, SHORT_PAUSE, Setback};
 use super::target::{GroupFiles, Target};
 use crate::codes::{Code, Failure};
@@ -148,14 +148,10 @@ fn keys_of(globals: &Globals, keyspace: &Keyspace) -> Result<Keys, Setback> {
     }
 }
 
-/// A map or a list without the keyspace proves nothing if it is from before its creation.
 fn demand_undeleted(globals: &Globals, keyspace: &Keyspace) -> Result<(), Setback> {
-    let is_it = |it: &Keyspace| it.name == keyspace.name && it.created == keyspace.created;
-    match operator::keyspace_list(&globals.addresses(), globals.timeout()) {
-        Ok(list) if list.index >= keyspace.created && !list.keyspaces.iter().any(is_it) => {
-            Err(Setback::Again(DELETED.to_owned()))
-        }
-        Ok(_) | Err(_) => Ok(()),
+    match is_deleted(globals, keyspace) {
+        true => Err(Setback::Again(DELETED.to_owned())),
+        false => Ok(()),
     }
 }
 

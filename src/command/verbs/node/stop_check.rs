@@ -10,7 +10,7 @@
 
 use crate::codes::{Code, Exit};
 use crate::command::cluster::{
-    GroupOverview, MemberOverview, NamedNode, Survey, logs_of, node_names,
+    GroupOverview, MemberOverview, NamedNode, Survey, awaits_restore, logs_of, node_names,
 };
 use crate::command::terminal::{Console, Globals, Outcome, counted, table};
 use clap::Args;
@@ -119,7 +119,9 @@ fn stopping(
         };
         let (left, needed) = (numbers(true), group.quorum());
         let is_concerned = others().count() < group.voters().count();
-        (is_concerned && left.len() < needed).then(|| Stopping {
+        // Such a group serves nobody, and its state is still in the backup.
+        let awaits_backup = || group.leader.is_none() && awaits_restore(survey, &group);
+        (is_concerned && left.len() < needed && !awaits_backup()).then(|| Stopping {
             group: group.group.number(),
             keyspace: group.keyspace.to_owned(),
             needed,
@@ -341,6 +343,16 @@ mod tests {
         let survey = reporting(Code::MemberBehind, None);
         let found = stopping([&survey; 2], &NO_LOGS, &[THREE], &commits_of(&survey));
         assert_eq!(found[0].lacking, [2]);
+    }
+
+    #[test]
+    fn a_group_that_waits_for_its_backup_keeps_no_node_from_stopping() {
+        let mut survey = reporting(Code::BeingRestored, None);
+        survey.seen.insert(ONE, up(ONE, Vec::new()));
+        assert_eq!(
+            stopping([&survey; 2], &NO_LOGS, &[TWO], &commits_of(&survey)),
+            []
+        );
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! `margay session list`: asks the leader of each group for its sessions, page by page.
 
 use super::row::{Row, SessionName, table_of};
-use crate::codes::{Exit, Failure};
-use crate::command::cluster::{Unanswered, ask_leader, demand_known, keyspaces, read_map};
+use crate::codes::{Code, Exit, Failure};
+use crate::command::cluster::{
+    Unanswered, ask_leader, demand_known, groups_being_restored, keyspaces, read_map,
+};
 use crate::command::terminal::{Console, Globals, Outcome, argument_value};
 use clap::Args;
 use margay_client::operator::Deadline;
@@ -43,6 +45,8 @@ struct Report {
     next: Option<String>,
     /// The group at which the list ends early, because its leader did not answer.
     unanswered_group: Option<u32>,
+    /// The groups that are left out, because a restore has not opened them yet.
+    being_restored: Vec<u32>,
 }
 
 impl List {
@@ -53,9 +57,15 @@ impl List {
             sessions: Vec::new(),
             next: None,
             unanswered_group: None,
+            being_restored: Vec::new(),
         };
         let mut listed = Ok(Exit::Done);
-        for group in self.groups(&map)? {
+        let (groups, closed) = (self.groups(&map)?, groups_being_restored(globals));
+        for group in groups {
+            if closed.contains(&group) {
+                report.being_restored.push(group.number());
+                continue;
+            }
             match self.add_group(globals, (&map, group), &mut report) {
                 Ok(()) if report.next.is_some() => break,
                 Ok(()) | Err(Unanswered::Gone(_)) => {}
@@ -71,6 +81,14 @@ impl List {
             true => "no sessions".to_owned(),
             false => table_of(&report.sessions),
         });
+        if !report.being_restored.is_empty() {
+            let groups: Vec<String> = report.being_restored.iter().map(u32::to_string).collect();
+            console.warn(&format!(
+                "left out: groups that are being restored ({}), and serve nobody yet: {}",
+                Code::BeingRestored,
+                groups.join(" ")
+            ));
+        }
         if let Some(next) = &report.next {
             console.warn(&format!(
                 "there may be more: repeat with --from {next}, or a higher --limit"

@@ -1,0 +1,77 @@
+//! Finds the groups that a restore has not opened yet. They serve nobody and may have no leader, but nothing is lost.
+
+use super::groups::GroupOverview;
+use super::survey::Survey;
+use crate::codes::Code;
+use crate::command::terminal::Globals;
+use margay_client::operator::Deadline;
+use margay_types::{GroupId, NodeId};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The verbs that ask have other work, so a silent node must not hold them up for long.
+const LOOK_TIME: Duration = Duration::from_secs(2);
+
+/// The groups that are being restored. None if the nodes do not say it in time.
+pub(crate) fn groups_being_restored(globals: &Globals) -> BTreeSet<GroupId> {
+    let deadline = Deadline::after(globals.timeout().min(LOOK_TIME));
+    let Ok(survey) = Survey::of(&globals.addresses(), deadline) else {
+        return BTreeSet::new();
+    };
+    let groups = GroupOverview::all(&survey);
+    let closed = groups.iter().filter(|it| awaits_restore(&survey, it));
+    closed.map(|it| it.group).collect()
+}
+
+/// One member may only have missed the opening. So the leader must say it, or else all voters that answer.
+pub(crate) fn awaits_restore(survey: &Survey, group: &GroupOverview<'_>) -> bool {
+    let says = |node: NodeId| {
+        let mut reasons = survey.status(node).into_iter().flat_map(|it| &it.health);
+        reasons.any(|it| it.code == Code::BeingRestored.number() && it.group == Some(group.group))
+    };
+    let asked: Vec<NodeId> = match group.leader {
+        Some(leader) => vec![leader],
+        None => group.voters_present().map(|it| it.node).collect(),
+    };
+    !asked.is_empty() && asked.into_iter().all(says)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::cluster::samples::{ONE, Seen, TWO, group, survey, up};
+    use margay_wire::admin::{HealthReason, ReplicaRole};
+
+    fn node(node: NodeId, role: ReplicaRole, says: bool) -> Seen {
+        let Seen::Up(mut status) = up(node, vec![group(1, role, 0, 0)]) else {
+            unreachable!("it is up")
+        };
+        status.health.extend(says.then(|| HealthReason {
+            code: Code::BeingRestored.number(),
+            since_ms: 0,
+            shard: None,
+            group: Some(GroupId::new(1)),
+            text: String::new(),
+        }));
+        Seen::Up(status)
+    }
+
+    #[test]
+    fn one_member_that_has_missed_the_opening_does_not_speak_for_its_group() {
+        for (role, says, awaits) in [
+            (ReplicaRole::Follower, true, true),
+            (ReplicaRole::Follower, false, false),
+            (ReplicaRole::Leader, true, true),
+            (ReplicaRole::Leader, false, false),
+        ] {
+            let two = node(TWO, ReplicaRole::Follower, true);
+            let survey = survey(&[1], node(ONE, role, says), two);
+            let groups = GroupOverview::all(&survey);
+            assert_eq!(
+                awaits_restore(&survey, &groups[0]),
+                awaits,
+                "{role:?} {says}"
+            );
+        }
+    }
+}

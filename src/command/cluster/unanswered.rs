@@ -1,0 +1,30 @@
+//! Why a question to the leader of a group has failed.
+
+use crate::codes::{Code, Failure};
+use margay_types::GroupId;
+
+/// Why the leader of a group has given no answer.
+#[derive(Debug)]
+pub(crate) enum Unanswered {
+    /// The cluster has no such group, or not any more.
+    Gone(GroupId),
+    /// The node runs a version that does not know the request.
+    NotUnderstood,
+    /// Any other cause, with its remedy.
+    Failed(Failure),
+}
+
+impl From<Unanswered> for Failure {
+    fn from(unanswered: Unanswered) -> Self {
+        match unanswered {
+            Unanswered::Gone(group) => Self::new(Code::Refused)
+                .with("group", group)
+                .with("reason", "the cluster has no such group")
+                .remedy("margay group list   shows all groups"),
+            Unanswered::NotUnderstood => Self::new(Code::Refused)
+                .with("reason", "a node runs a version that cannot do this")
+                .remedy("upgrade all nodes, then: margay upgrade finalize"),
+            Unanswered::Failed(failure) => failure,
+        }
+    }
+}

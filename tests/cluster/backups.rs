@@ -365,6 +365,36 @@ fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
 }
 
 #[test]
+fn a_restore_whose_keyspace_was_deleted_does_not_advise_to_delete_its_namesake() {
+    let cluster = formed(1);
+    with_large_value(&cluster, "kv");
+    let to = cluster.directory().join("backup");
+    cluster.succeeds(&["backup", "create", "--to", text(&to)]);
+    let delete = ["keyspace", "delete", "kv", "--yes"];
+    cluster.succeeds(&delete);
+    let mut slow = Verb::start(
+        &cluster,
+        &["restore", "--from", text(&to), "--rate", "64KiB"],
+    );
+    eventually("the keyspace is created", || {
+        let health = String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).into_owned();
+        health.contains("M185").then_some(()).ok_or(health)
+    });
+    slow.signal(Signal::STOP);
+    cluster.succeeds(&delete);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    // Otherwise it waits for its groups until the timeout.
+    slow.signal(Signal::INT);
+    slow.signal(Signal::CONT);
+    slow.demand_exit(5);
+    let said = slow.printed();
+    assert!(
+        said.contains("it was deleted") && !said.contains("keyspace delete"),
+        "{said}"
+    );
+}
+
+#[test]
 fn only_what_a_killed_backup_has_left_is_taken_over() {
     let cluster = formed(1);
     let create = |name: &str| {

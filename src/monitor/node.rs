@@ -79,7 +79,7 @@ impl Node {
             let pulse = |it: &mut Shard<RingSeams>| (it.pulse(), BootClock.now_ns());
             let answer = asked.get_or_insert_with(|| self.ask(shard, pulse));
             let Ok(answer) = timeout(PULSE_PAUSE, answer).await else {
-                self.shards.borrow_mut()[at].missed += 1;
+                self.count_missed(shard);
                 continue;
             };
             asked = None;
@@ -93,9 +93,16 @@ impl Node {
                         missed: 0,
                     };
                 }
-                Err(_) => self.shards.borrow_mut()[at].missed += 1,
+                Err(_) => self.count_missed(shard),
             }
             sleep(PULSE_PAUSE).await;
+        }
+    }
+
+    fn count_missed(&self, shard: ShardId) {
+        let attached = self.attached.get();
+        if attached.is_some_and(|it| it.shards.facts_of(shard).has_recovered()) {
+            self.shards.borrow_mut()[usize::from(shard.number())].missed += 1;
         }
     }
 

@@ -108,6 +108,17 @@ mod tests {
     }
 
     #[test]
+    fn a_shard_that_hangs_before_its_first_answer_does_not_pass_for_recovering() {
+        let (pulse, missed) = (None, PULSES_MISSED_MAX);
+        let snapshot = Snapshot {
+            shards: vec![ShardView { pulse, missed }],
+            ..Snapshot::default()
+        };
+        assert!(!is_live(&snapshot));
+        assert_eq!(findings(&snapshot)[0].code, Code::ShardSilent);
+    }
+
+    #[test]
     fn only_a_shard_that_hangs_is_a_reason_to_restart() {
         let unready = |change, code| assert_eq!(verdict(change, 0), (true, vec![code]));
         unready(|it| it.is_disk_hung = true, Code::DiskHangs);

@@ -9,17 +9,18 @@ use crate::shard::{Counts, Inventory, KeyspaceInventory, Pulse};
 pub(super) struct ShardView {
     /// Its last answer. `None` until it has read its log.
     pub(super) pulse: Option<Pulse>,
-    /// The pauses since then. They are counted and not timed, so that a process that was suspended blames no shard.
+    /// The pauses since then, or since it has read its log: it may hang before its first answer. They are counted and
+    /// not timed, so that a process that was suspended blames no shard.
     pub(super) missed: u32,
 }
 
 impl ShardView {
     pub(super) fn is_recovering(&self) -> bool {
-        self.pulse.is_none()
+        self.pulse.is_none() && !self.is_hanging()
     }
 
     pub(super) fn is_hanging(&self) -> bool {
-        !self.is_recovering() && self.missed >= PULSES_MISSED_MAX
+        self.missed >= PULSES_MISSED_MAX
     }
 
     pub(super) fn is_serving(&self) -> bool {

@@ -282,6 +282,34 @@ fn a_bad_backup_is_named_and_nothing_is_created() {
     );
 }
 
+/// The keyspace `kv` is being restored: it serves nobody, and holds up no other command.
+fn demand_closed(cluster: &Cluster) {
+    eventually("its groups are left out of the sessions", || {
+        let listed = cluster.operator(&["session", "list"]);
+        let said = String::from_utf8_lossy(&listed.stderr).into_owned();
+        (listed.status.success() && said.contains("M185"))
+            .then_some(())
+            .ok_or(said)
+    });
+    let other = cluster.directory().join("other");
+    let all = ["backup", "create", "--to", text(&other)];
+    demand(
+        &cluster.operator(&[&all[..], &["--keyspace", "kv"]].concat()),
+        4,
+        &["M183", "being restored"],
+    );
+    demand(
+        &cluster.operator(&all),
+        0,
+        &["left out: keyspace kv: it is being restored"],
+    );
+    demand(
+        &cluster.operator_within(&["kv", "get", "kv", "large"], "1s"),
+        4,
+        &[],
+    );
+}
+
 #[test]
 fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
     let mut cluster = formed(1);
@@ -325,30 +353,7 @@ fn an_interrupted_command_leaves_nothing_or_what_the_same_command_takes_up() {
     cluster.nodes[0].kill();
     cluster.nodes[0].start();
     await_reason(&cluster);
-    eventually("its groups are left out of the sessions", || {
-        let listed = cluster.operator(&["session", "list"]);
-        let said = String::from_utf8_lossy(&listed.stderr).into_owned();
-        (listed.status.success() && said.contains("M185"))
-            .then_some(())
-            .ok_or(said)
-    });
-    let other = cluster.directory().join("other");
-    let all = ["backup", "create", "--to", text(&other)];
-    demand(
-        &cluster.operator(&[&all[..], &["--keyspace", "kv"]].concat()),
-        4,
-        &["M183", "being restored"],
-    );
-    demand(
-        &cluster.operator(&all),
-        0,
-        &["left out: keyspace kv: it is being restored"],
-    );
-    demand(
-        &cluster.operator_within(&["kv", "get", "kv", "large"], "1s"),
-        4,
-        &[],
-    );
+    demand_closed(&cluster);
     for other in [["--above", "9000000000000000"], ["--replicas", "2"]] {
         let refused = cluster.operator(&[&restore[..], &other].concat());
         demand(&refused, 5, &[other[0], "delete it first"]);

@@ -104,8 +104,8 @@ impl Play<'_> {
         (0..NODES).for_each(|place| self.query(place));
         let were_up = [0, 1, 2].map(|place| self.is_up(place));
         self.world.step();
-        for place in 0..NODES {
-            if were_up[place] && !self.is_up(place) {
+        for (place, was_up) in were_up.into_iter().enumerate() {
+            if was_up && !self.is_up(place) {
                 let node = self.world.node(place);
                 node.disk = node.disk.crash(&Loss::Drawn(self.random.next_number()));
                 self.world.crash(place);
@@ -250,7 +250,7 @@ fn play_all(saved: &Saved, expected: &[u8]) {
     let seeds = std::env::var("MARGAY_SEEDS").unwrap_or("0..20".to_owned());
     let (first, end) = seeds.split_once("..").expect("MARGAY_SEEDS is A..B");
     for seed in first.parse().unwrap()..end.parse().unwrap() {
-        println!("seed {seed}");
+        eprintln!("seed {seed}");
         play(saved, expected, seed);
     }
 }

@@ -30,7 +30,7 @@ from typing import Any
 from cluster import Cluster, keep, mib, parser_of
 
 STEP_SECONDS_MAX = 1800
-VALUE_BYTES = 60_000
+VALUE_BYTES = 250_000
 LOAD_SECONDS = 20
 TIMEOUT = ["--timeout", "60s"]
 

@@ -368,7 +368,8 @@ fn replaced_perhaps(above: &[Span], unnamed: &[u64]) -> Option<RangeInclusive<In
     let mut pairs = above.iter().zip(above.iter().skip(1));
     let doubtful = pairs.find(|(span, next)| {
         let (before, behind) = (span.sequences.1, next.sequences.0);
-        let straddles = unnamed.iter().any(|lost| before < *lost && *lost < behind);
+        // The beginning of a batch may be there although its rest is lost.
+        let straddles = unnamed.iter().any(|lost| before <= *lost && *lost < behind);
         straddles && span.term != next.term
     });
     doubtful.map(|(span, next)| span.last..=next.first)

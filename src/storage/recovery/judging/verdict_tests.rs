@@ -212,22 +212,25 @@ fn a_backup_takes_intact_entries_that_the_status_doubts() {
 
 #[test]
 fn a_backup_ends_where_a_lost_record_may_have_replaced_entries() {
-    let mut merged = with_entries(&[(1, 1, true), (2, 1, true)]);
-    let later = IndexItem {
-        first: Index::new(3),
-        last: Index::new(3),
-        term: Term::new(2),
-        sequence: 9,
-        segment: PLACE.segment.number,
-        offset: 2 * PLACE.offset,
-        length: PLACE.bytes,
-        first_run: 0,
-    };
-    merged.entries.store(&later, Between::Damaged);
-    assert_eq!(
-        judge(GroupId::new(1), merged, &[5]).salvaged_end(),
-        Index::new(2)
-    );
+    // The loss is a later batch, or the rest of the batch that has the earlier entries.
+    for lost in [5, PLACE.sequence] {
+        let mut merged = with_entries(&[(1, 1, true), (2, 1, true)]);
+        let later = IndexItem {
+            first: Index::new(3),
+            last: Index::new(3),
+            term: Term::new(2),
+            sequence: 9,
+            segment: PLACE.segment.number,
+            offset: 2 * PLACE.offset,
+            length: PLACE.bytes,
+            first_run: 0,
+        };
+        merged.entries.store(&later, Between::Damaged);
+        assert_eq!(
+            judge(GroupId::new(1), merged, &[lost]).salvaged_end(),
+            Index::new(2)
+        );
+    }
 }
 
 #[test]

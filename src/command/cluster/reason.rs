@@ -9,6 +9,7 @@
 
 use super::groups::{GroupOverview, GroupState, MemberOverview};
 use super::named_node::{node_at, node_name, node_names, with_addresses};
+use super::restores::awaits_restore;
 use super::survey::Survey;
 use crate::codes::{Code, program};
 use crate::command::terminal::{counted, time};
@@ -150,7 +151,7 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
     let voters = counted(voters, "voter");
     let (code, text) = match group.state {
         GroupState::NoQuorum if is_unseen => return None,
-        GroupState::NotLed if is_being_restored(survey, group) => return None,
+        GroupState::NotLed if awaits_restore(survey, group) => return None,
         GroupState::NoQuorum => {
             let here = match names(&mut group.voters_present()) {
                 none if none.is_empty() => "none".to_owned(),
@@ -206,13 +207,6 @@ fn lacks_replica(survey: &Survey, group: &GroupOverview<'_>, member: &MemberOver
     let is_told = told.any(|it| it.group == Some(group.group) && codes.contains(&it.code));
     let is_overdue = member.silent_ms.unwrap_or_default() >= CUT_OFF_MS;
     member.told.is_none() && is_overdue && !is_told && group.group != GroupId::SYSTEM
-}
-
-/// Do its members say that they wait for a backup? Then no leader is expected.
-fn is_being_restored(survey: &Survey, group: &GroupOverview<'_>) -> bool {
-    let statuses = group.voters().filter_map(|it| survey.status(it.node));
-    let mut told = statuses.flat_map(|status| &status.health);
-    told.any(|it| it.group == Some(group.group) && it.code == Code::BeingRestored.number())
 }
 
 /// Does the node say that its disk hangs? Then it answers no leader, although the network is well.

@@ -158,7 +158,7 @@ impl Group {
             *asked_ns = context.now_ns;
             return Ok(pinned(kept));
         }
-        if self.replica.lacks_first_state() && self.replica.leader().is_none() {
+        if self.awaits_backup() {
             return Ok(BackupAnswer::Ended(BackupAnswer::BEING_RESTORED.to_owned()));
         }
         self.serving()?;

@@ -5,7 +5,7 @@ use super::nodes::{Nodes, is_deleted};
 use super::pace::{Pace, SHORT_PAUSE, Setback};
 use super::target::{GroupFiles, Target};
 use crate::codes::{Code, Failure};
-use crate::command::cluster::{Named, keyspaces, operator_failure};
+use crate::command::cluster::{Named, groups_being_restored, keyspaces, operator_failure};
 use crate::command::terminal::Globals;
 use crate::storage::record;
 use margay_client::operator::{self, Deadline, OperatorError, PAUSE};
@@ -49,6 +49,9 @@ pub(super) fn save(
             Ok(saved) => manifest.keyspaces.push(saved),
             Err(Setback::Final(failure)) => return Err(failure),
             Err(Setback::Again(reason)) if names.is_empty() => {
+                if reason == BackupAnswer::BEING_RESTORED {
+                    demand_closed(globals, keyspace)?;
+                }
                 keyspace.groups.iter().for_each(|it| target.drop_group(*it));
                 manifest
                     .left_out
@@ -63,6 +66,19 @@ pub(super) fn save(
         done += keyspace.groups.len();
     }
     Ok(manifest)
+}
+
+/// A keyspace must not be left out if it may have acknowledged commands, as groups that began empty do.
+fn demand_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure> {
+    let closed = groups_being_restored(globals);
+    match keyspace.groups.iter().find(|it| !closed.contains(it)) {
+        None => Ok(()),
+        Some(group) => {
+            let reason = format!("it is being restored, but group {group} may serve already");
+            Err(not_taken(keyspace, &reason)
+                .remedy("finish the restore, or name the other keyspaces with --keyspace"))
+        }
+    }
 }
 
 /// All keyspaces that were created before now. A deposed leader of group 0 would list too few. It cannot pin a

@@ -308,11 +308,13 @@ fn a_checkpoint_that_does_not_fit_on_the_disk_is_not_begun() {
     let mut world = formed(1, 1);
     let mut client = Client::connect(&mut world, 0, 1);
     world.steps(10);
-    let sessions = client.open_many(&mut world, 2);
-    // Outputs that are not acknowledged make the state larger than the spare segments.
+    let sessions = client.open_many(&mut world, 3);
+    // Outputs that are not acknowledged make the state larger than all segments that the log can free.
     for sequence in 1..=60 {
-        let request = client.count(&mut world, sessions[0], (sequence, 1), 60_000);
-        client.wait(&mut world, request);
+        for session in [sessions[0], sessions[2]] {
+            let request = client.count(&mut world, session, (sequence, 1), 60_000);
+            client.wait(&mut world, request);
+        }
     }
     pin(&mut world, 0, (GROUP, 1));
     back_up(&mut world, 0, (GROUP, 1), BackupAction::Release).unwrap();

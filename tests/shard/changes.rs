@@ -4,10 +4,11 @@ use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, lea
 use crate::histories::{await_aside, drop_replica, take_over};
 use crate::nodes::change;
 use crate::recovering::recover;
-use crate::replacing::replace_node;
+use crate::replacing::{self, replace_node};
 use crate::upgrades::finalize;
 use crate::world::World;
 use margay::codes::Code;
+use margay_simulation::disk_fault::{Fate, Loss};
 use margay_types::{GroupId, Index, NodeId, Rules};
 use margay_wire::admin::{
     Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, ClusterSetting, Intent,
@@ -480,4 +481,50 @@ fn health_names_a_group_until_it_has_its_voters_again() {
     });
     finish(&mut world);
     assert_eq!(reasons(&mut world), []);
+}
+
+/// Moves a replica, which no node may take for lost meanwhile.
+fn move_unmissed(world: &mut World, from: usize, to: usize) {
+    begin_move(world, GROUP, from, to);
+    world.until("it has moved", |world| {
+        assert!(!is_missed(world, from) && !is_missed(world, to));
+        let has_left = group(world, from, GROUP).is_none();
+        (listed(world).is_empty() && has_left).then_some(())
+    });
+    world.steps(100);
+}
+
+fn is_missed(world: &mut World, place: usize) -> bool {
+    let mut reasons = health(world, place).into_iter();
+    reasons.any(|(code, _)| code == Code::LostReplica.number())
+}
+
+/// A replica moves to a node, which then gets the disk back that it had before.
+fn demand_missed_and_replaced(world: &mut World, from: usize, to: usize) {
+    let copy = world.nodes[to].disk.fork();
+    move_unmissed(world, from, to);
+    count(world, 1);
+    world.crash(to);
+    world.nodes[to].disk = copy.crash(&Loss::All(Fate::Lost));
+    world.start(to);
+    world.until("it is missed", |world| is_missed(world, to).then_some(()));
+    assert!(group(world, to, GROUP).is_none(), "it could vote twice");
+    let old = replacing::begin(world, GROUP, to);
+    replacing::finish(world, GROUP, to, old);
+    demand_on(world, GROUP, &[to, 2, 3]);
+    assert!(!is_missed(world, to));
+}
+
+/// Group 0 has created nothing on this node, so its manifest never passes the creation of the group.
+#[test]
+fn an_older_disk_misses_a_replica_that_came_by_invitation() {
+    demand_missed_and_replaced(&mut formed(4, 1), 1, 0);
+}
+
+/// The copy has the tombstone of an earlier replica.
+#[test]
+fn an_older_disk_misses_a_replica_of_a_group_that_left_and_came_back() {
+    let mut world = formed(4, 1);
+    move_unmissed(&mut world, 1, 0);
+    demand_missed_and_replaced(&mut world, 0, 1);
 }

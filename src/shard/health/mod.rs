@@ -32,7 +32,7 @@ use crate::shard::shard::Shard;
 use crate::storage::Room;
 use hung_disk::DiskWatch;
 use laggards::Laggards;
-use margay_types::GroupId;
+use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::HealthReason;
 use reason::{HOLDERS_NAMED_MAX, entries};
 use space_forecast::SpaceForecast;
@@ -143,14 +143,14 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Every group that has a replica on this shard: intact, damaged or being created. Or one that it has removed:
-    /// group 0 learns of that a little later.
-    fn known_groups(&self) -> Vec<GroupId> {
+    /// group 0 learns of that a little later. Those come with the number of their tombstone.
+    fn known_groups(&self) -> Vec<(GroupId, Option<ReplicaNumber>)> {
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let intact = self.groups.keys();
-        intact
-            .chain(damaged)
-            .chain(self.membership.left_groups())
-            .collect()
+        let here = intact.chain(damaged).map(|group| (group, None));
+        let left = self.membership.left_groups();
+        let left = left.map(|(group, greatest)| (group, Some(greatest)));
+        left.chain(here).collect()
     }
 }
 

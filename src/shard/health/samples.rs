@@ -7,7 +7,7 @@ use crate::limits::monitor::PEER_SILENT_TICKS;
 use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
-use margay_types::{GroupId, NodeId, Rules, ShardId};
+use margay_types::{GroupId, NodeId, ReplicaNumber, Rules, ShardId};
 use margay_wire::admin::{Formation, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,8 +46,8 @@ pub(crate) struct Inventory {
     /// The number of reasons of `health`, by code.
     pub(crate) reasons: BTreeMap<u16, u64>,
     pub(crate) keyspaces: BTreeMap<String, KeyspaceInventory>,
-    /// The groups that are not lost.
-    pub(crate) known: Vec<GroupId>,
+    /// The groups that have a replica here, or a tombstone with this number.
+    pub(crate) known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }
 
 /// Sums over the replicas of one keyspace.
@@ -180,7 +180,7 @@ impl<S: Seams> Shard<S> {
     /// For the first shard: how many replicas the shards that have `answered` should know, and do not.
     pub(crate) fn lost_count(
         &mut self,
-        known: &BTreeSet<GroupId>,
+        known: &BTreeMap<GroupId, Option<ReplicaNumber>>,
         answered: &BTreeSet<ShardId>,
     ) -> u64 {
         self.lost_replicas(known, answered).len() as u64

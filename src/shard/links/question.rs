@@ -1,6 +1,6 @@
 //! Questions of shard 0 to the other shards of its node, and their answers.
 
-use margay_types::GroupId;
+use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::{
     GroupStatus, HealthReason, LeaderHint, LogsReport, ShardStatus, StatusRequest,
 };
@@ -42,6 +42,6 @@ pub(crate) struct StatusPart {
     pub(crate) more_from: Option<GroupId>,
     /// The problems of the shard.
     pub(crate) health: Vec<HealthReason>,
-    /// Every group that has a replica here: intact, damaged or being born.
-    pub(crate) known: Vec<GroupId>,
+    /// Every group that has a replica here: intact, damaged or being born. Or a tombstone with this number.
+    pub(crate) known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }

@@ -4,12 +4,12 @@ use crate::codes::Code;
 use crate::shard::health::reason;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
-use margay_types::{GroupId, Index, NodeId, Rules, ShardId};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules, ShardId};
 use margay_wire::admin::HealthReason;
-use margay_wire::admin::placement::GroupsOn;
+use margay_wire::admin::placement::{GroupsOn, PlacementsRead};
 use margay_wire::admin::system::{Creation, Creations};
 use margay_wire::refusal::Refusal;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 impl<S: Seams> Shard<S> {
@@ -17,23 +17,35 @@ impl<S: Seams> Shard<S> {
     /// `answered` are checked.
     pub(crate) fn lost_replicas(
         &mut self,
-        known: &BTreeSet<GroupId>,
+        known: &BTreeMap<GroupId, Option<ReplicaNumber>>,
         answered: &BTreeSet<ShardId>,
     ) -> Vec<HealthReason> {
-        let created_up_to = self.membership.manifest.created_up_to;
+        // The manifest passes only entries that create a replica here, and a node gets others by invitation.
+        let taken_up_to = self.membership.pending.taken_up_to;
         let here = self.created_here();
-        let missing = here.iter().filter(|(group, created)| {
-            *created <= created_up_to
-                && answered.contains(&self.home_of(*group))
-                && !known.contains(group)
-                && !self.membership.pending.has(*group)
-        });
-        missing
-            .map(|(group, _)| {
+        let mut reasons = Vec::new();
+        for (group, created) in here.iter().copied() {
+            let home = self.home_of(group);
+            let is_lost = created <= taken_up_to
+                && answered.contains(&home)
+                && !self.membership.pending.has(group)
+                && known.get(&group).is_none_or(|tombstone| {
+                    tombstone.is_some_and(|greatest| self.votes_above(group, greatest))
+                });
+            if is_lost {
                 let text = "its records are lost; keep the other members running".to_owned();
-                reason(self.home_of(*group), Code::LostReplica, Some(*group), text)
-            })
-            .collect()
+                reasons.push(reason(home, Code::LostReplica, Some(group), text));
+            }
+        }
+        reasons
+    }
+
+    /// Does group 0 know a voter on this node with a greater number? Then the group has come back since it left.
+    fn votes_above(&mut self, group: GroupId, greatest: ReplicaNumber) -> bool {
+        let list = self.ask_system(&PlacementsRead::of(vec![group]));
+        let placements = list.into_iter().flat_map(|it| it.placements);
+        let mut voters = placements.flat_map(|it| it.actual.voters);
+        voters.any(|(number, node)| node == self.context.node && number > greatest)
     }
 
     /// The groups that live on this node according to group 0, each with the entry that created it. The result is

@@ -84,9 +84,10 @@ impl Tombstones {
 }
 
 impl<D: Disk> Membership<D> {
-    /// The groups that have removed their replicas here.
-    pub(crate) fn left_groups(&self) -> impl Iterator<Item = GroupId> {
-        self.tombstones.records.keys().copied()
+    /// The groups that have removed their replicas here, each with the greatest number that it had given.
+    pub(crate) fn left_groups(&self) -> impl Iterator<Item = (GroupId, ReplicaNumber)> {
+        let tombstones = self.tombstones.records.values();
+        tombstones.map(|it| (it.group, it.created.replica))
     }
 
     /// A peer has connected, which may know that groups have left this node.

@@ -62,7 +62,7 @@ impl Rescuer<'_> {
         decisions.learn_system(system);
         let mut chosen = Vec::new();
         for group in groups.iter().copied() {
-            let replicas = self.look(&decisions, group, Ballot::default()).await?;
+            let replicas = self.look_for_logs(&decisions, group).await?;
             let is_meant = self.takes_all || group != GroupId::SYSTEM && !replicas.is_empty();
             if is_meant && decisions.is_stuck(group, &replicas) {
                 match decisions.decide(group, replicas) {
@@ -93,6 +93,27 @@ impl Rescuer<'_> {
             self.carry_out(&decisions, run, (group, decision)).await?;
         }
         Ok(has_system)
+    }
+
+    /// The replicas of a group, or none if they were never filled. Who starts such groups again drops those first, as
+    /// the command advises.
+    async fn look_for_logs(
+        &mut self,
+        decisions: &Decisions,
+        group: GroupId,
+    ) -> Result<Vec<Survivor>, String> {
+        let run = Run::new(decisions.cluster(), Ballot::default());
+        let replicas = self.look(decisions, group, run.ballot).await?;
+        let is_stuck = group != GroupId::SYSTEM && decisions.is_stuck(group, &replicas);
+        if !is_stuck || !decisions.are_all_new(group, &replicas) {
+            return Ok(replicas);
+        }
+        if self.takes_all {
+            for replica in &replicas {
+                self.drop_replica(run, group, replica).await?;
+            }
+        }
+        Ok(Vec::new())
     }
 
     /// What the nodes that answer know, and all groups that they know or have.

@@ -1,6 +1,6 @@
 //! `margay recover apply`: lets groups continue with the log of one node each.
 
-use super::choice::{Choice, Wishes};
+use super::choice::{Choice, Wishes, unfilled};
 use super::nodes::Nodes;
 use super::report::Summary;
 use super::scene::{GROUPS_AT_ONCE, Scene};
@@ -252,15 +252,7 @@ fn demand_none(left_out: &[Scene]) -> Outcome {
         return Ok(Exit::Done);
     };
     let count = counted(left_out.len(), "group");
-    let reason = format!("no node that answers has a filled replica of it; left out: {count}");
-    let (group, start) = (first.group, "start the other nodes, with their data");
-    let failure = refused(group, &reason).remedy(start);
-    Err(match first.replicas.first().map(|it| it.remains.node) {
-        None => failure.remedy("if that is lost for good, add --empty"),
-        Some(node) => failure.remedy(format!(
-            "if that is lost for good: `margay recover drop {group} --node {node}`, then add --empty"
-        )),
-    })
+    Err(unfilled(first, &format!("; left out: {count}")))
 }
 
 fn unconfirmed(scenes: &[Scene], kept: &[Kept], lost: &[NodeId], runner: &Runner<'_>) -> Failure {

@@ -91,6 +91,9 @@ impl Wishes {
 
     fn kept<'a>(&self, scene: &'a Scene, nodes: &Nodes) -> Result<&'a Survivor, Failure> {
         let refused = |reason: &str| refused(scene.group, reason);
+        if scene.has_only_new() && scene.best().is_none() {
+            return Err(unfilled(scene, ""));
+        }
         if !scene.are_voters_known() {
             return Err(refused(
                 "no node that answers knows which nodes have a vote: start another one",
@@ -164,6 +167,20 @@ impl Wishes {
         let spread = || homes.cycle().nth(group.number() as usize % 64);
         let named = self.keep.filter(|node| nodes.up.contains_key(node));
         named.or_else(|| spread().copied()).ok_or(failure)
+    }
+}
+
+/// The refusal for a group of which nothing can be kept, with the ways out. `more` is added to the reason.
+pub(super) fn unfilled(scene: &Scene, more: &str) -> Failure {
+    let group = scene.group;
+    let reason = format!("no node that answers has a filled replica of it{more}");
+    let failure = refused(group, reason).remedy("start the other nodes, with their data");
+    match scene.replicas.first().map(|it| it.remains.node) {
+        _ if group == GroupId::SYSTEM => failure,
+        None => failure.remedy("if that is lost for good, add --empty"),
+        Some(node) => failure.remedy(format!(
+            "if that is lost for good: `margay recover drop {group} --node {node}`, then add --empty"
+        )),
     }
 }
 

@@ -318,3 +318,22 @@ fn a_replica_that_waits_for_a_restore_is_not_kept() {
     assert_refused(&wishes(Some(1), &[3]), &replicas, "has not got its state");
     assert_eq!(kept(&wishes(None, &[3]), &replicas), Ok(2));
 }
+
+/// Replica 4 was invited to take the place of replica 1, and then the others fell silent.
+#[test]
+fn if_no_replica_was_filled_the_refusal_names_the_ways_out() {
+    let mut new = replica(1, Whole, 0);
+    (new.is_aside, new.remains.replica) = (true, Some(ReplicaNumber::new(4)));
+    let (replicas, start) = ([new], "start the other nodes, with their data");
+    for keep in [None, Some(1)] {
+        let wishes = wishes(keep, &[2, 3]);
+        assert_refused(&wishes, &replicas, start);
+        assert_refused(&wishes, &replicas, "margay recover drop 7 --node 1");
+    }
+    // Group 0 never starts again empty.
+    let nodes = nodes(&[1]);
+    let system = Scene::new(GroupId::SYSTEM, replicas.to_vec(), &nodes);
+    let said = wishes(None, &[2, 3]).choose(&system, &nodes).unwrap_err();
+    let said = said.to_string() + &Report::new(&system, &nodes).advice;
+    assert!(said.contains(start) && !said.contains("--empty"), "{said}");
+}

@@ -64,7 +64,13 @@ impl Decisions {
         groups.map(|it| it.group)
     }
 
-    /// Would `--all` include the group that has these replicas?
+    /// Were these replicas never filled? `--all` then leaves out their group, until they are dropped.
+    #[must_use]
+    pub fn are_all_new(&self, group: GroupId, replicas: &[Survivor]) -> bool {
+        Scene::new(group, replicas.to_vec(), &self.nodes).has_only_new()
+    }
+
+    /// Does the group that has these replicas need an operator's decision?
     #[must_use]
     pub fn is_stuck(&self, group: GroupId, replicas: &[Survivor]) -> bool {
         let scene = Scene::new(group, replicas.to_vec(), &self.nodes);

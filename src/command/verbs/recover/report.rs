@@ -314,7 +314,7 @@ fn advice_when_stuck(scene: &Scene, nodes: &Nodes) -> String {
              its keyspace goes on:\n  margay recover apply {group} --empty{lost}"
         );
     }
-    if scene.has_only_new() {
+    if scene.has_only_new() && group != GroupId::SYSTEM {
         return format!(
             "The replicas that answer were never filled. {first}Once they are dropped, the group can start again \
              empty:\n  margay recover apply {group} --empty{lost}"

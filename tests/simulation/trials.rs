@@ -50,6 +50,8 @@ fn older_disks_are_put_back_under_all_faults() {
     demand_kept(&[Trial::OlderDisk], 2_000, [1_489, 1_584]);
     // The cluster has grown from one node, so some groups have no other voter.
     demand_kept(&[Trial::OlderDisk, Trial::Nodes], 2_000, [500_062]);
+    // The node was invited to the newest group, and the copy is from before that.
+    demand_kept(&[], 5_000, [3_202_106]);
 }
 
 /// Idle sessions cost few writes, and logs give back the segments that the faults made them take.
@@ -70,6 +72,8 @@ fn clusters_are_recovered_under_all_faults() {
     ));
     assert!(reports.iter().all(|it| it.recoveries > 0));
     assert!(reports.iter().any(|it| it.forks > 0 && it.drops > 0));
+    // One operator reaches only a new replica of a group, which was never filled.
+    demand_kept(&[], 5_000, [3_202_334]);
 }
 
 /// The run that counts what grows with a cluster, in a small size.

@@ -2,6 +2,7 @@
 //!
 //! * `bench` is for the load generator. Its outputs prove that each command is applied exactly once.
 //! * `map` stores byte keys and values, with versions for compare-and-set, and tells watchers of changes.
+//! * `kv` has the data model of etcd: revisions with their history, transactions and leases.
 //! * `lock` has named locks, with waiting and fences.
 //! * `queue` has named work queues, whose items are taken under a lease and acknowledged.
 //!
@@ -13,6 +14,7 @@ extern crate alloc;
 
 pub mod bench;
 mod key;
+pub mod kv;
 pub mod lock;
 pub mod map;
 pub mod options;
@@ -29,10 +31,11 @@ pub fn ready_machines(registry: Registry) -> Registry {
         .machine::<map::Map>("map")
         .machine_by_default::<lock::Locks>("lock")
         .machine_by_default::<queue::Queues>("queue")
+        .machine_by_default::<kv::Kv>("kv")
 }
 
 /// The names under which [`ready_machines`] registers them.
-pub const READY_NAMES: &[&str] = &["bench", "map", "lock", "queue"];
+pub const READY_NAMES: &[&str] = &["bench", "map", "lock", "queue", "kv"];
 
 #[cfg(test)]
 mod tests {
@@ -44,15 +47,15 @@ mod tests {
         let registry = ready_machines(Registry::new());
         assert_eq!(
             registry.names().collect::<Vec<_>>(),
-            ["bench", "map", "lock", "queue"]
+            READY_NAMES
         );
         assert_eq!(registry.takes_options("bench", &[]), Ok(true));
         assert!(registry.takes_options("other", &[]).is_err());
     }
 
     #[test]
-    fn a_program_keeps_its_own_machines_called_lock_and_queue() {
-        for name in ["lock", "queue"] {
+    fn a_program_keeps_its_own_machines_called_like_the_later_ready_ones() {
+        for name in ["lock", "queue", "kv"] {
             let later = ready_machines(Registry::new()).machine::<map::Map>(name);
             let earlier = ready_machines(Registry::new().machine::<map::Map>(name));
             for registry in [later, earlier] {

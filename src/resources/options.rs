@@ -1,7 +1,7 @@
 //! The options of the machines in this crate, by name, so that people can type and read them.
 
 use crate::map::Limits;
-use crate::queue;
+use crate::{kv, queue};
 use alloc::vec::Vec;
 use margay_machine::{Decode, Encode};
 
@@ -55,6 +55,27 @@ fn of_queue(limits: &mut queue::Limits) -> [(&'static str, &mut u64, &'static st
     ]
 }
 
+/// The same of `kv`.
+fn of_kv(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 2] {
+    [
+        ("bytes_max", &mut limits.bytes_max, "most memory for keys, history and leases"),
+        (
+            "history_bytes_max",
+            &mut limits.history_bytes_max,
+            "history beyond which it compacts by itself; 0 for a quarter of bytes_max",
+        ),
+    ]
+}
+
+fn named((name, value, about): (&'static str, &mut u64, &'static str)) -> NamedOption {
+    NamedOption {
+        name,
+        unit: Unit::Bytes,
+        value: *value,
+        about,
+    }
+}
+
 /// Decodes the options of a machine in this crate. Without any bytes, these are the defaults. `None` when there is no
 /// machine with this name, or it cannot decode the bytes.
 #[must_use]
@@ -79,13 +100,14 @@ pub fn named_options(machine: &str, bytes: &[u8]) -> Option<Vec<NamedOption>> {
                 [] => queue::Limits::default(),
                 bytes => queue::Limits::decode(bytes).ok()?,
             };
-            let options = of_queue(&mut limits).map(|(name, value, about)| NamedOption {
-                name,
-                unit: Unit::Bytes,
-                value: *value,
-                about,
-            });
-            Some(options.into())
+            Some(of_queue(&mut limits).map(named).into())
+        }
+        "kv" => {
+            let mut limits = match bytes {
+                [] => kv::Limits::default(),
+                bytes => kv::Limits::decode(bytes).ok()?,
+            };
+            Some(of_kv(&mut limits).map(named).into())
         }
         _ => None,
     }
@@ -114,6 +136,13 @@ pub fn options_bytes(machine: &str, options: &[NamedOption]) -> Vec<u8> {
         "queue" => {
             let mut limits = queue::Limits::default();
             for (name, field, _) in of_queue(&mut limits) {
+                *field = value(name).unwrap_or(*field);
+            }
+            limits.encode(&mut bytes);
+        }
+        "kv" => {
+            let mut limits = kv::Limits::default();
+            for (name, field, _) in of_kv(&mut limits) {
                 *field = value(name).unwrap_or(*field);
             }
             limits.encode(&mut bytes);

@@ -19,7 +19,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 const GROUPS_AT_ONCE: usize = 256;
 
 /// The names of ready machines that a server may have given to its own.
-const REPLACEABLE: [&str; 2] = ["lock", "queue"];
+const REPLACEABLE: [&str; 3] = ["lock", "queue", "kv"];
 
 /// The queue to the driver of a client.
 pub(crate) trait Post: Sync {

@@ -1,0 +1,373 @@
+//! The machine: its state, its commands and its timers.
+
+use super::commands::{
+    Committed, Compact, Grant, Lease, Listen, Moved, Refused, Remaining, Renew, Renewed, Revoke,
+    Stage, Staged, Txn,
+};
+use super::history::{GRACE, History};
+use super::keys::Position;
+use super::leases::{LEASE_BYTES, LeaseTable};
+use super::versions::Versions;
+use super::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
+use crate::shared_bytes::SharedBytes;
+use core::borrow::Borrow;
+use core::time::Duration;
+use margay_machine::{
+    Apply, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
+    TimerKey, era_of, serial_at, shared,
+};
+use serde::{Deserialize, Serialize};
+
+/// One timer serves all leases, so that their number has no limit of its own and one entry ends a bounded number.
+const EXPIRY: TimerKey = (0, 0);
+const GRACE_END: TimerKey = (1, 0);
+const RECLAIM: TimerKey = (2, 0);
+
+/// Changes that one call of a timer reclaims.
+const RECLAIMED_AT_ONCE: usize = 1_000;
+
+/// A call of the timer ends no further lease once it has ended this many leases and keys.
+const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
+
+/// The largest output of a transaction: most of its steps need one byte.
+const COMMITTED_BYTES_MAX: usize = 2_048;
+
+/// The largest output of the other commands, but for `Renew`.
+const OUTPUT_BYTES: usize = 48;
+
+/// The options of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Limits {
+    /// Size limit of keys, history and leases. A full store refuses puts and grants, and nothing else.
+    pub bytes_max: u64,
+    /// With more history than this, the store compacts half of it by itself. 0 means a quarter of `bytes_max`.
+    pub history_bytes_max: u64,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            bytes_max: 2 << 30,
+            history_bytes_max: 0,
+        }
+    }
+}
+
+/// The frozen state of a store.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct State {
+    pub(super) history: History,
+    pub(super) versions: Versions,
+    pub(super) leases: LeaseTable,
+    pub(super) id: u64,
+    /// The era of the last entry; `None` before the first.
+    era: Option<u32>,
+    listeners: shared::Map<u64, ()>,
+    /// The ticket and the piece of each session.
+    staged: shared::Map<u64, (u64, SharedBytes)>,
+}
+
+/// The machine for keyspaces with revisions, transactions and leases.
+#[derive(Debug)]
+pub struct Kv {
+    pub(super) state: State,
+    pub(super) limits: Limits,
+}
+
+impl Kv {
+    pub(super) fn bytes(&self) -> u64 {
+        self.state.versions.bytes() + self.state.leases.count() * LEASE_BYTES
+    }
+
+    pub(super) fn check_room(&self, bytes: u64) -> Result<(), Refused> {
+        match bytes > 0 && self.bytes() + bytes > self.limits.bytes_max {
+            true => Err(Refused::Full),
+            false => Ok(()),
+        }
+    }
+
+    /// Every callback runs inside of this.
+    fn around<T>(
+        &mut self,
+        context: &mut Context<Self>,
+        change: impl FnOnce(&mut Self, &mut Context<Self>) -> T,
+    ) -> T {
+        let before = self.state.history.revision();
+        self.notice_era(context);
+        let output = change(self, context);
+        self.tend_history(context);
+        let revision = self.state.history.revision();
+        if revision > before && !self.state.listeners.is_empty() {
+            let listeners = self.state.listeners.iter().map(|(id, ())| SessionId::new(*id));
+            // A listener that misses it asks again by itself.
+            let _ = context.publish_to(listeners, &Moved(revision));
+        }
+        output
+    }
+
+    fn notice_era(&mut self, context: &mut Context<Self>) {
+        let era = era_of(context.serial());
+        match self.state.era.replace(era) {
+            None => self.state.id = context.random().max(1),
+            Some(known) if known == era => {}
+            Some(_) => {
+                self.state.history.bump(serial_at(context.serial(), 0));
+                set_timer(context, RECLAIM, Duration::ZERO);
+            }
+        }
+    }
+
+    fn tend_history(&mut self, context: &mut Context<Self>) {
+        let State { history, versions, .. } = &mut self.state;
+        let history_bytes_max = match self.limits.history_bytes_max {
+            0 => self.limits.bytes_max / 4,
+            bytes => bytes,
+        };
+        if versions.history_bytes() > history_bytes_max
+            && !versions.has_changes_before(history.floor())
+            && let Some((oldest, _)) = versions.changes(Position::default()).next()
+        {
+            history.compact_half(oldest.revision);
+        }
+        if history.begin_grace() {
+            set_timer(context, GRACE_END, GRACE);
+        }
+    }
+
+    /// Writers help, so that reclaiming keeps up with any number of them.
+    fn commit(&mut self, txn: &Txn<'_>) -> Result<Committed, Refused> {
+        let committed = self.transact(txn)?;
+        let count = (2 * committed.changes as usize).min(RECLAIMED_AT_ONCE);
+        self.state.versions.reclaim(self.state.history.floor(), count);
+        Ok(committed)
+    }
+
+    fn reclaim(&mut self, context: &mut Context<Self>) {
+        let floor = self.state.history.floor();
+        self.state.versions.reclaim(floor, RECLAIMED_AT_ONCE);
+        if self.state.versions.has_changes_before(floor) {
+            set_timer(context, RECLAIM, Duration::ZERO);
+        }
+    }
+
+    fn expire(&mut self, context: &mut Context<Self>) {
+        let mut ended = 0;
+        while ended < EXPIRED_AT_ONCE
+            && let Some((deadline_ns, id)) = self.state.leases.first()
+            && deadline_ns <= context.time().number()
+        {
+            ended += 1 + self.end_lease(id);
+        }
+        self.time_first_lease(context);
+    }
+
+    /// Renewals leave the timer alone: if it comes too early, it is set again.
+    fn time_first_lease(&self, context: &mut Context<Self>) {
+        if let Some((deadline_ns, _)) = self.state.leases.first() {
+            let left_ns = deadline_ns.saturating_sub(context.time().number());
+            set_timer(context, EXPIRY, Duration::from_nanos(left_ns));
+        }
+    }
+
+    fn grant(&mut self, grant: Grant, context: &mut Context<Self>) -> Result<Lease, Refused> {
+        if grant.ttl_seconds > TTL_SECONDS_MAX {
+            return Err(Refused::TtlTooLong);
+        }
+        self.check_room(LEASE_BYTES)?;
+        let mut id = grant.id;
+        while id == 0 || (grant.id == 0 && self.state.leases.key_count(id).is_some()) {
+            id = (context.random() >> 1).cast_signed();
+        }
+        let ttl_seconds = grant.ttl_seconds.max(TTL_SECONDS_MIN);
+        self.state.leases.grant(id, ttl_seconds, context.time().number())?;
+        self.time_first_lease(context);
+        Ok(self.lease(id, context))
+    }
+
+    fn lease(&self, id: i64, context: &Context<Self>) -> Lease {
+        let remaining = self.state.leases.remaining(id, context.time().number());
+        Lease {
+            revision: self.state.history.revision(),
+            id,
+            ttl_seconds: remaining.map_or(0, |(ttl_seconds, _)| ttl_seconds),
+            remaining_seconds: remaining.map(|(_, seconds)| seconds),
+        }
+    }
+}
+
+fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
+    // There are three timers, none is too far ahead, and no group without timers gets this machine.
+    let _ = context.schedule(key, after, None);
+}
+
+/// The machine takes no commands without a session.
+fn session_of<C>(commit: &Commit<C>) -> u64 {
+    commit.session.map_or(0, SessionId::number)
+}
+
+impl Machine for Kv {
+    type Options = Limits;
+    type Event = Moved;
+    const NAME: Option<&'static str> = Some("kv");
+
+    fn new(limits: Limits) -> Self {
+        Self::restore(limits, State::default())
+    }
+
+    fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
+        self.around(context, |kv, _| {
+            kv.state.listeners.remove(&session.number());
+            kv.state.staged.remove(&session.number());
+        });
+    }
+
+    fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
+        self.around(context, |kv, context| match key {
+            EXPIRY => kv.expire(context),
+            GRACE_END => {
+                kv.state.history.end_grace();
+                kv.reclaim(context);
+            }
+            _ => kv.reclaim(context),
+        });
+    }
+
+    fn fullness(&self) -> Option<Fullness> {
+        Some(Fullness::new(self.bytes()).limited(self.bytes(), self.limits.bytes_max))
+    }
+}
+
+impl Apply<Txn<'_>> for Kv {
+    type Output = Result<Committed, Refused>;
+    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
+
+    fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, _| kv.commit(&commit.command))
+    }
+}
+
+impl Apply<Stage<'_>> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+
+    fn apply(&mut self, commit: Commit<Stage<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| {
+            let (staged, session) = (&mut kv.state.staged, session_of(&commit));
+            if staged.len() >= STAGED_MAX && !staged.contains_key(&session) {
+                return Err(Refused::NotStaged);
+            }
+            staged.insert(session, (context.serial(), commit.command.0.into()));
+            Ok(context.serial())
+        })
+    }
+}
+
+impl Apply<Staged<'_>> for Kv {
+    type Output = Result<Committed, Refused>;
+    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
+
+    fn apply(&mut self, commit: Commit<Staged<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, _| {
+            let Staged(ticket, rest) = commit.command;
+            let staged = kv.state.staged.take(&session_of(&commit));
+            let (_, first) = staged.filter(|it| it.0 == ticket).ok_or(Refused::NotStaged)?;
+            let bytes = [first.borrow(), rest].concat();
+            kv.commit(&Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?)
+        })
+    }
+}
+
+impl Apply<Grant> for Kv {
+    type Output = Result<Lease, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+
+    fn apply(&mut self, commit: Commit<Grant>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| kv.grant(commit.command, context))
+    }
+}
+
+impl Apply<Revoke> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Revoke>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, _| {
+            let Revoke(id) = commit.command;
+            kv.state.leases.key_count(id).ok_or(Refused::NoLease)?;
+            kv.end_lease(id);
+            Ok(kv.state.history.revision())
+        })
+    }
+}
+
+impl Apply<Renew> for Kv {
+    type Output = Result<Renewed, Refused>;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Renew>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, _| {
+            let Renew(ids) = &commit.command;
+            if ids.len() > RENEWALS_MAX {
+                return Err(Refused::TooLarge);
+            }
+            let renew = |id: &i64| kv.state.leases.renew(*id, commit.time.number()).unwrap_or(0);
+            Ok(Renewed {
+                ttl_seconds: ids.iter().map(renew).collect(),
+                revision: kv.state.history.revision(),
+            })
+        })
+    }
+}
+
+impl Apply<Remaining> for Kv {
+    type Output = Lease;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Remaining>, context: &mut Context<Self>) -> Lease {
+        self.around(context, |kv, context| kv.lease(commit.command.0, context))
+    }
+}
+
+impl Apply<Compact> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Compact>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, _| {
+            kv.state.history.compact(commit.command.0)?;
+            Ok(kv.state.history.revision())
+        })
+    }
+}
+
+impl Apply<Listen> for Kv {
+    type Output = u64;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Listen>, context: &mut Context<Self>) -> u64 {
+        self.around(context, |kv, _| {
+            kv.state.listeners.remove(&session_of(&commit));
+            if commit.command.0 {
+                kv.state.listeners.insert(session_of(&commit), ());
+            }
+            kv.state.history.revision()
+        })
+    }
+}
+
+impl Residual for Kv {
+    type Frozen = State;
+
+    fn freeze(&self) -> State {
+        self.state.clone()
+    }
+
+    fn restore(limits: Limits, state: State) -> Self {
+        Self { state, limits }
+    }
+}

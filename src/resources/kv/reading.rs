@@ -1,0 +1,220 @@
+//! The answers to queries, and the ids of all operations. No answer takes long, or is too large for a frame.
+
+use super::commands::{
+    Committed, Compact, Grant, Listen, Refused, Remaining, Renew, Revoke, Stage, Staged, Txn,
+};
+use super::keys::Position;
+use super::machine::Kv;
+use super::queries::{
+    At, Attached, Change, ChangePage, Changes, Check, Leases, Page, Pair, Range, Standing, Status,
+    Value,
+};
+use super::versions::Version;
+use crate::shared_bytes::SharedBytes;
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use margay_machine::{Answer, View, operations};
+
+operations! { Kv {
+    command 1 Txn<'_>;
+    command 2 Stage<'_>;
+    command 3 Staged<'_>;
+    command 4 Grant;
+    command 5 Revoke;
+    command 6 Renew;
+    command 7 Remaining;
+    command 8 Compact;
+    command 9 Listen;
+    query 1 Range<'_>;
+    query 2 Changes<'_>;
+    query 3 Value<'_>;
+    query 4 Check<'_>;
+    query 5 Leases;
+    query 6 Attached<'_>;
+    query 7 Status;
+    residual
+} }
+
+/// A page ends when it has this many bytes. Test: `pages_of_a_pinned_state_add_up_to_it`.
+const PAGE_BYTES_MAX: usize = 512 << 10;
+
+/// A page ends when it has looked at this many keys or changes. Test: `pages_of_a_pinned_state_add_up_to_it`.
+const PAGE_VISITS_MAX: usize = 2_048;
+
+/// A pair has at most this much of its value. Test: `a_large_transaction_comes_in_two_pieces`.
+const VALUE_HEAD_BYTES_MAX: usize = 128 << 10;
+
+/// The encoded numbers of a pair have at most this many bytes.
+const PAIR_OVERHEAD_BYTES: usize = 64;
+
+fn pair<'a>(key: &'a SharedBytes, version: &'a Version, has_value: bool) -> Pair<'a> {
+    let value = if has_value { version.value() } else { &[] };
+    Pair {
+        key: key.borrow(),
+        position: version.position,
+        created: version.created,
+        version: version.number,
+        lease: version.lease,
+        value: &value[..value.len().min(VALUE_HEAD_BYTES_MAX)],
+        value_bytes: value.len() as u64,
+    }
+}
+
+const fn pair_bytes(pair: &Pair<'_>) -> usize {
+    pair.key.len() + pair.value.len() + PAIR_OVERHEAD_BYTES
+}
+
+fn fill<'a>(
+    page: &mut Page<'a>,
+    range: &Range<'_>,
+    found: impl Iterator<Item = (&'a SharedBytes, Option<&'a Version>)>,
+) {
+    let mut bytes = 0;
+    for (visits, (key, version)) in found.enumerate() {
+        if visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX {
+            page.next = Some(key.borrow());
+            return;
+        }
+        let Some(version) = version else { continue };
+        page.count += 1;
+        if page.count <= range.pairs_max {
+            let pair = pair(key, version, range.has_values);
+            bytes += pair_bytes(&pair);
+            page.pairs.push(pair);
+        }
+    }
+}
+
+impl Answer<Range<'_>> for Kv {
+    type Output<'a> = Result<Page<'a>, Refused>;
+
+    fn answer<'a>(&'a self, range: Range<'_>, _: &View) -> Self::Output<'a> {
+        let (history, versions) = (&self.state.history, &self.state.versions);
+        let now = Position::after(history.revision());
+        let before = match range.at {
+            At::Now => now,
+            At::Revision(revision) => history.check_revision(revision).map(|()| Position::after(revision))?,
+            At::Before(position) => history.check_position(position).map(|()| position)?,
+        };
+        let mut page = Page {
+            revision: history.revision(),
+            before,
+            pairs: Vec::new(),
+            count: 0,
+            next: None,
+        };
+        if before == now {
+            let living = versions.living(range.keys, range.from);
+            fill(&mut page, &range, living.map(|(key, version)| (key, Some(version))));
+        } else {
+            fill(&mut page, &range, versions.before(range.keys, range.from, before));
+        }
+        Ok(page)
+    }
+}
+
+impl Answer<Changes<'_>> for Kv {
+    type Output<'a> = Result<ChangePage<'a>, Refused>;
+
+    fn answer<'a>(&'a self, query: Changes<'_>, _: &View) -> Self::Output<'a> {
+        let (history, versions) = (&self.state.history, &self.state.versions);
+        history.check_position(query.from)?;
+        let end = Position::after(history.revision().min(query.through)).max(query.from);
+        let (mut changes, mut next, mut bytes) = (Vec::new(), end, 0);
+        let listed = versions.changes(query.from).take_while(|(it, _)| **it < end);
+        for (visits, (position, key)) in listed.enumerate() {
+            if visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX {
+                next = *position;
+                break;
+            }
+            if !query.keys.contains(key.borrow()) {
+                continue;
+            }
+            let version = versions.made_at(key, *position);
+            let version = version.expect("a change above the floor has its version");
+            let previous = (query.has_previous && version.number != 1)
+                .then(|| versions.previous(key, *position))
+                .flatten();
+            let change = Change {
+                pair: pair(key, version, true),
+                previous: previous.map(|it| pair(key, it, true)),
+            };
+            bytes += pair_bytes(&change.pair) + change.previous.as_ref().map_or(0, pair_bytes);
+            changes.push(change);
+        }
+        Ok(ChangePage {
+            revision: history.revision(),
+            changes,
+            next,
+        })
+    }
+}
+
+impl Answer<Value<'_>> for Kv {
+    type Output<'a> = Result<&'a [u8], Refused>;
+
+    fn answer<'a>(&'a self, query: Value<'_>, _: &View) -> Self::Output<'a> {
+        let history = &self.state.history;
+        if query.position.revision > history.revision() {
+            return Err(Refused::FutureRevision);
+        }
+        let version = self.state.versions.made_at(&query.key.into(), query.position);
+        let value = version.ok_or(Refused::Compacted(history.compacted()))?.value();
+        let offset = usize::try_from(query.offset).unwrap_or(usize::MAX);
+        let rest = value.get(offset..).unwrap_or_default();
+        Ok(&rest[..rest.len().min(PAGE_BYTES_MAX)])
+    }
+}
+
+impl Answer<Check<'_>> for Kv {
+    type Output<'a> = Result<Committed, Refused>;
+
+    fn answer(&self, Check(txn): Check<'_>, _: &View) -> Result<Committed, Refused> {
+        let taken = self.plan(&txn)?;
+        Ok(Committed {
+            revision: self.state.history.revision(),
+            changes: 0,
+            steps: taken.iter().map(|(_, has_held)| u32::from(*has_held)).collect(),
+        })
+    }
+}
+
+impl Answer<Leases> for Kv {
+    type Output<'a> = Vec<i64>;
+
+    fn answer(&self, Leases(from): Leases, _: &View) -> Vec<i64> {
+        self.state.leases.ids(from).take(PAGE_VISITS_MAX).collect()
+    }
+}
+
+impl Answer<Attached<'_>> for Kv {
+    type Output<'a> = Vec<&'a [u8]>;
+
+    fn answer<'a>(&'a self, Attached(id, from): Attached<'_>, _: &View) -> Vec<&'a [u8]> {
+        let mut bytes = 0;
+        let keys = self.state.leases.keys(id, from).map(Borrow::<[u8]>::borrow);
+        let page = keys.take(PAGE_VISITS_MAX).take_while(|key| {
+            bytes += key.len();
+            bytes <= PAGE_BYTES_MAX
+        });
+        page.collect()
+    }
+}
+
+impl Answer<Status> for Kv {
+    type Output<'a> = Standing;
+
+    fn answer(&self, _: Status, _: &View) -> Standing {
+        let state = &self.state;
+        Standing {
+            id: state.id,
+            revision: state.history.revision(),
+            compacted: state.history.compacted(),
+            bytes: self.bytes(),
+            history_bytes: state.versions.history_bytes(),
+            bytes_max: self.limits.bytes_max,
+            keys: state.versions.key_count(),
+            leases: state.leases.count(),
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Why a call fails, in gRPC's codes and etcd's words. Clients match those words exactly.
+
+use hyper::StatusCode;
+use margay_client::{ClientError, Conclusion, Refusal, SubmitError};
+use margay_resources::kv::Refused;
+use std::borrow::Cow;
+
+pub(super) type Result<T> = std::result::Result<T, Failure>;
+
+/// The status codes of gRPC that a door uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Code {
+    Canceled = 1,
+    InvalidArgument = 3,
+    NotFound = 5,
+    ResourceExhausted = 8,
+    FailedPrecondition = 9,
+    OutOfRange = 11,
+    Unimplemented = 12,
+    Unavailable = 14,
+}
+
+impl Code {
+    pub(super) const fn http_status(self) -> StatusCode {
+        match self {
+            Self::InvalidArgument | Self::FailedPrecondition | Self::OutOfRange => StatusCode::BAD_REQUEST,
+            Self::Canceled => StatusCode::REQUEST_TIMEOUT,
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+            Self::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+            Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Failure {
+    pub(super) code: Code,
+    pub(super) message: Cow<'static, str>,
+}
+
+macro_rules! known {
+    ($($name:ident: $code:ident, $text:literal;)*) => {
+        $(pub(super) const $name: Failure = Failure {
+            code: Code::$code,
+            message: Cow::Borrowed(concat!("etcdserver: ", $text)),
+        };)*
+    };
+}
+
+known! {
+    EMPTY_KEY: InvalidArgument, "key is not provided";
+    NO_KEY: InvalidArgument, "key not found";
+    VALUE_PROVIDED: InvalidArgument, "value is provided";
+    LEASE_PROVIDED: InvalidArgument, "lease is provided";
+    INVALID_SORT: InvalidArgument, "invalid sort option";
+    TOO_MANY_OPERATIONS: InvalidArgument, "too many operations in txn request";
+    DUPLICATE_KEY: InvalidArgument, "duplicate key given in txn request";
+    TOO_LARGE: InvalidArgument, "request is too large";
+    COMPACTED: OutOfRange, "mvcc: required revision has been compacted";
+    FUTURE_REVISION: OutOfRange, "mvcc: required revision is a future revision";
+    TTL_TOO_LONG: OutOfRange, "too large lease TTL";
+    NO_LEASE: NotFound, "requested lease not found";
+    LEASE_EXISTS: FailedPrecondition, "lease already exists";
+    NO_AUTHENTICATION: FailedPrecondition, "authentication is not enabled";
+    NO_SPACE: ResourceExhausted, "mvcc: database space exceeded";
+    TOO_MANY: ResourceExhausted, "too many requests";
+    NO_LEADER: Unavailable, "no leader";
+    TIMED_OUT: Unavailable, "request timed out";
+    GONE: Canceled, "request canceled";
+}
+
+impl Failure {
+    pub(super) fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
+        Self {
+            code,
+            message: message.into(),
+        }
+    }
+}
+
+impl From<Refused> for Failure {
+    fn from(refused: Refused) -> Self {
+        match refused {
+            Refused::Compacted(_) => COMPACTED,
+            Refused::FutureRevision => FUTURE_REVISION,
+            Refused::NoKey => NO_KEY,
+            Refused::NoLease => NO_LEASE,
+            Refused::LeaseExists => LEASE_EXISTS,
+            Refused::TtlTooLong => TTL_TOO_LONG,
+            Refused::Full => NO_SPACE,
+            Refused::TooLarge => TOO_LARGE,
+            Refused::NotStaged => TOO_MANY,
+            _ => Self::new(Code::FailedPrecondition, refused.to_string()),
+        }
+    }
+}
+
+impl From<ClientError> for Failure {
+    /// Only `request timed out` may stand for a command that was applied.
+    fn from(error: ClientError) -> Self {
+        if error.conclusion() == Conclusion::Unknown {
+            TIMED_OUT
+        } else if let ClientError::Refused(Refusal::NoSpace { .. }) = error {
+            NO_SPACE
+        } else if let ClientError::Submit(SubmitError::TooLarge { .. })
+        | ClientError::Refused(Refusal::CommandTooLarge { .. }) = error
+        {
+            TOO_LARGE
+        } else {
+            NO_LEADER
+        }
+    }
+}

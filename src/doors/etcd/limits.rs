@@ -1,0 +1,52 @@
+//! The limits of a door. Those of the store itself are in the machine `kv`.
+
+use std::time::Duration;
+
+/// A larger write gets `request is too large`, as from etcd.
+pub(super) const WRITE_BYTES_MAX: usize = 3 << 19;
+
+/// A larger message gets `ResourceExhausted`, as from etcd.
+pub(super) const MESSAGE_BYTES_MAX: usize = 2 << 20;
+
+/// The same for its JSON, which is longer.
+pub(super) const JSON_BYTES_MAX: usize = 4 << 20;
+
+/// Comparisons or operations of one branch. A nested transaction gets what its parent has left.
+pub(super) const TXN_OPERATIONS_MAX: usize = 128;
+
+/// A larger answer, or revision of a watch, gets `request is too large`.
+pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+/// Requests and answers up to this size take nothing of the room, so large ones cannot shut them out.
+pub(super) const SMALL_BYTES_MAX: usize = 32 << 10;
+
+/// The room that all larger ones share. Without room, a request gets `too many requests`, and a watch waits.
+pub(super) const ROOM_BYTES_MAX: usize = 1 << 30;
+
+/// A client that takes this long for a request, or for the next piece of a large answer, loses its stream.
+pub(super) const STALL: Duration = Duration::from_secs(30);
+
+/// Further connections wait in the kernel's queue.
+pub(super) const CONNECTIONS_MAX: usize = 16_384;
+
+/// Streams of one HTTP/2 connection. Its client waits before it opens more.
+pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;
+
+/// Calls under way, of each of three kinds: single requests, watch streams, and all that renews a lease. More get
+/// `too many requests`.
+pub(super) const CALLS_MAX: usize = 16_384;
+
+/// Watchers of a door. More are created and cancelled at once.
+pub(super) const WATCHERS_MAX: usize = 200_000;
+
+/// The same for the bytes of their keys.
+pub(super) const WATCHED_BYTES_MAX: usize = 64 << 20;
+
+/// The newest events, which the door keeps for all watchers. One that is further behind asks the store for itself.
+pub(super) const RING_BYTES_MAX: usize = 64 << 20;
+
+/// Later pages that are asked for at once. Other scans wait, so that the shard has time for short requests.
+pub(super) const SCANS_MAX: usize = 4;
+
+/// A store that has not answered for this long counts as having no leader.
+pub(super) const LEADERLESS: Duration = Duration::from_secs(3);

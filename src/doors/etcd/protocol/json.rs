@@ -1,0 +1,154 @@
+//! Messages as etcd's gateway has them: bytes in base64, numbers as strings, enums by name, and no defaults.
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use bytes::Bytes;
+use serde_json::Value;
+
+/// A field or a message. Reading fails with what was expected.
+pub(in crate::etcd) trait Json: Default + PartialEq {
+    fn write(&self) -> Value;
+    fn read(value: &Value) -> Result<Self, String>;
+
+    /// Like `write`, for an enum with these names.
+    fn write_named(&self, _: &[&str]) -> Value {
+        self.write()
+    }
+
+    /// Like `read`, for an enum with these names.
+    fn read_named(value: &Value, _: &[&str]) -> Result<Self, String> {
+        Self::read(value)
+    }
+}
+
+/// Whether a name in a request means this field, as `range_end` and `rangeEnd` both do.
+pub(super) fn is_name_of(given: &str, field: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes().filter(|it| *it != b'_').map(|it| it.to_ascii_lowercase())
+    }
+    letters(given).eq(letters(field))
+}
+
+fn number<T: std::str::FromStr>(value: &Value) -> Result<T, String> {
+    let parsed = match value.as_str() {
+        Some(text) => text.parse(),
+        None => value.to_string().parse(),
+    };
+    parsed.map_err(|_| "expected a whole number".to_owned())
+}
+
+macro_rules! wide_numbers {
+    ($($number:ty),*) => {$(
+        impl Json for $number {
+            fn write(&self) -> Value {
+                self.to_string().into()
+            }
+
+            fn read(value: &Value) -> Result<Self, String> {
+                number(value)
+            }
+        }
+    )*};
+}
+
+wide_numbers!(i64, u64);
+
+impl Json for i32 {
+    fn write(&self) -> Value {
+        (*self).into()
+    }
+
+    fn read(value: &Value) -> Result<Self, String> {
+        number(value)
+    }
+
+    fn write_named(&self, names: &[&str]) -> Value {
+        let name = usize::try_from(*self).ok().and_then(|at| names.get(at));
+        name.map_or_else(|| self.write(), |name| (*name).into())
+    }
+
+    fn read_named(value: &Value, names: &[&str]) -> Result<Self, String> {
+        match (0..).zip(names).find(|(_, name)| value == **name) {
+            Some((number, _)) => Ok(number),
+            None => number(value).map_err(|_| format!("expected one of {}", names.join(", "))),
+        }
+    }
+}
+
+impl Json for bool {
+    fn write(&self) -> Value {
+        (*self).into()
+    }
+
+    fn read(value: &Value) -> Result<Self, String> {
+        value.as_bool().ok_or_else(|| "expected true or false".to_owned())
+    }
+}
+
+impl Json for String {
+    fn write(&self) -> Value {
+        self.as_str().into()
+    }
+
+    fn read(value: &Value) -> Result<Self, String> {
+        Ok(value.as_str().ok_or("expected a string")?.to_owned())
+    }
+}
+
+impl Json for Bytes {
+    fn write(&self) -> Value {
+        STANDARD.encode(self).into()
+    }
+
+    fn read(value: &Value) -> Result<Self, String> {
+        // The alphabet for URLs is taken, too, and the line ends that the program `base64` writes.
+        let standard = |letter: u8| match letter {
+            b'-' => Some(b'+'),
+            b'_' => Some(b'/'),
+            b'=' | b'\n' | b'\r' => None,
+            _ => Some(letter),
+        };
+        let text = value.as_str().ok_or("expected a string in base64")?;
+        let bytes = STANDARD_NO_PAD.decode(text.bytes().filter_map(standard).collect::<Vec<_>>());
+        Ok(bytes.map_err(|_| "expected a string in base64")?.into())
+    }
+}
+
+impl<T: Json> Json for Vec<T> {
+    fn write(&self) -> Value {
+        self.write_named(&[])
+    }
+
+    fn read(value: &Value) -> Result<Self, String> {
+        Self::read_named(value, &[])
+    }
+
+    fn write_named(&self, names: &[&str]) -> Value {
+        self.iter().map(|it| it.write_named(names)).collect()
+    }
+
+    fn read_named(value: &Value, names: &[&str]) -> Result<Self, String> {
+        let items = value.as_array().ok_or("expected a list")?;
+        items.iter().map(|it| T::read_named(it, names)).collect()
+    }
+}
+
+impl<T: Json> Json for Option<T> {
+    fn write(&self) -> Value {
+        self.as_ref().map_or(Value::Null, T::write)
+    }
+
+    fn read(value: &Value) -> Result<Self, String> {
+        T::read(value).map(Some)
+    }
+}
+
+impl<T: Json> Json for Box<T> {
+    fn write(&self) -> Value {
+        T::write(self)
+    }
+
+    fn read(value: &Value) -> Result<Self, String> {
+        T::read(value).map(Box::new)
+    }
+}

@@ -1,0 +1,27 @@
+//! etcd's messages, and how they travel: as frames of gRPC, or as JSON.
+
+mod incoming;
+mod json;
+pub(super) mod messages;
+mod outgoing;
+
+pub(super) use incoming::Inlet;
+pub(super) use json::Json;
+pub(super) use outgoing::{Body, Outlet, answer, plain, refusal, stream};
+
+/// A request or a response.
+pub(super) trait Message: prost::Message + Json + 'static {}
+
+impl<T: prost::Message + Json + 'static> Message for T {}
+
+/// How the messages of a call are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dialect {
+    /// Each has a flag for compression and four bytes of length before it. Trailers tell how the call ended.
+    Grpc,
+    /// Objects follow each other.
+    Json,
+}
+
+/// The bytes before a message of gRPC.
+const PREFIX_BYTES: usize = 5;

@@ -1,0 +1,245 @@
+//! Writes the messages of a call, and how it ends.
+//!
+//! A large message is handed to the connection in small copies. So its memory can be taken back from a client that
+//! stops reading.
+
+use super::{Dialect, Message, PREFIX_BYTES};
+use crate::etcd::failure::{Failure, GONE, Result};
+use crate::etcd::limits::{SMALL_BYTES_MAX, STALL};
+use crate::etcd::room::Share;
+use bytes::Bytes;
+use hyper::body::{Frame, SizeHint};
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::{Response, StatusCode};
+use serde_json::{Value, json};
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+const GRPC: &str = "application/grpc";
+const JSON: &str = "application/json";
+
+/// Larger messages are encoded by another thread, so that they hold up nobody.
+const ENCODED_HERE_BYTES_MAX: usize = 1 << 20;
+
+/// The body of a response.
+#[derive(Default)]
+pub(in crate::etcd) struct Body {
+    data: Option<Bytes>,
+    trailers: Option<HeaderMap>,
+    /// `None` ends it. If the sender goes without that, the client must not take what it has for whole.
+    rest: Option<Receiver<Option<Frame<Bytes>>>>,
+}
+
+impl hyper::body::Body for Body {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        if let Some(rest) = &mut self.rest {
+            let frame = ready!(rest.poll_recv(context));
+            return Poll::Ready(frame.ok_or_else(|| io::ErrorKind::TimedOut.into()).transpose());
+        }
+        let data = self.data.take().map(Frame::data);
+        Poll::Ready(data.or_else(|| self.trailers.take().map(Frame::trailers)).map(Ok))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.data.is_none() && self.trailers.is_none() && self.rest.is_none()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match (&self.data, &self.trailers) {
+            (Some(data), None) => SizeHint::with_exact(data.len() as u64),
+            _ => SizeHint::new(),
+        }
+    }
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+/// A response that is no part of a call.
+pub(in crate::etcd) fn plain(status: StatusCode, content_type: &'static str, text: impl Into<Bytes>) -> Response<Body> {
+    let body = Body {
+        data: Some(text.into()),
+        ..Body::default()
+    };
+    response(status, content_type, body)
+}
+
+/// The response of a call that has failed before its first message.
+pub(in crate::etcd) fn refusal(dialect: Dialect, failure: &Failure) -> Response<Body> {
+    if dialect == Dialect::Json {
+        return plain(failure.code.http_status(), JSON, error(failure).to_string());
+    }
+    let mut response = response(StatusCode::OK, GRPC, Body::default());
+    response.headers_mut().extend(trailers(Some(failure)));
+    response
+}
+
+/// The response of a call with one message. `share` has paid for it.
+pub(in crate::etcd) fn answer<M: Message>(dialect: Dialect, message: M, share: Share) -> Response<Body> {
+    if message.encoded_len() > SMALL_BYTES_MAX {
+        let (mut outlet, response) = stream(dialect);
+        outlet.is_stream = false;
+        tokio::spawn(async move {
+            let sent = outlet.send(message).await;
+            drop(share);
+            outlet.end(sent).await;
+        });
+        return response;
+    }
+    let data = encode(dialect, &message, false);
+    match dialect {
+        Dialect::Json => plain(StatusCode::OK, JSON, data),
+        Dialect::Grpc => {
+            let mut response = plain(StatusCode::OK, GRPC, data);
+            response.body_mut().trailers = Some(trailers(None));
+            response
+        }
+    }
+}
+
+/// The response of a call with any number of messages.
+pub(in crate::etcd) fn stream(dialect: Dialect) -> (Outlet, Response<Body>) {
+    let (sender, receiver) = channel(2);
+    let body = Body {
+        rest: Some(receiver),
+        ..Body::default()
+    };
+    let outlet = Outlet {
+        sender,
+        dialect,
+        is_stream: true,
+        is_in_message: false,
+    };
+    let content_type = if dialect == Dialect::Grpc { GRPC } else { JSON };
+    (outlet, response(StatusCode::OK, content_type, body))
+}
+
+/// Where the messages of a response go.
+pub(in crate::etcd) struct Outlet {
+    sender: Sender<Option<Frame<Bytes>>>,
+    dialect: Dialect,
+    is_stream: bool,
+    is_in_message: bool,
+}
+
+impl Outlet {
+    /// Waits until the connection has taken the message: for ever if it is small.
+    pub(in crate::etcd) async fn send<M: Message>(&mut self, message: M) -> Result<()> {
+        let (dialect, is_stream, bytes) = (self.dialect, self.is_stream, message.encoded_len());
+        let encoded = move || encode(dialect, &message, is_stream);
+        if bytes <= SMALL_BYTES_MAX {
+            return self.put(Frame::data(encoded().into())).await;
+        }
+        self.is_in_message = true;
+        let encoded = match bytes > ENCODED_HERE_BYTES_MAX {
+            true => spawn_blocking(encoded).await.map_err(|_| GONE)?,
+            false => { encoded }(),
+        };
+        // Some clients of the gateway take each chunk of a stream for a message.
+        let is_whole = dialect == Dialect::Json && is_stream;
+        for piece in encoded.chunks(if is_whole { encoded.len() } else { SMALL_BYTES_MAX }) {
+            let piece = Frame::data(Bytes::copy_from_slice(piece));
+            timeout(STALL, self.put(piece)).await.map_err(|_| GONE)??;
+        }
+        self.is_in_message = false;
+        Ok(())
+    }
+
+    /// Waits until the client has gone.
+    pub(in crate::etcd) fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let sender = self.sender.clone();
+        async move { sender.closed().await }
+    }
+
+    pub(in crate::etcd) async fn end(self, result: Result<()>) {
+        if self.is_in_message {
+            return;
+        }
+        let last = match (self.dialect, result.err()) {
+            (Dialect::Grpc, failure) => Some(Frame::trailers(trailers(failure.as_ref()))),
+            (Dialect::Json, failure) => {
+                failure.map(|it| Frame::data(format!("{}\n", json!({"error": error(&it)})).into()))
+            }
+        };
+        for frame in last.into_iter().map(Some).chain([None]) {
+            if !matches!(timeout(STALL, self.sender.send(frame)).await, Ok(Ok(()))) {
+                return;
+            }
+        }
+    }
+
+    async fn put(&self, frame: Frame<Bytes>) -> Result<()> {
+        self.sender.send(Some(frame)).await.map_err(|_| GONE)
+    }
+}
+
+fn encode<M: Message>(dialect: Dialect, message: &M, is_stream: bool) -> Vec<u8> {
+    match dialect {
+        Dialect::Json if is_stream => format!("{{\"result\":{}}}\n", message.write()).into_bytes(),
+        Dialect::Json => message.write().to_string().into_bytes(),
+        Dialect::Grpc => {
+            let bytes = message.encoded_len();
+            let mut frame = Vec::with_capacity(PREFIX_BYTES + bytes);
+            frame.push(0);
+            frame.extend(u32::try_from(bytes).expect("answers have a limit").to_be_bytes());
+            message.encode(&mut frame).expect("a vector grows");
+            frame
+        }
+    }
+}
+
+fn error(failure: &Failure) -> Value {
+    json!({"code": failure.code as u8, "message": failure.message})
+}
+
+fn trailers(failure: Option<&Failure>) -> HeaderMap {
+    let mut trailers = HeaderMap::with_capacity(2);
+    let Some(failure) = failure else {
+        trailers.insert("grpc-status", HeaderValue::from_static("0"));
+        return trailers;
+    };
+    trailers.insert("grpc-status", (failure.code as u16).into());
+    let escaped = |byte: u8| match byte {
+        b' '..=b'~' if byte != b'%' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    let message: String = failure.message.bytes().map(escaped).collect();
+    trailers.insert("grpc-message", message.try_into().expect("it is visible ASCII"));
+    trailers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::etcd::protocol::messages::KeyValue;
+    use crate::etcd::room::Room;
+    use http_body_util::BodyExt;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_stops_reading_gives_back_the_room_and_sees_an_error() {
+        let room = Room::default();
+        let mut share = room.share();
+        share.grow(500_000).unwrap();
+        let message = KeyValue {
+            value: vec![7; 500_000].into(),
+            ..KeyValue::default()
+        };
+        let body = answer(Dialect::Grpc, message, share).into_body();
+        tokio::time::sleep(STALL / 2).await;
+        assert!(room.used_bytes() > 0);
+        tokio::time::sleep(STALL).await;
+        assert_eq!(room.used_bytes(), 0);
+        assert!(body.collect().await.is_err());
+    }
+}

@@ -1,0 +1,233 @@
+//! Ranges: the pages of one state, filtered, sorted and cut.
+
+use super::failure::Result;
+use super::protocol::Outlet;
+use super::protocol::messages::{KeyValue, RangeRequest, RangeResponse, RangeStreamResponse};
+use super::room::Share;
+use super::store::Store;
+use super::validation::{Operation, keys};
+use bytes::Bytes;
+use margay_client::{QueryLevel, Session};
+use margay_resources::kv::{At, Kv, Pair, Position, Range, Refused, Value};
+use std::cmp::Ordering;
+
+const BY_KEY: i32 = 0;
+const BY_VERSION: i32 = 1;
+const BY_CREATION: i32 = 2;
+const BY_VALUE: i32 = 4;
+const DESCENDING: i32 = 2;
+
+/// The memory of a pair.
+pub(super) fn size_bytes(pair: &KeyValue) -> usize {
+    size_of::<KeyValue>() + pair.key.len() + pair.value.len()
+}
+
+/// A pair with all of its value. `session` has seen the pair.
+pub(super) async fn whole(session: &Session<Kv>, pair: &Pair<'_>) -> Result<KeyValue> {
+    let mut value = pair.value.to_vec();
+    while (value.len() as u64) < pair.value_bytes {
+        let rest = Value::of(pair, value.len() as u64);
+        // Few values are this long, so the futures of all other reads need no room for it.
+        let answer = Box::pin(session.ask(&rest, QueryLevel::Sequential)).await?;
+        let piece = Some(answer.value()??).filter(|it| !it.is_empty());
+        value.extend_from_slice(piece.ok_or(Refused::Compacted(0))?);
+    }
+    Ok(KeyValue {
+        key: Bytes::copy_from_slice(pair.key),
+        create_revision: pair.created.cast_signed(),
+        mod_revision: pair.position.revision.cast_signed(),
+        version: pair.version.cast_signed(),
+        value: value.into(),
+        lease: pair.lease,
+    })
+}
+
+pub(super) async fn range(store: &Store, request: RangeRequest, share: &mut Share) -> Result<RangeResponse> {
+    Operation::Range(&request).check()?;
+    Scan::of(store, &request).all(share).await
+}
+
+/// Answers a range with the state before a change. The request that made the change was accepted a moment ago.
+pub(super) async fn range_before(
+    store: &Store,
+    request: &RangeRequest,
+    position: Position,
+    share: &mut Share,
+) -> Result<RangeResponse> {
+    let mut scan = Scan::of(store, request);
+    (scan.at, scan.level) = (At::Before(position), QueryLevel::Sequential);
+    scan.all(share).await
+}
+
+/// Sends a range page by page. Header, count and `more` come last.
+pub(super) async fn range_stream(store: &Store, request: RangeRequest, outlet: &mut Outlet) -> Result<()> {
+    Operation::Range(&request).check()?;
+    let (mut scan, mut share) = (Scan::of(store, &request), store.room.share());
+    let message = |response| RangeStreamResponse {
+        range_response: Some(response),
+    };
+    while scan.read_page(&mut share).await? {
+        if !scan.is_sorted() && !scan.pairs.is_empty() {
+            let page = RangeResponse {
+                kvs: std::mem::take(&mut scan.pairs),
+                ..RangeResponse::default()
+            };
+            outlet.send(message(page)).await?;
+            share.resize(0)?;
+        }
+    }
+    outlet.send(message(scan.finish())).await
+}
+
+/// A range that is being read.
+struct Scan<'a> {
+    store: &'a Store,
+    request: &'a RangeRequest,
+    at: At,
+    level: QueryLevel,
+    from: Vec<u8>,
+    /// The revision of the store when the first page was read.
+    revision: Option<u64>,
+    pairs: Vec<KeyValue>,
+    /// Keys in the range.
+    count: u64,
+    /// Keys that were read and have passed the filters.
+    passed: u64,
+}
+
+impl<'a> Scan<'a> {
+    fn of(store: &'a Store, request: &'a RangeRequest) -> Self {
+        Self {
+            store,
+            request,
+            at: positive(request.revision).map_or(At::Now, At::Revision),
+            level: match request.serializable {
+                true => QueryLevel::Sequential,
+                false => QueryLevel::Linearizable,
+            },
+            from: Vec::new(),
+            revision: None,
+            pairs: Vec::new(),
+            count: 0,
+            passed: 0,
+        }
+    }
+
+    async fn all(mut self, share: &mut Share) -> Result<RangeResponse> {
+        while self.read_page(share).await? {}
+        Ok(self.finish())
+    }
+
+    /// Returns whether another page follows.
+    async fn read_page(&mut self, share: &mut Share) -> Result<bool> {
+        let (request, sessions) = (self.request, self.store.sessions());
+        let mut query = Range::new(keys(&request.key, &request.range_end));
+        (query.at, query.from, query.pairs_max) = (self.at, &self.from, self.wanted());
+        query.has_values = !request.keys_only || request.sort_target == BY_VALUE;
+        let _turn = match self.revision {
+            Some(_) => self.store.scans.acquire().await.ok(),
+            None => None,
+        };
+        let mut level = self.level;
+        let answer = loop {
+            let answer = sessions.reads.ask(&query, level).await?;
+            // The session that reads may not have seen what the one that writes has.
+            if level == QueryLevel::Linearizable || self.at == At::Now || answer.value()?.is_ok() {
+                break answer;
+            }
+            level = QueryLevel::Linearizable;
+        };
+        let page = answer.value()??;
+        for pair in page.pairs.iter().filter(|it| passes(request, it)) {
+            self.passed += 1;
+            if self.is_sorted() || self.passed <= self.limit() {
+                let pair = whole(&sessions.reads, pair).await?;
+                share.grow(size_bytes(&pair))?;
+                self.pairs.push(pair);
+            }
+        }
+        if self.pairs.len() as u64 / 2 > self.limit() {
+            let dropped: usize = self.sort_and_cut().iter().map(size_bytes).sum();
+            share.resize(share.bytes() - dropped)?;
+        }
+        self.count += page.count;
+        self.revision.get_or_insert(page.revision);
+        (self.at, self.level) = (At::Before(page.before), QueryLevel::Sequential);
+        self.from = page.next.unwrap_or_default().to_vec();
+        Ok(page.next.is_some())
+    }
+
+    fn finish(mut self) -> RangeResponse {
+        self.sort_and_cut();
+        if self.request.keys_only {
+            for pair in &mut self.pairs {
+                pair.value = Bytes::new();
+            }
+        }
+        let passed = if self.is_filtered() { self.passed } else { self.count };
+        RangeResponse {
+            header: self.store.header(self.revision.unwrap_or_default()),
+            more: !self.request.count_only && passed > self.limit(),
+            count: self.count.cast_signed(),
+            kvs: self.pairs,
+        }
+    }
+
+    fn limit(&self) -> u64 {
+        positive(self.request.limit).unwrap_or(u64::MAX)
+    }
+
+    /// The pairs to ask for. The store counts the others.
+    fn wanted(&self) -> u64 {
+        if self.request.count_only {
+            0
+        } else if self.is_sorted() || (self.is_filtered() && self.passed <= self.limit()) {
+            u64::MAX
+        } else {
+            self.limit().saturating_sub(self.passed)
+        }
+    }
+
+    /// Whether the order is another than that of the store.
+    const fn is_sorted(&self) -> bool {
+        self.request.sort_target != BY_KEY || self.request.sort_order == DESCENDING
+    }
+
+    fn is_filtered(&self) -> bool {
+        let it = self.request;
+        [it.min_mod_revision, it.max_mod_revision, it.min_create_revision, it.max_create_revision] != [0; 4]
+    }
+
+    /// Returns what is beyond the limit.
+    fn sort_and_cut(&mut self) -> Vec<KeyValue> {
+        let request = self.request;
+        if self.is_sorted() {
+            self.pairs.sort_by(|a, b| order(request, a, b));
+        }
+        let limit = usize::try_from(self.limit()).unwrap_or(usize::MAX);
+        self.pairs.split_off(limit.min(self.pairs.len()))
+    }
+}
+
+pub(super) fn positive(number: i64) -> Option<u64> {
+    u64::try_from(number).ok().filter(|it| *it > 0)
+}
+
+fn passes(request: &RangeRequest, pair: &Pair<'_>) -> bool {
+    let is_within = |revision: u64, min: i64, max: i64| {
+        revision.cast_signed() >= min && (max == 0 || revision.cast_signed() <= max)
+    };
+    is_within(pair.position.revision, request.min_mod_revision, request.max_mod_revision)
+        && is_within(pair.created, request.min_create_revision, request.max_create_revision)
+}
+
+fn order(request: &RangeRequest, a: &KeyValue, b: &KeyValue) -> Ordering {
+    let order = match request.sort_target {
+        BY_KEY => a.key.cmp(&b.key),
+        BY_VERSION => a.version.cmp(&b.version),
+        BY_CREATION => a.create_revision.cmp(&b.create_revision),
+        BY_VALUE => a.value.cmp(&b.value),
+        _ => a.mod_revision.cmp(&b.mod_revision),
+    };
+    if request.sort_order == DESCENDING { order.reverse() } else { order }
+}

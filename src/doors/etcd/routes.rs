@@ -1,0 +1,221 @@
+//! Which path leads to which call, and how many calls there may be.
+
+use super::failure::{Failure, NO_LEADER, Result, TIMED_OUT, TOO_MANY};
+use super::lease::{self, Renewal};
+use super::limits::{CALLS_MAX, STALL};
+use super::maintenance::{self, VERSION};
+use super::metrics::{self, Metrics};
+use super::protocol::messages::Empty;
+use super::protocol::{self, Body, Dialect, Inlet, Message, Outlet};
+use super::room::Share;
+use super::store::Store;
+use super::watch::{self, Hub};
+use super::{range, txn};
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_TYPE, HOST, ORIGIN};
+use hyper::{Method, Request, Response, StatusCode};
+use margay_client::clock::now_ns;
+use serde_json::json;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+
+type Answer<'a> = Pin<Box<dyn Future<Output = Result<Response<Body>>> + Send + 'a>>;
+
+/// The calls whose answer is a stream.
+#[derive(Clone, Copy)]
+enum Streamed {
+    Range,
+    Watch,
+    KeepAlive,
+}
+
+/// Everything that serves calls.
+pub(super) struct Routes {
+    pub(super) store: Store,
+    pub(super) hub: Hub,
+    renewals: mpsc::Sender<Renewal>,
+    metrics: Metrics,
+    requests: Arc<Semaphore>,
+    watch_streams: Arc<Semaphore>,
+    lease_streams: Arc<Semaphore>,
+}
+
+/// A call that has just come.
+struct Call {
+    routes: Arc<Routes>,
+    dialect: Dialect,
+    inlet: Inlet,
+    /// The client would rather fail than wait for a leader.
+    needs_leader: bool,
+}
+
+impl Routes {
+    pub(super) fn new(store: Store, renewals: mpsc::Sender<Renewal>) -> Self {
+        let calls = || Arc::new(Semaphore::new(CALLS_MAX));
+        Self {
+            store,
+            hub: Hub::default(),
+            renewals,
+            metrics: Metrics::new(),
+            requests: calls(),
+            watch_streams: calls(),
+            lease_streams: calls(),
+        }
+    }
+
+    pub(super) async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
+        let (head, body) = request.into_parts();
+        let text = |name: &str| head.headers.get(name).and_then(|it| it.to_str().ok());
+        if head.method != Method::POST {
+            return self.page(head.uri.path());
+        }
+        // Else any page that is open in a browser on this host could write to a door on loopback.
+        if head.headers.contains_key(ORIGIN) {
+            return protocol::plain(StatusCode::FORBIDDEN, "text/plain", "requests of browsers are refused\n");
+        }
+        let dialect = match text(CONTENT_TYPE.as_str()).is_some_and(|it| it.starts_with("application/grpc")) {
+            true => Dialect::Grpc,
+            false => Dialect::Json,
+        };
+        let call = Call {
+            routes: Arc::clone(&self),
+            dialect,
+            inlet: Inlet::new(body, dialect, self.store.room.share()),
+            needs_leader: text("hasleader").or(text("grpc-metadata-hasleader")) == Some("true"),
+        };
+        let host = head.uri.authority().map(|it| it.as_str()).or(text(HOST.as_str()));
+        let response = match call.needs_leader && self.store.standing().is_none() {
+            true => Err(NO_LEADER),
+            false => call.route(head.uri.path(), host.unwrap_or("localhost")).await,
+        };
+        response.unwrap_or_else(|failure| {
+            self.metrics.note_failure(failure.code);
+            protocol::refusal(dialect, &failure)
+        })
+    }
+
+    fn page(&self, path: &str) -> Response<Body> {
+        let has_leader = self.store.standing().is_some();
+        let health = if has_leader { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        let reason = if has_leader { "" } else { "RAFT NO LEADER" };
+        let (status, json) = match path {
+            "/version" => (StatusCode::OK, json!({"etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION})),
+            "/health" => (health, json!({"health": has_leader.to_string(), "reason": reason})),
+            "/livez" => return protocol::plain(StatusCode::OK, "text/plain", "ok\n"),
+            "/readyz" => return protocol::plain(health, "text/plain", if has_leader { "ok\n" } else { "no leader\n" }),
+            "/metrics" => {
+                let used = |calls: &Semaphore| CALLS_MAX - calls.available_permits();
+                let counts = [
+                    ("requests", "Single requests under way", used(&self.requests)),
+                    ("watch_streams", "Open watch streams", used(&self.watch_streams)),
+                    ("lease_streams", "Open streams of renewals", used(&self.lease_streams)),
+                    ("watchers", "Watchers in all streams", self.hub.watcher_count()),
+                ];
+                let text = self.metrics.text(&self.store, &counts);
+                return protocol::plain(StatusCode::OK, metrics::CONTENT_TYPE, text);
+            }
+            _ if path.starts_with("/v3/") => (StatusCode::METHOD_NOT_ALLOWED, json!({"code": 12, "message": "use POST"})),
+            _ => (StatusCode::NOT_FOUND, json!({"code": 5, "message": "Not Found"})),
+        };
+        protocol::plain(status, "application/json", json.to_string())
+    }
+}
+
+impl Call {
+    fn route<'a>(self, path: &str, host: &'a str) -> Answer<'a> {
+        let prefixes = ["/etcdserverpb.", "/v3/", "/v3beta/"];
+        let name = prefixes.iter().find_map(|it| path.strip_prefix(it));
+        match name.unwrap_or_default() {
+            "KV/Range" | "kv/range" => Box::pin(self.single("Range", range::range)),
+            "KV/Put" | "kv/put" => Box::pin(self.single("Put", txn::put)),
+            "KV/DeleteRange" | "kv/deleterange" => Box::pin(self.single("DeleteRange", txn::delete)),
+            "KV/Txn" | "kv/txn" => Box::pin(self.single("Txn", txn::txn)),
+            "KV/Compact" | "kv/compaction" => Box::pin(self.single("Compact", txn::compact)),
+            "KV/RangeStream" => self.stream(Streamed::Range),
+            "Watch/Watch" | "watch" => self.stream(Streamed::Watch),
+            "Lease/LeaseKeepAlive" | "lease/keepalive" => self.stream(Streamed::KeepAlive),
+            "Lease/LeaseGrant" | "lease/grant" => Box::pin(self.single("LeaseGrant", lease::grant)),
+            "Lease/LeaseRevoke" | "lease/revoke" | "kv/lease/revoke" => {
+                Box::pin(self.single("LeaseRevoke", lease::revoke))
+            }
+            "Lease/LeaseTimeToLive" | "lease/timetolive" | "kv/lease/timetolive" => {
+                Box::pin(self.single("LeaseTimeToLive", lease::time_to_live))
+            }
+            "Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases" => {
+                Box::pin(self.single("LeaseLeases", lease::leases))
+            }
+            "Cluster/MemberList" | "cluster/member/list" => Box::pin(self.members(host)),
+            "Maintenance/Status" | "maintenance/status" => Box::pin(self.single("Status", maintenance::status)),
+            "Maintenance/Alarm" | "maintenance/alarm" => Box::pin(self.single("Alarm", maintenance::alarm)),
+            "Maintenance/Defragment" | "maintenance/defragment" => {
+                Box::pin(self.single("Defragment", maintenance::nothing))
+            }
+            "Auth/AuthStatus" | "auth/status" => Box::pin(self.single("AuthStatus", maintenance::nothing)),
+            _ => Box::pin(std::future::ready(Err(maintenance::not_offered(path)))),
+        }
+    }
+
+    async fn request<Q: Message>(&mut self) -> Result<Q> {
+        timeout(STALL, self.inlet.only()).await.map_err(|_| TIMED_OUT)?
+    }
+
+    async fn single<Q: Message, A: Message>(
+        mut self,
+        method: &'static str,
+        serve: impl AsyncFnOnce(&Store, Q, &mut Share) -> Result<A>,
+    ) -> Result<Response<Body>> {
+        let (routes, began_ns) = (Arc::clone(&self.routes), now_ns());
+        let _place = routes.requests.try_acquire().map_err(|_| TOO_MANY)?;
+        let mut share = routes.store.room.share();
+        let answer = serve(&routes.store, self.request().await?, &mut share).await;
+        routes.metrics.note_request(method, Duration::from_nanos(now_ns() - began_ns));
+        Ok(protocol::answer(self.dialect, answer?, share))
+    }
+
+    async fn members(mut self, host: &str) -> Result<Response<Body>> {
+        self.request::<Empty>().await?;
+        let store = &self.routes.store;
+        Ok(protocol::answer(self.dialect, maintenance::members(store, host), store.room.share()))
+    }
+
+    fn stream<'a>(mut self, kind: Streamed) -> Answer<'a> {
+        Box::pin(async move {
+            let routes = Arc::clone(&self.routes);
+            let calls = match kind {
+                Streamed::Range => &routes.requests,
+                Streamed::Watch => &routes.watch_streams,
+                Streamed::KeepAlive => &routes.lease_streams,
+            };
+            let place = Arc::clone(calls).try_acquire_owned().map_err(|_| TOO_MANY)?;
+            let (mut outlet, response) = protocol::stream(self.dialect);
+            tokio::spawn(async move {
+                let (closed, needs_leader) = (outlet.closed(), self.needs_leader);
+                let result: Result<()> = tokio::select! {
+                    biased;
+                    result = Box::pin(self.serve(kind, &mut outlet)) => result,
+                    () = closed => return,
+                    () = routes.store.leader_lost(), if needs_leader => Err(NO_LEADER),
+                };
+                if let Err(Failure { code, .. }) = result {
+                    routes.metrics.note_failure(code);
+                }
+                outlet.end(result).await;
+                drop(place);
+            });
+            Ok(response)
+        })
+    }
+
+    async fn serve(&mut self, kind: Streamed, outlet: &mut Outlet) -> Result<()> {
+        let routes = Arc::clone(&self.routes);
+        let store = &routes.store;
+        match kind {
+            Streamed::Range => range::range_stream(store, self.request().await?, outlet).await,
+            Streamed::KeepAlive => lease::keep_alive(store, &routes.renewals, &mut self.inlet, outlet).await,
+            Streamed::Watch => watch::serve(store, &routes.hub, &mut self.inlet, outlet).await,
+        }
+    }
+}

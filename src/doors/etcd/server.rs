@@ -1,0 +1,130 @@
+//! Accepts connections, and runs what a door does besides its calls.
+
+use super::lease;
+use super::limits::{CONNECTION_STREAMS_MAX, CONNECTIONS_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL};
+use super::routes::Routes;
+use super::store::{Settings, Store};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use margay_client::ClientError;
+use margay_resources::kv::RENEWALS_MAX;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{self, Runtime};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{sleep, timeout};
+
+/// The pause between two looks at whether to stop, and after an accept that failed.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A door that has found its keyspace.
+pub struct Door {
+    store: Store,
+    runtime: Runtime,
+}
+
+impl fmt::Debug for Door {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Door").field(&self.store.settings).finish()
+    }
+}
+
+impl Door {
+    /// Connects to the cluster. It blocks, so it must not be called in a task of Tokio.
+    ///
+    /// # Errors
+    /// `NoKeyspace` unless the keyspace exists, runs `kv` and has one group. Otherwise as the client's `connect`.
+    pub fn connect(settings: Settings) -> Result<Self, ClientError> {
+        let runtime = runtime::Builder::new_current_thread().enable_all().max_blocking_threads(2).build();
+        let runtime = runtime.map_err(|error| ClientError::NotReached {
+            addresses: settings.addresses.clone(),
+            reason: error.to_string(),
+        })?;
+        let store = runtime.block_on(Box::pin(Store::connect(settings)))?;
+        Ok(Self { store, runtime })
+    }
+
+    /// Serves on this thread until `should_stop` says so. Calls that are under way then are cut off.
+    ///
+    /// # Errors
+    /// If the listener cannot be used.
+    pub fn serve(self, listener: std::net::TcpListener, should_stop: impl Fn() -> bool) -> io::Result<()> {
+        listener.set_nonblocking(true)?;
+        let (renewals, waiting) = mpsc::channel(8 * RENEWALS_MAX);
+        let routes = Arc::new(Routes::new(self.store, renewals));
+        self.runtime.block_on(async {
+            let listener = TcpListener::from_std(listener)?;
+            let [a, b, c, d] = [(); 4].map(|()| Arc::clone(&routes));
+            let mut tasks = tokio::task::JoinSet::new();
+            tasks.spawn(accept(listener, a));
+            tasks.spawn(async move { b.store.observe().await });
+            tasks.spawn(async move { c.hub.follow(&c.store).await });
+            tasks.spawn(async move { lease::renew(&d.store, waiting).await });
+            while !should_stop() {
+                // Without one of them, watches or leases would stand still while the door seems well.
+                if let Ok(Some(ended)) = timeout(PAUSE, tasks.join_next()).await {
+                    return Err(io::Error::other(format!("a task of the door has ended: {ended:?}")));
+                }
+            }
+            tasks.abort_all();
+            routes.store.close().await;
+            Ok(())
+        })
+    }
+}
+
+async fn accept(listener: TcpListener, routes: Arc<Routes>) {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(10 * STALL).max_buf_size(2 * SMALL_BYTES_MAX);
+    let window_bytes = u32::try_from(MESSAGE_BYTES_MAX / 2).expect("it is small");
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(STALL)
+        .keep_alive_timeout(STALL)
+        .max_concurrent_streams(CONNECTION_STREAMS_MAX)
+        // A client whose calls all time out together resets that many at once.
+        .max_pending_accept_reset_streams(CONNECTION_STREAMS_MAX as usize)
+        .max_send_buf_size(2 * SMALL_BYTES_MAX)
+        .initial_stream_window_size(window_bytes / 4)
+        .initial_connection_window_size(window_bytes)
+        .auto_date_header(false);
+    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut has_failed = false;
+    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+        match listener.accept().await {
+            Ok((socket, _)) => {
+                has_failed = false;
+                let (builder, routes) = (builder.clone(), Arc::clone(&routes));
+                tokio::spawn(async move {
+                    converse(&builder, socket, routes).await;
+                    drop(place);
+                });
+            }
+            Err(error) => {
+                if !std::mem::replace(&mut has_failed, true) {
+                    tracing::warn!(%error, "cannot accept a connection");
+                }
+                sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn converse(builder: &Builder<TokioExecutor>, socket: TcpStream, routes: Arc<Routes>) {
+    let _ = socket.set_nodelay(true);
+    // Neither protocol times a connection before it is known which one it speaks.
+    let mut first = [0];
+    if timeout(STALL, socket.peek(&mut first)).await.is_err() {
+        return;
+    }
+    let service = service_fn(move |request| {
+        let response = Arc::clone(&routes).respond(request);
+        async move { Ok::<_, Infallible>(response.await) }
+    });
+    let _ = builder.serve_connection(TokioIo::new(socket), service).await;
+}

@@ -1,0 +1,190 @@
+//! The keyspace behind a door: its sessions, and whether it answers.
+
+use super::failure::Result;
+use super::limits::{LEADERLESS, SCANS_MAX};
+use super::protocol::messages::ResponseHeader;
+use super::room::Room;
+use margay_client::{Client, ClientError, Conclusion, Options, QueryLevel, Session};
+use margay_resources::kv::{Kv, Standing, Status};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::time::{sleep, timeout};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The pause between two looks at the store.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// What a door serves, and how.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The addresses of nodes, with commas between them.
+    pub addresses: String,
+    /// The name of the cluster, if nodes of another one are to be passed over.
+    pub cluster: Option<String>,
+    /// A keyspace of the machine `kv`, with one group.
+    pub keyspace: String,
+    /// The URLs of all doors, this one first. Without any, the door names itself as a client has addressed it.
+    pub advertise: Vec<String>,
+    /// How often a quiet watcher that asks for it is told the revision.
+    pub progress_interval: Duration,
+    /// How long a request waits for the cluster.
+    pub timeout: Duration,
+}
+
+impl Settings {
+    /// The default settings for a keyspace.
+    #[must_use]
+    pub fn new(addresses: &str, keyspace: &str) -> Self {
+        Self {
+            addresses: addresses.to_owned(),
+            cluster: None,
+            keyspace: keyspace.to_owned(),
+            advertise: Vec::new(),
+            progress_interval: Duration::from_secs(5),
+            timeout: margay_client::options::TIMEOUT,
+        }
+    }
+}
+
+/// Each session has a client and so a connection of its own: no scan or large write is ahead of a renewal.
+pub(super) struct Sessions {
+    pub(super) writes: Session<Kv>,
+    pub(super) renewals: Session<Kv>,
+    pub(super) reads: Session<Kv>,
+    clients: [Client; 3],
+    store_id: u64,
+}
+
+impl Sessions {
+    async fn open(settings: &Settings) -> std::result::Result<Self, ClientError> {
+        let open = || async {
+            let (addresses, options, limit) = (&settings.addresses, Options::default(), settings.timeout);
+            let client = match &settings.cluster {
+                Some(cluster) => Client::connect_to(cluster, addresses, options, limit).await?,
+                None => Client::connect_with(addresses, options, limit).await?,
+            };
+            Ok::<_, ClientError>((client.session::<Kv>(&settings.keyspace).await?, client))
+        };
+        let (writes, renewals, reads) = tokio::try_join!(open(), open(), open())?;
+        let store_id = reads.0.ask(&Status, QueryLevel::Linearizable).await?.value()?.id;
+        Ok(Self {
+            writes: writes.0,
+            renewals: renewals.0,
+            reads: reads.0,
+            clients: [writes.1, renewals.1, reads.1],
+            store_id,
+        })
+    }
+}
+
+/// What all calls of a door share.
+pub(super) struct Store {
+    pub(super) settings: Settings,
+    pub(super) room: Room,
+    pub(super) scans: Semaphore,
+    /// The session has one place for the first piece of a large write.
+    pub(super) staging: Mutex<()>,
+    sessions: watch::Sender<Arc<Sessions>>,
+    /// The last answer; `None` while the store has no leader.
+    standing: watch::Sender<Option<Standing>>,
+    pub(super) member_id: u64,
+}
+
+impl Store {
+    pub(super) async fn connect(settings: Settings) -> std::result::Result<Self, ClientError> {
+        let sessions = Sessions::open(&settings).await?;
+        let standing = sessions.reads.ask(&Status, QueryLevel::Linearizable).await?.value()?;
+        Ok(Self {
+            member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
+            settings,
+            room: Room::default(),
+            scans: Semaphore::new(SCANS_MAX),
+            staging: Mutex::new(()),
+            sessions: watch::Sender::new(Arc::new(sessions)),
+            standing: watch::Sender::new(Some(standing)),
+        })
+    }
+
+    pub(super) fn sessions(&self) -> Arc<Sessions> {
+        Arc::clone(&self.sessions.borrow())
+    }
+
+    /// Waits until another keyspace has taken the name.
+    pub(super) fn replaced(&self) -> impl Future<Output = ()> + use<> {
+        let mut sessions = self.sessions.subscribe();
+        async move {
+            let _ = sessions.changed().await;
+        }
+    }
+
+    pub(super) fn header(&self, revision: u64) -> Option<ResponseHeader> {
+        Some(ResponseHeader {
+            cluster_id: self.sessions.borrow().store_id,
+            member_id: self.member_id,
+            revision: revision.cast_signed(),
+            raft_term: 1,
+        })
+    }
+
+    /// Asks how the store stands now.
+    pub(super) async fn status(&self) -> Result<Standing> {
+        Ok(self.sessions().reads.ask(&Status, QueryLevel::Linearizable).await?.value()?)
+    }
+
+    /// How it stood a moment ago, unless it has no leader.
+    pub(super) fn standing(&self) -> Option<Standing> {
+        *self.standing.borrow()
+    }
+
+    pub(super) async fn leader_lost(&self) {
+        let _ = self.standing.subscribe().wait_for(Option::is_none).await;
+    }
+
+    /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.
+    pub(super) async fn observe(&self) {
+        loop {
+            let session = self.sessions().renewals.within(LEADERLESS);
+            let answer = session.ask(&Status, QueryLevel::Linearizable).await;
+            let standing = answer.and_then(|it| it.value());
+            let had_leader = self.standing.send_replace(standing.as_ref().ok().copied()).is_some();
+            match standing {
+                Ok(_) if had_leader => {}
+                Ok(_) => tracing::info!("the keyspace answers again"),
+                Err(error) => {
+                    if had_leader {
+                        tracing::warn!(%error, "the keyspace does not answer; `margay health` says why");
+                    }
+                    self.find_again(error.conclusion()).await;
+                }
+            }
+            sleep(LOOK).await;
+        }
+    }
+
+    /// A keyspace that was deleted may be restored under its name. The door never creates it again, which would take
+    /// the name from the restore.
+    async fn find_again(&self, conclusion: Conclusion) {
+        let Ok(Ok(found)) = timeout(LEADERLESS, Sessions::open(&self.settings)).await else {
+            return;
+        };
+        let known = self.sessions();
+        let is_same = found.store_id == known.store_id && found.reads.group() == known.reads.group();
+        if !is_same || conclusion == Conclusion::Refused {
+            tracing::info!("the door has found its keyspace anew; all watch streams begin again");
+            self.sessions.send_replace(Arc::new(found));
+        }
+    }
+
+    pub(super) async fn close(&self) {
+        let [a, b, c] = self.sessions().clients.clone().map(|it| it.within(LOOK).close());
+        // Sessions that stay open end by their timeout.
+        let _ = tokio::join!(a, b, c);
+    }
+}
+
+/// The id of the door with this URL. All doors agree on it.
+pub(super) fn member_id(url: &str) -> u64 {
+    xxh3_64(url.as_bytes()).max(1)
+}

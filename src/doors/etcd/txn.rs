@@ -1,0 +1,217 @@
+//! Writes. Each is one transaction of the machine. What it has read or replaced is fetched afterwards.
+
+use super::failure::{COMPACTED, Code, Failure, Result, TIMED_OUT, TOO_LARGE};
+use super::limits::WRITE_BYTES_MAX;
+use super::protocol::messages::{
+    self, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, HeaderResponse, KeyValue,
+    PutRequest, PutResponse, RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse,
+};
+use super::range::{positive, range_before};
+use super::room::Share;
+use super::store::Store;
+use super::validation::{Operation, keys};
+use bytes::Bytes;
+use margay_client::QueryLevel;
+use margay_machine::Encode;
+use margay_resources::kv::{
+    Check, Committed, Compact, Compare, Field, Position, Put, Relation, Stage, Staged, Step, Txn,
+};
+use prost::Message;
+use std::pin::Pin;
+
+/// A larger request may not fit into one command.
+const PIECE_BYTES_MAX: usize = 900 << 10;
+
+pub(super) async fn put(store: &Store, request: PutRequest, share: &mut Share) -> Result<PutResponse> {
+    let mut replay = run(store, Operation::Put(&request), request.encoded_len(), share).await?;
+    let mut response = replay.put(&request).await?;
+    response.header = replay.header();
+    Ok(response)
+}
+
+pub(super) async fn delete(store: &Store, request: DeleteRangeRequest, share: &mut Share) -> Result<DeleteRangeResponse> {
+    let mut replay = run(store, Operation::Delete(&request), request.encoded_len(), share).await?;
+    let mut response = replay.delete(&request).await?;
+    response.header = replay.header();
+    Ok(response)
+}
+
+pub(super) async fn txn(store: &Store, request: TxnRequest, share: &mut Share) -> Result<TxnResponse> {
+    let mut replay = run(store, Operation::Txn(&request), request.encoded_len(), share).await?;
+    let mut response = replay.txn(&request).await?;
+    response.header = replay.header();
+    Ok(response)
+}
+
+pub(super) async fn compact(store: &Store, request: CompactionRequest, _: &mut Share) -> Result<HeaderResponse> {
+    let compact = Compact(u64::try_from(request.revision).map_err(|_| COMPACTED)?);
+    let header = store.header(store.sessions().writes.call(&compact).await??);
+    Ok(HeaderResponse { header })
+}
+
+async fn run<'a>(store: &'a Store, operation: Operation<'_>, bytes: usize, share: &'a mut Share) -> Result<Replay<'a>> {
+    operation.check()?;
+    if bytes > WRITE_BYTES_MAX {
+        return Err(TOO_LARGE);
+    }
+    let (txn, sessions) = (translate(operation)?, store.sessions());
+    let committed = if bytes > PIECE_BYTES_MAX {
+        Box::pin(run_in_pieces(store, &txn)).await?
+    } else if txn.steps.iter().any(|it| matches!(it, Step::Put(_) | Step::Delete(_))) {
+        sessions.writes.call(&txn).await??
+    } else {
+        Box::pin(sessions.reads.ask(&Check(txn), QueryLevel::Linearizable)).await?.value()??
+    };
+    Ok(Replay {
+        store,
+        share,
+        next: Position::after(committed.revision - u64::from(committed.changes > 0)),
+        taken: 0,
+        committed,
+    })
+}
+
+async fn run_in_pieces(store: &Store, txn: &Txn<'_>) -> Result<Committed> {
+    let mut bytes = Vec::new();
+    txn.encode(&mut bytes);
+    let (first, rest) = bytes.split_at(bytes.len() / 2);
+    let (_turn, sessions) = (store.staging.lock().await, store.sessions());
+    let ticket = sessions.writes.call(&Stage(first)).await??;
+    Ok(sessions.writes.call(&Staged(ticket, rest)).await??)
+}
+
+fn translate(operation: Operation<'_>) -> Result<Txn<'_>> {
+    Ok(match operation {
+        Operation::Range(range) => Step::Read(positive(range.revision).unwrap_or(0)).into(),
+        Operation::Delete(delete) => Txn::delete(keys(&delete.key, &delete.range_end)),
+        Operation::Put(request) => {
+            let mut put = Put::new(&request.key, &request.value);
+            put.value = put.value.filter(|_| !request.ignore_value);
+            put.lease = (!request.ignore_lease).then_some(request.lease);
+            Step::Put(put).into()
+        }
+        Operation::Txn(txn) => {
+            let compares = txn.compare.iter().map(translate_compare).collect::<Result<_>>()?;
+            Txn::when(compares, translate_branch(&txn.success)?, translate_branch(&txn.failure)?)
+        }
+    })
+}
+
+fn translate_branch(branch: &[RequestOp]) -> Result<Txn<'_>> {
+    branch.iter().try_fold(Txn::default(), |all, op| Ok(all.and(translate(Operation::of(op)?)?)))
+}
+
+fn translate_compare(compare: &messages::Compare) -> Result<Compare<'_>> {
+    fn pick<T: Copy>(all: &[T], number: i32) -> Result<T> {
+        let found = usize::try_from(number).ok().and_then(|at| all.get(at).copied());
+        found.ok_or_else(|| Failure::new(Code::InvalidArgument, "unknown target or result of a comparison"))
+    }
+    let fields = [
+        Field::Version(compare.version),
+        Field::Created(compare.create_revision),
+        Field::Modified(compare.mod_revision),
+        Field::Value(&compare.value),
+        Field::Lease(compare.lease),
+    ];
+    let relations = [Relation::Equal, Relation::Greater, Relation::Less, Relation::NotEqual];
+    let (field, relation) = (pick(&fields, compare.target)?, pick(&relations, compare.result)?);
+    Ok(Compare::new(keys(&compare.key, &compare.range_end), field, relation))
+}
+
+/// Follows the way that a transaction has taken, and makes the response of each operation.
+struct Replay<'a> {
+    store: &'a Store,
+    share: &'a mut Share,
+    committed: Committed,
+    /// The steps that have their responses.
+    taken: usize,
+    /// The position of the next change.
+    next: Position,
+}
+
+impl Replay<'_> {
+    fn header(&self) -> Option<ResponseHeader> {
+        self.store.header(self.committed.revision)
+    }
+
+    /// The header of an operation has only the revision so far.
+    fn inner_header(&self) -> Option<ResponseHeader> {
+        Some(ResponseHeader {
+            revision: (self.next.revision - u64::from(self.next.change == 0)).cast_signed(),
+            ..ResponseHeader::default()
+        })
+    }
+
+    fn take_step(&mut self) -> u32 {
+        self.taken += 1;
+        self.committed.steps.get(self.taken - 1).copied().unwrap_or_default()
+    }
+
+    /// Once something was changed, no failure may say that nothing was.
+    async fn read(&mut self, request: &RangeRequest) -> Result<messages::RangeResponse> {
+        let position = positive(request.revision).map_or(self.next, Position::after);
+        let read = Box::pin(range_before(self.store, request, position, self.share)).await;
+        read.map_err(|failure| if self.committed.changes > 0 { TIMED_OUT } else { failure })
+    }
+
+    async fn previous(&mut self, key: &Bytes, range_end: &Bytes) -> Result<Vec<KeyValue>> {
+        let request = RangeRequest {
+            key: key.clone(),
+            range_end: range_end.clone(),
+            ..RangeRequest::default()
+        };
+        Ok(self.read(&request).await?.kvs)
+    }
+
+    async fn put(&mut self, request: &PutRequest) -> Result<PutResponse> {
+        let prev_kv = match request.prev_kv {
+            true => self.previous(&request.key, &Bytes::new()).await?.pop(),
+            false => None,
+        };
+        self.next.change += self.take_step();
+        let header = self.inner_header();
+        Ok(PutResponse { header, prev_kv })
+    }
+
+    async fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse> {
+        let deleted = self.take_step();
+        let prev_kvs = match request.prev_kv && deleted > 0 {
+            true => self.previous(&request.key, &request.range_end).await?,
+            false => Vec::new(),
+        };
+        self.next.change += deleted;
+        Ok(DeleteRangeResponse {
+            header: self.inner_header(),
+            deleted: deleted.into(),
+            prev_kvs,
+        })
+    }
+
+    fn txn<'r>(&'r mut self, request: &'r TxnRequest) -> Pin<Box<dyn Future<Output = Result<TxnResponse>> + Send + 'r>> {
+        Box::pin(async move {
+            let succeeded = self.take_step() == 1;
+            let mut responses = Vec::new();
+            for op in if succeeded { &request.success } else { &request.failure } {
+                let mut response = ResponseOp::default();
+                match Operation::of(op)? {
+                    Operation::Put(it) => response.response_put = Some(self.put(it).await?.into()),
+                    Operation::Delete(it) => response.response_delete_range = Some(self.delete(it).await?.into()),
+                    Operation::Txn(it) => response.response_txn = Some(self.txn(it).await?.into()),
+                    Operation::Range(it) => {
+                        self.take_step();
+                        let mut range = self.read(it).await?;
+                        range.header = self.inner_header();
+                        response.response_range = Some(range.into());
+                    }
+                }
+                responses.push(response);
+            }
+            Ok(TxnResponse {
+                header: Some(ResponseHeader::default()),
+                succeeded,
+                responses,
+            })
+        })
+    }
+}

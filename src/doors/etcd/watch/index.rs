@@ -1,0 +1,75 @@
+//! Finds the watchers of a key without looking at the others.
+//!
+//! All keys of a range begin with the same bytes, its anchor. So only the beginnings of a key need to be looked up, and
+//! only those with the length of some anchor.
+
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+/// A stream, and a watcher's id in it.
+pub(super) type WatcherId = (u64, i64);
+
+#[derive(Default)]
+pub(super) struct Index(BTreeMap<usize, HashMap<Bytes, BTreeSet<WatcherId>>>);
+
+impl Index {
+    pub(super) fn insert(&mut self, key: &Bytes, range_end: &[u8], watcher: WatcherId) {
+        let anchor = anchor(key, range_end);
+        self.0.entry(anchor.len()).or_default().entry(anchor).or_default().insert(watcher);
+    }
+
+    pub(super) fn remove(&mut self, key: &Bytes, range_end: &[u8], watcher: WatcherId) {
+        let anchor = anchor(key, range_end);
+        let anchors = self.0.entry(anchor.len()).or_default();
+        let watchers = anchors.entry(anchor.clone()).or_default();
+        watchers.remove(&watcher);
+        if watchers.is_empty() {
+            anchors.remove(&anchor);
+        }
+        if anchors.is_empty() {
+            self.0.remove(&anchor.len());
+        }
+    }
+
+    /// All watchers of the key, and perhaps some of its neighbours.
+    pub(super) fn near(&self, key: &[u8]) -> impl Iterator<Item = WatcherId> {
+        let found = self.0.range(..=key.len()).filter_map(|(len, anchors)| anchors.get(&key[..*len]));
+        found.flatten().copied()
+    }
+}
+
+fn anchor(key: &Bytes, range_end: &[u8]) -> Bytes {
+    let common = key.iter().zip(range_end).take_while(|(a, b)| a == b).count();
+    match (key.get(common), &range_end[common..]) {
+        _ if range_end.is_empty() => key.clone(),
+        _ if range_end == [0] => Bytes::new(),
+        // The range of a prefix ends at its successor.
+        (Some(byte), [end]) if byte.checked_add(1) == Some(*end) => key.slice(..=common),
+        _ => key.slice(..common),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::etcd::validation::keys;
+
+    #[test]
+    fn no_watcher_of_a_key_is_missed_and_none_is_left_behind() {
+        let letters = [0, 1, 2, 255];
+        let mut all = vec![vec![]];
+        all.extend(letters.map(|a| vec![a]));
+        all.extend(letters.iter().flat_map(|a| letters.map(|b| vec![*a, b])));
+        let mut index = Index::default();
+        for (start, end) in all.iter().flat_map(|a| all.iter().map(move |b| (Bytes::from(a.clone()), b))) {
+            index.insert(&start, end, (1, 1));
+            for key in all.iter().filter(|key| keys(&start, end).contains(key)) {
+                assert_eq!(index.near(key).count(), 1, "{start:?} {end:?} {key:?}");
+            }
+            index.remove(&start, end, (1, 1));
+            assert!(index.0.is_empty());
+        }
+        index.insert(&Bytes::from("pods/"), b"pods0", (1, 1));
+        assert_eq!(index.near(b"podsets/a").count(), 0);
+    }
+}

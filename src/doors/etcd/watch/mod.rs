@@ -1,0 +1,18 @@
+//! Watches.
+//!
+//! ```text
+//!   store ── Moved ──> hub ── Changes ──> ring: the newest revisions ──> stream ──> client
+//!     └─────────────── Changes, for a watcher that is behind the ring ─────┘
+//! ```
+//!
+//! Nothing is queued for a watcher. The ring notes only the first revision that it is owed, and its stream fetches the
+//! events when the client has room for them.
+
+mod hub;
+mod index;
+mod pull;
+mod ring;
+mod stream;
+
+pub(super) use hub::Hub;
+pub(super) use stream::serve;

@@ -1,0 +1,266 @@
+//! The newest events, and what each watcher is owed.
+//!
+//! A watcher that is owed nothing has been handed all its events up to the head. Progress is told only of such a one.
+
+use super::index::{Index, WatcherId};
+use super::pull::{DELETE, event_bytes, key_of, revision_of};
+use crate::etcd::limits::{RING_BYTES_MAX, SMALL_BYTES_MAX, WATCHED_BYTES_MAX, WATCHERS_MAX};
+use crate::etcd::protocol::messages::{Event, WatchCreateRequest};
+use crate::etcd::validation::keys;
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+/// One look at the ring ends with the revision in which it has passed this many events.
+const LOOKED_AT_MAX: usize = 8_192;
+
+pub(super) struct Watcher {
+    pub(super) request: WatchCreateRequest,
+    pub(super) start: u64,
+}
+
+impl Watcher {
+    pub(super) fn wants(&self, event: &Event) -> bool {
+        // The number of a filter is that of the kind which it leaves out.
+        !self.request.filters.contains(&event.kind.min(DELETE))
+            && revision_of(event) >= self.start
+            && keys(&self.request.key, &self.request.range_end).contains(key_of(event))
+    }
+
+    fn bytes(&self) -> usize {
+        self.request.key.len() + self.request.range_end.len()
+    }
+}
+
+#[derive(Default)]
+struct Stream {
+    watchers: HashMap<i64, Arc<Watcher>>,
+    /// The first revision that may have events which a watcher has not been handed.
+    owed: BTreeMap<i64, u64>,
+    wake: Arc<Notify>,
+}
+
+/// What is next for a watcher.
+pub(super) enum Due {
+    /// Its events up to this revision; perhaps none.
+    Events(Vec<Event>, u64),
+    /// The ring does not have this revision.
+    Behind(u64),
+}
+
+#[derive(Default)]
+pub(super) struct Ring {
+    events: VecDeque<Event>,
+    bytes: usize,
+    /// The ring has all events from `first` through `head`.
+    first: u64,
+    head: u64,
+    streams: HashMap<u64, Stream>,
+    opened: u64,
+    index: Index,
+    watcher_count: usize,
+    watched_bytes: usize,
+}
+
+impl Ring {
+    pub(super) const fn head(&self) -> u64 {
+        self.head
+    }
+
+    pub(super) const fn watcher_count(&self) -> usize {
+        self.watcher_count
+    }
+
+    /// Returns the number of a new stream, and what wakes it when it is owed something.
+    pub(super) fn open(&mut self) -> (u64, Arc<Notify>) {
+        self.opened += 1;
+        (self.opened, Arc::clone(&self.streams.entry(self.opened).or_default().wake))
+    }
+
+    pub(super) fn close(&mut self, stream: u64) {
+        let ids: Vec<i64> = self.watchers(stream).map(|(id, _)| id).collect();
+        for id in ids {
+            self.remove((stream, id));
+        }
+        self.streams.remove(&stream);
+    }
+
+    pub(super) fn watchers(&self, stream: u64) -> impl Iterator<Item = (i64, &Watcher)> {
+        let all = self.streams.get(&stream).into_iter().flat_map(|it| &it.watchers);
+        all.map(|(id, watcher)| (*id, &**watcher))
+    }
+
+    pub(super) fn has(&self, (stream, id): WatcherId) -> bool {
+        self.streams.get(&stream).is_some_and(|it| it.watchers.contains_key(&id))
+    }
+
+    pub(super) fn is_owed(&self, (stream, id): WatcherId) -> bool {
+        self.streams.get(&stream).is_some_and(|it| it.owed.contains_key(&id))
+    }
+
+    /// Adds a watcher while the store is at `revision`, unless there are too many.
+    pub(super) fn add(&mut self, (stream, id): WatcherId, watcher: Watcher, revision: u64) -> bool {
+        if self.watcher_count == WATCHERS_MAX || self.watched_bytes + watcher.bytes() > WATCHED_BYTES_MAX {
+            return false;
+        }
+        // Without watchers, nobody has followed the store.
+        if self.watcher_count == 0 && self.head != revision {
+            self.skip_to(revision);
+        }
+        self.watcher_count += 1;
+        self.watched_bytes += watcher.bytes();
+        self.index.insert(&watcher.request.key, &watcher.request.range_end, (stream, id));
+        let stream = self.streams.entry(stream).or_default();
+        if watcher.start <= self.head {
+            stream.owed.insert(id, watcher.start);
+        }
+        stream.watchers.insert(id, Arc::new(watcher));
+        true
+    }
+
+    pub(super) fn remove(&mut self, (stream, id): WatcherId) -> bool {
+        let found = self.streams.get_mut(&stream).and_then(|it| {
+            it.owed.remove(&id);
+            it.watchers.remove(&id)
+        });
+        let Some(watcher) = found else { return false };
+        self.index.remove(&watcher.request.key, &watcher.request.range_end, (stream, id));
+        self.watcher_count -= 1;
+        self.watched_bytes -= watcher.bytes();
+        true
+    }
+
+    /// Takes all events after the head, up to a revision.
+    pub(super) fn extend(&mut self, events: Vec<Event>, through: u64) {
+        for event in events {
+            for (stream, id) in self.index.near(key_of(&event)) {
+                if let Some(stream) = self.streams.get_mut(&stream)
+                    && !stream.owed.contains_key(&id)
+                    && stream.watchers.get(&id).is_some_and(|it| it.wants(&event))
+                {
+                    stream.owed.insert(id, revision_of(&event));
+                    stream.wake.notify_one();
+                }
+            }
+            self.bytes += event_bytes(&event);
+            self.events.push_back(event);
+        }
+        self.head = through;
+        while self.bytes > RING_BYTES_MAX
+            && let Some(oldest) = self.events.pop_front()
+        {
+            self.bytes -= event_bytes(&oldest);
+            self.first = revision_of(&oldest) + 1;
+        }
+    }
+
+    /// Goes on after a revision without the events up to it. Each watcher must ask the store for those.
+    pub(super) fn skip_to(&mut self, revision: u64) {
+        for stream in self.streams.values_mut() {
+            for (id, watcher) in stream.watchers.iter().filter(|(_, it)| it.start <= revision) {
+                stream.owed.entry(*id).or_insert(watcher.start.max(self.head + 1));
+            }
+            stream.wake.notify_one();
+        }
+        (self.events, self.bytes) = (VecDeque::new(), 0);
+        (self.first, self.head) = (revision + 1, revision);
+    }
+
+    /// What is due to the next watcher after the one with the id `last`, so that all get their turn.
+    pub(super) fn take_due(&mut self, stream: u64, last: i64) -> Option<(i64, Arc<Watcher>, Due)> {
+        let found = self.streams.get(&stream)?;
+        let (&id, &from) = found.owed.range((Excluded(last), Unbounded)).chain(&found.owed).next()?;
+        let watcher = Arc::clone(found.watchers.get(&id)?);
+        if from < self.first {
+            return Some((id, watcher, Due::Behind(from)));
+        }
+        let start = self.events.partition_point(|it| revision_of(it) < from);
+        let (mut events, mut bytes, mut through) = (Vec::new(), 0, self.head);
+        let mut revision = from;
+        for (looked_at, event) in self.events.range(start..).enumerate() {
+            if revision_of(event) > revision && (bytes > SMALL_BYTES_MAX / 2 || looked_at > LOOKED_AT_MAX) {
+                through = revision_of(event) - 1;
+                break;
+            }
+            revision = revision_of(event);
+            if watcher.wants(event) {
+                let mut event = event.clone();
+                event.prev_kv.take_if(|_| !watcher.request.prev_kv);
+                bytes += prost::Message::encoded_len(&event);
+                events.push(event);
+            }
+        }
+        self.hand_over((stream, id), through);
+        Some((id, watcher, Due::Events(events, through)))
+    }
+
+    /// A watcher has its events up to this revision, which is not after the head.
+    pub(super) fn hand_over(&mut self, (stream, id): WatcherId, through: u64) {
+        if let Some(stream) = self.streams.get_mut(&stream) {
+            match through < self.head {
+                true => stream.owed.insert(id, through + 1),
+                false => stream.owed.remove(&id),
+            };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::etcd::protocol::messages::KeyValue;
+    use bytes::Bytes;
+
+    fn watcher(key: &'static str, start: u64) -> Watcher {
+        let request = WatchCreateRequest {
+            key: key.into(),
+            ..WatchCreateRequest::default()
+        };
+        Watcher { request, start }
+    }
+
+    fn put(ring: &mut Ring, key: &'static str, value: &Bytes) {
+        let revision = ring.head() + 1;
+        let pair = KeyValue {
+            key: key.into(),
+            value: value.clone(),
+            mod_revision: revision.cast_signed(),
+            ..KeyValue::default()
+        };
+        let event = Event {
+            kv: Some(pair),
+            ..Event::default()
+        };
+        ring.extend(vec![event], revision);
+    }
+
+    #[test]
+    fn a_watcher_that_is_never_served_costs_nothing_and_falls_behind_the_ring() {
+        let (mut ring, value) = (Ring::default(), Bytes::from(vec![0; 1 << 20]));
+        let [deaf, reader, other] = [(); 3].map(|()| ring.open().0);
+        for (stream, key) in [(deaf, "a"), (reader, "a"), (other, "b")] {
+            assert!(ring.add((stream, 0), watcher(key, 2), 1));
+        }
+        for revision in 2..100 {
+            put(&mut ring, "a", &value);
+            let due = ring.take_due(reader, 0);
+            assert!(matches!(due, Some((0, _, Due::Events(all, through))) if all.len() == 1 && through == revision));
+            assert!(ring.bytes <= RING_BYTES_MAX && !ring.is_owed((reader, 0)));
+        }
+        assert!(matches!(ring.take_due(deaf, 0), Some((0, _, Due::Behind(2)))));
+        assert!(ring.take_due(other, 0).is_none());
+        ring.skip_to(200);
+        assert!(matches!(ring.take_due(other, 0), Some((0, _, Due::Behind(100)))));
+    }
+
+    #[test]
+    fn watchers_beyond_the_limit_are_refused_until_a_stream_closes() {
+        let mut ring = Ring::default();
+        let stream = ring.open().0;
+        let added = (0..).take_while(|id| ring.add((stream, *id), watcher("a", 2), 1));
+        assert_eq!(added.count(), WATCHERS_MAX);
+        ring.close(stream);
+        assert_eq!((ring.watcher_count(), ring.watched_bytes), (0, 0));
+    }
+}

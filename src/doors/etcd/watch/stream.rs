@@ -1,0 +1,296 @@
+//! One stream of a client, with its watchers.
+//!
+//! Clients resume after the revision of an empty response. So one is sent only while its watchers are owed nothing, and
+//! by the same task as their events.
+
+use super::hub::{Hub, RETRY};
+use super::pull::{Pulled, event_bytes, pull};
+use super::ring::{Due, Watcher};
+use crate::etcd::failure::{COMPACTED, Code, Failure, Result, TOO_LARGE, TOO_MANY};
+use crate::etcd::limits::WRITE_BYTES_MAX;
+use crate::etcd::protocol::messages::{Event, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::etcd::protocol::{Inlet, Outlet};
+use crate::etcd::range::positive;
+use crate::etcd::store::Store;
+use crate::etcd::validation::keys;
+use bytes::Bytes;
+use margay_resources::kv::{Changes, Position, Standing};
+use prost::Message;
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+/// The id in a response that is for no single watcher.
+const NO_WATCHER: i64 = -1;
+
+/// Requests that share one look at the store.
+const REQUESTS_AT_ONCE: usize = 256;
+
+pub(in crate::etcd) async fn serve(store: &Store, hub: &Hub, inlet: &mut Inlet, outlet: &mut Outlet) -> Result<()> {
+    let (number, wake) = hub.ring().open();
+    let mut stream = Stream {
+        store,
+        hub,
+        outlet,
+        number,
+        next_id: 0,
+        last_served: 0,
+        revision: 0,
+        is_progress_wanted: false,
+        busy: HashSet::new(),
+    };
+    tokio::select! {
+        biased;
+        () = store.replaced() => Err(Failure::new(Code::Unavailable, "the keyspace was replaced")),
+        result = stream.run(inlet, &wake) => result,
+    }
+}
+
+struct Stream<'a> {
+    store: &'a Store,
+    hub: &'a Hub,
+    outlet: &'a mut Outlet,
+    number: u64,
+    next_id: i64,
+    last_served: i64,
+    /// The newest revision that this stream knows the store to have. Progress waits until the ring has it, too.
+    revision: u64,
+    is_progress_wanted: bool,
+    /// The watchers that have got events since the last periodic progress.
+    busy: HashSet<i64>,
+}
+
+impl Drop for Stream<'_> {
+    fn drop(&mut self) {
+        self.hub.ring().close(self.number);
+    }
+}
+
+impl Stream<'_> {
+    async fn run(&mut self, inlet: &mut Inlet, wake: &Arc<Notify>) -> Result<()> {
+        let mut period = interval(self.store.settings.progress_interval.max(Duration::from_millis(10)));
+        period.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        period.reset();
+        // The watchers of a client that has no more to say live on.
+        let mut is_open = true;
+        loop {
+            let (hub, moved) = (self.hub, self.hub.moved());
+            let is_early = hub.ring().head() < self.revision;
+            let has_served = !is_early && self.serve_next().await?;
+            if self.is_progress_wanted && !is_early && !has_served {
+                self.tell_progress().await?;
+            }
+            tokio::select! {
+                biased;
+                requests = inlet.batch::<WatchRequest>(REQUESTS_AT_ONCE), if is_open => {
+                    let requests = requests?;
+                    is_open = !requests.is_empty();
+                    self.on_requests(requests).await?;
+                }
+                _ = period.tick() => self.tell_quiet_watchers().await?,
+                () = tokio::task::consume_budget(), if has_served => {}
+                () = moved, if is_early => {}
+                () = wake.notified() => {}
+            }
+        }
+    }
+
+    async fn on_requests(&mut self, requests: Vec<WatchRequest>) -> Result<()> {
+        let mut standing = None;
+        for request in requests {
+            let now = match standing {
+                Some(now) => now,
+                None => *standing.insert(self.look().await),
+            };
+            if let Some(create) = request.create_request {
+                self.create(create, now).await?;
+            } else if let Some(cancel) = request.cancel_request {
+                self.cancel(cancel.watch_id, self.response(cancel.watch_id, now.revision)).await?;
+            } else {
+                self.is_progress_wanted |= request.progress_request.is_some();
+            }
+        }
+        if self.hub.ring().head() < self.revision {
+            self.hub.hurry();
+        }
+        Ok(())
+    }
+
+    /// Waits for an answer of the store. An error would end all watchers of the stream for good.
+    async fn look(&mut self) -> Standing {
+        loop {
+            if let Ok(standing) = self.store.status().await {
+                self.revision = standing.revision;
+                return standing;
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    async fn create(&mut self, mut request: WatchCreateRequest, now: Standing) -> Result<()> {
+        // Copies, so that a watcher does not keep the whole message alive.
+        request.key = Bytes::copy_from_slice(if request.key.is_empty() { &[0] } else { &request.key });
+        request.range_end = Bytes::copy_from_slice(&request.range_end);
+        request.filters = [0, 1].into_iter().filter(|it| request.filters.contains(it)).collect();
+        let start = positive(request.start_revision).unwrap_or(now.revision + 1);
+        let added = self.add(Watcher { request, start }, now.revision);
+        let mut response = self.response(added.as_ref().map_or(NO_WATCHER, |id| *id), now.revision);
+        response.created = true;
+        if let Err(reason) = &added {
+            (response.canceled, response.cancel_reason) = (true, reason.clone());
+        }
+        self.outlet.send(response).await?;
+        match added {
+            Ok(id) if start < now.compacted => self.cancel_as_compacted(id, now.compacted).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the id, or why there is no such watcher.
+    fn add(&mut self, watcher: Watcher, revision: u64) -> std::result::Result<i64, String> {
+        let (request, mut ring) = (&watcher.request, self.hub.ring());
+        if request.start_revision < 0 {
+            return Err(COMPACTED.message.into_owned());
+        }
+        if !matches!(*request.range_end, [] | [0]) && request.key >= request.range_end {
+            return Err("mvcc: watcher range is empty".to_owned());
+        }
+        let mut id = request.watch_id;
+        if id == 0 {
+            id = (self.next_id..).find(|id| !ring.has((self.number, *id))).unwrap_or(0);
+            self.next_id = id + 1;
+        } else if ring.has((self.number, id)) {
+            return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
+        }
+        if !ring.add((self.number, id), watcher, revision) {
+            return Err(TOO_MANY.message.into_owned());
+        }
+        if ring.watcher_count() == 1 {
+            self.hub.hurry();
+        }
+        Ok(id)
+    }
+
+    fn response(&self, watch_id: i64, revision: u64) -> WatchResponse {
+        WatchResponse {
+            header: self.store.header(revision),
+            watch_id,
+            ..WatchResponse::default()
+        }
+    }
+
+    async fn cancel(&mut self, id: i64, mut response: WatchResponse) -> Result<()> {
+        if !self.hub.ring().remove((self.number, id)) {
+            return Ok(());
+        }
+        self.busy.remove(&id);
+        response.canceled = true;
+        self.outlet.send(response).await
+    }
+
+    async fn cancel_as_compacted(&mut self, id: i64, compacted: u64) -> Result<()> {
+        let mut response = self.response(id, 0);
+        response.compact_revision = compacted.cast_signed();
+        self.cancel(id, response).await
+    }
+
+    /// Serves one watcher, and returns whether any was owed something.
+    async fn serve_next(&mut self) -> Result<bool> {
+        let Some((id, watcher, due)) = self.hub.ring().take_due(self.number, self.last_served) else {
+            return Ok(false);
+        };
+        self.last_served = id;
+        match due {
+            Due::Events(events, through) => {
+                let mut share = self.store.room.share();
+                while share.resize(events.iter().map(Message::encoded_len).sum()) == Err(TOO_MANY) {
+                    sleep(RETRY).await;
+                }
+                self.deliver(id, &watcher, events, through).await?;
+            }
+            Due::Behind(from) => Box::pin(self.fetch(id, &watcher, from)).await?,
+        }
+        Ok(true)
+    }
+
+    /// Serves a watcher from the store.
+    async fn fetch(&mut self, id: i64, watcher: &Watcher, from: u64) -> Result<()> {
+        let (request, sessions) = (&watcher.request, self.store.sessions());
+        let mut query = Changes::new(keys(&request.key, &request.range_end), Position::new(from, 0));
+        (query.through, query.has_previous) = (self.hub.ring().head(), request.prev_kv);
+        let (turn, mut share) = (self.store.scans.acquire().await, self.store.room.share());
+        let pulled = pull(&sessions.reads, query, &mut share).await;
+        drop(turn);
+        match pulled {
+            Ok(Pulled::Events { mut events, through, .. }) => {
+                events.retain(|it| watcher.wants(it));
+                self.hub.ring().hand_over((self.number, id), through);
+                self.deliver(id, watcher, events, through).await
+            }
+            Ok(Pulled::Compacted(revision)) => self.cancel_as_compacted(id, revision).await,
+            Err(failure) if failure == TOO_LARGE => {
+                let mut response = self.response(id, 0);
+                response.cancel_reason = format!("the events of revision {from} are too large for one response");
+                self.cancel(id, response).await
+            }
+            Err(_) => {
+                drop(share);
+                sleep(RETRY).await;
+                Ok(())
+            }
+        }
+    }
+
+    async fn deliver(&mut self, id: i64, watcher: &Watcher, events: Vec<Event>, through: u64) -> Result<()> {
+        let (mut response, mut bytes) = (self.response(id, through), 0);
+        for event in events {
+            bytes += event_bytes(&event);
+            if watcher.request.fragment && bytes > WRITE_BYTES_MAX && !response.events.is_empty() {
+                response.fragment = true;
+                let next = self.response(id, through);
+                self.outlet.send(std::mem::replace(&mut response, next)).await?;
+                bytes = event_bytes(&event);
+            }
+            response.events.push(event);
+        }
+        if response.events.is_empty() {
+            return Ok(());
+        }
+        if watcher.request.progress_notify {
+            self.busy.insert(id);
+        }
+        self.outlet.send(response).await
+    }
+
+    /// Answers a request for progress. A stream with a watcher that starts in the future gets none, as from etcd.
+    async fn tell_progress(&mut self) -> Result<()> {
+        self.is_progress_wanted = false;
+        let head = {
+            let ring = self.hub.ring();
+            let last_start = ring.watchers(self.number).map(|(_, it)| it.start).max();
+            last_start.filter(|start| *start <= ring.head() + 1).map(|_| ring.head())
+        };
+        match head {
+            Some(head) => self.outlet.send(self.response(NO_WATCHER, head)).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn tell_quiet_watchers(&mut self) -> Result<()> {
+        let busy = std::mem::take(&mut self.busy);
+        let (head, quiet): (u64, Vec<i64>) = {
+            let ring = self.hub.ring();
+            let quiet = ring.watchers(self.number).filter(|(id, it)| {
+                let is_current = it.start <= ring.head() + 1 && !ring.is_owed((self.number, *id));
+                it.request.progress_notify && is_current && !busy.contains(id)
+            });
+            (ring.head(), quiet.map(|(id, _)| id).collect())
+        };
+        for id in quiet.into_iter().filter(|_| head >= self.revision).collect::<Vec<_>>() {
+            self.outlet.send(self.response(id, head)).await?;
+        }
+        Ok(())
+    }
+}

@@ -190,6 +190,18 @@ impl<M: Operations> Host<M> {
         self.apply(Input::Tick);
     }
 
+    /// The group goes on as after a restore or a forced recovery that has lost nothing: the next entry has a
+    /// [`crate::Context::serial`] of a new era.
+    pub fn recover(&mut self) {
+        self.host.on_recovered(1);
+    }
+
+    /// Puts other rules in force, to test a machine in a cluster whose upgrade is not finalized.
+    #[doc(hidden)]
+    pub fn set_rules(&mut self, rules: Rules) {
+        self.host.rules = rules;
+    }
+
     /// Puts the newest version of the machine in force, as `margay upgrade finalize` does.
     ///
     /// # Panics

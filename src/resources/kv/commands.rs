@@ -16,7 +16,7 @@ pub enum Refused {
     Compacted(u64),
     /// The store has not reached the revision.
     FutureRevision,
-    /// A put was to keep the value or the lease of a key that is not there.
+    /// A put was to keep the value or the lease of a key that is not there, or that an earlier step deletes.
     NoKey,
     /// The lease has ended, or never existed.
     NoLease,
@@ -36,7 +36,10 @@ impl fmt::Display for Refused {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::Compacted(revision) => {
-                return write!(formatter, "the history before revision {revision} was compacted");
+                return write!(
+                    formatter,
+                    "the history before revision {revision} was compacted"
+                );
             }
             Self::FutureRevision => "the store has not reached that revision",
             Self::NoKey => "there is no such key",
@@ -168,7 +171,11 @@ impl<'a> Compare<'a> {
     /// The condition that the field of each key stands in this relation to the given one.
     #[must_use]
     pub const fn new(keys: Keys<'a>, field: Field<'a>, relation: Relation) -> Self {
-        Self { keys, field, relation }
+        Self {
+            keys,
+            field,
+            relation,
+        }
     }
 }
 

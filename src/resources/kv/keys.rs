@@ -25,7 +25,10 @@ impl<'a> Keys<'a> {
     #[must_use]
     pub const fn start(self) -> &'a [u8] {
         match self {
-            Self::One(start) | Self::Prefix(start) | Self::From(start) | Self::Between(start, _) => start,
+            Self::One(start)
+            | Self::Prefix(start)
+            | Self::From(start)
+            | Self::Between(start, _) => start,
         }
     }
 

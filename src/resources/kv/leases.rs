@@ -39,7 +39,11 @@ impl LeaseTable {
         self.leases.range(from..).map(|(id, _)| *id)
     }
 
-    pub(super) fn keys(&self, id: i64, from: &[u8]) -> impl Iterator<Item = &SharedBytes> + use<'_> {
+    pub(super) fn keys(
+        &self,
+        id: i64,
+        from: &[u8],
+    ) -> impl Iterator<Item = &SharedBytes> + use<'_> {
         let all = self.attached.range((id, SharedBytes::from(from))..);
         all.map_while(move |((of, key), ())| (*of == id).then_some(key))
     }
@@ -72,7 +76,10 @@ impl LeaseTable {
 
     /// Returns the time to live, unless the lease has run out.
     pub(super) fn renew(&mut self, id: i64, now_ns: u64) -> Option<u64> {
-        let lease = self.leases.get_mut(&id).filter(|it| now_ns < it.deadline_ns)?;
+        let lease = self
+            .leases
+            .get_mut(&id)
+            .filter(|it| now_ns < it.deadline_ns)?;
         self.deadlines.remove(&(lease.deadline_ns, id));
         lease.deadline_ns = deadline_ns(lease.ttl_seconds, now_ns);
         self.deadlines.insert((lease.deadline_ns, id), ());

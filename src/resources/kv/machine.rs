@@ -1,5 +1,6 @@
 //! The machine: its state, its commands and its timers.
 
+use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
 use super::commands::{
     Committed, Compact, Grant, Lease, Listen, Moved, Refused, Remaining, Renew, Renewed, Revoke,
     Stage, Staged, Txn,
@@ -8,7 +9,6 @@ use super::history::{GRACE, History};
 use super::keys::Position;
 use super::leases::{LEASE_BYTES, LeaseTable};
 use super::versions::Versions;
-use super::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
 use core::time::Duration;
@@ -63,6 +63,8 @@ pub struct State {
     pub(super) id: u64,
     /// The era of the last entry; `None` before the first.
     era: Option<u32>,
+    /// Whether the group had timers at the last entry. One of an old cluster gets them when its upgrade is finalized.
+    has_timers: bool,
     listeners: shared::Map<u64, ()>,
     /// The ticket and the piece of each session.
     staged: shared::Map<u64, (u64, SharedBytes)>,
@@ -95,11 +97,19 @@ impl Kv {
     ) -> T {
         let before = self.state.history.revision();
         self.notice_era(context);
+        if !self.state.has_timers {
+            self.state.has_timers = context.has_events();
+            self.expire(context);
+        }
         let output = change(self, context);
         self.tend_history(context);
         let revision = self.state.history.revision();
         if revision > before && !self.state.listeners.is_empty() {
-            let listeners = self.state.listeners.iter().map(|(id, ())| SessionId::new(*id));
+            let listeners = self
+                .state
+                .listeners
+                .iter()
+                .map(|(id, ())| SessionId::new(*id));
             // A listener that misses it asks again by itself.
             let _ = context.publish_to(listeners, &Moved(revision));
         }
@@ -113,24 +123,29 @@ impl Kv {
             Some(known) if known == era => {}
             Some(_) => {
                 self.state.history.bump(serial_at(context.serial(), 0));
+                self.state
+                    .versions
+                    .on_floor_moved(self.state.history.floor());
                 set_timer(context, RECLAIM, Duration::ZERO);
             }
         }
     }
 
     fn tend_history(&mut self, context: &mut Context<Self>) {
-        let State { history, versions, .. } = &mut self.state;
+        let State {
+            history, versions, ..
+        } = &mut self.state;
         let history_bytes_max = match self.limits.history_bytes_max {
             0 => self.limits.bytes_max / 4,
             bytes => bytes,
         };
-        if versions.history_bytes() > history_bytes_max
+        if versions.past_bytes() > history_bytes_max
             && !versions.has_changes_before(history.floor())
             && let Some((oldest, _)) = versions.changes(Position::default()).next()
         {
             history.compact_half(oldest.revision);
         }
-        if history.begin_grace() {
+        if context.has_events() && history.begin_grace() {
             set_timer(context, GRACE_END, GRACE);
         }
     }
@@ -139,7 +154,9 @@ impl Kv {
     fn commit(&mut self, txn: &Txn<'_>) -> Result<Committed, Refused> {
         let committed = self.transact(txn)?;
         let count = (2 * committed.changes as usize).min(RECLAIMED_AT_ONCE);
-        self.state.versions.reclaim(self.state.history.floor(), count);
+        self.state
+            .versions
+            .reclaim(self.state.history.floor(), count);
         Ok(committed)
     }
 
@@ -180,7 +197,9 @@ impl Kv {
             id = (context.random() >> 1).cast_signed();
         }
         let ttl_seconds = grant.ttl_seconds.max(TTL_SECONDS_MIN);
-        self.state.leases.grant(id, ttl_seconds, context.time().number())?;
+        self.state
+            .leases
+            .grant(id, ttl_seconds, context.time().number())?;
         self.time_first_lease(context);
         Ok(self.lease(id, context))
     }
@@ -197,7 +216,7 @@ impl Kv {
 }
 
 fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
-    // There are three timers, none is too far ahead, and no group without timers gets this machine.
+    // There are three timers, and none is too far ahead. `around` makes up for a group that has none yet.
     let _ = context.schedule(key, after, None);
 }
 
@@ -227,6 +246,7 @@ impl Machine for Kv {
             EXPIRY => kv.expire(context),
             GRACE_END => {
                 kv.state.history.end_grace();
+                kv.state.versions.on_floor_moved(kv.state.history.floor());
                 kv.reclaim(context);
             }
             _ => kv.reclaim(context),
@@ -271,7 +291,9 @@ impl Apply<Staged<'_>> for Kv {
         self.around(context, |kv, _| {
             let Staged(ticket, rest) = commit.command;
             let staged = kv.state.staged.take(&session_of(&commit));
-            let (_, first) = staged.filter(|it| it.0 == ticket).ok_or(Refused::NotStaged)?;
+            let (_, first) = staged
+                .filter(|it| it.0 == ticket)
+                .ok_or(Refused::NotStaged)?;
             let bytes = [first.borrow(), rest].concat();
             kv.commit(&Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?)
         })
@@ -312,7 +334,12 @@ impl Apply<Renew> for Kv {
             if ids.len() > RENEWALS_MAX {
                 return Err(Refused::TooLarge);
             }
-            let renew = |id: &i64| kv.state.leases.renew(*id, commit.time.number()).unwrap_or(0);
+            let renew = |id: &i64| {
+                kv.state
+                    .leases
+                    .renew(*id, commit.time.number())
+                    .unwrap_or(0)
+            };
             Ok(Renewed {
                 ttl_seconds: ids.iter().map(renew).collect(),
                 revision: kv.state.history.revision(),

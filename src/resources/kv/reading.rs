@@ -93,7 +93,9 @@ impl Answer<Range<'_>> for Kv {
         let now = Position::after(history.revision());
         let before = match range.at {
             At::Now => now,
-            At::Revision(revision) => history.check_revision(revision).map(|()| Position::after(revision))?,
+            At::Revision(revision) => history
+                .check_revision(revision)
+                .map(|()| Position::after(revision))?,
             At::Before(position) => history.check_position(position).map(|()| position)?,
         };
         let mut page = Page {
@@ -105,9 +107,17 @@ impl Answer<Range<'_>> for Kv {
         };
         if before == now {
             let living = versions.living(range.keys, range.from);
-            fill(&mut page, &range, living.map(|(key, version)| (key, Some(version))));
+            fill(
+                &mut page,
+                &range,
+                living.map(|(key, version)| (key, Some(version))),
+            );
         } else {
-            fill(&mut page, &range, versions.before(range.keys, range.from, before));
+            fill(
+                &mut page,
+                &range,
+                versions.before(range.keys, range.from, before),
+            );
         }
         Ok(page)
     }
@@ -121,7 +131,9 @@ impl Answer<Changes<'_>> for Kv {
         history.check_position(query.from)?;
         let end = Position::after(history.revision().min(query.through)).max(query.from);
         let (mut changes, mut next, mut bytes) = (Vec::new(), end, 0);
-        let listed = versions.changes(query.from).take_while(|(it, _)| **it < end);
+        let listed = versions
+            .changes(query.from)
+            .take_while(|(it, _)| **it < end);
         for (visits, (position, key)) in listed.enumerate() {
             if visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX {
                 next = *position;
@@ -158,8 +170,13 @@ impl Answer<Value<'_>> for Kv {
         if query.position.revision > history.revision() {
             return Err(Refused::FutureRevision);
         }
-        let version = self.state.versions.made_at(&query.key.into(), query.position);
-        let value = version.ok_or(Refused::Compacted(history.compacted()))?.value();
+        let version = self
+            .state
+            .versions
+            .made_at(&query.key.into(), query.position);
+        let value = version
+            .ok_or(Refused::Compacted(history.compacted()))?
+            .value();
         let offset = usize::try_from(query.offset).unwrap_or(usize::MAX);
         let rest = value.get(offset..).unwrap_or_default();
         Ok(&rest[..rest.len().min(PAGE_BYTES_MAX)])
@@ -174,7 +191,10 @@ impl Answer<Check<'_>> for Kv {
         Ok(Committed {
             revision: self.state.history.revision(),
             changes: 0,
-            steps: taken.iter().map(|(_, has_held)| u32::from(*has_held)).collect(),
+            steps: taken
+                .iter()
+                .map(|(_, has_held)| u32::from(*has_held))
+                .collect(),
         })
     }
 }

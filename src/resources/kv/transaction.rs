@@ -1,10 +1,10 @@
 //! Transactions: which way one takes, whether it may, and its changes.
 
+use super::bounds::{KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, STEPS_MAX};
 use super::commands::{Committed, Compare, Field, Put, Refused, Relation, Step, Txn};
 use super::keys::{Keys, Position};
 use super::machine::Kv;
 use super::versions::{Version, version_bytes};
-use super::{KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, STEPS_MAX};
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -47,7 +47,7 @@ impl Kv {
             next += 1;
             let mut has_held = false;
             match step {
-                Step::Put(put) => self.check_put(put, &mut needs)?,
+                Step::Put(put) => self.check_put(put, &taken, &mut needs)?,
                 Step::Delete(keys) => {
                     let mut living = self.state.versions.living(*keys, &[]);
                     living.try_for_each(|_| needs.count_key())?;
@@ -127,7 +127,12 @@ impl Kv {
         Ok(true)
     }
 
-    fn check_put(&self, put: &Put<'_>, needs: &mut Needs) -> Result<(), Refused> {
+    fn check_put(
+        &self,
+        put: &Put<'_>,
+        earlier: &[Taken<'_, '_>],
+        needs: &mut Needs,
+    ) -> Result<(), Refused> {
         if put.key.len() > KEY_BYTES_MAX {
             return Err(Refused::TooLarge);
         }
@@ -143,7 +148,10 @@ impl Kv {
         }
         let value = match (put.value, put.lease) {
             (Some(value), Some(_)) => value,
-            (value, _) => value.unwrap_or(old().ok_or(Refused::NoKey)?.value()),
+            (value, _) => {
+                let kept = old().and_then(|old| value_after(earlier, put.key, old.value()));
+                value.unwrap_or(kept.ok_or(Refused::NoKey)?)
+            }
         };
         needs.bytes += version_bytes(put.key.len(), value.len());
         Ok(())
@@ -169,6 +177,16 @@ impl Kv {
             next.change += 1;
         }
     }
+}
+
+/// What these steps make of a key's value; `None` if they leave the key deleted.
+fn value_after<'a>(steps: &[Taken<'_, 'a>], key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
+    let last = steps.iter().rev().find_map(|(step, _)| match step {
+        Step::Put(put) if put.key == key => put.value.map(Some),
+        Step::Delete(keys) => keys.contains(key).then_some(None),
+        Step::Put(_) | Step::Read(_) | Step::If { .. } => None,
+    });
+    last.unwrap_or(Some(value))
 }
 
 fn holds(compare: &Compare<'_>, version: Option<&Version>) -> bool {

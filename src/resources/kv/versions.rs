@@ -57,6 +57,9 @@ pub(super) struct Versions {
     changes: shared::Map<Position, SharedBytes>,
     live_bytes: u64,
     past_bytes: u64,
+    /// The part of `past_bytes` that the changes of the floor's own revision hold. It does not count towards the limit:
+    /// only a later revision can free it, and a full store without keys could never make one.
+    floor_bytes: u64,
 }
 
 impl Versions {
@@ -65,11 +68,32 @@ impl Versions {
     }
 
     pub(super) const fn bytes(&self) -> u64 {
-        self.live_bytes + self.past_bytes
+        self.live_bytes + self.history_bytes()
     }
 
     pub(super) const fn history_bytes(&self) -> u64 {
+        self.past_bytes - self.floor_bytes
+    }
+
+    /// The size of all history, also of that which does not count towards the limit.
+    pub(super) const fn past_bytes(&self) -> u64 {
         self.past_bytes
+    }
+
+    /// Must be called when the floor has moved, before anything is reclaimed.
+    pub(super) fn on_floor_moved(&mut self, floor: u64) {
+        let changes = self
+            .changes
+            .range(Position::new(floor, 0)..Position::after(floor));
+        let held = changes.flat_map(|(position, key)| {
+            let replaced = self.previous(key, *position).filter(|it| !it.is_deletion());
+            let deletion = self.made_at(key, *position).filter(|it| it.is_deletion());
+            replaced
+                .into_iter()
+                .chain(deletion)
+                .map(|it| it.bytes(key.borrow()))
+        });
+        self.floor_bytes = held.sum();
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Version> {
@@ -99,7 +123,10 @@ impl Versions {
             keys.contains(key.borrow()).then_some(key)
         };
         let newest = Reverse(Position::new(u64::MAX, u32::MAX));
-        let mut past = past_key(Included((SharedBytes::from(keys.start().max(from)), newest)));
+        let mut past = past_key(Included((
+            SharedBytes::from(keys.start().max(from)),
+            newest,
+        )));
         let mut living = self.living(keys, from).peekable();
         iter::from_fn(move || {
             let live = living.next_if(|(key, _)| past.is_none_or(|past| *key <= past));
@@ -130,7 +157,10 @@ impl Versions {
         (found == key).then_some(version)
     }
 
-    pub(super) fn changes(&self, from: Position) -> impl Iterator<Item = (&Position, &SharedBytes)> {
+    pub(super) fn changes(
+        &self,
+        from: Position,
+    ) -> impl Iterator<Item = (&Position, &SharedBytes)> {
         self.changes.range(from..)
     }
 
@@ -191,21 +221,30 @@ impl Versions {
 
     /// Whether a change before this revision is still listed.
     pub(super) fn has_changes_before(&self, revision: u64) -> bool {
-        self.changes.first().is_some_and(|(position, _)| position.revision < revision)
+        self.changes
+            .first()
+            .is_some_and(|(position, _)| position.revision < revision)
     }
 
     /// Forgets up to `count` changes before a revision, with what only a read before them could see.
     pub(super) fn reclaim(&mut self, revision: u64, count: usize) {
         for _ in 0..count {
-            let first = self.changes.first().filter(|(it, _)| it.revision < revision);
-            let Some((position, key)) = first.map(|(position, key)| (*position, key.clone())) else {
+            let first = self
+                .changes
+                .first()
+                .filter(|(it, _)| it.revision < revision);
+            let Some((position, key)) = first.map(|(position, key)| (*position, key.clone()))
+            else {
                 return;
             };
             self.changes.remove(&position);
             if let Some(previous) = self.previous(&key, position) {
                 self.drop_past(&key, previous.position);
             }
-            if self.made_at(&key, position).is_some_and(Version::is_deletion) {
+            if self
+                .made_at(&key, position)
+                .is_some_and(Version::is_deletion)
+            {
                 self.drop_past(&key, position);
             }
         }
@@ -213,7 +252,8 @@ impl Versions {
 
     fn add_past(&mut self, key: &SharedBytes, version: Version) {
         self.past_bytes += version.bytes(key.borrow());
-        self.past.insert((key.clone(), Reverse(version.position)), version);
+        self.past
+            .insert((key.clone(), Reverse(version.position)), version);
     }
 
     fn drop_past(&mut self, key: &SharedBytes, position: Position) {

@@ -16,6 +16,7 @@
 //! | M180..M189 | backups |
 //! | M190..M199 | a node as a service |
 //! | M200..M219 | the log of a running node |
+//! | M260..M264 | the door for the clients of etcd |
 //! | M300..M319 | the cluster as a whole |
 //! | M400..M419 | connections of a running node |
 //!
@@ -300,6 +301,13 @@ codes! {
     OperatorCommand = 251, Done, "an operator gave a command";
     /// Lines were not written, because there were too many, or they repeated the one before.
     LinesLeftOut = 252, Done, "lines of the log were left out";
+
+    /// A door would be open to other machines, and nobody has agreed to that.
+    DoorExposed = 260, Configuration, "the door would be open to the network";
+    /// The address of a door is in use, or is not of this machine.
+    DoorNotListening = 261, Configuration, "the door cannot listen on its address";
+    /// The keyspace of a door is of another kind, or the cluster lacks its machine.
+    DoorWithoutStore = 262, Refused, "the door has no keyspace that it can serve";
 
     /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
     /// each other.

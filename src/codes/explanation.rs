@@ -9,6 +9,7 @@ mod configuration;
 mod connections;
 mod dev;
 mod directory;
+mod door;
 mod forgetting;
 mod history;
 mod host;
@@ -109,6 +110,9 @@ impl Code {
             Self::NodeEnded => &dev::NODE_ENDED,
             Self::NodeKilled => &dev::NODE_KILLED,
             Self::ParentEnded => &dev::PARENT_ENDED,
+            Self::DoorExposed => &door::DOOR_EXPOSED,
+            Self::DoorNotListening => &door::DOOR_NOT_LISTENING,
+            Self::DoorWithoutStore => &door::DOOR_WITHOUT_STORE,
             Self::LockLost => &lock::LOCK_LOST,
             Self::NotStarted => &lock::NOT_STARTED,
             Self::BackupNotWritten => &backup::BACKUP_NOT_WRITTEN,

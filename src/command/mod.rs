@@ -45,7 +45,7 @@ pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>, program: Progr
         Err(refusal) => return refuse(&refusal, &words),
     };
     let console = Console::new(&arguments.globals);
-    let is_server = matches!(arguments.verb, Verb::Run(_));
+    let is_server = arguments.verb.is_server();
     let outcome = execute(&console, arguments, program);
     let outcome = outcome.and_then(|exit| console.demand_printed().map(|()| exit));
     match outcome {
@@ -80,7 +80,8 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     if let Some(parent) = globals.parent {
         parent::end_with(parent)?;
     }
-    if verb.asks_cluster() {
+    // A server first takes its signals and its address.
+    if verb.asks_cluster() && !verb.is_server() {
         cluster::choose(console, &mut globals)?;
     }
     verb.execute(console, &globals, program, Arguments::command)

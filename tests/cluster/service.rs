@@ -157,7 +157,17 @@ fn systemd_accepts_the_unit_also_with_odd_paths() {
         "--set",
         "listen=[::]:740",
     ];
-    for options in [&[][..], &odd] {
+    let door = [
+        "--etcd",
+        "--binary",
+        text(&binary),
+        "--listen",
+        "[::1]:379",
+        "--progress-interval",
+        "90s",
+    ];
+    let door = cfg!(feature = "etcd").then_some(&door[..]);
+    for options in [&[][..], &odd].into_iter().chain(door) {
         let generated = margay(&["generate", "systemd"])
             .args(options)
             .output()

@@ -6,6 +6,8 @@ mod cluster;
 mod config;
 mod data_directory;
 mod dev;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod explain;
 mod generate;
 mod inspect;

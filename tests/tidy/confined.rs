@@ -49,6 +49,7 @@ const CONFINED: [Confined; 13] = [
             "src/command/",
             "src/client/drivers/epoll.rs",
             "src/monitor/",
+            "src/doors/",
             "src/client/look_up.rs",
             "src/client/operator/",
             "src/client/fake_server.rs",

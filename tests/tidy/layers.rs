@@ -58,6 +58,7 @@ const LAYERS: [Layer; 19] = [
         "command",
         &[
             "client",
+            "doors",
             "wire",
             "resources",
             "machine",

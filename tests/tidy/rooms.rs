@@ -38,14 +38,16 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 57] = [
+const ROOMS: [Room; 58] = [
     room("command", "arguments", &["verbs", "terminal"]),
     room("command", "verbs", &["cluster", "local", "terminal"]),
     room("command", "cluster", &["terminal"]),
     room("command", "local", &["terminal"]),
     room("command", "terminal", &[]),
     // A cluster on one machine is made of what operators do by hand for a real one.
-    room("command/verbs", "dev", &["bootstrap", "format"]),
+    room("command/verbs", "dev", &["bootstrap", "etcd", "format"]),
+    // The unit of a door has the options of a door.
+    room("command/verbs", "generate", &["etcd"]),
     // A worker's command runs under the guard of `margay lock`.
     room("command/verbs", "queue", &["lock"]),
     // The files of a stopped node are read in one way.

@@ -157,6 +157,16 @@ impl Globals {
         }
     }
 
+    /// The same options for nodes that this process has started, whichever the user has named.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn for_own_nodes(&self, addresses: &[String]) -> Self {
+        Self {
+            endpoints: addresses.iter().filter_map(|it| it.parse().ok()).collect(),
+            cluster: None,
+            ..self.clone()
+        }
+    }
+
     /// The name of the cluster if it is known, and the addresses for a client that checks this name by itself.
     pub(crate) fn addresses_for_client(&self) -> (Option<&str>, Vec<String>) {
         match &self.chosen {

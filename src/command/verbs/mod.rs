@@ -4,6 +4,7 @@
 //!   format run dev check config      use this machine: data directory, settings, server
 //!   inspect                          reads the files of a stopped node, and writes nothing
 //!   explain generate                 use only what is in the binary
+//!   etcd                             serves the clients of etcd, as a client of a cluster
 //!   all others                       ask the nodes of a cluster over the network, and print the answers
 //! ```
 
@@ -13,6 +14,8 @@ mod change;
 mod check;
 mod config;
 mod dev;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod explain;
 mod format;
 mod generate;
@@ -56,6 +59,8 @@ pub(crate) enum Verb {
     Kv(kv::Kv),
     Lock(lock::Lock),
     Queue(queue::Queue),
+    #[cfg(feature = "etcd")]
+    Etcd(etcd::Etcd),
     Keyspace(keyspace::Keyspace),
     Status(status::Status),
     Health(health::Health),
@@ -94,6 +99,8 @@ impl Verb {
             Self::Kv(kv) => kv.execute(console, globals),
             Self::Lock(lock) => lock.execute(console, globals),
             Self::Queue(queue) => queue.execute(console, globals),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(etcd) => etcd.execute(console, globals),
             Self::Status(status) => status.execute(console, globals),
             Self::Health(health) => health.execute(console, globals),
             Self::Upgrade(upgrade) => upgrade.execute(console, globals),
@@ -118,6 +125,8 @@ impl Verb {
             Self::Format(_) | Self::Run(_) | Self::Dev(_) | Self::Check(_) | Self::Inspect(_) => {
                 true
             }
+            #[cfg(feature = "etcd")]
+            Self::Etcd(_) => false,
             Self::Config(config) => config.reads_file(),
             Self::Generate(generate) => generate.reads_file(),
             Self::Bootstrap(_)
@@ -139,10 +148,21 @@ impl Verb {
         }
     }
 
+    /// Whether the verb serves until it is stopped.
+    pub(crate) const fn is_server(&self) -> bool {
+        #[cfg(feature = "etcd")]
+        if matches!(self, Self::Etcd(_)) {
+            return true;
+        }
+        matches!(self, Self::Run(_))
+    }
+
     /// Whether the verb asks the nodes of `--endpoints`.
     pub(crate) const fn asks_cluster(&self) -> bool {
         match self {
             Self::Node(node) => node.asks_endpoints(),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(_) => true,
             Self::Lock(lock) => lock.asks_cluster(),
             Self::Keyspace(_)
             | Self::Kv(_)

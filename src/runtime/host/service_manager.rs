@@ -50,6 +50,12 @@ pub(crate) fn tell_status(text: &str) {
     tell(&[NotifyState::Status(&text.replace('\n', " "))]);
 }
 
+/// Says that a process without shards is ready, and what it does.
+#[cfg(feature = "etcd")]
+pub(crate) fn tell_ready(status: &str) {
+    tell(&[NotifyState::Ready, NotifyState::Status(status)]);
+}
+
 /// Returns whether the message has left.
 fn tell(states: &[NotifyState<'_>]) -> bool {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);

@@ -10,6 +10,8 @@
 //! cluster is healthy, `dev` stops. If one ends later, `dev` only reports it and the others keep running, because
 //! people use `dev` to see what a cluster does without one of its nodes.
 
+#[cfg(feature = "etcd")]
+mod door;
 mod folder;
 mod http_ports;
 mod nodes;
@@ -72,6 +74,12 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "PORT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     http_port: Option<u16>,
+
+    /// Serve the API of etcd, too [default: 127.0.0.1:2379]
+    #[cfg(feature = "etcd")]
+    #[arg(long, value_name = "IP:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:2379")]
+    #[arg(value_parser = super::etcd::options::address)]
+    etcd: Option<std::net::SocketAddr>,
 }
 
 /// The running cluster, for programs.
@@ -84,6 +92,8 @@ struct Report {
     keyspace: Option<&'static str>,
     locks: Option<&'static str>,
     queues: Option<&'static str>,
+    /// The URL of the door.
+    etcd: Option<String>,
     endpoints: Vec<String>,
     nodes: Vec<ReportNode>,
     elapsed_ms: u128,
@@ -113,6 +123,8 @@ struct Start<'a> {
     console: &'a Console,
     signals: &'a Signals,
     nodes: &'a mut DevNodes,
+    #[cfg(feature = "etcd")]
+    door: Option<&'a mut door::DevDoor>,
     endpoints: Vec<String>,
     deadline: Deadline,
 }
@@ -120,6 +132,11 @@ struct Start<'a> {
 impl Dev {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let signals = Signals::block_with_hangup().map_err(runtime_failure)?;
+        #[cfg(feature = "etcd")]
+        let mut door = self
+            .etcd
+            .map(|it| door::DevDoor::bind(it, globals))
+            .transpose()?;
         let folder = DevFolder::open(Wish {
             data: self.data.as_deref(),
             nodes: self.nodes,
@@ -143,6 +160,8 @@ impl Dev {
             console,
             signals: &signals,
             nodes: &mut nodes,
+            #[cfg(feature = "etcd")]
+            door: door.as_mut(),
             endpoints,
             deadline: Deadline::after(START_TIME.max(globals.timeout())),
         };
@@ -157,6 +176,8 @@ impl Dev {
                     .remedy("margay dev --keep   keeps the folder with the logs of all nodes")),
                 Err(Halt::Failed(failure)) => Err(failure),
             };
+        #[cfg(feature = "etcd")]
+        let watched = door.map_or(Ok(()), door::DevDoor::stop).and(watched);
         let stopped = nodes.stop(&signals);
         let exit = watched?;
         stopped?;
@@ -183,6 +204,7 @@ impl Start<'_> {
         self.stage(&format!("cluster {CLUSTER_NAME} {cluster}"));
         let (keyspace, locks) = (self.create(KEYS)?, self.create(LOCKS)?);
         let queues = self.create(QUEUES)?;
+        let etcd = self.open_door()?;
         self.insist(|start, attempt| demand_health(&start.endpoints, attempt))?;
         self.stage("all is well");
         Ok(Report {
@@ -193,10 +215,27 @@ impl Start<'_> {
             keyspace,
             locks,
             queues,
+            etcd,
             nodes: self.nodes.iter().map(ReportNode::new).collect(),
             endpoints: self.endpoints,
             elapsed_ms: self.deadline.elapsed().as_millis(),
         })
+    }
+
+    /// Opens the door, if one was asked for, and returns its URL.
+    #[cfg(feature = "etcd")]
+    fn open_door(&mut self) -> Result<Option<String>, Halt> {
+        let Some(door) = self.door.take() else {
+            return Ok(None);
+        };
+        let url = self.insist(|start, _| door.open(&start.endpoints))?;
+        self.stage(&format!("keyspace etcd: machine kv, at {url}"));
+        Ok(Some(url))
+    }
+
+    #[cfg(not(feature = "etcd"))]
+    fn open_door(&self) -> Result<Option<String>, Halt> {
+        Ok(None)
     }
 
     fn create(
@@ -393,6 +432,13 @@ fn text(report: &Report, folder: &DevFolder) -> String {
     if report.queues.is_some() {
         lines.push("  margay queue push jobs hello".to_owned());
         lines.push("  margay queue work jobs --count 1 -- cat".to_owned());
+    }
+    if let Some(url) = &report.etcd {
+        lines.push(format!("  etcdctl --endpoints '{url}' put greeting hello"));
+        lines.push(format!("  etcdctl --endpoints '{url}' get greeting"));
+        // The key is `greeting` in base64.
+        let body = r#"{"key":"Z3JlZXRpbmc="}"#;
+        lines.push(format!("  curl '{url}/v3/kv/range' -d '{body}'"));
     }
     for verb in ["status", "health", "keyspace list", "group list"] {
         lines.push(format!("  margay {verb}"));

@@ -4,8 +4,11 @@
 mod alerts;
 mod completion;
 mod dashboard;
+#[cfg(feature = "etcd")]
+mod door;
 mod man;
 mod systemd;
+mod unit;
 mod unit_word;
 
 use crate::codes::{Exit, program};

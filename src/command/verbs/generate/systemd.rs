@@ -1,5 +1,6 @@
 //! `margay generate systemd`: the unit of a node. It takes the options of `run`, and refuses settings that `run` would.
 
+use super::unit::{UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_targets};
 use super::unit_word::{self, absolute, argument, word};
 use crate::codes::{Code, Failure, program};
 use crate::command::local::settings::{self, SettingOptions};
@@ -13,8 +14,6 @@ use std::path::{Path, PathBuf};
 /// The setting of the port for metrics and probes, and what the unit gives it.
 const HTTP_LISTEN: &str = "http.listen";
 const HTTP_PORT: u16 = 7480;
-/// Ports below this one take a capability.
-const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 
 /// Print a unit that runs a node with these options as a service
 #[derive(Args, Debug)]
@@ -32,6 +31,10 @@ pub(super) struct Systemd {
     /// Where the program is installed [default: where this one is]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
+
+    #[cfg(feature = "etcd")]
+    #[command(flatten)]
+    door: super::door::DoorUnit,
 }
 
 /// A node as a service. All paths are absolute.
@@ -46,6 +49,10 @@ struct Service {
 
 impl Systemd {
     pub(super) fn text(&self, console: &Console, globals: &Globals) -> Result<String, Failure> {
+        #[cfg(feature = "etcd")]
+        if let Some(unit) = self.door.text(&self.user()?, &self.binary()?, globals)? {
+            return Ok(unit);
+        }
         let mut options = self.settings.clone();
         if options.layers(globals).get("data").is_none() {
             options.data = Some(format!("/var/lib/{}", program::name()));
@@ -108,34 +115,17 @@ impl Service {
     fn unit(&self) -> Result<String, Failure> {
         let data = absolute(&self.config.data)?;
         let paths = self.paths(&data);
-        let mounts: Result<Vec<String>, _> = paths.iter().map(|it| word(it)).collect();
-        let is_below = |tops: &[&str]| {
-            paths
-                .iter()
-                .any(|it| tops.iter().any(|top| Path::new(it).starts_with(top)))
-        };
-        let has_home = is_below(&["/home", "/root", "/run/user"]);
-        let has_tmp = is_below(&["/tmp", "/var/tmp"]);
-        let capabilities = if self.has_privileged_port() {
-            "CAP_NET_BIND_SERVICE"
-        } else {
-            ""
-        };
         Ok(format!(
             include_str!("unit.service"),
-            name = program::name()
-                .replace(|it: char| !it.is_alphanumeric() && !"_-.".contains(it), "-"),
+            name = unit_name(),
             user = self.user,
             shell_binary = quoted(&self.binary),
             shell_data = quoted(&data),
-            mounts = mounts?.join(" "),
+            mounts = mounts(&paths)?,
             command = self.command()?,
             environment = self.environment()?,
             data = word(&data)?,
-            protect_home = if has_home { "read-only" } else { "yes" },
-            private_tmp = if has_tmp { "no" } else { "yes" },
-            capabilities = capabilities,
-        ))
+        ) + &sandbox(&paths, self.has_privileged_port()))
     }
 
     /// What the node reads and writes, and where links among that lead.
@@ -145,22 +135,13 @@ impl Service {
             .profile
             .as_deref()
             .filter(|it| Profile::is_file(it));
-        let mut paths = Vec::new();
-        for path in [
+        let paths = [
             Some(data),
             Some(&self.binary),
             self.file.as_deref(),
             profile,
-        ]
-        .into_iter()
-        .flatten()
-        {
-            paths.push(path.to_owned());
-            let real = Path::new(path).canonicalize().ok();
-            paths.extend(real.and_then(|it| it.into_os_string().into_string().ok()));
-        }
-        paths.dedup();
-        paths
+        ];
+        with_targets(paths.into_iter().flatten())
     }
 
     fn command(&self) -> Result<String, Failure> {

@@ -1,0 +1,40 @@
+//! M260..M264: the door for the clients of etcd.
+
+use super::Explanation;
+
+pub(super) const DOOR_EXPOSED: Explanation = Explanation {
+    meaning: "The door for the clients of etcd was told to listen on an address that other machines can reach. It has \
+              no authentication and no encryption.",
+    danger: "Whoever reaches the address could read and change all keys of the keyspace.",
+    done: "Refused to start. Nothing was changed.",
+    remedy: "Run a door on each machine that has clients, at 127.0.0.1. If only trusted machines can reach the \
+             address, add `--insecure`.",
+    avoid: "Do not open a door to a network that you do not control.",
+    concerns: &["margay etcd", "--listen", "--insecure"],
+};
+
+pub(super) const DOOR_NOT_LISTENING: Explanation = Explanation {
+    meaning: "The door for the clients of etcd cannot listen on its address: another process already does, or no \
+              interface of this machine has the address.",
+    danger: "If the other process is an etcd, clients reach that one and write there.",
+    done: "Refused to start. Nothing was changed.",
+    remedy: "Find the process that has the port: `ss -ltnp`. Stop it, or give the door another address.",
+    avoid: "Do not give a client the addresses of both an etcd and a door: they have different data.",
+    concerns: &["margay etcd", "--listen", "margay dev"],
+};
+
+pub(super) const DOOR_WITHOUT_STORE: Explanation = Explanation {
+    meaning: "The door for the clients of etcd needs a keyspace of one group with the ready machine `kv`. Either the \
+              keyspace that was named is of another kind, or the cluster does not offer that machine.",
+    danger: "None for the data. The clients of this door are not served.",
+    done: "Refused to start. Nothing was changed.",
+    remedy: "If the keyspace is of another kind, give `--keyspace` a new name: the door creates it. If the machine is \
+             missing, start a binary with the ready machines on all nodes, and run `margay upgrade finalize`.",
+    avoid: "Do not delete the keyspace to free its name before you know who uses it.",
+    concerns: &[
+        "margay etcd",
+        "--keyspace",
+        "margay keyspace list",
+        "margay upgrade finalize",
+    ],
+};

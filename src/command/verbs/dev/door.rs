@@ -1,0 +1,54 @@
+//! The etcd door of `dev`. It runs on a thread, because it has nothing that could outlive `dev`.
+
+use crate::codes::Failure;
+use crate::command::terminal::Globals;
+use crate::command::verbs::etcd::options::DoorOptions;
+use crate::command::verbs::etcd::{open, serve_failure};
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+
+/// A door that has its address, and serves once it is opened.
+pub(super) struct DevDoor {
+    listener: TcpListener,
+    address: SocketAddr,
+    globals: Globals,
+    should_stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<io::Result<()>>>,
+}
+
+impl DevDoor {
+    /// Takes the address.
+    pub(super) fn bind(address: SocketAddr, globals: &Globals) -> Result<Self, Failure> {
+        let (listener, address) = DoorOptions::at(address).bind("--etcd=IP:PORT")?;
+        Ok(Self {
+            listener,
+            address,
+            globals: globals.clone(),
+            should_stop: Arc::default(),
+            thread: None,
+        })
+    }
+
+    /// Begins to serve from these nodes, and returns the URL.
+    pub(super) fn open(&mut self, endpoints: &[String]) -> Result<String, Failure> {
+        let globals = self.globals.for_own_nodes(endpoints);
+        let door = open(&DoorOptions::at(self.address), &globals)?;
+        let listener = self.listener.try_clone().map_err(serve_failure)?;
+        let should_stop = Arc::clone(&self.should_stop);
+        let serve = move || door.serve(listener, || should_stop.load(Ordering::Relaxed));
+        let thread = thread::Builder::new().name("door".to_owned()).spawn(serve);
+        self.thread = Some(thread.map_err(serve_failure)?);
+        Ok(format!("http://{}", self.address))
+    }
+
+    /// Ends the door. Returns why it has ended before, if it has.
+    pub(super) fn stop(self) -> Result<(), Failure> {
+        self.should_stop.store(true, Ordering::Relaxed);
+        let ended = self.thread.map_or(Ok(Ok(())), JoinHandle::join);
+        let ended = ended.unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")));
+        ended.map_err(serve_failure)
+    }
+}

@@ -1,0 +1,105 @@
+//! `margay etcd`: serves the API of etcd in the foreground, until it is asked to stop.
+//!
+//! ```text
+//!   address ──> cluster ──> keyspace ──> clients of the door ──> ready ──> serve
+//! ```
+//!
+//! The address comes first, so that a door that cannot listen creates nothing.
+
+pub(super) mod options;
+mod store;
+
+use crate::codes::{Code, Exit, Failure, program};
+use crate::command::cluster::{choose, client_failure};
+use crate::command::local::{logging, runtime_failure};
+use crate::command::terminal::{Console, Globals, Outcome, version};
+use crate::runtime::Signals;
+use crate::runtime::host::service_manager;
+use clap::Args;
+use margay_client::ClientError;
+use margay_client::operator::{Deadline, PAUSE};
+use margay_doors::etcd::{Door, Settings};
+use options::DoorOptions;
+use std::cell::Cell;
+use std::io;
+use std::time::Duration;
+
+/// Serve the API of etcd from a keyspace, until told to stop
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+This door stores nothing: run several, and give clients the addresses of all.
+
+Examples:
+  margay etcd -e n1,n2,n3
+  margay etcd --listen 10.0.0.1:2379 --insecure --advertise http://10.0.0.1:2379"))]
+pub(crate) struct Etcd {
+    #[command(flatten)]
+    options: DoorOptions,
+}
+
+impl Etcd {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        // Before any thread starts, because threads inherit the mask.
+        let signals = Signals::block_for_node().map_err(runtime_failure)?;
+        let (listener, address) = self.options.bind("--listen")?;
+        let _lines = logging::start(globals);
+        // A signal is taken only once, and the door may ask again.
+        let has_come = Cell::new(false);
+        let should_stop = || {
+            has_come.set(has_come.get() || signals.came_within(Duration::ZERO).unwrap_or(true));
+            has_come.get()
+        };
+        let mut globals = globals.clone();
+        let door = choose(console, &mut globals).and_then(|()| open(&self.options, &globals));
+        if should_stop() {
+            return Ok(Exit::Done);
+        }
+        let (door, keyspace) = (door?, self.options.keyspace());
+        tracing::info!(%address, keyspace, version = %version(), "serving the API of etcd");
+        service_manager::tell_ready(&format!("serving keyspace {keyspace} at {address}"));
+        door.serve(listener, should_stop).map_err(serve_failure)?;
+        tracing::info!("stopped");
+        Ok(Exit::Done)
+    }
+}
+
+/// Connects a door to its keyspace, which is created if it is missing.
+///
+/// # Errors
+/// The cluster does not answer, or has no such keyspace as a door needs.
+pub(super) fn open(options: &DoorOptions, globals: &Globals) -> Result<Door, Failure> {
+    let keyspace = options.keyspace();
+    if store::provide(globals, keyspace)? {
+        tracing::info!(keyspace, machine = store::MACHINE, "created the keyspace");
+    }
+    let (cluster, endpoints) = globals.addresses_for_client();
+    let deadline = Deadline::after(globals.timeout());
+    loop {
+        let mut settings = Settings::new(&endpoints.join(","), keyspace);
+        settings.cluster = cluster.map(str::to_owned);
+        settings.advertise.clone_from(&options.advertise);
+        settings.progress_interval = options
+            .progress_interval
+            .unwrap_or(settings.progress_interval);
+        settings.timeout = globals.timeout.unwrap_or(settings.timeout);
+        match Door::connect(settings) {
+            // The node of the door may learn of a new keyspace later than the one that has created it.
+            Err(ClientError::NoKeyspace(name)) if name == keyspace && deadline.pause(PAUSE) => {}
+            // A server may have a machine of its own that is called like the ready one.
+            Err(error @ ClientError::NoKeyspace(_)) => {
+                return Err(Failure::new(Code::DoorWithoutStore)
+                    .with("keyspace", keyspace)
+                    .with("reason", error)
+                    .remedy("a server of your own must leave the name `kv` to the ready machine"));
+            }
+            door => return door.map_err(|error| client_failure(&endpoints, error)),
+        }
+    }
+}
+
+/// Why a door has ended by itself.
+pub(super) fn serve_failure(error: io::Error) -> Failure {
+    Failure::new(Code::KernelRefused)
+        .with("call", "serve the clients of etcd")
+        .with("reason", error)
+}

@@ -1,0 +1,124 @@
+//! The options of a door, which `etcd`, `dev --etcd` and `generate systemd --etcd` share.
+
+use crate::codes::{Code, Failure};
+use crate::command::terminal::argument_value;
+use clap::Args;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::time::Duration;
+
+/// Where the clients of etcd look unless they are told otherwise.
+const LISTEN_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2379);
+const KEYSPACE_DEFAULT: &str = "etcd";
+
+/// Where a door listens, and what it serves.
+#[derive(Args, Debug, Default)]
+pub(crate) struct DoorOptions {
+    /// Address for the clients of etcd [default: 127.0.0.1:2379]
+    #[arg(long, value_name = "IP:PORT", value_parser = address)]
+    listen: Option<SocketAddr>,
+
+    /// Keyspace to serve; created if it is missing [default: etcd]
+    #[arg(long, value_name = "NAME", value_parser = argument_value::name)]
+    keyspace: Option<String>,
+
+    /// URLs of all doors, this one first [default: as addressed]
+    #[arg(long, value_name = "URL,..", value_delimiter = ',', value_parser = url)]
+    pub(super) advertise: Vec<String>,
+
+    /// How often idle watchers may get the revision [default: 5s]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    pub(super) progress_interval: Option<Duration>,
+
+    /// Listen beyond loopback, though there is no authentication
+    #[arg(long)]
+    insecure: bool,
+}
+
+impl DoorOptions {
+    /// The defaults, at this address.
+    pub(crate) fn at(listen: SocketAddr) -> Self {
+        Self {
+            listen: Some(listen),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn keyspace(&self) -> &str {
+        self.keyspace.as_deref().unwrap_or(KEYSPACE_DEFAULT)
+    }
+
+    /// The address to listen on.
+    ///
+    /// # Errors
+    /// Other machines could reach it, and the user has not agreed to that.
+    pub(crate) fn address(&self) -> Result<SocketAddr, Failure> {
+        let address = self.listen.unwrap_or(LISTEN_DEFAULT);
+        if self.insecure || address.ip().to_canonical().is_loopback() {
+            return Ok(address);
+        }
+        Err(Failure::new(Code::DoorExposed)
+            .with("address", address)
+            .with(
+                "reason",
+                "whoever reaches a door can read and change all its keys",
+            )
+            .remedy("listen on 127.0.0.1, or if you trust the whole network:")
+            .remedy(format!("margay etcd --listen {address} --insecure")))
+    }
+
+    /// Listens. `option` is the one with which the user can name another address.
+    ///
+    /// # Errors
+    /// As [`Self::address`], or the kernel refuses it.
+    pub(crate) fn bind(&self, option: &str) -> Result<(TcpListener, SocketAddr), Failure> {
+        let address = self.address()?;
+        let bound = TcpListener::bind(address).and_then(|it| Ok((it.local_addr()?, it)));
+        let (address, listener) = bound.map_err(|error| {
+            Failure::new(Code::DoorNotListening)
+                .with("address", address)
+                .with("reason", error)
+                .remedy("ss -ltnp   shows who has the port, perhaps an etcd")
+                .remedy(format!("stop that, or name another address with {option}"))
+        })?;
+        Ok((listener, address))
+    }
+
+    /// The options that the user has given, as arguments.
+    pub(crate) fn words(&self) -> Vec<String> {
+        let interval = self.progress_interval.map(humantime::format_duration);
+        let advertise = Some(self.advertise.join(",")).filter(|it| !it.is_empty());
+        let given = [
+            ("--listen", self.listen.map(|it| it.to_string())),
+            ("--keyspace", self.keyspace.clone()),
+            ("--advertise", advertise),
+            ("--progress-interval", interval.map(|it| it.to_string())),
+        ];
+        let given = given.into_iter();
+        let words = given.filter_map(|(flag, value)| Some(format!("{flag}={}", value?)));
+        words
+            .chain(self.insecure.then(|| "--insecure".to_owned()))
+            .collect()
+    }
+}
+
+/// Reads an address to listen on.
+///
+/// # Errors
+/// The form of addresses.
+pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
+    let form = "write an IP address and a port, such as 127.0.0.1:2379 or [::1]:2379";
+    text.parse().map_err(|_| form.to_owned())
+}
+
+/// Reads the URL of a door. It may have `https`, because a proxy may stand before the door.
+fn url(text: &str) -> Result<String, String> {
+    let url = text.trim().trim_end_matches('/');
+    let host = url.strip_prefix("http://").or(url.strip_prefix("https://"));
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_:[]".contains(it);
+    match host {
+        Some(host) if host.chars().all(is_plain) => Ok(url.to_owned()),
+        Some(_) | None => {
+            Err("write a URL without a path, such as http://10.0.0.1:2379".to_owned())
+        }
+    }
+}

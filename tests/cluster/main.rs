@@ -75,6 +75,7 @@ mod hosts;
 mod inspect;
 mod kept;
 mod keyed;
+mod kv_revisions;
 mod lock_guards;
 mod lock_histories;
 mod lock_wrapper;

@@ -38,6 +38,21 @@ pub(crate) fn connect(
     options: Options,
     deadline: Deadline,
 ) -> Result<(Client, Slots), Failure> {
+    let found = connect_to_any(console, globals, (name, &[machine]), options, deadline);
+    found.map(|(client, slots, _)| (client, slots))
+}
+
+/// Like [`connect`], for a keyspace that may have any of these machines. Also returns the one that it has.
+///
+/// # Errors
+/// See [`connect`].
+pub(crate) fn connect_to_any<'a>(
+    console: &Console,
+    globals: &Globals,
+    (name, machines): (&str, &[&'a str]),
+    options: Options,
+    deadline: Deadline,
+) -> Result<(Client, Slots, &'a str), Failure> {
     let mut known = find(&globals.addresses(), name, deadline)?;
     let (cluster, endpoints) = globals.addresses_for_client();
     let failed = |error| client_failure(&endpoints, error);
@@ -52,7 +67,8 @@ pub(crate) fn connect(
         known = client.driver().slot_map(name).map_err(failed)?;
     }
     let keyspace = named(&known.map.keyspaces, name)?;
-    if let Some(slots) = known.slots_of(name).filter(|_| keyspace.machine == machine) {
+    let machine = machines.iter().find(|it| keyspace.machine == **it);
+    if let Some((slots, machine)) = known.slots_of(name).zip(machine) {
         if client
             .driver()
             .contact()
@@ -63,13 +79,14 @@ pub(crate) fn connect(
                  this uses what is left of it"
             ));
         }
-        return Ok((client.within(globals.timeout()), slots));
+        return Ok((client.within(globals.timeout()), slots, machine));
     }
     Err(Failure::new(Code::Refused)
         .with("keyspace", name)
         .with("reason", format!("its machine is `{}`", keyspace.machine))
         .remedy(format!(
-            "name a keyspace with the machine `{machine}`: margay keyspace list"
+            "name a keyspace with the machine `{}`: margay keyspace list",
+            machines.join("` or `")
         )))
 }
 

@@ -65,6 +65,15 @@ struct CreateReport {
 
 impl Create {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        if self.machine == "kv" && self.groups > 1 {
+            return Err(Failure::new(Code::Refused)
+                .with("keyspace", &self.name)
+                .with(
+                    "reason",
+                    "the machine `kv` has one group, which counts the revisions of all keys",
+                )
+                .remedy("leave out --groups, or spread the keys with --machine map"));
+        }
         let options = options::bytes(&self.machine, &self.options)?;
         let map = read_map(globals)?;
         let offers = MachineOffers::ask(&map, &globals.addresses(), globals.timeout());

@@ -10,9 +10,10 @@ use crate::command::cluster::{
 };
 use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted, table};
 use clap::Args;
-use margay_client::Options;
 use margay_client::operator::{Deadline, OperatorError, ask_cluster, keyspace_list, slot_map};
 use margay_client::sync::Client;
+use margay_client::{Machine, Options};
+use margay_resources::kv::Kv;
 use margay_resources::options::{NamedOption, named_options};
 use margay_resources::queue::Queues;
 use margay_types::GroupId;
@@ -76,8 +77,10 @@ impl Show {
         let details = self.details(&endpoints, deadline).map_err(failed)?;
         let options = details.as_ref().map(|details| details.options.as_slice());
         let named = options.and_then(|options| named_options(&keyspace.machine, options));
-        let named = named.filter(|_| {
-            keyspace.machine != "queue" || self.has_ready_queues(&endpoints, deadline.share(4))
+        let named = named.filter(|_| match keyspace.machine.as_str() {
+            "queue" => self.has_ready::<Queues>(&endpoints, deadline.share(4)),
+            "kv" => self.has_ready::<Kv>(&endpoints, deadline.share(4)),
+            _ => true,
         });
         let slots = slot_map(&endpoints, left()).map_err(failed)?;
         let slots = slots.slots_of(&self.name);
@@ -103,11 +106,11 @@ impl Show {
         Ok(Exit::Done)
     }
 
-    /// A server may have its own machine called `queue`, whose options mean something else. Only a group knows that.
-    fn has_ready_queues(&self, endpoints: &[String], deadline: Deadline) -> bool {
+    /// A server may have its own `queue` or `kv`, whose options mean something else. Only a group knows that.
+    fn has_ready<M: Machine>(&self, endpoints: &[String], deadline: Deadline) -> bool {
         let left = || deadline.left().unwrap_or_default();
         let client = Client::connect_with(&endpoints.join(","), Options::default(), left());
-        client.is_ok_and(|it| it.within(left()).keyspace::<Queues>(&self.name).is_ok())
+        client.is_ok_and(|it| it.within(left()).keyspace::<M>(&self.name).is_ok())
     }
 
     /// The details of the keyspace; `None` when the nodes' version does not report them.

@@ -1,15 +1,16 @@
 //! `margay kv delete`: removes a key and its value, or all keys with a prefix.
 //!
 //! A prefix is listed in pages, and each key is deleted by a command of its own. So no entry holds up a shard, and each
-//! deletion has its own version, from which a watch can go on.
+//! deletion has its own version, from which a watch can go on. The machine `kv` deletes many keys in one revision.
 
 use super::key::Key;
-use super::store::{PrintToken, Store, text_or_token};
+use super::store::{Handle, PrintToken, Store, text_or_token};
 use crate::codes::{Code, Exit, Failure};
 use crate::command::terminal::{Console, Globals, Outcome, counted};
 use clap::{Args, value_parser};
 use margay_client::sync::{OwnSession, Session};
 use margay_client::{ClientError, QueryLevel};
+use margay_resources::kv::{Keys, Txn};
 use margay_resources::map::{self, CompareAndDelete, ComparedDelete, List, Map};
 use serde::Serialize;
 use std::time::Duration;
@@ -23,7 +24,7 @@ const PAGE_KEYS: u32 = 256;
 Examples:
   margay kv delete kv greeting
   margay kv delete kv greeting --if-version 3  only if nobody has changed version 3
-  margay kv delete kv jobs/ --prefix           key by key, not all at one moment")]
+  margay kv delete kv jobs/ --prefix           in a `map` key by key, not all at one moment")]
 pub(super) struct Delete {
     #[command(flatten)]
     key: Key,
@@ -87,7 +88,7 @@ impl Delete {
                 (self.delete_prefix(&mut store, &key)?, None),
                 store.token(self.token)?,
             ),
-            false => self.delete(&store, &key)?,
+            false => self.delete(&mut store, &key)?,
         };
         let (told, deleted) = (self.key.writing.told(&key), deleted_count > 0);
         let report = Report {
@@ -110,12 +111,22 @@ impl Delete {
         })
     }
 
-    fn delete(&self, store: &Store, key: &[u8]) -> Result<Deleted, Failure> {
+    fn delete(&self, store: &mut Store, key: &[u8]) -> Result<Deleted, Failure> {
+        let group = match store.handle() {
+            Handle::Map(map) => map.of(key),
+            Handle::Kv(kv) => {
+                let changed = kv.change(key, Txn::delete(Keys::One(key)), self.if_version)?;
+                let deleted = (changed.revision.is_some().into(), changed.found);
+                store.renew();
+                return Ok((deleted, store.token(self.token)?));
+            }
+        };
         let Some(expected) = self.if_version else {
-            let (version, token) = store.run(key, &map::Delete { key }, self.token)?;
+            let (version, token) = store.run(&group, &map::Delete { key }, self.token)?;
             return Ok(((version.is_some().into(), version), token));
         };
-        let (deleted, token) = store.run(key, &CompareAndDelete { key, expected }, self.token)?;
+        let (deleted, token) =
+            store.run(&group, &CompareAndDelete { key, expected }, self.token)?;
         Ok(match deleted {
             ComparedDelete::Deleted => ((1, Some(expected)), token),
             ComparedDelete::Differs { version } => ((0, version), token),
@@ -124,10 +135,18 @@ impl Delete {
 
     /// Returns the number of deleted keys.
     fn delete_prefix(&self, store: &mut Store, prefix: &[u8]) -> Result<u64, Failure> {
-        let (keyspace, mut progress) = (store.keyspace().clone(), Progress::default());
-        let done = keyspace
-            .sessions()
-            .try_for_each(|group| self.delete_in(store, &group, prefix, &mut progress));
+        let mut progress = Progress::default();
+        let done = match store.handle() {
+            Handle::Map(map) => map
+                .sessions()
+                .try_for_each(|group| self.delete_in(store, &group, prefix, &mut progress)),
+            Handle::Kv(kv) => {
+                let done = kv.delete_prefix(prefix, &mut progress.deleted_count);
+                progress.has_sent = progress.deleted_count > 0;
+                store.renew();
+                done
+            }
+        };
         match done {
             Ok(()) => Ok(progress.deleted_count),
             // Its own text may say that nothing was changed.

@@ -2,10 +2,11 @@
 
 use super::key::Key;
 use super::reading::Reading;
-use super::store::Store;
+use super::store::{Handle, Store};
 use crate::codes::Exit;
 use crate::command::terminal::{Console, Globals, Outcome, Output};
 use clap::Args;
+use margay_resources::kv::{Keys, Range};
 use margay_resources::map;
 use serde::Serialize;
 
@@ -41,11 +42,19 @@ impl Get {
         let mut store = Store::open(console, globals, &self.key.keyspace)?;
         let group = store.group_of(&key);
         let level = self.reading.direct(&mut store, &[group], &tokens)?;
-        let found = store.ask(
-            (&store.keyspace().of(&key), level),
-            &map::Get { key: &key },
-            |found| found.map(|found| (found.version, found.value.to_vec())),
-        )?;
+        let found = match store.handle() {
+            Handle::Map(map) => {
+                store.ask((&map.of(&key), level), &map::Get { key: &key }, |found| {
+                    found.map(|found| (found.version, found.value.to_vec()))
+                })?
+            }
+            Handle::Kv(kv) => {
+                let mut range = Range::new(Keys::One(&key));
+                range.at = self.reading.at();
+                let found = kv.list(range, level, u32::MAX)?.known.pop();
+                found.map(|found| (found.version, found.value))
+            }
+        };
         match (console.output(), &found) {
             (Output::Json, _) => {
                 console.result(&self.report(&key, found.as_ref()), |_| String::new())

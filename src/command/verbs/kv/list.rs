@@ -1,15 +1,17 @@
 //! `margay kv list`: lists the keys of a keyspace in the order of their bytes, across all groups.
 //!
 //! Each group returns its keys in pages. The list is not a snapshot: a key that is written in the meantime may be
-//! missing.
+//! missing. With the machine `kv` it is one.
 
 use super::reading::Reading;
-use super::store::Store;
+use super::revisions::{Known, Revisions};
+use super::store::{Handle, Store};
 use crate::codes::{Exit, Failure};
 use crate::command::terminal::{Console, Globals, Outcome, Output, Writing, table};
 use clap::Args;
 use margay_client::QueryLevel;
-use margay_client::sync::Session;
+use margay_client::sync::{Keyspace, Session};
+use margay_resources::kv::{At, Keys, Range};
 use margay_resources::map::{List as Ask, Listed, Map};
 use serde::Serialize;
 use std::ffi::OsString;
@@ -79,15 +81,6 @@ struct ReportKey {
     value_hex: Option<String>,
 }
 
-/// A key, as its group returned it.
-struct Known {
-    key: Vec<u8>,
-    version: u64,
-    value_bytes: u64,
-    /// The value, its beginning, or nothing, depending on the request.
-    value: Vec<u8>,
-}
-
 /// The keys to list, and how much of their values.
 struct Wanted {
     prefix: Vec<u8>,
@@ -106,7 +99,10 @@ impl List {
         let mut store = Store::open(console, globals, &self.keyspace)?;
         let groups = store.groups();
         let level = self.reading.direct(&mut store, &groups, &tokens)?;
-        let (known, has_more) = wanted.all(&mut store, level)?;
+        let (known, has_more) = match store.handle() {
+            Handle::Map(map) => wanted.all(&mut store, &map, level)?,
+            Handle::Kv(kv) => wanted.at(&kv, self.reading.at(), level)?,
+        };
         let last = known.last().filter(|_| has_more);
         let report = Report {
             schema: 1,
@@ -189,10 +185,25 @@ impl List {
 }
 
 impl Wanted {
+    /// The keys of one state, and whether there are more than requested.
+    fn at(&self, kv: &Revisions, at: At, level: QueryLevel) -> Result<(Vec<Known>, bool), Failure> {
+        let from = self.after.as_ref().map(|after| [after, &[0][..]].concat());
+        let mut range = Range::new(Keys::Prefix(&self.prefix));
+        (range.at, range.pairs_max) = (at, self.limit as u64);
+        range.from = from.as_deref().unwrap_or_default();
+        let listing = kv.list(range, level, self.value_bytes_max)?;
+        Ok((listing.known, listing.has_more))
+    }
+
     /// The keys of all groups, and whether there are more than requested.
-    fn all(&self, store: &mut Store, level: QueryLevel) -> Result<(Vec<Known>, bool), Failure> {
+    fn all(
+        &self,
+        store: &mut Store,
+        map: &Keyspace<Map>,
+        level: QueryLevel,
+    ) -> Result<(Vec<Known>, bool), Failure> {
         let (mut all, mut has_more) = (Vec::new(), false);
-        for group in store.keyspace().clone().sessions() {
+        for group in map.sessions() {
             let (known, more) = self.of_group(store, (&group, level))?;
             all.extend(known);
             has_more |= more;

@@ -1,8 +1,9 @@
-//! `margay kv`: reads and writes keys and values from a shell, in keyspaces with the machine `map`.
+//! `margay kv`: reads and writes keys and values from a shell, in keyspaces with the machine `map` or `kv`.
 //!
 //! ```text
 //!   get, put, delete, list, watch ──> store: which group has the key? ──> client
 //!                 └──> reading: at which replica, and how fresh?
+//!                 └──> revisions: the same with the machine `kv`
 //! ```
 
 mod delete;
@@ -11,6 +12,7 @@ mod key;
 mod list;
 mod put;
 mod reading;
+mod revisions;
 mod store;
 mod watch;
 
@@ -20,7 +22,7 @@ use clap::{Args, Subcommand};
 /// Read, write and watch keys and values
 #[derive(Args, Debug)]
 #[command(after_help = "\
-These commands work with keyspaces whose machine is `map`.
+These commands work with keyspaces whose machine is `map` or `kv`.
 
 Keys and values are bytes. You type them as they are, or with --hex as hexadecimal digits.
 `list` and `watch` print them with escapes, which --escaped reads back.

@@ -1,15 +1,18 @@
 //! `margay kv put`: sets the value of a key, optionally only if the key has a certain version.
 
-use super::store::{PrintToken, Store, is_full, text_or_token};
+use super::store::{Handle, PrintToken, Store, is_full, text_or_token};
 use crate::codes::{Code, Exit, Failure, program};
-use crate::command::terminal::{Console, Globals, Outcome, Writing};
+use crate::command::terminal::{Console, Globals, Outcome, Writing, argument_value};
 use crate::limits::COMMAND_BYTES_MAX;
 use clap::Args;
+use margay_client::sync::Session;
 use margay_machine::{COMMAND_HEADER_BYTES, Encode};
-use margay_resources::map::{CompareAndSet, Compared, Put as Set, Written};
+use margay_resources::kv;
+use margay_resources::map::{CompareAndSet, Compared, Map, Put as Set, Written};
 use serde::Serialize;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Set the value of a key
 #[derive(Args, Debug)]
@@ -37,6 +40,10 @@ pub(super) struct Put {
     /// Write only if the key has this version, or with 0 no value; else exit 10
     #[arg(long, value_name = "N")]
     if_version: Option<u64>,
+
+    /// Delete the key after this time, at least 2s (machine `kv`)
+    #[arg(long, value_name = "DURATION", value_parser = argument_value::time)]
+    ttl: Option<Duration>,
 
     #[command(flatten)]
     writing: Writing,
@@ -79,8 +86,21 @@ impl Put {
         let bytes_max = self.bytes_max(&key);
         let value = self.value()?.filter(|it| key.len() + it.len() <= bytes_max);
         let value = value.ok_or_else(|| too_large(bytes_max))?;
-        let store = Store::open(console, globals, &self.keyspace)?;
-        let (effect, token) = self.set(&store, &key, &value)?;
+        let mut store = Store::open(console, globals, &self.keyspace)?;
+        store.allow("--ttl", self.ttl.is_some())?;
+        let (effect, token) = match store.handle() {
+            Handle::Map(map) => self.set(&store, &map.of(&key), &key, &value)?,
+            Handle::Kv(kv) => {
+                let changed = kv.put(kv::Put::new(&key, &value), self.if_version, self.ttl)?;
+                let replaced = changed.found;
+                let written = |version| Effect::Written(Written { version, replaced });
+                let effect = changed
+                    .revision
+                    .map_or(Effect::Differs(changed.found), written);
+                store.renew();
+                (effect, store.token(self.token)?)
+            }
+        };
         let (written, version, replaced) = match &effect {
             Effect::Written(written) => (true, Some(written.version), written.replaced),
             Effect::Differs(version) => (false, *version, None),
@@ -109,12 +129,13 @@ impl Put {
     fn set(
         &self,
         store: &Store,
+        group: &Session<Map>,
         key: &[u8],
         value: &[u8],
     ) -> Result<(Effect, Option<String>), Failure> {
         let full = |full| is_full(&self.keyspace, full);
         let Some(expected) = self.if_version else {
-            let (written, token) = store.run(key, &Set { key, value }, self.token)?;
+            let (written, token) = store.run(group, &Set { key, value }, self.token)?;
             return Ok((Effect::Written(written.map_err(full)?), token));
         };
         // Versions begin with 1.
@@ -124,7 +145,7 @@ impl Put {
             expected,
             value,
         };
-        let (compared, token) = store.run(key, &command, self.token)?;
+        let (compared, token) = store.run(group, &command, self.token)?;
         let effect = match compared {
             Compared::Set { version } => Effect::Written(Written {
                 version,

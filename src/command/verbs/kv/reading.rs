@@ -6,6 +6,7 @@ use crate::command::cluster::{NamedNode, node_name, node_names};
 use crate::command::terminal::argument_value;
 use clap::{Args, ValueEnum};
 use margay_client::{GroupId, MalformedToken, QueryLevel, ReadAt, Token, TokenError};
+use margay_resources::kv::At;
 use std::time::Duration;
 
 /// Where to read.
@@ -33,6 +34,10 @@ pub(super) struct Reading {
     /// See all writes of this age [default level then: sequential]
     #[arg(long, value_name = "DURATION", value_parser = argument_value::time)]
     max_staleness: Option<Duration>,
+
+    /// Read as it was at this revision (machine `kv`)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    revision: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -103,6 +108,11 @@ impl Source {
 }
 
 impl Reading {
+    /// The state to read, with the machine `kv`.
+    pub(super) fn at(&self) -> At {
+        self.revision.map_or(At::Now, At::Revision)
+    }
+
     /// The tokens. They are read before the cluster is asked.
     ///
     /// # Errors
@@ -124,6 +134,7 @@ impl Reading {
         groups: &[GroupId],
         tokens: &[Token],
     ) -> Result<QueryLevel, Failure> {
+        store.allow("--revision", self.revision.is_some())?;
         self.source.direct(store, groups)?;
         for token in tokens {
             match store.client().at_least(token) {

@@ -1,5 +1,6 @@
 //! Finds the keys of a keyspace, in whichever groups they are.
 
+use super::revisions::Revisions;
 use crate::codes::{Code, Failure};
 use crate::command::cluster::keyspaces;
 use crate::command::terminal::{Console, Globals};
@@ -8,20 +9,28 @@ use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace, OwnSession, Session};
 use margay_client::{ClientError, GroupId, Options, QueryLevel};
 use margay_machine::{Command, Query};
+use margay_resources::kv::Kv;
 use margay_resources::map::{Full, Map};
 use margay_wire::admin::{self, Slots};
 use std::time::Duration;
 
-/// The machine that the keyspace must have.
-const MACHINE: &str = "map";
+/// The keyspace must have one of these.
+const MACHINES: &[&str] = &["map", "kv"];
 
 /// How long to wait until the session is closed. After that, it ends by its timeout.
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 
-/// A keyspace with the machine `map`, and a client for it.
+/// A keyspace by its machine, with the whole timeout for each call.
+#[derive(Clone)]
+pub(super) enum Handle {
+    Map(Keyspace<Map>),
+    Kv(Revisions),
+}
+
+/// A keyspace with keys and values, and a client for it.
 pub(super) struct Store {
     client: Client,
-    keyspace: Keyspace<Map>,
+    handle: Handle,
     endpoints: Vec<String>,
     name: String,
     slots: Slots,
@@ -37,13 +46,21 @@ impl Store {
     pub(super) fn open(console: &Console, globals: &Globals, name: &str) -> Result<Self, Failure> {
         let deadline = Deadline::after(globals.timeout());
         let options = Options::default();
-        let (client, slots) =
-            keyspaces::connect(console, globals, (name, MACHINE), options, deadline)?;
+        let (client, slots, machine) =
+            keyspaces::connect_to_any(console, globals, (name, MACHINES), options, deadline)?;
         let endpoints = globals.addresses();
-        let keyspace = keyspaces::typed(&client, &endpoints, name, deadline)?;
+        let handle = match machine {
+            "map" => Handle::Map(keyspaces::typed(&client, &endpoints, name, deadline)?),
+            _ => Handle::Kv(Revisions {
+                session: keyspaces::typed::<Kv>(&client, &endpoints, name, deadline)?.of(b""),
+                client: client.clone(),
+                endpoints: endpoints.clone(),
+                name: name.to_owned(),
+            }),
+        };
         Ok(Self {
             client,
-            keyspace,
+            handle,
             endpoints,
             name: name.to_owned(),
             slots,
@@ -61,9 +78,12 @@ impl Store {
         change: impl FnOnce(&Client) -> Client,
     ) -> Result<(), Failure> {
         self.client = change(&self.client);
-        let keyspace = self.client.keyspace(&self.name);
-        self.keyspace = keyspace.map_err(|error| self.failure(error))?;
-        Ok(())
+        let (client, name) = (&self.client, &self.name);
+        let changed = match &mut self.handle {
+            Handle::Map(keyspace) => client.keyspace(name).map(|it| *keyspace = it),
+            Handle::Kv(kv) => client.keyspace(name).map(|it| kv.session = it.of(b"")),
+        };
+        changed.map_err(|error| self.failure(error))
     }
 
     /// The nodes and groups of the cluster.
@@ -71,9 +91,25 @@ impl Store {
         self.client.driver().map()
     }
 
-    /// The keyspace, with the whole timeout for each call.
-    pub(super) const fn keyspace(&self) -> &Keyspace<Map> {
-        &self.keyspace
+    pub(super) fn handle(&self) -> Handle {
+        self.handle.clone()
+    }
+
+    /// Checks an option that only the machine `kv` has.
+    ///
+    /// # Errors
+    /// It is given, and the keyspace is a `map`.
+    pub(super) fn allow(&self, option: &str, is_given: bool) -> Result<(), Failure> {
+        if !is_given || matches!(self.handle, Handle::Kv(_)) {
+            return Ok(());
+        }
+        Err(Failure::new(Code::Refused)
+            .with("keyspace", &self.name)
+            .with(
+                "reason",
+                format!("{option} needs the machine `kv`, and this is a `map`"),
+            )
+            .remedy("margay keyspace create NAME --machine kv   has old revisions and leases"))
     }
 
     /// The groups that may have keys.
@@ -115,17 +151,17 @@ impl Store {
         Ok(session.within(self.timeout))
     }
 
-    /// Runs a command on a key, exactly once. Returns its output, and the token if one is wanted.
+    /// Runs a command in a group, exactly once. Returns its output, and the token if one is wanted.
     ///
     /// # Errors
     /// Why there is no output, and whether the command may have been applied.
     pub(super) fn run<C: Command<Map>>(
         &self,
-        key: &[u8],
+        group: &Session<Map>,
         command: &C,
         token: PrintToken,
     ) -> Result<(C::Output, Option<String>), Failure> {
-        let session = self.open_session(&self.keyspace.of(key), token)?;
+        let session = self.open_session(group, token)?;
         let output = session.within(self.left()).call(command);
         Ok((
             output.map_err(|error| self.failure(error))?,

@@ -2,17 +2,23 @@
 
 use super::key::Key;
 use super::reading::Source;
-use super::store::Store;
+use super::revisions::Revisions;
+use super::store::{Handle, Store};
 use crate::codes::{Code, Exit, Failure};
 use crate::command::terminal::{Console, Globals, Outcome, has_reader};
 use clap::Args;
-use margay_client::sync::Watcher;
+use margay_client::sync::{Events, Watcher};
 use margay_client::watch::{ResetReason, Update, WatchError, WatchOptions};
+use margay_client::{EventError, QueryLevel};
+use margay_resources::kv::{Changes, Keys, Moved, Position, Range, Refused, Status};
 use serde::Serialize;
 use std::time::Duration;
 
 /// The pause between two looks whether anybody reads the output.
 const LOOK: Duration = Duration::from_millis(200);
+
+/// With the machine `kv`, a watch asks after this many looks without an event, which is a second.
+const LOOKS_MAX: usize = 5;
 
 /// Print the changes of a key as they happen
 #[derive(Args, Debug)]
@@ -20,7 +26,8 @@ const LOOK: Duration = Duration::from_millis(200);
 Each line is `VERSION put KEY VALUE` or `VERSION delete KEY`, with tabs between the parts.
 
 The watch goes on through outages. For the time that it missed, and with --after, it prints
-the deletions and the last value of each key: a map keeps no older values.")]
+the deletions and the last value of each key: a map keeps no older values. The machine `kv`
+does, so there it prints every change, unless that was compacted.")]
 pub(super) struct Watch {
     #[command(flatten)]
     key: Key,
@@ -32,6 +39,11 @@ pub(super) struct Watch {
     /// Begin with what has changed after this version; 0 for all present values
     #[arg(long, value_name = "VERSION")]
     after: Option<u64>,
+
+    /// Begin with the changes of this revision (machine `kv`)
+    #[arg(long, value_name = "N", conflicts_with = "after")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    revision: Option<u64>,
 
     /// End after so many changes
     #[arg(long, value_name = "N")]
@@ -61,6 +73,7 @@ impl Watch {
         }
         let key = self.key.bytes()?;
         let mut store = Store::open(console, globals, &self.key.keyspace)?;
+        store.allow("--revision", self.revision.is_some())?;
         let (mut options, groups) = match self.prefix {
             true => (WatchOptions::prefix(&key), store.groups()),
             false => (WatchOptions::key(&key), vec![store.group_of(&key)]),
@@ -72,7 +85,11 @@ impl Watch {
             options = options.level(level);
         }
         self.source.direct(&mut store, &groups)?;
-        let mut watcher = match store.keyspace().watch(options) {
+        let map = match store.handle() {
+            Handle::Map(map) => map,
+            Handle::Kv(kv) => return self.follow(console, &kv, &key).map(|()| Exit::Done),
+        };
+        let mut watcher = match map.watch(options) {
             Err(why @ WatchError::SeveralGroups) => {
                 return Ok(console.misused(&format!("{why}: use --after 0")));
             }
@@ -162,6 +179,137 @@ impl Watch {
                 value.unwrap_or_default()
             )
         });
+    }
+}
+
+/// The watch of the machine `kv`. Events only say when to ask, so it loses nothing with them or with its session.
+impl Watch {
+    fn follow(&self, console: &Console, kv: &Revisions, key: &[u8]) -> Result<(), Failure> {
+        let keys = if self.prefix {
+            Keys::Prefix(key)
+        } else {
+            Keys::One(key)
+        };
+        let mut left = self.count.unwrap_or(u64::MAX);
+        let mut changes = Changes::new(keys, self.begin(console, kv, keys, &mut left)?);
+        let (mut bell, mut is_interrupted) = (None, false);
+        while left > 0 && has_reader() {
+            bell = bell.or_else(|| kv.listen());
+            match self.pull(console, kv, &mut changes, &mut left) {
+                Ok(false) => continue,
+                Ok(true) => self.tell(console, &Update::CaughtUp, &mut is_interrupted),
+                Err(failure) if !is_outage(&failure) => return Err(failure),
+                Err(_) if is_interrupted => {}
+                Err(failure) => {
+                    is_interrupted = true;
+                    let why = failure.summary();
+                    console.note(&format!("interrupted, and will catch up: {why}"));
+                }
+            }
+            if left > 0 {
+                wait(&mut bell);
+            }
+        }
+        Ok(())
+    }
+
+    fn level(&self) -> QueryLevel {
+        self.source.level().unwrap_or(QueryLevel::Linearizable)
+    }
+
+    /// Prints the present values if they are wanted. Returns the first change to print.
+    fn begin(
+        &self,
+        console: &Console,
+        kv: &Revisions,
+        keys: Keys<'_>,
+        left: &mut u64,
+    ) -> Result<Position, Failure> {
+        if self.after == Some(0) {
+            let mut present = kv.list(Range::new(keys), self.level(), u32::MAX)?;
+            present.known.sort_by_key(|it| it.version);
+            console.note("watching after version 0");
+            for known in present
+                .known
+                .iter()
+                .take(usize::try_from(*left).unwrap_or(usize::MAX))
+            {
+                self.print(console, known.version, &known.key, Some(&known.value));
+                console.demand_printed()?;
+                *left -= 1;
+            }
+            return Ok(present.before);
+        }
+        let standing = kv.ask(&Status, self.level(), Ok)?;
+        let after = self.revision.map(|it| it - 1).or(self.after);
+        let after = after.unwrap_or(standing.revision);
+        if after > standing.revision {
+            return Err(kv.refused(Refused::FutureRevision));
+        }
+        if after + 1 < standing.compacted {
+            return Err(kv.refused(Refused::Compacted(standing.compacted)));
+        }
+        console.note(&format!("watching after version {after}"));
+        Ok(Position::after(after))
+    }
+
+    /// Prints a page of changes, and moves `changes` past each. Returns whether the watch has caught up.
+    fn pull(
+        &self,
+        console: &Console,
+        kv: &Revisions,
+        changes: &mut Changes<'_>,
+        left: &mut u64,
+    ) -> Result<bool, Failure> {
+        let asked = *changes;
+        kv.ask(&asked, self.level(), |page| {
+            let page = match page {
+                // A new session may read at a replica that is behind the last one.
+                Err(Refused::FutureRevision) => return Ok(true),
+                page => page.map_err(|why| kv.refused(why))?,
+            };
+            for change in page
+                .changes
+                .iter()
+                .take(usize::try_from(*left).unwrap_or(usize::MAX))
+            {
+                let (pair, position) = (&change.pair, change.pair.position);
+                let known = kv.known(pair, self.level(), u32::MAX)?;
+                let value = (pair.version > 0).then_some(known.value.as_slice());
+                self.print(console, known.version, &known.key, value);
+                console.demand_printed()?;
+                changes.from = Position::new(position.revision, position.change + 1);
+                *left -= 1;
+            }
+            changes.from = page.next;
+            Ok(page.next.revision > page.revision)
+        })
+    }
+}
+
+fn is_outage(failure: &Failure) -> bool {
+    matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown)
+}
+
+/// Waits until the store has moved, for a second at most. Drops a bell whose session has ended.
+fn wait(bell: &mut Option<Events<Moved>>) {
+    for _ in (0..LOOKS_MAX).take_while(|_| has_reader()) {
+        let Some(events) = bell else {
+            std::thread::sleep(LOOK);
+            continue;
+        };
+        let mut next = events.next_within(LOOK);
+        if matches!(next, Err(EventError::TimedOut)) {
+            continue;
+        }
+        // One question answers all events that have come.
+        while next.is_ok() {
+            next = events.next_within(Duration::ZERO);
+        }
+        if matches!(next, Err(EventError::SessionEnded(_))) {
+            *bell = None;
+        }
+        return;
     }
 }
 

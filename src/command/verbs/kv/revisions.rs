@@ -1,0 +1,250 @@
+//! What the verbs do in a keyspace with the machine `kv`. The version of a key is the revision of its last put.
+
+use crate::codes::{Code, Failure};
+use crate::command::cluster::keyspaces;
+use crate::limits::COMMAND_BYTES_MAX;
+use margay_client::sync::{Client, Events, Session};
+use margay_client::{ClientError, QueryLevel};
+use margay_machine::{COMMAND_HEADER_BYTES, Command, Encode, Query};
+use margay_resources::kv::{
+    At, Committed, Compare, Field, Grant, Keys, Kv, Listen, Moved, Pair, Position, Put, Range,
+    Refused, Relation, Revoke, Stage, Staged, Step, Txn, Value,
+};
+use std::time::Duration;
+
+/// The group of a keyspace with the machine `kv`. Each call has the whole timeout.
+#[derive(Clone)]
+pub(super) struct Revisions {
+    pub(super) client: Client,
+    pub(super) session: Session<Kv>,
+    pub(super) endpoints: Vec<String>,
+    pub(super) name: String,
+}
+
+/// A key, as its group returned it.
+pub(super) struct Known {
+    pub(super) key: Vec<u8>,
+    pub(super) version: u64,
+    pub(super) value_bytes: u64,
+    /// The value, its beginning, or nothing, depending on the request.
+    pub(super) value: Vec<u8>,
+}
+
+/// Keys of one state.
+pub(super) struct Listing {
+    pub(super) known: Vec<Known>,
+    /// Whether the limit has left out any.
+    pub(super) has_more: bool,
+    /// The first change that the state lacks.
+    pub(super) before: Position,
+}
+
+/// What a put or a deletion has come to.
+pub(super) struct Changed {
+    /// The revision that it made, if it changed the key.
+    pub(super) revision: Option<u64>,
+    /// The version that it found.
+    pub(super) found: Option<u64>,
+}
+
+impl Revisions {
+    /// Asks in a session: its opening tells the machine of a recovery, so the state before one is never read.
+    pub(super) fn ask<Q: Query<Kv>, T>(
+        &self,
+        query: &Q,
+        level: QueryLevel,
+        read: impl FnOnce(Q::Output<'_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let answer = self.session.ask(query, level);
+        let answer = answer.map_err(|error| self.failure(error))?;
+        read(answer.value().map_err(|error| self.failure(error))?)
+    }
+
+    /// Follows the pages of a range, all in the state of the first. Values are cut to `value_bytes_max`.
+    pub(super) fn list(
+        &self,
+        range: Range<'_>,
+        level: QueryLevel,
+        value_bytes_max: u32,
+    ) -> Result<Listing, Failure> {
+        let (mut known, mut at, mut from) = (Vec::new(), range.at, range.from.to_vec());
+        loop {
+            let mut ask = range;
+            (ask.at, ask.from) = (at, &from);
+            ask.pairs_max -= known.len() as u64;
+            let (before, has_more, next) = self.ask(&ask, level, |page| {
+                let page = page.map_err(|why| self.refused(why))?;
+                for pair in &page.pairs {
+                    known.push(self.known(pair, level, value_bytes_max)?);
+                }
+                let has_more = page.count > page.pairs.len() as u64;
+                Ok((page.before, has_more, page.next.map(<[u8]>::to_vec)))
+            })?;
+            let Some(next) = next.filter(|_| !has_more) else {
+                return Ok(Listing {
+                    known,
+                    has_more,
+                    before,
+                });
+            };
+            (at, from) = (At::Before(before), next);
+        }
+    }
+
+    /// Copies a pair, and fetches what its page has left out of a long value.
+    pub(super) fn known(
+        &self,
+        pair: &Pair<'_>,
+        level: QueryLevel,
+        value_bytes_max: u32,
+    ) -> Result<Known, Failure> {
+        let wanted = u32::try_from(pair.value_bytes).unwrap_or(u32::MAX);
+        let wanted = wanted.min(value_bytes_max) as usize;
+        let mut value = pair.value[..wanted.min(pair.value.len())].to_vec();
+        while value.len() < wanted {
+            self.ask(&Value::of(pair, value.len() as u64), level, |piece| {
+                value.extend(piece.map_err(|why| self.refused(why))?);
+                Ok(())
+            })?;
+        }
+        value.truncate(wanted);
+        Ok(Known {
+            key: pair.key.to_vec(),
+            version: pair.position.revision,
+            value_bytes: pair.value_bytes,
+            value,
+        })
+    }
+
+    /// Sets a key if it has the expected version, which is 0 without a value. With a `ttl` it gets a lease of its own.
+    pub(super) fn put(
+        &self,
+        mut put: Put<'_>,
+        expected: Option<u64>,
+        ttl: Option<Duration>,
+    ) -> Result<Changed, Failure> {
+        let mut lease = None;
+        if let Some(ttl) = ttl {
+            let seconds = ttl
+                .as_secs()
+                .saturating_add((ttl.subsec_nanos() > 0).into());
+            let granted = self.call(&Grant::new(seconds))?;
+            lease = Some(granted.map_err(|why| self.refused(why))?.id);
+            put.lease = lease;
+        }
+        let changed = self.change(put.key, Step::Put(put).into(), expected)?;
+        if let Some(id) = lease.filter(|_| changed.revision.is_none()) {
+            // If this fails, the unused lease ends by its time.
+            let _ = self.call(&Revoke(id));
+        }
+        Ok(changed)
+    }
+
+    /// Makes one change of a key, if it has the expected version.
+    pub(super) fn change<'a>(
+        &self,
+        key: &'a [u8],
+        mut txn: Txn<'a>,
+        expected: Option<u64>,
+    ) -> Result<Changed, Failure> {
+        if let Some(version) = expected {
+            let field = Field::Modified(i64::try_from(version).unwrap_or(i64::MAX));
+            let compare = Compare::new(Keys::One(key), field, Relation::Equal);
+            txn = Txn::when(vec![compare], txn, Txn::default());
+        }
+        let committed = self.commit(&txn)?.map_err(|why| self.refused(why))?;
+        let revision = (committed.changes > 0).then_some(committed.revision);
+        let found = match (revision, expected) {
+            (Some(_), Some(version)) => Some(version).filter(|it| *it > 0),
+            (None, None) => None,
+            (None, Some(_)) => self.version(key, Position::after(committed.revision))?,
+            // The text of the failure may say that nothing was changed.
+            (Some(revision), None) => {
+                let found = self.version(key, Position::new(revision, 0));
+                found.map_err(|failure| {
+                    Failure::new(Code::OutcomeUnknown)
+                        .with("reason", failure.summary())
+                        .with("changed", format!("the key, in revision {revision}"))
+                        .remedy("do not repeat it: only the version before is unknown")
+                })?
+            }
+        };
+        Ok(Changed { revision, found })
+    }
+
+    fn version(&self, key: &[u8], before: Position) -> Result<Option<u64>, Failure> {
+        let mut range = Range::new(Keys::One(key));
+        (range.at, range.has_values) = (At::Before(before), false);
+        let listing = self.list(range, QueryLevel::Linearizable, 0)?;
+        Ok(listing.known.first().map(|it| it.version))
+    }
+
+    /// Deletes a prefix in one revision. While it has too many keys for that, its first page goes alone.
+    pub(super) fn delete_prefix(&self, prefix: &[u8], count: &mut u64) -> Result<(), Failure> {
+        let mut range = Range::new(Keys::Prefix(prefix));
+        range.pairs_max = 0;
+        loop {
+            match self.commit(&Txn::delete(range.keys))? {
+                Ok(committed) => {
+                    *count += u64::from(committed.changes);
+                    return Ok(());
+                }
+                Err(Refused::TooLarge) => {}
+                Err(why) => return Err(self.refused(why)),
+            }
+            let next = self.ask(&range, QueryLevel::Linearizable, |page| {
+                let page = page.map_err(|why| self.refused(why))?;
+                Ok(page.next.map(<[u8]>::to_vec))
+            })?;
+            if let Some(next) = next {
+                let committed = self.commit(&Txn::delete(Keys::Between(prefix, &next)))?;
+                *count += u64::from(committed.map_err(|why| self.refused(why))?.changes);
+            }
+        }
+    }
+
+    /// Events that say when to ask for changes. Without them a watch is only slower, so a failure needs no reason.
+    pub(super) fn listen(&self) -> Option<Events<Moved>> {
+        let events = self.session.events().ok()?;
+        self.call(&Listen(true)).ok().map(|_| events)
+    }
+
+    /// The largest value of a `map` needs two commands here, because a transaction has more around it.
+    fn commit(&self, txn: &Txn<'_>) -> Result<Result<Committed, Refused>, Failure> {
+        let mut bytes = Vec::new();
+        txn.encode(&mut bytes);
+        if bytes.len() <= COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES {
+            return self.call(txn);
+        }
+        let (first, rest) = bytes.split_at(bytes.len() / 2);
+        match self.call(&Stage(first))? {
+            Ok(id) => self.call(&Staged(id, rest)),
+            Err(why) => Ok(Err(why)),
+        }
+    }
+
+    fn call<C: Command<Kv>>(&self, command: &C) -> Result<C::Output, Failure> {
+        self.session
+            .call(command)
+            .map_err(|error| self.failure(error))
+    }
+
+    fn failure(&self, error: ClientError) -> Failure {
+        keyspaces::failure(&self.client, &self.endpoints, &self.name, error)
+    }
+
+    pub(super) fn refused(&self, why: Refused) -> Failure {
+        let failure = Failure::new(Code::Refused)
+            .with("keyspace", &self.name)
+            .with("reason", why);
+        if let Refused::Compacted(oldest) = why {
+            failure
+                .remedy(format!("the oldest that is left: --revision {oldest}"))
+                .remedy("a watch can also begin again with all present values: --after 0")
+        } else if why == Refused::Full {
+            failure.remedy("delete keys and compact, or create a keyspace with a larger bytes_max")
+        } else {
+            failure
+        }
+    }
+}

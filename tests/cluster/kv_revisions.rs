@@ -1,0 +1,152 @@
+//! `margay kv` in a keyspace with the machine `kv`.
+
+use crate::harness::{Cluster, PATIENCE, Verb};
+use margay_client::Options;
+use margay_client::resources::kv::{Compact, Kv};
+use margay_client::sync::Client;
+use margay_types::GroupId;
+use serde_json::{Value, json};
+
+/// Has the `map` called `kv`, and the `kv` called `store`.
+fn cluster() -> Cluster {
+    let cluster = Cluster::with_ready_machines();
+    cluster.succeeds(&["keyspace", "create", "store", "--machine", "kv"]);
+    cluster.demand_agreement(GroupId::SYSTEM);
+    cluster
+}
+
+/// Runs a line that must exit with this code. Returns its standard output, or its standard error if it is refused.
+fn run(cluster: &Cluster, line: &str, code: i32) -> String {
+    let output = cluster.operator(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+    String::from_utf8(if code == 5 {
+        output.stderr
+    } else {
+        output.stdout
+    })
+    .expect("it prints text")
+}
+
+#[test]
+fn the_verbs_take_revisions_for_versions_and_read_old_ones() {
+    let cluster = cluster();
+    let long = "x".repeat(900_000);
+    let file = cluster.directory().join("long");
+    std::fs::write(&file, &long).unwrap();
+    for (line, code, printed) in [
+        ("kv put store a one", 0, "version 2 (new key)"),
+        ("kv put store a two", 0, "version 3 (before: 2)"),
+        (
+            "kv put store a no --if-version 2",
+            10,
+            "not written: the key has version 3",
+        ),
+        (
+            "kv put store b new --if-version 0",
+            0,
+            "version 4 (new key)",
+        ),
+        ("kv get store a", 0, "two"),
+        ("kv get store a --revision 2", 0, "one"),
+        ("kv get store b --revision 3", 10, ""),
+        (
+            "kv delete store a --if-version 2",
+            10,
+            "not deleted: the key has version 3",
+        ),
+        ("kv delete store a", 0, "deleted; it had version 3"),
+        (
+            "kv delete store a",
+            0,
+            "nothing to delete: the key has no value",
+        ),
+    ] {
+        assert_eq!(run(&cluster, line, code).trim_end(), printed, "{line}");
+    }
+    for (options, key, has_more) in [("--limit 1", "a", true), ("--after a", "b", false)] {
+        let listed = run(
+            &cluster,
+            &format!("kv list store --revision 4 -o json {options}"),
+            0,
+        );
+        let listed: Value = serde_json::from_str(&listed).unwrap();
+        assert_eq!(listed["keys"][0]["key"], json!(key));
+        assert_eq!(
+            (&listed["keys"][1], &listed["has_more"]),
+            (&Value::Null, &json!(has_more))
+        );
+    }
+    cluster.succeeds(&[
+        "kv",
+        "put",
+        "store",
+        "big",
+        "--file",
+        file.to_str().unwrap(),
+    ]);
+    assert!(run(&cluster, "kv get store big", 0).trim_end() == long);
+    assert_eq!(
+        run(&cluster, "kv delete store b --prefix", 0).trim_end(),
+        "deleted 2 keys"
+    );
+    assert!(run(&cluster, "keyspace show store", 0).contains("bytes_max=2GiB"));
+    for (line, reason) in [
+        ("kv get store a --revision 99", "has not reached"),
+        (
+            "kv get kv a --revision 1",
+            "--revision needs the machine `kv`",
+        ),
+        (
+            "kv watch kv a --revision 1",
+            "--revision needs the machine `kv`",
+        ),
+        ("kv put kv a one --ttl 5s", "--ttl needs the machine `kv`"),
+        (
+            "keyspace create wide --machine kv --groups 2",
+            "has one group",
+        ),
+    ] {
+        assert!(run(&cluster, line, 5).contains(reason), "{line}");
+    }
+}
+
+#[test]
+fn a_watch_replays_the_history_sees_a_lease_end_and_tells_of_a_compaction() {
+    let cluster = cluster();
+    run(&cluster, "kv put store a one", 0);
+    run(&cluster, "kv put store a two", 0);
+    let present = run(&cluster, "kv watch store a --after 0 --count 1", 0);
+    assert_eq!(present, "3\tput\ta\ttwo\n");
+
+    let words = [
+        "kv",
+        "watch",
+        "store",
+        "a",
+        "--revision",
+        "2",
+        "--count",
+        "4",
+    ];
+    let mut watch = Verb::start(&cluster, &words);
+    assert_eq!(watch.says("2\tput\ta\t"), "one");
+    run(&cluster, "kv put store a brief --ttl 3s", 0);
+    assert_eq!(watch.says("4\tput\ta\t"), "brief");
+    assert_eq!(watch.says("5\tdelete\t"), "a");
+    watch.demand_exit(0);
+
+    let client = Client::connect_with(&cluster.endpoints().join(","), Options::default(), PATIENCE);
+    let store = client.and_then(|it| it.keyspace::<Kv>("store")).unwrap();
+    store.of(b"").call(&Compact(4)).unwrap().unwrap();
+    for line in [
+        "kv watch store a --revision 3",
+        "kv get store a --revision 3",
+    ] {
+        assert!(
+            run(&cluster, line, 5).contains("before revision 4 was compacted"),
+            "{line}"
+        );
+    }
+    let oldest = run(&cluster, "kv watch store a --revision 4 --count 1", 0);
+    assert_eq!(oldest, "4\tput\ta\tbrief\n");
+}

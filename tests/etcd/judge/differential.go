@@ -1,0 +1,199 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// outcome is the answers to one request, or its error.
+type outcome struct {
+	answers []proto.Message
+	code    codes.Code
+	text    string
+}
+
+func (o outcome) equals(other outcome) bool {
+	return o.code == other.code && o.text == other.text && slices.EqualFunc(o.answers, other.answers, proto.Equal)
+}
+
+func (o outcome) String() (text string) {
+	if o.code != codes.OK {
+		return fmt.Sprintf("%v: %s", o.code, o.text)
+	}
+	for _, answer := range o.answers {
+		text += "{" + (prototext.MarshalOptions{}).Format(answer) + "} "
+	}
+	return text
+}
+
+// differential sends the same random requests to two new stores, and compares the answers.
+func differential() {
+	flags := flag.NewFlagSet("differential", flag.ExitOnError)
+	etcdAt, subjectAt := flags.String("etcd", "", "a real etcd"), flags.String("subject", "", "the store to judge")
+	seed, count := flags.Uint64("seed", 1, ""), flags.Int("requests", 3000, "")
+	differencesMax := flags.Int("differences", 1, "end after so many; later ones may follow from the first")
+	must(flags.Parse(os.Args[1:]))
+	connect := func(address string) *grpc.ClientConn {
+		link, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		must(err)
+		return link
+	}
+	etcd, subject := connect(*etcdAt), connect(*subjectAt)
+	d := &dice{Rand: rand.New(rand.NewPCG(*seed, 0)), revision: 1}
+	refused, differences := 0, 0
+	for number := 1; number <= *count && differences < *differencesMax; number++ {
+		request := d.request()
+		wanted, got := ask(etcd, request), ask(subject, request)
+		if wanted.code == codes.Unavailable || wanted.code == codes.DeadlineExceeded {
+			must(fmt.Errorf("seed %d, request %d: the real etcd fails on %v: %v", *seed, number, request, wanted))
+		}
+		// A serializable read may lag, but must catch up.
+		if read, _ := request.(*pb.RangeRequest); read.GetSerializable() {
+			for end := time.Now().Add(2 * time.Second); !got.equals(wanted) && time.Now().Before(end); {
+				time.Sleep(10 * time.Millisecond)
+				got = ask(subject, request)
+			}
+		}
+		if !got.equals(wanted) {
+			differences++
+			fmt.Printf("seed %d, request %d, at revision %d, compacted %d\n  %s {%s}\n  etcd:    %v\n  subject: %v\n",
+				*seed, number, d.revision, d.compacted, proto.MessageName(request).Name(),
+				(prototext.MarshalOptions{}).Format(request), wanted, got)
+		}
+		if wanted.code != codes.OK {
+			refused++
+			continue
+		}
+		d.revision = max(d.revision, wanted.answers[0].(interface{ GetHeader() *pb.ResponseHeader }).GetHeader().GetRevision())
+		if compaction, is := request.(*pb.CompactionRequest); is {
+			d.compacted = compaction.Revision
+		}
+	}
+	if differences > 0 {
+		must(errors.New("the answers differ"))
+	}
+	fmt.Printf("seed %d: the same answers to %d requests, %d of them refused; %d revisions\n",
+		*seed, *count, refused, d.revision)
+}
+
+func ask(link *grpc.ClientConn, request proto.Message) outcome {
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	answers, err := call(ctx, link, request)
+	if err != nil {
+		return outcome{code: status.Code(err), text: status.Convert(err).Message()}
+	}
+	for _, answer := range answers {
+		level(answer.ProtoReflect())
+	}
+	return outcome{answers: answers}
+}
+
+func single[T proto.Message](answer T, err error) ([]proto.Message, error) {
+	return []proto.Message{answer}, err
+}
+
+func call(ctx context.Context, link *grpc.ClientConn, request proto.Message) ([]proto.Message, error) {
+	kv, leases := pb.NewKVClient(link), pb.NewLeaseClient(link)
+	switch request := request.(type) {
+	case *pb.RangeRequest:
+		return single(kv.Range(ctx, request))
+	case *pb.PutRequest:
+		return single(kv.Put(ctx, request))
+	case *pb.DeleteRangeRequest:
+		return single(kv.DeleteRange(ctx, request))
+	case *pb.TxnRequest:
+		return single(kv.Txn(ctx, request))
+	case *pb.CompactionRequest:
+		return single(kv.Compact(ctx, request))
+	case *pb.LeaseGrantRequest:
+		return single(leases.LeaseGrant(ctx, request))
+	case *pb.LeaseRevokeRequest:
+		return single(leases.LeaseRevoke(ctx, request))
+	case *pb.LeaseTimeToLiveRequest:
+		return single(leases.LeaseTimeToLive(ctx, request))
+	case *pb.LeaseLeasesRequest:
+		return single(leases.LeaseLeases(ctx, request))
+	case *pb.LeaseKeepAliveRequest:
+		stream, err := leases.LeaseKeepAlive(ctx)
+		if err != nil {
+			return nil, err
+		}
+		// Recv reports why a stream broke.
+		_ = stream.Send(request)
+		return single(stream.Recv())
+	case *pb.WatchCreateRequest:
+		return replay(ctx, link, request)
+	}
+	panic(request)
+}
+
+// replay reads a watch until it is cancelled, or a progress request is answered. A store may cut the events into
+// responses as it likes, so they are joined.
+func replay(ctx context.Context, link *grpc.ClientConn, request *pb.WatchCreateRequest) ([]proto.Message, error) {
+	stream, err := pb.NewWatchClient(link).Watch(ctx)
+	if err != nil {
+		return nil, err
+	}
+	_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: request}})
+	created, err := stream.Recv()
+	if err != nil || created.Canceled {
+		return single(created, err)
+	}
+	go func() {
+		// etcd drops a progress request while a watcher is behind.
+		progress := &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}
+		for stream.Send(&pb.WatchRequest{RequestUnion: progress}) == nil {
+			time.Sleep(20 * time.Millisecond)
+		}
+	}()
+	for joined := (&pb.WatchResponse{}); ; {
+		response, err := stream.Recv()
+		if err != nil || len(response.Events) == 0 {
+			return []proto.Message{created, joined, response}, err
+		}
+		joined.WatchId, joined.Events = response.WatchId, append(joined.Events, response.Events...)
+	}
+}
+
+// level takes out what two real etcds do not agree on: who they are, remaining time, and the order of sets.
+func level(message protoreflect.Message) {
+	switch answer := message.Interface().(type) {
+	case *pb.ResponseHeader:
+		answer.ClusterId, answer.MemberId, answer.RaftTerm = 0, 0, 0
+	case *pb.LeaseTimeToLiveResponse:
+		answer.TTL = min(answer.TTL, 1)
+		slices.SortFunc(answer.Keys, bytes.Compare)
+	case *pb.LeaseLeasesResponse:
+		slices.SortFunc(answer.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
+	}
+	message.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		switch {
+		case field.Message() == nil:
+		case field.IsList():
+			for at := range value.List().Len() {
+				level(value.List().Get(at).Message())
+			}
+		default:
+			level(value.Message())
+		}
+		return true
+	})
+}

@@ -1,0 +1,253 @@
+"""The two stores that `run` and `compare` start, in a network namespace that has only loopback."""
+
+import argparse
+import http.client
+import itertools
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from types import TracebackType
+from typing import Any, Self
+
+HERE = Path(__file__).resolve().parent
+# Not below the repository: Patroni runs as the user postgres, who must be able to read it.
+TOOLS = Path(os.environ.get("TOOLS") or Path(os.environ.get("TMPDIR", "/tmp")) / "margay-judges").resolve()
+JUDGE = TOOLS / "judge"
+# Below the ports of outgoing connections, and above those of the recipes.
+PORTS = itertools.count(24_000)
+
+Words = Sequence[str | Path]
+
+
+class Failed(Exception):
+    """The verdict of a judge, or a store that does not do its part."""
+
+
+def new_address() -> str:
+    return f"127.0.0.1:{next(PORTS)}"
+
+
+def output(command: Words, seconds: float = 120) -> str:
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=seconds)
+    except subprocess.TimeoutExpired as error:
+        raise Failed(str(error)) from error
+    if done.returncode:
+        raise Failed(f"{' '.join(map(str, command))} ended {done.returncode}\n{done.stdout}{done.stderr[-4000:]}")
+    return done.stdout
+
+
+def eventually(what: str, attempt: Callable[[], Any], seconds: float = 60) -> Any:
+    """The first result that is true."""
+    end, said = time.monotonic() + seconds, ""
+    while time.monotonic() < end:
+        try:
+            if result := attempt():
+                return result
+        except (Failed, OSError, http.client.HTTPException) as error:
+            said = str(error)
+        time.sleep(0.1)
+    raise Failed(f"not within {seconds} s: {what}\n{said}")
+
+
+def ask(address: str, path: str, body: object = None) -> bytes:
+    link = http.client.HTTPConnection(address, timeout=10)
+    try:
+        link.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body))
+        answer = link.getresponse()
+        content = answer.read()
+    finally:
+        link.close()
+    if answer.status != 200:
+        raise Failed(f"{address}{path}: {answer.status} {content!r}")
+    return content
+
+
+class Server:
+    """A process that can be killed and started again."""
+
+    def __init__(self, address: str, command: Words, log: Path) -> None:
+        self.address, self.command, self.log = address, command, log
+        self.start()
+
+    def start(self) -> None:
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def demand_running(self) -> None:
+        if self.process.poll() is not None:
+            said = self.log.read_text(errors="replace")[-2000:]
+            raise Failed(f"{self.log.stem} ended by itself, with {self.process.returncode}\n{said}")
+
+    def await_health(self) -> None:
+        eventually(f"{self.log.stem} serves", lambda: self.process.poll() is not None or ask(self.address, "/health"))
+        self.demand_running()
+
+    def processor_seconds(self) -> float:
+        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(") ", 1)[1].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def resident_bytes(self) -> int:
+        return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+class Store:
+    """A new store for the length of a `with`. Its data is deleted then, and its logs stay in the directory."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.data = directory / "data"
+        self.servers: list[Server] = []
+        self.nodes: list[Server] = []
+        # Those that speak etcd's API.
+        self.doors: list[Server] = []
+
+    def __enter__(self) -> Self:
+        self.data.mkdir(parents=True)
+        try:
+            self.form()
+            for door in self.doors:
+                door.await_health()
+        except BaseException:
+            self.end()
+            raise
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
+        try:
+            if error is None:
+                for server in self.servers:
+                    server.demand_running()
+        finally:
+            self.end()
+
+    def end(self) -> None:
+        for server in self.servers:
+            server.kill()
+        shutil.rmtree(self.data)
+
+    def start(self, name: str, address: str, command: Words) -> Server:
+        self.servers.append(Server(address, command, self.directory / f"{name}.log"))
+        return self.servers[-1]
+
+    def form(self) -> None:
+        raise NotImplementedError
+
+    def leader(self) -> Server:
+        raise NotImplementedError
+
+    def join(self) -> None:
+        raise Failed("only a Margay cluster is joined here")
+
+
+class Margay(Store):
+    """Three nodes and some doors."""
+
+    def __init__(self, directory: Path, binary: Path, doors: int) -> None:
+        super().__init__(directory)
+        self.binary, self.door_count = binary, doors
+
+    def add_node(self) -> Server:
+        name, address = f"node{len(self.nodes) + 1}", new_address()
+        output([self.binary, "format", "--data", self.data / name])
+        command: Words = [self.binary, "run", "--cores", "anywhere:1", "--data", self.data / name,
+                          "--set", f"listen={address}"]
+        self.nodes.append(self.start(name, address, command))
+        return self.nodes[-1]
+
+    def command(self, *words: str) -> Words:
+        return [self.binary, *words, "-e", ",".join(node.address for node in self.nodes[:3])]
+
+    def form(self) -> None:
+        nodes = ",".join(self.add_node().address for _ in range(3))
+        eventually("a cluster", lambda: output(self.command("bootstrap", "--name", "judges", "--nodes", nodes)))
+        addresses = [new_address() for _ in range(self.door_count)]
+        urls = ",".join(f"http://{address}" for address in addresses)
+        for number, address in enumerate(addresses, 1):
+            command = self.command("etcd", "--listen", address, "--keyspace", "etcd", "--progress-interval", "1s",
+                                   "--advertise", urls)
+            self.doors.append(self.start(f"door{number}", address, command))
+
+    def led_group(self) -> Any:
+        def find() -> Any:
+            group = json.loads(output(self.command("group", "list", "--keyspace", "etcd", "-o", "json")))["groups"][0]
+            return group.get("leader") and group
+        return eventually("a leader", find)
+
+    def leader(self) -> Server:
+        # Nodes are numbered in the order in which they came.
+        return self.nodes[int(self.led_group()["leader"]) - 1]
+
+    def join(self) -> None:
+        """A fourth node, of which no door was told, takes over the leader's replica."""
+        address = self.add_node().address
+        eventually("a fourth node", lambda: output(self.command("node", "join", address)))
+        group = self.led_group()
+        output(self.command("group", "move", str(group["group"]), "--from", str(group["leader"]), "--to", address))
+
+
+class Etcd(Store):
+    """Members of a real etcd, each a node and a door at once."""
+
+    def __init__(self, directory: Path, members: int) -> None:
+        super().__init__(directory)
+        self.peers = {f"etcd{number + 1}": f"http://{new_address()}" for number in range(members)}
+
+    def form(self) -> None:
+        cluster = ",".join(f"{name}={url}" for name, url in self.peers.items())
+        for name, peer in self.peers.items():
+            address = new_address()
+            self.nodes.append(self.start(name, address, [
+                JUDGE, "etcd", "--name", name, "--data-dir", self.data / name, "--initial-cluster", cluster,
+                "--listen-client-urls", f"http://{address}", "--advertise-client-urls", f"http://{address}",
+                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+                "--watch-progress-notify-interval", "1s", "--log-level", "error"]))
+        self.doors = self.nodes
+
+    def leader(self) -> Server:
+        def leads(node: Server) -> bool:
+            status = json.loads(ask(node.address, "/v3/maintenance/status", {}))
+            return bool(status.get("leader") == status["header"]["member_id"])
+        found: Server = eventually("a leader", lambda: next(filter(leads, self.nodes), None))
+        return found
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("at least 1")
+    return int(text)
+
+
+def parser_of(about: str | None) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(description=about, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--binary", type=lambda path: Path(path).resolve(), metavar="PATH",
+                        default=HERE.parent.parent / "target/release/margay", help="default: target/release/margay")
+    parser.add_argument("--directory", type=Path, metavar="PATH", help="where data and logs go; default: TMPDIR")
+    return parser
+
+
+def isolate(binary: Path | None) -> None:
+    """Checks what is needed, and starts this program again in a network namespace of its own."""
+    if not JUDGE.exists():
+        sys.exit(f"{JUDGE} is missing: run {HERE / 'install'}, or set TOOLS")
+    if binary and not binary.is_file():
+        sys.exit(f"{binary} is missing: run `cargo build --release`, or give --binary")
+    if os.environ.get("MARGAY_JUDGES_ISOLATED") != str(os.getpid()):
+        user = ["--map-current-user", "--keep-caps"] if os.getuid() else []
+        # A proxy cannot be reached from there, and the caller's settings are not meant for these stores.
+        kept = {name: value for name, value in os.environ.items()
+                if not name.lower().endswith("_proxy") and not name.startswith(("MARGAY_", "ETCD_", "ETCDCTL_"))}
+        os.execvpe("unshare", ["unshare", "--net", *user, sys.executable, "-B", *sys.argv],
+                   {**kept, "MARGAY_JUDGES_ISOLATED": str(os.getpid()), "TOOLS": str(TOOLS)})
+    output(["ip", "link", "set", "lo", "up"])
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))

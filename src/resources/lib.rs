@@ -45,10 +45,7 @@ mod tests {
     #[test]
     fn the_ready_machines_are_known_by_name() {
         let registry = ready_machines(Registry::new());
-        assert_eq!(
-            registry.names().collect::<Vec<_>>(),
-            READY_NAMES
-        );
+        assert_eq!(registry.names().collect::<Vec<_>>(), READY_NAMES);
         assert_eq!(registry.takes_options("bench", &[]), Ok(true));
         assert!(registry.takes_options("other", &[]).is_err());
     }

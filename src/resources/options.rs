@@ -58,7 +58,11 @@ fn of_queue(limits: &mut queue::Limits) -> [(&'static str, &mut u64, &'static st
 /// The same of `kv`.
 fn of_kv(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 2] {
     [
-        ("bytes_max", &mut limits.bytes_max, "most memory for keys, history and leases"),
+        (
+            "bytes_max",
+            &mut limits.bytes_max,
+            "most memory for keys, history and leases",
+        ),
         (
             "history_bytes_max",
             &mut limits.history_bytes_max,

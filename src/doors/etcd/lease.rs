@@ -16,7 +16,11 @@ use tokio::sync::{mpsc, oneshot};
 /// The id of a lease, and where the revision and its time to live go.
 pub(super) type Renewal = (i64, oneshot::Sender<Result<(u64, u64)>>);
 
-pub(super) async fn grant(store: &Store, request: LeaseGrantRequest, _: &mut Share) -> Result<LeaseResponse> {
+pub(super) async fn grant(
+    store: &Store,
+    request: LeaseGrantRequest,
+    _: &mut Share,
+) -> Result<LeaseResponse> {
     let mut grant = Grant::new(u64::try_from(request.ttl).unwrap_or(0));
     grant.id = request.id;
     let lease = store.sessions().writes.call(&grant).await??;
@@ -27,7 +31,11 @@ pub(super) async fn grant(store: &Store, request: LeaseGrantRequest, _: &mut Sha
     })
 }
 
-pub(super) async fn revoke(store: &Store, request: LeaseId, _: &mut Share) -> Result<HeaderResponse> {
+pub(super) async fn revoke(
+    store: &Store,
+    request: LeaseId,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
     let header = store.header(store.sessions().writes.call(&Revoke(request.id)).await??);
     Ok(HeaderResponse { header })
 }
@@ -41,7 +49,10 @@ pub(super) async fn time_to_live(
     let lease = sessions.writes.call(&Remaining(request.id)).await?;
     let mut next = (request.keys && lease.remaining_seconds.is_some()).then(Vec::new);
     while let Some(from) = &next {
-        let answer = sessions.reads.ask(&Attached(request.id, from), QueryLevel::Linearizable).await?;
+        let answer = sessions
+            .reads
+            .ask(&Attached(request.id, from), QueryLevel::Linearizable)
+            .await?;
         let page = answer.value()?;
         share.grow(page.iter().map(|key| size_of::<Bytes>() + key.len()).sum())?;
         keys.extend(page.iter().map(|key| Bytes::copy_from_slice(key)));
@@ -56,11 +67,22 @@ pub(super) async fn time_to_live(
     })
 }
 
-pub(super) async fn leases(store: &Store, _: Empty, share: &mut Share) -> Result<LeaseLeasesResponse> {
-    let (header, sessions) = (store.header(store.status().await?.revision), store.sessions());
+pub(super) async fn leases(
+    store: &Store,
+    _: Empty,
+    share: &mut Share,
+) -> Result<LeaseLeasesResponse> {
+    let (header, sessions) = (
+        store.header(store.status().await?.revision),
+        store.sessions(),
+    );
     let (mut leases, mut next) = (Vec::new(), Some(i64::MIN));
     while let Some(from) = next {
-        let ids = sessions.reads.ask(&Leases(from), QueryLevel::Sequential).await?.value()?;
+        let ids = sessions
+            .reads
+            .ask(&Leases(from), QueryLevel::Sequential)
+            .await?
+            .value()?;
         share.grow(ids.len() * size_of::<LeaseId>())?;
         next = ids.last().and_then(|last| last.checked_add(1));
         leases.extend(ids.into_iter().map(|id| LeaseId { id }));
@@ -115,7 +137,8 @@ pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) 
         let renewed = renewed.map_err(Failure::from).and_then(|it| Ok(it?));
         for (at, (_, answer)) in batch.drain(..).enumerate() {
             let one = renewed.as_ref().map_err(Failure::clone);
-            let _ = answer.send(one.map(|it| (it.revision, it.ttl_seconds.get(at).copied().unwrap_or(0))));
+            let _ = answer
+                .send(one.map(|it| (it.revision, it.ttl_seconds.get(at).copied().unwrap_or(0))));
         }
     }
 }

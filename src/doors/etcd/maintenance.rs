@@ -24,7 +24,11 @@ pub(super) async fn status(store: &Store, _: Empty, _: &mut Share) -> Result<Sta
         response.errors.push(NO_LEADER.message.into_owned());
         return Ok(response);
     }
-    let answer = store.sessions().reads.ask(&Status, QueryLevel::Linearizable).await?;
+    let answer = store
+        .sessions()
+        .reads
+        .ask(&Status, QueryLevel::Linearizable)
+        .await?;
     let (standing, index) = (answer.value()?, answer.index().number());
     Ok(StatusResponse {
         header: store.header(standing.revision),
@@ -55,7 +59,11 @@ pub(super) fn members(store: &Store, host: &str) -> MemberListResponse {
 }
 
 /// There are no alarms to list or clear: a full store works again as soon as it has room.
-pub(super) async fn alarm(store: &Store, request: AlarmRequest, share: &mut Share) -> Result<HeaderResponse> {
+pub(super) async fn alarm(
+    store: &Store,
+    request: AlarmRequest,
+    share: &mut Share,
+) -> Result<HeaderResponse> {
     const ACTIVATE: i32 = 1;
     if request.action == ACTIVATE {
         return Err(not_offered("Alarm"));
@@ -88,5 +96,8 @@ pub(super) fn not_offered(path: &str) -> Failure {
     ];
     let hint = hints.iter().find(|(word, _)| path.contains(word));
     let hint = hint.map_or("see \"Coming from etcd\" in its manual", |(_, hint)| hint);
-    Failure::new(Code::Unimplemented, format!("Margay does not offer this: {hint}"))
+    Failure::new(
+        Code::Unimplemented,
+        format!("Margay does not offer this: {hint}"),
+    )
 }

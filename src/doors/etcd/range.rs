@@ -42,7 +42,11 @@ pub(super) async fn whole(session: &Session<Kv>, pair: &Pair<'_>) -> Result<KeyV
     })
 }
 
-pub(super) async fn range(store: &Store, request: RangeRequest, share: &mut Share) -> Result<RangeResponse> {
+pub(super) async fn range(
+    store: &Store,
+    request: RangeRequest,
+    share: &mut Share,
+) -> Result<RangeResponse> {
     Operation::Range(&request).check()?;
     Scan::of(store, &request).all(share).await
 }
@@ -60,7 +64,11 @@ pub(super) async fn range_before(
 }
 
 /// Sends a range page by page. Header, count and `more` come last.
-pub(super) async fn range_stream(store: &Store, request: RangeRequest, outlet: &mut Outlet) -> Result<()> {
+pub(super) async fn range_stream(
+    store: &Store,
+    request: RangeRequest,
+    outlet: &mut Outlet,
+) -> Result<()> {
     Operation::Range(&request).check()?;
     let (mut scan, mut share) = (Scan::of(store, &request), store.room.share());
     let message = |response| RangeStreamResponse {
@@ -121,8 +129,9 @@ impl<'a> Scan<'a> {
     /// Returns whether another page follows.
     async fn read_page(&mut self, share: &mut Share) -> Result<bool> {
         let (request, sessions) = (self.request, self.store.sessions());
+        let from = std::mem::take(&mut self.from);
         let mut query = Range::new(keys(&request.key, &request.range_end));
-        (query.at, query.from, query.pairs_max) = (self.at, &self.from, self.wanted());
+        (query.at, query.from, query.pairs_max) = (self.at, &from, self.wanted());
         query.has_values = !request.keys_only || request.sort_target == BY_VALUE;
         let _turn = match self.revision {
             Some(_) => self.store.scans.acquire().await.ok(),
@@ -164,7 +173,11 @@ impl<'a> Scan<'a> {
                 pair.value = Bytes::new();
             }
         }
-        let passed = if self.is_filtered() { self.passed } else { self.count };
+        let passed = if self.is_filtered() {
+            self.passed
+        } else {
+            self.count
+        };
         RangeResponse {
             header: self.store.header(self.revision.unwrap_or_default()),
             more: !self.request.count_only && passed > self.limit(),
@@ -195,7 +208,12 @@ impl<'a> Scan<'a> {
 
     fn is_filtered(&self) -> bool {
         let it = self.request;
-        [it.min_mod_revision, it.max_mod_revision, it.min_create_revision, it.max_create_revision] != [0; 4]
+        [
+            it.min_mod_revision,
+            it.max_mod_revision,
+            it.min_create_revision,
+            it.max_create_revision,
+        ] != [0; 4]
     }
 
     /// Returns what is beyond the limit.
@@ -217,8 +235,15 @@ fn passes(request: &RangeRequest, pair: &Pair<'_>) -> bool {
     let is_within = |revision: u64, min: i64, max: i64| {
         revision.cast_signed() >= min && (max == 0 || revision.cast_signed() <= max)
     };
-    is_within(pair.position.revision, request.min_mod_revision, request.max_mod_revision)
-        && is_within(pair.created, request.min_create_revision, request.max_create_revision)
+    is_within(
+        pair.position.revision,
+        request.min_mod_revision,
+        request.max_mod_revision,
+    ) && is_within(
+        pair.created,
+        request.min_create_revision,
+        request.max_create_revision,
+    )
 }
 
 fn order(request: &RangeRequest, a: &KeyValue, b: &KeyValue) -> Ordering {
@@ -229,5 +254,9 @@ fn order(request: &RangeRequest, a: &KeyValue, b: &KeyValue) -> Ordering {
         BY_VALUE => a.value.cmp(&b.value),
         _ => a.mod_revision.cmp(&b.mod_revision),
     };
-    if request.sort_order == DESCENDING { order.reverse() } else { order }
+    if request.sort_order == DESCENDING {
+        order.reverse()
+    } else {
+        order
+    }
 }

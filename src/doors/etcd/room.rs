@@ -41,7 +41,10 @@ impl Share {
         }
         if had != needs {
             let next = |used: usize| Some(used - had + needs).filter(|it| *it <= ROOM_BYTES_MAX);
-            self.room.0.fetch_update(Relaxed, Relaxed, next).map_err(|_| TOO_MANY)?;
+            self.room
+                .0
+                .fetch_update(Relaxed, Relaxed, next)
+                .map_err(|_| TOO_MANY)?;
         }
         self.bytes = bytes;
         Ok(())

@@ -74,9 +74,15 @@ impl Routes {
         }
         // Else any page that is open in a browser on this host could write to a door on loopback.
         if head.headers.contains_key(ORIGIN) {
-            return protocol::plain(StatusCode::FORBIDDEN, "text/plain", "requests of browsers are refused\n");
+            return protocol::plain(
+                StatusCode::FORBIDDEN,
+                "text/plain",
+                "requests of browsers are refused\n",
+            );
         }
-        let dialect = match text(CONTENT_TYPE.as_str()).is_some_and(|it| it.starts_with("application/grpc")) {
+        let dialect = match text(CONTENT_TYPE.as_str())
+            .is_some_and(|it| it.starts_with("application/grpc"))
+        {
             true => Dialect::Grpc,
             false => Dialect::Json,
         };
@@ -86,10 +92,17 @@ impl Routes {
             inlet: Inlet::new(body, dialect, self.store.room.share()),
             needs_leader: text("hasleader").or(text("grpc-metadata-hasleader")) == Some("true"),
         };
-        let host = head.uri.authority().map(|it| it.as_str()).or(text(HOST.as_str()));
+        let host = head
+            .uri
+            .authority()
+            .map(|it| it.as_str())
+            .or(text(HOST.as_str()));
         let response = match call.needs_leader && self.store.standing().is_none() {
             true => Err(NO_LEADER),
-            false => call.route(head.uri.path(), host.unwrap_or("localhost")).await,
+            false => {
+                call.route(head.uri.path(), host.unwrap_or("localhost"))
+                    .await
+            }
         };
         response.unwrap_or_else(|failure| {
             self.metrics.note_failure(failure.code);
@@ -99,26 +112,64 @@ impl Routes {
 
     fn page(&self, path: &str) -> Response<Body> {
         let has_leader = self.store.standing().is_some();
-        let health = if has_leader { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        let health = if has_leader {
+            StatusCode::OK
+        } else {
+            StatusCode::SERVICE_UNAVAILABLE
+        };
         let reason = if has_leader { "" } else { "RAFT NO LEADER" };
         let (status, json) = match path {
-            "/version" => (StatusCode::OK, json!({"etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION})),
-            "/health" => (health, json!({"health": has_leader.to_string(), "reason": reason})),
+            "/version" => (
+                StatusCode::OK,
+                json!({"etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION}),
+            ),
+            "/health" => (
+                health,
+                json!({"health": has_leader.to_string(), "reason": reason}),
+            ),
             "/livez" => return protocol::plain(StatusCode::OK, "text/plain", "ok\n"),
-            "/readyz" => return protocol::plain(health, "text/plain", if has_leader { "ok\n" } else { "no leader\n" }),
+            "/readyz" => {
+                return protocol::plain(
+                    health,
+                    "text/plain",
+                    if has_leader { "ok\n" } else { "no leader\n" },
+                );
+            }
             "/metrics" => {
                 let used = |calls: &Semaphore| CALLS_MAX - calls.available_permits();
                 let counts = [
-                    ("requests", "Single requests under way", used(&self.requests)),
-                    ("watch_streams", "Open watch streams", used(&self.watch_streams)),
-                    ("lease_streams", "Open streams of renewals", used(&self.lease_streams)),
-                    ("watchers", "Watchers in all streams", self.hub.watcher_count()),
+                    (
+                        "requests",
+                        "Single requests under way",
+                        used(&self.requests),
+                    ),
+                    (
+                        "watch_streams",
+                        "Open watch streams",
+                        used(&self.watch_streams),
+                    ),
+                    (
+                        "lease_streams",
+                        "Open streams of renewals",
+                        used(&self.lease_streams),
+                    ),
+                    (
+                        "watchers",
+                        "Watchers in all streams",
+                        self.hub.watcher_count(),
+                    ),
                 ];
                 let text = self.metrics.text(&self.store, &counts);
                 return protocol::plain(StatusCode::OK, metrics::CONTENT_TYPE, text);
             }
-            _ if path.starts_with("/v3/") => (StatusCode::METHOD_NOT_ALLOWED, json!({"code": 12, "message": "use POST"})),
-            _ => (StatusCode::NOT_FOUND, json!({"code": 5, "message": "Not Found"})),
+            _ if path.starts_with("/v3/") => (
+                StatusCode::METHOD_NOT_ALLOWED,
+                json!({"code": 12, "message": "use POST"}),
+            ),
+            _ => (
+                StatusCode::NOT_FOUND,
+                json!({"code": 5, "message": "Not Found"}),
+            ),
         };
         protocol::plain(status, "application/json", json.to_string())
     }
@@ -131,7 +182,9 @@ impl Call {
         match name.unwrap_or_default() {
             "KV/Range" | "kv/range" => Box::pin(self.single("Range", range::range)),
             "KV/Put" | "kv/put" => Box::pin(self.single("Put", txn::put)),
-            "KV/DeleteRange" | "kv/deleterange" => Box::pin(self.single("DeleteRange", txn::delete)),
+            "KV/DeleteRange" | "kv/deleterange" => {
+                Box::pin(self.single("DeleteRange", txn::delete))
+            }
             "KV/Txn" | "kv/txn" => Box::pin(self.single("Txn", txn::txn)),
             "KV/Compact" | "kv/compaction" => Box::pin(self.single("Compact", txn::compact)),
             "KV/RangeStream" => self.stream(Streamed::Range),
@@ -148,18 +201,26 @@ impl Call {
                 Box::pin(self.single("LeaseLeases", lease::leases))
             }
             "Cluster/MemberList" | "cluster/member/list" => Box::pin(self.members(host)),
-            "Maintenance/Status" | "maintenance/status" => Box::pin(self.single("Status", maintenance::status)),
-            "Maintenance/Alarm" | "maintenance/alarm" => Box::pin(self.single("Alarm", maintenance::alarm)),
+            "Maintenance/Status" | "maintenance/status" => {
+                Box::pin(self.single("Status", maintenance::status))
+            }
+            "Maintenance/Alarm" | "maintenance/alarm" => {
+                Box::pin(self.single("Alarm", maintenance::alarm))
+            }
             "Maintenance/Defragment" | "maintenance/defragment" => {
                 Box::pin(self.single("Defragment", maintenance::nothing))
             }
-            "Auth/AuthStatus" | "auth/status" => Box::pin(self.single("AuthStatus", maintenance::nothing)),
+            "Auth/AuthStatus" | "auth/status" => {
+                Box::pin(self.single("AuthStatus", maintenance::nothing))
+            }
             _ => Box::pin(std::future::ready(Err(maintenance::not_offered(path)))),
         }
     }
 
     async fn request<Q: Message>(&mut self) -> Result<Q> {
-        timeout(STALL, self.inlet.only()).await.map_err(|_| TIMED_OUT)?
+        timeout(STALL, self.inlet.only())
+            .await
+            .map_err(|_| TIMED_OUT)?
     }
 
     async fn single<Q: Message, A: Message>(
@@ -171,14 +232,20 @@ impl Call {
         let _place = routes.requests.try_acquire().map_err(|_| TOO_MANY)?;
         let mut share = routes.store.room.share();
         let answer = serve(&routes.store, self.request().await?, &mut share).await;
-        routes.metrics.note_request(method, Duration::from_nanos(now_ns() - began_ns));
+        routes
+            .metrics
+            .note_request(method, Duration::from_nanos(now_ns() - began_ns));
         Ok(protocol::answer(self.dialect, answer?, share))
     }
 
     async fn members(mut self, host: &str) -> Result<Response<Body>> {
         self.request::<Empty>().await?;
         let store = &self.routes.store;
-        Ok(protocol::answer(self.dialect, maintenance::members(store, host), store.room.share()))
+        Ok(protocol::answer(
+            self.dialect,
+            maintenance::members(store, host),
+            store.room.share(),
+        ))
     }
 
     fn stream<'a>(mut self, kind: Streamed) -> Answer<'a> {
@@ -189,7 +256,9 @@ impl Call {
                 Streamed::Watch => &routes.watch_streams,
                 Streamed::KeepAlive => &routes.lease_streams,
             };
-            let place = Arc::clone(calls).try_acquire_owned().map_err(|_| TOO_MANY)?;
+            let place = Arc::clone(calls)
+                .try_acquire_owned()
+                .map_err(|_| TOO_MANY)?;
             let (mut outlet, response) = protocol::stream(self.dialect);
             tokio::spawn(async move {
                 let (closed, needs_leader) = (outlet.closed(), self.needs_leader);
@@ -214,7 +283,9 @@ impl Call {
         let store = &routes.store;
         match kind {
             Streamed::Range => range::range_stream(store, self.request().await?, outlet).await,
-            Streamed::KeepAlive => lease::keep_alive(store, &routes.renewals, &mut self.inlet, outlet).await,
+            Streamed::KeepAlive => {
+                lease::keep_alive(store, &routes.renewals, &mut self.inlet, outlet).await
+            }
             Streamed::Watch => watch::serve(store, &routes.hub, &mut self.inlet, outlet).await,
         }
     }

@@ -1,7 +1,9 @@
 //! Accepts connections, and runs what a door does besides its calls.
 
 use super::lease;
-use super::limits::{CONNECTION_STREAMS_MAX, CONNECTIONS_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL};
+use super::limits::{
+    CONNECTION_STREAMS_MAX, CONNECTIONS_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL,
+};
 use super::routes::Routes;
 use super::store::{Settings, Store};
 use hyper::service::service_fn;
@@ -29,7 +31,10 @@ pub struct Door {
 
 impl fmt::Debug for Door {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("Door").field(&self.store.settings).finish()
+        formatter
+            .debug_tuple("Door")
+            .field(&self.store.settings)
+            .finish()
     }
 }
 
@@ -39,7 +44,10 @@ impl Door {
     /// # Errors
     /// `NoKeyspace` unless the keyspace exists, runs `kv` and has one group. Otherwise as the client's `connect`.
     pub fn connect(settings: Settings) -> Result<Self, ClientError> {
-        let runtime = runtime::Builder::new_current_thread().enable_all().max_blocking_threads(2).build();
+        let runtime = runtime::Builder::new_current_thread()
+            .enable_all()
+            .max_blocking_threads(2)
+            .build();
         let runtime = runtime.map_err(|error| ClientError::NotReached {
             addresses: settings.addresses.clone(),
             reason: error.to_string(),
@@ -52,7 +60,11 @@ impl Door {
     ///
     /// # Errors
     /// If the listener cannot be used.
-    pub fn serve(self, listener: std::net::TcpListener, should_stop: impl Fn() -> bool) -> io::Result<()> {
+    pub fn serve(
+        self,
+        listener: std::net::TcpListener,
+        should_stop: impl Fn() -> bool,
+    ) -> io::Result<()> {
         listener.set_nonblocking(true)?;
         let (renewals, waiting) = mpsc::channel(8 * RENEWALS_MAX);
         let routes = Arc::new(Routes::new(self.store, renewals));
@@ -67,7 +79,9 @@ impl Door {
             while !should_stop() {
                 // Without one of them, watches or leases would stand still while the door seems well.
                 if let Ok(Some(ended)) = timeout(PAUSE, tasks.join_next()).await {
-                    return Err(io::Error::other(format!("a task of the door has ended: {ended:?}")));
+                    return Err(io::Error::other(format!(
+                        "a task of the door has ended: {ended:?}"
+                    )));
                 }
             }
             tasks.abort_all();
@@ -79,7 +93,11 @@ impl Door {
 
 async fn accept(listener: TcpListener, routes: Arc<Routes>) {
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(10 * STALL).max_buf_size(2 * SMALL_BYTES_MAX);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(10 * STALL)
+        .max_buf_size(2 * SMALL_BYTES_MAX);
     let window_bytes = u32::try_from(MESSAGE_BYTES_MAX / 2).expect("it is small");
     builder
         .http2()
@@ -126,5 +144,7 @@ async fn converse(builder: &Builder<TokioExecutor>, socket: TcpStream, routes: A
         let response = Arc::clone(&routes).respond(request);
         async move { Ok::<_, Infallible>(response.await) }
     });
-    let _ = builder.serve_connection(TokioIo::new(socket), service).await;
+    let _ = builder
+        .serve_connection(TokioIo::new(socket), service)
+        .await;
 }

@@ -60,7 +60,8 @@ pub(super) struct Sessions {
 impl Sessions {
     async fn open(settings: &Settings) -> std::result::Result<Self, ClientError> {
         let open = || async {
-            let (addresses, options, limit) = (&settings.addresses, Options::default(), settings.timeout);
+            let (addresses, options, limit) =
+                (&settings.addresses, Options::default(), settings.timeout);
             let client = match &settings.cluster {
                 Some(cluster) => Client::connect_to(cluster, addresses, options, limit).await?,
                 None => Client::connect_with(addresses, options, limit).await?,
@@ -68,7 +69,12 @@ impl Sessions {
             Ok::<_, ClientError>((client.session::<Kv>(&settings.keyspace).await?, client))
         };
         let (writes, renewals, reads) = tokio::try_join!(open(), open(), open())?;
-        let store_id = reads.0.ask(&Status, QueryLevel::Linearizable).await?.value()?.id;
+        let store_id = reads
+            .0
+            .ask(&Status, QueryLevel::Linearizable)
+            .await?
+            .value()?
+            .id;
         Ok(Self {
             writes: writes.0,
             renewals: renewals.0,
@@ -95,7 +101,11 @@ pub(super) struct Store {
 impl Store {
     pub(super) async fn connect(settings: Settings) -> std::result::Result<Self, ClientError> {
         let sessions = Sessions::open(&settings).await?;
-        let standing = sessions.reads.ask(&Status, QueryLevel::Linearizable).await?.value()?;
+        let standing = sessions
+            .reads
+            .ask(&Status, QueryLevel::Linearizable)
+            .await?
+            .value()?;
         Ok(Self {
             member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
             settings,
@@ -130,7 +140,12 @@ impl Store {
 
     /// Asks how the store stands now.
     pub(super) async fn status(&self) -> Result<Standing> {
-        Ok(self.sessions().reads.ask(&Status, QueryLevel::Linearizable).await?.value()?)
+        Ok(self
+            .sessions()
+            .reads
+            .ask(&Status, QueryLevel::Linearizable)
+            .await?
+            .value()?)
     }
 
     /// How it stood a moment ago, unless it has no leader.
@@ -148,7 +163,10 @@ impl Store {
             let session = self.sessions().renewals.within(LEADERLESS);
             let answer = session.ask(&Status, QueryLevel::Linearizable).await;
             let standing = answer.and_then(|it| it.value());
-            let had_leader = self.standing.send_replace(standing.as_ref().ok().copied()).is_some();
+            let had_leader = self
+                .standing
+                .send_replace(standing.as_ref().ok().copied())
+                .is_some();
             match standing {
                 Ok(_) if had_leader => {}
                 Ok(_) => tracing::info!("the keyspace answers again"),
@@ -170,7 +188,8 @@ impl Store {
             return;
         };
         let known = self.sessions();
-        let is_same = found.store_id == known.store_id && found.reads.group() == known.reads.group();
+        let is_same =
+            found.store_id == known.store_id && found.reads.group() == known.reads.group();
         if !is_same || conclusion == Conclusion::Refused {
             tracing::info!("the door has found its keyspace anew; all watch streams begin again");
             self.sessions.send_replace(Arc::new(found));
@@ -178,7 +197,11 @@ impl Store {
     }
 
     pub(super) async fn close(&self) {
-        let [a, b, c] = self.sessions().clients.clone().map(|it| it.within(LOOK).close());
+        let [a, b, c] = self
+            .sessions()
+            .clients
+            .clone()
+            .map(|it| it.within(LOOK).close());
         // Sessions that stay open end by their timeout.
         let _ = tokio::join!(a, b, c);
     }

@@ -23,34 +23,73 @@ use std::pin::Pin;
 /// A larger request may not fit into one command.
 const PIECE_BYTES_MAX: usize = 900 << 10;
 
-pub(super) async fn put(store: &Store, request: PutRequest, share: &mut Share) -> Result<PutResponse> {
-    let mut replay = run(store, Operation::Put(&request), request.encoded_len(), share).await?;
+pub(super) async fn put(
+    store: &Store,
+    request: PutRequest,
+    share: &mut Share,
+) -> Result<PutResponse> {
+    let mut replay = run(
+        store,
+        Operation::Put(&request),
+        request.encoded_len(),
+        share,
+    )
+    .await?;
     let mut response = replay.put(&request).await?;
     response.header = replay.header();
     Ok(response)
 }
 
-pub(super) async fn delete(store: &Store, request: DeleteRangeRequest, share: &mut Share) -> Result<DeleteRangeResponse> {
-    let mut replay = run(store, Operation::Delete(&request), request.encoded_len(), share).await?;
+pub(super) async fn delete(
+    store: &Store,
+    request: DeleteRangeRequest,
+    share: &mut Share,
+) -> Result<DeleteRangeResponse> {
+    let mut replay = run(
+        store,
+        Operation::Delete(&request),
+        request.encoded_len(),
+        share,
+    )
+    .await?;
     let mut response = replay.delete(&request).await?;
     response.header = replay.header();
     Ok(response)
 }
 
-pub(super) async fn txn(store: &Store, request: TxnRequest, share: &mut Share) -> Result<TxnResponse> {
-    let mut replay = run(store, Operation::Txn(&request), request.encoded_len(), share).await?;
+pub(super) async fn txn(
+    store: &Store,
+    request: TxnRequest,
+    share: &mut Share,
+) -> Result<TxnResponse> {
+    let mut replay = run(
+        store,
+        Operation::Txn(&request),
+        request.encoded_len(),
+        share,
+    )
+    .await?;
     let mut response = replay.txn(&request).await?;
     response.header = replay.header();
     Ok(response)
 }
 
-pub(super) async fn compact(store: &Store, request: CompactionRequest, _: &mut Share) -> Result<HeaderResponse> {
+pub(super) async fn compact(
+    store: &Store,
+    request: CompactionRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
     let compact = Compact(u64::try_from(request.revision).map_err(|_| COMPACTED)?);
     let header = store.header(store.sessions().writes.call(&compact).await??);
     Ok(HeaderResponse { header })
 }
 
-async fn run<'a>(store: &'a Store, operation: Operation<'_>, bytes: usize, share: &'a mut Share) -> Result<Replay<'a>> {
+async fn run<'a>(
+    store: &'a Store,
+    operation: Operation<'_>,
+    bytes: usize,
+    share: &'a mut Share,
+) -> Result<Replay<'a>> {
     operation.check()?;
     if bytes > WRITE_BYTES_MAX {
         return Err(TOO_LARGE);
@@ -58,10 +97,16 @@ async fn run<'a>(store: &'a Store, operation: Operation<'_>, bytes: usize, share
     let (txn, sessions) = (translate(operation)?, store.sessions());
     let committed = if bytes > PIECE_BYTES_MAX {
         Box::pin(run_in_pieces(store, &txn)).await?
-    } else if txn.steps.iter().any(|it| matches!(it, Step::Put(_) | Step::Delete(_))) {
+    } else if txn
+        .steps
+        .iter()
+        .any(|it| matches!(it, Step::Put(_) | Step::Delete(_)))
+    {
         sessions.writes.call(&txn).await??
     } else {
-        Box::pin(sessions.reads.ask(&Check(txn), QueryLevel::Linearizable)).await?.value()??
+        Box::pin(sessions.reads.ask(&Check(txn), QueryLevel::Linearizable))
+            .await?
+            .value()??
     };
     Ok(Replay {
         store,
@@ -92,20 +137,37 @@ fn translate(operation: Operation<'_>) -> Result<Txn<'_>> {
             Step::Put(put).into()
         }
         Operation::Txn(txn) => {
-            let compares = txn.compare.iter().map(translate_compare).collect::<Result<_>>()?;
-            Txn::when(compares, translate_branch(&txn.success)?, translate_branch(&txn.failure)?)
+            let compares = txn
+                .compare
+                .iter()
+                .map(translate_compare)
+                .collect::<Result<_>>()?;
+            Txn::when(
+                compares,
+                translate_branch(&txn.success)?,
+                translate_branch(&txn.failure)?,
+            )
         }
     })
 }
 
 fn translate_branch(branch: &[RequestOp]) -> Result<Txn<'_>> {
-    branch.iter().try_fold(Txn::default(), |all, op| Ok(all.and(translate(Operation::of(op)?)?)))
+    branch.iter().try_fold(Txn::default(), |all, op| {
+        Ok(all.and(translate(Operation::of(op)?)?))
+    })
 }
 
 fn translate_compare(compare: &messages::Compare) -> Result<Compare<'_>> {
     fn pick<T: Copy>(all: &[T], number: i32) -> Result<T> {
-        let found = usize::try_from(number).ok().and_then(|at| all.get(at).copied());
-        found.ok_or_else(|| Failure::new(Code::InvalidArgument, "unknown target or result of a comparison"))
+        let found = usize::try_from(number)
+            .ok()
+            .and_then(|at| all.get(at).copied());
+        found.ok_or_else(|| {
+            Failure::new(
+                Code::InvalidArgument,
+                "unknown target or result of a comparison",
+            )
+        })
     }
     let fields = [
         Field::Version(compare.version),
@@ -114,9 +176,21 @@ fn translate_compare(compare: &messages::Compare) -> Result<Compare<'_>> {
         Field::Value(&compare.value),
         Field::Lease(compare.lease),
     ];
-    let relations = [Relation::Equal, Relation::Greater, Relation::Less, Relation::NotEqual];
-    let (field, relation) = (pick(&fields, compare.target)?, pick(&relations, compare.result)?);
-    Ok(Compare::new(keys(&compare.key, &compare.range_end), field, relation))
+    let relations = [
+        Relation::Equal,
+        Relation::Greater,
+        Relation::Less,
+        Relation::NotEqual,
+    ];
+    let (field, relation) = (
+        pick(&fields, compare.target)?,
+        pick(&relations, compare.result)?,
+    );
+    Ok(Compare::new(
+        keys(&compare.key, &compare.range_end),
+        field,
+        relation,
+    ))
 }
 
 /// Follows the way that a transaction has taken, and makes the response of each operation.
@@ -145,14 +219,24 @@ impl Replay<'_> {
 
     fn take_step(&mut self) -> u32 {
         self.taken += 1;
-        self.committed.steps.get(self.taken - 1).copied().unwrap_or_default()
+        self.committed
+            .steps
+            .get(self.taken - 1)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Once something was changed, no failure may say that nothing was.
     async fn read(&mut self, request: &RangeRequest) -> Result<messages::RangeResponse> {
         let position = positive(request.revision).map_or(self.next, Position::after);
         let read = Box::pin(range_before(self.store, request, position, self.share)).await;
-        read.map_err(|failure| if self.committed.changes > 0 { TIMED_OUT } else { failure })
+        read.map_err(|failure| {
+            if self.committed.changes > 0 {
+                TIMED_OUT
+            } else {
+                failure
+            }
+        })
     }
 
     async fn previous(&mut self, key: &Bytes, range_end: &Bytes) -> Result<Vec<KeyValue>> {
@@ -188,15 +272,24 @@ impl Replay<'_> {
         })
     }
 
-    fn txn<'r>(&'r mut self, request: &'r TxnRequest) -> Pin<Box<dyn Future<Output = Result<TxnResponse>> + Send + 'r>> {
+    fn txn<'r>(
+        &'r mut self,
+        request: &'r TxnRequest,
+    ) -> Pin<Box<dyn Future<Output = Result<TxnResponse>> + Send + 'r>> {
         Box::pin(async move {
             let succeeded = self.take_step() == 1;
             let mut responses = Vec::new();
-            for op in if succeeded { &request.success } else { &request.failure } {
+            for op in if succeeded {
+                &request.success
+            } else {
+                &request.failure
+            } {
                 let mut response = ResponseOp::default();
                 match Operation::of(op)? {
                     Operation::Put(it) => response.response_put = Some(self.put(it).await?.into()),
-                    Operation::Delete(it) => response.response_delete_range = Some(self.delete(it).await?.into()),
+                    Operation::Delete(it) => {
+                        response.response_delete_range = Some(self.delete(it).await?.into())
+                    }
                     Operation::Txn(it) => response.response_txn = Some(self.txn(it).await?.into()),
                     Operation::Range(it) => {
                         self.take_step();

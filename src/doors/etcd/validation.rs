@@ -1,5 +1,6 @@
 //! What is wrong with a request whatever the state is. Both branches of a transaction are looked at.
 
+use super::failure::TOO_LARGE;
 use super::failure::{
     DUPLICATE_KEY, EMPTY_KEY, Failure, INVALID_SORT, LEASE_PROVIDED, NO_KEY, Result,
     TOO_MANY_OPERATIONS, VALUE_PROVIDED,
@@ -8,7 +9,6 @@ use super::limits::TXN_OPERATIONS_MAX;
 use super::protocol::messages::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use super::failure::TOO_LARGE;
 use margay_resources::kv::{Keys, STEPS_MAX};
 use std::collections::BTreeSet;
 
@@ -46,7 +46,8 @@ impl<'a> Operation<'a> {
         match self {
             Self::Range(range) => {
                 refuse(range.key.is_empty(), EMPTY_KEY)?;
-                let is_known = (0..3).contains(&range.sort_order) && (0..5).contains(&range.sort_target);
+                let is_known =
+                    (0..3).contains(&range.sort_order) && (0..5).contains(&range.sort_target);
                 refuse(!is_known, INVALID_SORT)
             }
             Self::Put(put) => {
@@ -56,8 +57,14 @@ impl<'a> Operation<'a> {
             }
             Self::Delete(delete) => refuse(delete.key.is_empty(), EMPTY_KEY),
             Self::Txn(txn) => {
-                let count = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
-                let left = operations_max.checked_sub(count).ok_or(TOO_MANY_OPERATIONS)?;
+                let count = txn
+                    .compare
+                    .len()
+                    .max(txn.success.len())
+                    .max(txn.failure.len());
+                let left = operations_max
+                    .checked_sub(count)
+                    .ok_or(TOO_MANY_OPERATIONS)?;
                 refuse(txn.compare.iter().any(|it| it.key.is_empty()), EMPTY_KEY)?;
                 let mut all = txn.success.iter().chain(&txn.failure);
                 all.try_for_each(|op| Self::of(op)?.check_within(left, steps))
@@ -97,14 +104,22 @@ impl<'a> Writes<'a> {
 /// a deletion without an end, and one in a nested transaction after the one that puts.
 fn writes_of(branch: &[RequestOp]) -> Result<Writes<'_>> {
     let mut writes = Writes::default();
-    let deletions = branch.iter().filter_map(|op| op.request_delete_range.as_deref());
+    let deletions = branch
+        .iter()
+        .filter_map(|op| op.request_delete_range.as_deref());
     let bounded = deletions.filter(|it| it.range_end != [0].as_slice());
-    writes.deletions.extend(bounded.map(|it| keys(&it.key, &it.range_end)));
+    writes
+        .deletions
+        .extend(bounded.map(|it| keys(&it.key, &it.range_end)));
     for op in branch {
         if let Operation::Txn(txn) = Operation::of(op)? {
             let (then, otherwise) = (writes_of(&txn.success)?, writes_of(&txn.failure)?);
-            then.puts.union(&otherwise.puts).try_for_each(|key| writes.put(key))?;
-            writes.deletions.extend(then.deletions.into_iter().chain(otherwise.deletions));
+            then.puts
+                .union(&otherwise.puts)
+                .try_for_each(|key| writes.put(key))?;
+            writes
+                .deletions
+                .extend(then.deletions.into_iter().chain(otherwise.deletions));
         }
     }
     let mut puts = branch.iter().filter_map(|op| op.request_put.as_deref());

@@ -79,15 +79,23 @@ impl Inlet {
 
     fn buffered<M: Message>(&mut self) -> Result<Option<M>> {
         match self.dialect {
-            Dialect::Grpc => take_frame(&mut self.buffer)?.map(|it| M::decode(it).map_err(malformed)),
-            Dialect::Json => self.scan.take_object(&mut self.buffer)?.map(|it| parse(&it)),
+            Dialect::Grpc => {
+                take_frame(&mut self.buffer)?.map(|it| M::decode(it).map_err(malformed))
+            }
+            Dialect::Json => self
+                .scan
+                .take_object(&mut self.buffer)?
+                .map(|it| parse(&it)),
         }
         .transpose()
     }
 }
 
 fn malformed(why: impl Display) -> Failure {
-    Failure::new(Code::InvalidArgument, format!("cannot read the request: {why}"))
+    Failure::new(
+        Code::InvalidArgument,
+        format!("cannot read the request: {why}"),
+    )
 }
 
 fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
@@ -103,7 +111,10 @@ fn take_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>> {
         return Ok(None);
     };
     if flag != 0 {
-        return Err(Failure::new(Code::Unimplemented, "compressed messages are not supported"));
+        return Err(Failure::new(
+            Code::Unimplemented,
+            "compressed messages are not supported",
+        ));
     }
     let bytes = u32::from_be_bytes([a, b, c, d]) as usize;
     check_size(bytes, MESSAGE_BYTES_MAX)?;
@@ -149,7 +160,9 @@ impl Scan {
                 _ if self.is_in_string || byte.is_ascii_whitespace() => {}
                 b'{' => self.depth += 1,
                 _ if self.depth == 0 => return Err(malformed("expected an object of JSON")),
-                b'}' if self.depth == 1 => return Ok(Some(take(buffer, std::mem::take(self).seen))),
+                b'}' if self.depth == 1 => {
+                    return Ok(Some(take(buffer, std::mem::take(self).seen)));
+                }
                 b'}' => self.depth -= 1,
                 _ => {}
             }
@@ -178,7 +191,10 @@ mod tests {
     fn a_frame_is_refused_by_its_prefix() {
         let frame = |bytes: &[u8]| take_frame(&mut BytesMut::from(bytes)).map_err(|it| it.code);
         assert_eq!(frame(&[0, 0, 0, 0, 2, 7]), Ok(None));
-        assert_eq!(frame(&[0, 0, 0, 0, 1, 7, 0]), Ok(Some(Bytes::from_static(&[7]))));
+        assert_eq!(
+            frame(&[0, 0, 0, 0, 1, 7, 0]),
+            Ok(Some(Bytes::from_static(&[7])))
+        );
         assert_eq!(frame(&[0, 0, 32, 0, 1]), Err(Code::ResourceExhausted));
         assert_eq!(frame(&[1, 0, 0, 0, 0]), Err(Code::Unimplemented));
     }

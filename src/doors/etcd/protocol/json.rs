@@ -24,7 +24,9 @@ pub(in crate::etcd) trait Json: Default + PartialEq {
 /// Whether a name in a request means this field, as `range_end` and `rangeEnd` both do.
 pub(super) fn is_name_of(given: &str, field: &str) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = u8> {
-        name.bytes().filter(|it| *it != b'_').map(|it| it.to_ascii_lowercase())
+        name.bytes()
+            .filter(|it| *it != b'_')
+            .map(|it| it.to_ascii_lowercase())
     }
     letters(given).eq(letters(field))
 }
@@ -81,7 +83,9 @@ impl Json for bool {
     }
 
     fn read(value: &Value) -> Result<Self, String> {
-        value.as_bool().ok_or_else(|| "expected true or false".to_owned())
+        value
+            .as_bool()
+            .ok_or_else(|| "expected true or false".to_owned())
     }
 }
 

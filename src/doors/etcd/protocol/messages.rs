@@ -239,10 +239,15 @@ mod tests {
     #[test]
     fn json_is_read_in_each_spelling_and_written_in_one() {
         let given = json!({"key": "YQ", "rangeEnd": "-_8=\n", "limit": 7, "sort_order": 2, "other": 1, "revision": null});
-        let written = json!({"key": "YQ==", "range_end": "+/8=", "limit": "7", "sort_order": "DESCEND"});
+        let written =
+            json!({"key": "YQ==", "range_end": "+/8=", "limit": "7", "sort_order": "DESCEND"});
         assert_eq!(RangeRequest::read(&given).unwrap().write(), written);
         assert_eq!(RangeRequest::read(&written).unwrap().write(), written);
         let wrong = TxnRequest::read(&json!({"compare": [{"result": "SAME"}]}));
-        assert!(wrong.unwrap_err().starts_with("compare: result: expected one of EQUAL"));
+        assert!(
+            wrong
+                .unwrap_err()
+                .starts_with("compare: result: expected one of EQUAL")
+        );
     }
 }

@@ -38,13 +38,23 @@ impl hyper::body::Body for Body {
     type Data = Bytes;
     type Error = io::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         if let Some(rest) = &mut self.rest {
             let frame = ready!(rest.poll_recv(context));
-            return Poll::Ready(frame.ok_or_else(|| io::ErrorKind::TimedOut.into()).transpose());
+            return Poll::Ready(
+                frame
+                    .ok_or_else(|| io::ErrorKind::TimedOut.into())
+                    .transpose(),
+            );
         }
         let data = self.data.take().map(Frame::data);
-        Poll::Ready(data.or_else(|| self.trailers.take().map(Frame::trailers)).map(Ok))
+        Poll::Ready(
+            data.or_else(|| self.trailers.take().map(Frame::trailers))
+                .map(Ok),
+        )
     }
 
     fn is_end_stream(&self) -> bool {
@@ -62,12 +72,18 @@ impl hyper::body::Body for Body {
 fn response(status: StatusCode, content_type: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
 /// A response that is no part of a call.
-pub(in crate::etcd) fn plain(status: StatusCode, content_type: &'static str, text: impl Into<Bytes>) -> Response<Body> {
+pub(in crate::etcd) fn plain(
+    status: StatusCode,
+    content_type: &'static str,
+    text: impl Into<Bytes>,
+) -> Response<Body> {
     let body = Body {
         data: Some(text.into()),
         ..Body::default()
@@ -86,7 +102,11 @@ pub(in crate::etcd) fn refusal(dialect: Dialect, failure: &Failure) -> Response<
 }
 
 /// The response of a call with one message. `share` has paid for it.
-pub(in crate::etcd) fn answer<M: Message>(dialect: Dialect, message: M, share: Share) -> Response<Body> {
+pub(in crate::etcd) fn answer<M: Message>(
+    dialect: Dialect,
+    message: M,
+    share: Share,
+) -> Response<Body> {
     if message.encoded_len() > SMALL_BYTES_MAX {
         let (mut outlet, response) = stream(dialect);
         outlet.is_stream = false;
@@ -144,11 +164,15 @@ impl Outlet {
         self.is_in_message = true;
         let encoded = match bytes > ENCODED_HERE_BYTES_MAX {
             true => spawn_blocking(encoded).await.map_err(|_| GONE)?,
-            false => { encoded }(),
+            false => encoded(),
         };
         // Some clients of the gateway take each chunk of a stream for a message.
         let is_whole = dialect == Dialect::Json && is_stream;
-        for piece in encoded.chunks(if is_whole { encoded.len() } else { SMALL_BYTES_MAX }) {
+        for piece in encoded.chunks(if is_whole {
+            encoded.len()
+        } else {
+            SMALL_BYTES_MAX
+        }) {
             let piece = Frame::data(Bytes::copy_from_slice(piece));
             timeout(STALL, self.put(piece)).await.map_err(|_| GONE)??;
         }
@@ -192,7 +216,11 @@ fn encode<M: Message>(dialect: Dialect, message: &M, is_stream: bool) -> Vec<u8>
             let bytes = message.encoded_len();
             let mut frame = Vec::with_capacity(PREFIX_BYTES + bytes);
             frame.push(0);
-            frame.extend(u32::try_from(bytes).expect("answers have a limit").to_be_bytes());
+            frame.extend(
+                u32::try_from(bytes)
+                    .expect("answers have a limit")
+                    .to_be_bytes(),
+            );
             message.encode(&mut frame).expect("a vector grows");
             frame
         }
@@ -215,7 +243,10 @@ fn trailers(failure: Option<&Failure>) -> HeaderMap {
         _ => format!("%{byte:02X}"),
     };
     let message: String = failure.message.bytes().map(escaped).collect();
-    trailers.insert("grpc-message", message.try_into().expect("it is visible ASCII"));
+    trailers.insert(
+        "grpc-message",
+        message.try_into().expect("it is visible ASCII"),
+    );
     trailers
 }
 

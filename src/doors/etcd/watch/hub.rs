@@ -97,7 +97,11 @@ impl Hub {
             }
             self.moved.notify_waiters();
             match pulled {
-                Ok(Pulled::Events { events, through, revision }) => {
+                Ok(Pulled::Events {
+                    events,
+                    through,
+                    revision,
+                }) => {
                     ring.extend(events, through);
                     if through >= revision {
                         return Ok(());
@@ -105,7 +109,9 @@ impl Hub {
                 }
                 Ok(Pulled::Compacted(revision)) => ring.skip_to(revision - 1),
                 // Most watchers want little of that revision, and can get it by themselves.
-                Err(failure) if failure == TOO_LARGE || failure == TOO_MANY => ring.skip_to(head + 1),
+                Err(failure) if failure == TOO_LARGE || failure == TOO_MANY => {
+                    ring.skip_to(head + 1)
+                }
                 Err(failure) => return Err(failure),
             }
         }

@@ -15,7 +15,12 @@ pub(super) struct Index(BTreeMap<usize, HashMap<Bytes, BTreeSet<WatcherId>>>);
 impl Index {
     pub(super) fn insert(&mut self, key: &Bytes, range_end: &[u8], watcher: WatcherId) {
         let anchor = anchor(key, range_end);
-        self.0.entry(anchor.len()).or_default().entry(anchor).or_default().insert(watcher);
+        self.0
+            .entry(anchor.len())
+            .or_default()
+            .entry(anchor)
+            .or_default()
+            .insert(watcher);
     }
 
     pub(super) fn remove(&mut self, key: &Bytes, range_end: &[u8], watcher: WatcherId) {
@@ -33,13 +38,20 @@ impl Index {
 
     /// All watchers of the key, and perhaps some of its neighbours.
     pub(super) fn near(&self, key: &[u8]) -> impl Iterator<Item = WatcherId> {
-        let found = self.0.range(..=key.len()).filter_map(|(len, anchors)| anchors.get(&key[..*len]));
+        let found = self
+            .0
+            .range(..=key.len())
+            .filter_map(|(len, anchors)| anchors.get(&key[..*len]));
         found.flatten().copied()
     }
 }
 
 fn anchor(key: &Bytes, range_end: &[u8]) -> Bytes {
-    let common = key.iter().zip(range_end).take_while(|(a, b)| a == b).count();
+    let common = key
+        .iter()
+        .zip(range_end)
+        .take_while(|(a, b)| a == b)
+        .count();
     match (key.get(common), &range_end[common..]) {
         _ if range_end.is_empty() => key.clone(),
         _ if range_end == [0] => Bytes::new(),
@@ -61,7 +73,10 @@ mod tests {
         all.extend(letters.map(|a| vec![a]));
         all.extend(letters.iter().flat_map(|a| letters.map(|b| vec![*a, b])));
         let mut index = Index::default();
-        for (start, end) in all.iter().flat_map(|a| all.iter().map(move |b| (Bytes::from(a.clone()), b))) {
+        for (start, end) in all
+            .iter()
+            .flat_map(|a| all.iter().map(move |b| (Bytes::from(a.clone()), b)))
+        {
             index.insert(&start, end, (1, 1));
             for key in all.iter().filter(|key| keys(&start, end).contains(key)) {
                 assert_eq!(index.near(key).count(), 1, "{start:?} {end:?} {key:?}");

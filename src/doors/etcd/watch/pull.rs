@@ -12,13 +12,20 @@ pub(super) const DELETE: i32 = 1;
 /// What the store has from some revision on.
 pub(super) enum Pulled {
     /// All events up to `through`, while the store was at `revision`.
-    Events { events: Vec<Event>, through: u64, revision: u64 },
+    Events {
+        events: Vec<Event>,
+        through: u64,
+        revision: u64,
+    },
     /// The history before this revision is gone.
     Compacted(u64),
 }
 
 pub(super) fn revision_of(event: &Event) -> u64 {
-    event.kv.as_ref().map_or(0, |it| it.mod_revision.cast_unsigned())
+    event
+        .kv
+        .as_ref()
+        .map_or(0, |it| it.mod_revision.cast_unsigned())
 }
 
 pub(super) fn key_of(event: &Event) -> &[u8] {
@@ -30,7 +37,11 @@ pub(super) fn event_bytes(event: &Event) -> usize {
 }
 
 /// Reads a page, or as many as its first revision needs.
-pub(super) async fn pull(session: &Session<Kv>, mut query: Changes<'_>, share: &mut Share) -> Result<Pulled> {
+pub(super) async fn pull(
+    session: &Session<Kv>,
+    mut query: Changes<'_>,
+    share: &mut Share,
+) -> Result<Pulled> {
     let (mut events, first) = (Vec::new(), query.from.revision);
     loop {
         let mut answer = session.ask(&query, QueryLevel::Sequential).await?;
@@ -59,7 +70,11 @@ pub(super) async fn pull(session: &Session<Kv>, mut query: Changes<'_>, share: &
         }
         if is_whole {
             let (through, revision) = (page.next.revision - 1, page.revision);
-            return Ok(Pulled::Events { events, through, revision });
+            return Ok(Pulled::Events {
+                events,
+                through,
+                revision,
+            });
         }
         query.from = page.next;
     }

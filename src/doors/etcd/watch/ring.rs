@@ -75,7 +75,10 @@ impl Ring {
     /// Returns the number of a new stream, and what wakes it when it is owed something.
     pub(super) fn open(&mut self) -> (u64, Arc<Notify>) {
         self.opened += 1;
-        (self.opened, Arc::clone(&self.streams.entry(self.opened).or_default().wake))
+        (
+            self.opened,
+            Arc::clone(&self.streams.entry(self.opened).or_default().wake),
+        )
     }
 
     pub(super) fn close(&mut self, stream: u64) {
@@ -87,21 +90,31 @@ impl Ring {
     }
 
     pub(super) fn watchers(&self, stream: u64) -> impl Iterator<Item = (i64, &Watcher)> {
-        let all = self.streams.get(&stream).into_iter().flat_map(|it| &it.watchers);
+        let all = self
+            .streams
+            .get(&stream)
+            .into_iter()
+            .flat_map(|it| &it.watchers);
         all.map(|(id, watcher)| (*id, &**watcher))
     }
 
     pub(super) fn has(&self, (stream, id): WatcherId) -> bool {
-        self.streams.get(&stream).is_some_and(|it| it.watchers.contains_key(&id))
+        self.streams
+            .get(&stream)
+            .is_some_and(|it| it.watchers.contains_key(&id))
     }
 
     pub(super) fn is_owed(&self, (stream, id): WatcherId) -> bool {
-        self.streams.get(&stream).is_some_and(|it| it.owed.contains_key(&id))
+        self.streams
+            .get(&stream)
+            .is_some_and(|it| it.owed.contains_key(&id))
     }
 
     /// Adds a watcher while the store is at `revision`, unless there are too many.
     pub(super) fn add(&mut self, (stream, id): WatcherId, watcher: Watcher, revision: u64) -> bool {
-        if self.watcher_count == WATCHERS_MAX || self.watched_bytes + watcher.bytes() > WATCHED_BYTES_MAX {
+        if self.watcher_count == WATCHERS_MAX
+            || self.watched_bytes + watcher.bytes() > WATCHED_BYTES_MAX
+        {
             return false;
         }
         // Without watchers, nobody has followed the store.
@@ -110,7 +123,11 @@ impl Ring {
         }
         self.watcher_count += 1;
         self.watched_bytes += watcher.bytes();
-        self.index.insert(&watcher.request.key, &watcher.request.range_end, (stream, id));
+        self.index.insert(
+            &watcher.request.key,
+            &watcher.request.range_end,
+            (stream, id),
+        );
         let stream = self.streams.entry(stream).or_default();
         if watcher.start <= self.head {
             stream.owed.insert(id, watcher.start);
@@ -125,7 +142,11 @@ impl Ring {
             it.watchers.remove(&id)
         });
         let Some(watcher) = found else { return false };
-        self.index.remove(&watcher.request.key, &watcher.request.range_end, (stream, id));
+        self.index.remove(
+            &watcher.request.key,
+            &watcher.request.range_end,
+            (stream, id),
+        );
         self.watcher_count -= 1;
         self.watched_bytes -= watcher.bytes();
         true
@@ -158,8 +179,15 @@ impl Ring {
     /// Goes on after a revision without the events up to it. Each watcher must ask the store for those.
     pub(super) fn skip_to(&mut self, revision: u64) {
         for stream in self.streams.values_mut() {
-            for (id, watcher) in stream.watchers.iter().filter(|(_, it)| it.start <= revision) {
-                stream.owed.entry(*id).or_insert(watcher.start.max(self.head + 1));
+            for (id, watcher) in stream
+                .watchers
+                .iter()
+                .filter(|(_, it)| it.start <= revision)
+            {
+                stream
+                    .owed
+                    .entry(*id)
+                    .or_insert(watcher.start.max(self.head + 1));
             }
             stream.wake.notify_one();
         }
@@ -170,7 +198,11 @@ impl Ring {
     /// What is due to the next watcher after the one with the id `last`, so that all get their turn.
     pub(super) fn take_due(&mut self, stream: u64, last: i64) -> Option<(i64, Arc<Watcher>, Due)> {
         let found = self.streams.get(&stream)?;
-        let (&id, &from) = found.owed.range((Excluded(last), Unbounded)).chain(&found.owed).next()?;
+        let (&id, &from) = found
+            .owed
+            .range((Excluded(last), Unbounded))
+            .chain(&found.owed)
+            .next()?;
         let watcher = Arc::clone(found.watchers.get(&id)?);
         if from < self.first {
             return Some((id, watcher, Due::Behind(from)));
@@ -179,7 +211,9 @@ impl Ring {
         let (mut events, mut bytes, mut through) = (Vec::new(), 0, self.head);
         let mut revision = from;
         for (looked_at, event) in self.events.range(start..).enumerate() {
-            if revision_of(event) > revision && (bytes > SMALL_BYTES_MAX / 2 || looked_at > LOOKED_AT_MAX) {
+            if revision_of(event) > revision
+                && (bytes > SMALL_BYTES_MAX / 2 || looked_at > LOOKED_AT_MAX)
+            {
                 through = revision_of(event) - 1;
                 break;
             }
@@ -245,13 +279,21 @@ mod tests {
         for revision in 2..100 {
             put(&mut ring, "a", &value);
             let due = ring.take_due(reader, 0);
-            assert!(matches!(due, Some((0, _, Due::Events(all, through))) if all.len() == 1 && through == revision));
+            assert!(
+                matches!(due, Some((0, _, Due::Events(all, through))) if all.len() == 1 && through == revision)
+            );
             assert!(ring.bytes <= RING_BYTES_MAX && !ring.is_owed((reader, 0)));
         }
-        assert!(matches!(ring.take_due(deaf, 0), Some((0, _, Due::Behind(2)))));
+        assert!(matches!(
+            ring.take_due(deaf, 0),
+            Some((0, _, Due::Behind(2)))
+        ));
         assert!(ring.take_due(other, 0).is_none());
         ring.skip_to(200);
-        assert!(matches!(ring.take_due(other, 0), Some((0, _, Due::Behind(100)))));
+        assert!(matches!(
+            ring.take_due(other, 0),
+            Some((0, _, Due::Behind(100)))
+        ));
     }
 
     #[test]

@@ -28,7 +28,12 @@ const NO_WATCHER: i64 = -1;
 /// Requests that share one look at the store.
 const REQUESTS_AT_ONCE: usize = 256;
 
-pub(in crate::etcd) async fn serve(store: &Store, hub: &Hub, inlet: &mut Inlet, outlet: &mut Outlet) -> Result<()> {
+pub(in crate::etcd) async fn serve(
+    store: &Store,
+    hub: &Hub,
+    inlet: &mut Inlet,
+    outlet: &mut Outlet,
+) -> Result<()> {
     let (number, wake) = hub.ring().open();
     let mut stream = Stream {
         store,
@@ -70,7 +75,12 @@ impl Drop for Stream<'_> {
 
 impl Stream<'_> {
     async fn run(&mut self, inlet: &mut Inlet, wake: &Arc<Notify>) -> Result<()> {
-        let mut period = interval(self.store.settings.progress_interval.max(Duration::from_millis(10)));
+        let mut period = interval(
+            self.store
+                .settings
+                .progress_interval
+                .max(Duration::from_millis(10)),
+        );
         period.set_missed_tick_behavior(MissedTickBehavior::Delay);
         period.reset();
         // The watchers of a client that has no more to say live on.
@@ -107,7 +117,11 @@ impl Stream<'_> {
             if let Some(create) = request.create_request {
                 self.create(create, now).await?;
             } else if let Some(cancel) = request.cancel_request {
-                self.cancel(cancel.watch_id, self.response(cancel.watch_id, now.revision)).await?;
+                self.cancel(
+                    cancel.watch_id,
+                    self.response(cancel.watch_id, now.revision),
+                )
+                .await?;
             } else {
                 self.is_progress_wanted |= request.progress_request.is_some();
             }
@@ -131,9 +145,16 @@ impl Stream<'_> {
 
     async fn create(&mut self, mut request: WatchCreateRequest, now: Standing) -> Result<()> {
         // Copies, so that a watcher does not keep the whole message alive.
-        request.key = Bytes::copy_from_slice(if request.key.is_empty() { &[0] } else { &request.key });
+        request.key = Bytes::copy_from_slice(if request.key.is_empty() {
+            &[0]
+        } else {
+            &request.key
+        });
         request.range_end = Bytes::copy_from_slice(&request.range_end);
-        request.filters = [0, 1].into_iter().filter(|it| request.filters.contains(it)).collect();
+        request.filters = [0, 1]
+            .into_iter()
+            .filter(|it| request.filters.contains(it))
+            .collect();
         let start = positive(request.start_revision).unwrap_or(now.revision + 1);
         let added = self.add(Watcher { request, start }, now.revision);
         let mut response = self.response(added.as_ref().map_or(NO_WATCHER, |id| *id), now.revision);
@@ -159,7 +180,9 @@ impl Stream<'_> {
         }
         let mut id = request.watch_id;
         if id == 0 {
-            id = (self.next_id..).find(|id| !ring.has((self.number, *id))).unwrap_or(0);
+            id = (self.next_id..)
+                .find(|id| !ring.has((self.number, *id)))
+                .unwrap_or(0);
             self.next_id = id + 1;
         } else if ring.has((self.number, id)) {
             return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
@@ -198,7 +221,8 @@ impl Stream<'_> {
 
     /// Serves one watcher, and returns whether any was owed something.
     async fn serve_next(&mut self) -> Result<bool> {
-        let Some((id, watcher, due)) = self.hub.ring().take_due(self.number, self.last_served) else {
+        let Some((id, watcher, due)) = self.hub.ring().take_due(self.number, self.last_served)
+        else {
             return Ok(false);
         };
         self.last_served = id;
@@ -218,13 +242,20 @@ impl Stream<'_> {
     /// Serves a watcher from the store.
     async fn fetch(&mut self, id: i64, watcher: &Watcher, from: u64) -> Result<()> {
         let (request, sessions) = (&watcher.request, self.store.sessions());
-        let mut query = Changes::new(keys(&request.key, &request.range_end), Position::new(from, 0));
+        let mut query = Changes::new(
+            keys(&request.key, &request.range_end),
+            Position::new(from, 0),
+        );
         (query.through, query.has_previous) = (self.hub.ring().head(), request.prev_kv);
         let (turn, mut share) = (self.store.scans.acquire().await, self.store.room.share());
         let pulled = pull(&sessions.reads, query, &mut share).await;
         drop(turn);
         match pulled {
-            Ok(Pulled::Events { mut events, through, .. }) => {
+            Ok(Pulled::Events {
+                mut events,
+                through,
+                ..
+            }) => {
                 events.retain(|it| watcher.wants(it));
                 self.hub.ring().hand_over((self.number, id), through);
                 self.deliver(id, watcher, events, through).await
@@ -232,7 +263,8 @@ impl Stream<'_> {
             Ok(Pulled::Compacted(revision)) => self.cancel_as_compacted(id, revision).await,
             Err(failure) if failure == TOO_LARGE => {
                 let mut response = self.response(id, 0);
-                response.cancel_reason = format!("the events of revision {from} are too large for one response");
+                response.cancel_reason =
+                    format!("the events of revision {from} are too large for one response");
                 self.cancel(id, response).await
             }
             Err(_) => {
@@ -243,14 +275,22 @@ impl Stream<'_> {
         }
     }
 
-    async fn deliver(&mut self, id: i64, watcher: &Watcher, events: Vec<Event>, through: u64) -> Result<()> {
+    async fn deliver(
+        &mut self,
+        id: i64,
+        watcher: &Watcher,
+        events: Vec<Event>,
+        through: u64,
+    ) -> Result<()> {
         let (mut response, mut bytes) = (self.response(id, through), 0);
         for event in events {
             bytes += event_bytes(&event);
             if watcher.request.fragment && bytes > WRITE_BYTES_MAX && !response.events.is_empty() {
                 response.fragment = true;
                 let next = self.response(id, through);
-                self.outlet.send(std::mem::replace(&mut response, next)).await?;
+                self.outlet
+                    .send(std::mem::replace(&mut response, next))
+                    .await?;
                 bytes = event_bytes(&event);
             }
             response.events.push(event);
@@ -270,7 +310,9 @@ impl Stream<'_> {
         let head = {
             let ring = self.hub.ring();
             let last_start = ring.watchers(self.number).map(|(_, it)| it.start).max();
-            last_start.filter(|start| *start <= ring.head() + 1).map(|_| ring.head())
+            last_start
+                .filter(|start| *start <= ring.head() + 1)
+                .map(|_| ring.head())
         };
         match head {
             Some(head) => self.outlet.send(self.response(NO_WATCHER, head)).await,
@@ -288,7 +330,11 @@ impl Stream<'_> {
             });
             (ring.head(), quiet.map(|(id, _)| id).collect())
         };
-        for id in quiet.into_iter().filter(|_| head >= self.revision).collect::<Vec<_>>() {
+        for id in quiet
+            .into_iter()
+            .filter(|_| head >= self.revision)
+            .collect::<Vec<_>>()
+        {
             self.outlet.send(self.response(id, head)).await?;
         }
         Ok(())

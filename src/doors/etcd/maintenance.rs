@@ -8,6 +8,7 @@ use super::room::Share;
 use super::store::{Store, member_id};
 use margay_client::QueryLevel;
 use margay_resources::kv::Status;
+use std::net::SocketAddr;
 
 /// Clients choose what they ask for by it. Kubernetes asks for progress only from 3.5.13 on.
 pub(super) const VERSION: &str = "3.7.0";
@@ -42,8 +43,8 @@ pub(super) async fn status(store: &Store, _: Empty, _: &mut Share) -> Result<Sta
     })
 }
 
-/// `host` is how the client has addressed this door.
-pub(super) fn members(store: &Store, host: &str) -> MemberListResponse {
+/// `own_address` is where the client has reached this door.
+pub(super) fn members(store: &Store, own_address: SocketAddr) -> MemberListResponse {
     let member = |id: u64, url: &String| Member {
         id,
         name: format!("door-{id:x}"),
@@ -51,7 +52,7 @@ pub(super) fn members(store: &Store, host: &str) -> MemberListResponse {
         client_urls: vec![url.clone()],
     };
     let members = match store.settings.advertise.as_slice() {
-        [] => vec![member(store.member_id, &format!("http://{host}"))],
+        [] => vec![member(store.member_id, &format!("http://{own_address}"))],
         urls => urls.iter().map(|url| member(member_id(url), url)).collect(),
     };
     let header = store.header(0);

@@ -12,17 +12,18 @@ use super::store::Store;
 use super::watch::{self, Hub};
 use super::{range, txn};
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, HOST, ORIGIN};
+use hyper::header::{CONTENT_TYPE, ORIGIN};
 use hyper::{Method, Request, Response, StatusCode};
 use margay_client::clock::now_ns;
 use serde_json::json;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
-type Answer<'a> = Pin<Box<dyn Future<Output = Result<Response<Body>>> + Send + 'a>>;
+type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>>> + Send>>;
 
 /// The calls whose answer is a stream.
 #[derive(Clone, Copy)]
@@ -66,7 +67,11 @@ impl Routes {
         }
     }
 
-    pub(super) async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
+    pub(super) async fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        own_address: SocketAddr,
+    ) -> Response<Body> {
         let (head, body) = request.into_parts();
         let text = |name: &str| head.headers.get(name).and_then(|it| it.to_str().ok());
         if head.method != Method::POST {
@@ -92,17 +97,9 @@ impl Routes {
             inlet: Inlet::new(body, dialect, self.store.room.share()),
             needs_leader: text("hasleader").or(text("grpc-metadata-hasleader")) == Some("true"),
         };
-        let host = head
-            .uri
-            .authority()
-            .map(|it| it.as_str())
-            .or(text(HOST.as_str()));
         let response = match call.needs_leader && self.store.standing().is_none() {
             true => Err(NO_LEADER),
-            false => {
-                call.route(head.uri.path(), host.unwrap_or("localhost"))
-                    .await
-            }
+            false => call.route(head.uri.path(), own_address).await,
         };
         response.unwrap_or_else(|failure| {
             self.metrics.note_failure(failure.code);
@@ -176,7 +173,7 @@ impl Routes {
 }
 
 impl Call {
-    fn route<'a>(self, path: &str, host: &'a str) -> Answer<'a> {
+    fn route(self, path: &str, own_address: SocketAddr) -> Answer {
         let prefixes = ["/etcdserverpb.", "/v3/", "/v3beta/"];
         let name = prefixes.iter().find_map(|it| path.strip_prefix(it));
         match name.unwrap_or_default() {
@@ -200,7 +197,7 @@ impl Call {
             "Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases" => {
                 Box::pin(self.single("LeaseLeases", lease::leases))
             }
-            "Cluster/MemberList" | "cluster/member/list" => Box::pin(self.members(host)),
+            "Cluster/MemberList" | "cluster/member/list" => Box::pin(self.members(own_address)),
             "Maintenance/Status" | "maintenance/status" => {
                 Box::pin(self.single("Status", maintenance::status))
             }
@@ -238,17 +235,17 @@ impl Call {
         Ok(protocol::answer(self.dialect, answer?, share))
     }
 
-    async fn members(mut self, host: &str) -> Result<Response<Body>> {
+    async fn members(mut self, own_address: SocketAddr) -> Result<Response<Body>> {
         self.request::<Empty>().await?;
         let store = &self.routes.store;
         Ok(protocol::answer(
             self.dialect,
-            maintenance::members(store, host),
+            maintenance::members(store, own_address),
             store.room.share(),
         ))
     }
 
-    fn stream<'a>(mut self, kind: Streamed) -> Answer<'a> {
+    fn stream(mut self, kind: Streamed) -> Answer {
         Box::pin(async move {
             let routes = Arc::clone(&self.routes);
             let calls = match kind {

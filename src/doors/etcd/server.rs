@@ -4,6 +4,7 @@ use super::lease;
 use super::limits::{
     CONNECTION_STREAMS_MAX, CONNECTIONS_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL,
 };
+use super::protocol::Lenient;
 use super::routes::Routes;
 use super::store::{Settings, Store};
 use hyper::service::service_fn;
@@ -140,11 +141,14 @@ async fn converse(builder: &Builder<TokioExecutor>, socket: TcpStream, routes: A
     if timeout(STALL, socket.peek(&mut first)).await.is_err() {
         return;
     }
+    let Ok(own_address) = socket.local_addr() else {
+        return;
+    };
     let service = service_fn(move |request| {
-        let response = Arc::clone(&routes).respond(request);
+        let response = Arc::clone(&routes).respond(request, own_address);
         async move { Ok::<_, Infallible>(response.await) }
     });
     let _ = builder
-        .serve_connection(TokioIo::new(socket), service)
+        .serve_connection(TokioIo::new(Lenient::new(socket)), service)
         .await;
 }

@@ -25,7 +25,7 @@ pub struct Settings {
     pub cluster: Option<String>,
     /// A keyspace of the machine `kv`, with one group.
     pub keyspace: String,
-    /// The URLs of all doors, this one first. Without any, the door names itself as a client has addressed it.
+    /// The URLs of all doors, this one first. Without any, the door names the address at which a client has reached it.
     pub advertise: Vec<String>,
     /// How often a quiet watcher that asks for it is told the revision.
     pub progress_interval: Duration,

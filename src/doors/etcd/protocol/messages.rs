@@ -238,7 +238,10 @@ mod tests {
 
     #[test]
     fn json_is_read_in_each_spelling_and_written_in_one() {
-        let given = json!({"key": "YQ", "rangeEnd": "-_8=\n", "limit": 7, "sort_order": 2, "other": 1, "revision": null});
+        let given = json!({
+            "key": "YQ", "rangeEnd": "-_8=\n", "limit": 7, "sort_order": 2,
+            "other": 1, "revision": null,
+        });
         let written =
             json!({"key": "YQ==", "range_end": "+/8=", "limit": "7", "sort_order": "DESCEND"});
         assert_eq!(RangeRequest::read(&given).unwrap().write(), written);

@@ -1,10 +1,12 @@
 //! etcd's messages, and how they travel: as frames of gRPC, or as JSON.
 
+mod authority;
 mod incoming;
 mod json;
 pub(super) mod messages;
 mod outgoing;
 
+pub(super) use authority::Lenient;
 pub(super) use incoming::Inlet;
 pub(super) use json::Json;
 pub(super) use outgoing::{Body, Outlet, answer, plain, refusal, stream};

@@ -1,4 +1,4 @@
-//! Watches.
+//! Watches: how the changes of the store reach the clients that wait for them.
 //!
 //! ```text
 //!   store ── Moved ──> hub ── Changes ──> ring: the newest revisions ──> stream ──> client

@@ -279,9 +279,10 @@ mod tests {
         for revision in 2..100 {
             put(&mut ring, "a", &value);
             let due = ring.take_due(reader, 0);
-            assert!(
-                matches!(due, Some((0, _, Due::Events(all, through))) if all.len() == 1 && through == revision)
-            );
+            let Some((0, _, Due::Events(all, through))) = due else {
+                panic!("no events are due")
+            };
+            assert_eq!((all.len(), through), (1, revision));
             assert!(ring.bytes <= RING_BYTES_MAX && !ring.is_owed((reader, 0)));
         }
         assert!(matches!(

@@ -1,0 +1,277 @@
+//! Overwrites the `:authority` of requests before the HTTP/2 library sees it.
+//!
+//! etcd's Go clients up to 3.5.0 put a URL or a list there. etcd takes that, but the library resets the stream. The
+//! door has no use for the value, so each of its bytes becomes an `X`, and no length changes. Its entry in the table of
+//! headers can only get smaller, so the server keeps all entries that the client refers to.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const HEADERS: u8 = 1;
+const CONTINUATION: u8 = 9;
+const PADDED: u8 = 0x08;
+const PRIORITY: u8 = 0x20;
+
+/// The number of `:authority` in the static table of HPACK.
+const AUTHORITY: usize = 1;
+
+/// The Huffman code of `X` has exactly eight bits.
+const HUFFMAN_X: u8 = 0xfc;
+
+/// A value up to this length is no URL, and may have more bytes than characters, as `[::1]` has.
+const KEPT_BYTES_MAX: usize = 8;
+
+/// A connection whose requests have a valid authority.
+pub(in crate::etcd) struct Lenient {
+    socket: TcpStream,
+    frames: Frames,
+}
+
+impl Lenient {
+    pub(in crate::etcd) fn new(socket: TcpStream) -> Self {
+        let frames = Frames::default();
+        Self { socket, frames }
+    }
+}
+
+impl AsyncRead for Lenient {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let known = buffer.filled().len();
+        ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
+        self.frames.pass(&mut buffer.filled_mut()[known..]);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Lenient {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}
+
+/// Finds the header blocks in what a client sends.
+#[derive(Default)]
+struct Frames {
+    greeted: usize,
+    is_other_protocol: bool,
+    head: [u8; 9],
+    head_bytes: usize,
+    /// What is left of the frame: the length of its padding, then bytes before, in and after its header block.
+    is_padded: bool,
+    before: usize,
+    block: usize,
+    after: usize,
+    field: Field,
+}
+
+impl Frames {
+    fn pass(&mut self, bytes: &mut [u8]) {
+        let mut at = 0;
+        while let Some(byte) = bytes.get_mut(at).filter(|_| !self.is_other_protocol) {
+            at += 1;
+            if let Some(expected) = PREFACE.get(self.greeted) {
+                self.greeted += 1;
+                self.is_other_protocol = byte != expected;
+            } else if std::mem::take(&mut self.is_padded) {
+                self.after = usize::from(*byte);
+                self.block = self.block.saturating_sub(self.after);
+            } else if self.before > 0 {
+                self.before -= 1;
+            } else if self.block > 0 {
+                self.block -= 1;
+                self.field = self.field.next(byte);
+            } else if self.after > 0 {
+                let skipped = self.after.min(bytes.len() - at + 1);
+                self.after -= skipped;
+                at += skipped - 1;
+            } else {
+                self.on_head(*byte);
+            }
+        }
+    }
+
+    fn on_head(&mut self, byte: u8) {
+        self.head[self.head_bytes] = byte;
+        self.head_bytes = (self.head_bytes + 1) % self.head.len();
+        if self.head_bytes > 0 {
+            return;
+        }
+        let [a, b, c, kind, flags, ..] = self.head;
+        let length = u32::from_be_bytes([0, a, b, c]) as usize;
+        match kind {
+            HEADERS => {
+                self.is_padded = flags & PADDED != 0;
+                self.before = if flags & PRIORITY == 0 { 0 } else { 5 };
+                self.block = length.saturating_sub(self.before + usize::from(self.is_padded));
+            }
+            CONTINUATION => self.block = length,
+            _ => self.after = length,
+        }
+    }
+}
+
+/// What a number of HPACK stands for.
+#[derive(Clone, Copy)]
+enum Meaning {
+    /// An index or the size of the table: nothing follows.
+    Whole,
+    NameIndex,
+    Length(Text, u8),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Text {
+    Name,
+    Value,
+    Authority,
+}
+
+/// Where in a field the next byte is.
+#[derive(Clone, Copy, Default)]
+enum Field {
+    #[default]
+    Start,
+    /// The number so far, and the weight of its next seven bits.
+    InNumber(Meaning, usize, usize),
+    Before(Text),
+    /// The byte that overwrites an authority, and the bytes that are left.
+    InText(Text, u8, usize),
+}
+
+impl Field {
+    fn next(self, byte: &mut u8) -> Self {
+        let (meaning, mask) = match (self, *byte) {
+            (Self::Start, 0x80..) => (Meaning::Whole, 0x7f),
+            (Self::Start, 0x40..) => (Meaning::NameIndex, 0x3f),
+            (Self::Start, 0x20..) => (Meaning::Whole, 0x1f),
+            (Self::Start, _) => (Meaning::NameIndex, 0x0f),
+            (Self::Before(text), 0x80..) => (Meaning::Length(text, HUFFMAN_X), 0x7f),
+            (Self::Before(text), _) => (Meaning::Length(text, b'X'), 0x7f),
+            (Self::InNumber(meaning, number, weight), bits) => {
+                let number = number.saturating_add(weight.saturating_mul((bits & 0x7f).into()));
+                return match bits < 0x80 {
+                    true => Self::after(meaning, number),
+                    false => Self::InNumber(meaning, number, weight.saturating_mul(0x80)),
+                };
+            }
+            (Self::InText(text, filler, left), _) => {
+                if text == Text::Authority {
+                    *byte = filler;
+                }
+                return Self::in_text(text, filler, left - 1);
+            }
+        };
+        match *byte & mask {
+            bits if bits == mask => Self::InNumber(meaning, bits.into(), 1),
+            bits => Self::after(meaning, bits.into()),
+        }
+    }
+
+    const fn after(meaning: Meaning, number: usize) -> Self {
+        match (meaning, number) {
+            (Meaning::Whole, _) => Self::Start,
+            (Meaning::NameIndex, 0) => Self::Before(Text::Name),
+            (Meaning::NameIndex, AUTHORITY) => Self::Before(Text::Authority),
+            (Meaning::NameIndex, _) => Self::Before(Text::Value),
+            (Meaning::Length(Text::Authority, filler), ..=KEPT_BYTES_MAX) => {
+                Self::in_text(Text::Value, filler, number)
+            }
+            (Meaning::Length(text, filler), _) => Self::in_text(text, filler, number),
+        }
+    }
+
+    const fn in_text(text: Text, filler: u8, left: usize) -> Self {
+        match (text, left) {
+            (Text::Name, 0) => Self::Before(Text::Value),
+            (_, 0) => Self::Start,
+            _ => Self::InText(text, filler, left),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
+        let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
+        [&length[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
+    }
+
+    /// Everything but the two authorities is made of bytes that would begin one.
+    fn conversation(plain: &[u8; 13], coded: &[u8; 10]) -> Vec<u8> {
+        let block = [
+            &[0x3f, 0xe1, 0x1f, 0x83, 0xff, 0x41][..],
+            &[0x40, 2, 0x41, 0x41, 0x7f, 0xc9, 0],
+            &[0x41; 200],
+            &[0x41, 13],
+            plain,
+            &[0x1f, 0x41, 0, 0x01, 2, 0x41, 0x41, 0x01, 0x8a],
+            coded,
+        ]
+        .concat();
+        let padded = [&[3][..], &[0x41; 5], &block[..220], &[0x41; 3]].concat();
+        let frames = [
+            PREFACE.to_vec(),
+            frame(4, 0, &[]),
+            frame(HEADERS, PADDED | PRIORITY, &padded),
+            frame(CONTINUATION, 4, &block[220..]),
+            frame(0, 1, &[0x41; 300]),
+            frame(HEADERS, 4, &block),
+        ];
+        frames.concat()
+    }
+
+    #[test]
+    fn only_authorities_change_wherever_the_bytes_are_cut() {
+        for piece_bytes in 1..900 {
+            let (mut frames, mut bytes) =
+                (Frames::default(), conversation(b"http://a:2379", &[7; 10]));
+            for piece in bytes.chunks_mut(piece_bytes) {
+                frames.pass(piece);
+            }
+            assert_eq!(bytes, conversation(&[b'X'; 13], &[HUFFMAN_X; 10]));
+        }
+    }
+
+    #[test]
+    fn another_protocol_is_left_alone() {
+        let mut bytes = conversation(b"http://a:2379", &[7; 10]);
+        bytes[1] = b'O';
+        let sent = bytes.clone();
+        Frames::default().pass(&mut bytes);
+        assert_eq!(bytes, sent);
+    }
+}

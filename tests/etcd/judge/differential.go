@@ -13,6 +13,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -178,6 +179,11 @@ func level(message protoreflect.Message) {
 	switch answer := message.Interface().(type) {
 	case *pb.ResponseHeader:
 		answer.ClusterId, answer.MemberId, answer.RaftTerm = 0, 0, 0
+	case *mvccpb.KeyValue:
+		// With keys_only, etcd 3.7 leaves out the lease. Earlier versions give it, and so does the door.
+		if len(answer.Value) == 0 {
+			answer.Lease = 0
+		}
 	case *pb.LeaseTimeToLiveResponse:
 		answer.TTL = min(answer.TTL, 1)
 		slices.SortFunc(answer.Keys, bytes.Compare)

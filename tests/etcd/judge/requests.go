@@ -52,7 +52,7 @@ func (d *dice) near() int64 {
 }
 
 func (d *dice) read() *pb.RangeRequest {
-	return &pb.RangeRequest{
+	read := &pb.RangeRequest{
 		Key: d.key(), RangeEnd: d.end(), Limit: rarely(d, 2, d.Int64N(6)-1), Revision: rarely(d, 4, d.near()),
 		SortOrder:  rarely(d, 2, pb.RangeRequest_SortOrder(d.IntN(3))) + rarely[pb.RangeRequest_SortOrder](d, 100, 7),
 		SortTarget: rarely(d, 2, pb.RangeRequest_SortTarget(d.IntN(5))) + rarely[pb.RangeRequest_SortTarget](d, 100, 7),
@@ -60,6 +60,11 @@ func (d *dice) read() *pb.RangeRequest {
 		MinModRevision: rarely(d, 8, d.near()), MaxModRevision: rarely(d, 8, d.near()),
 		MinCreateRevision: rarely(d, 8, d.near()), MaxCreateRevision: rarely(d, 8, d.near()),
 	}
+	if read.SortOrder == pb.RangeRequest_NONE && read.SortTarget != pb.RangeRequest_KEY {
+		// etcd then sorts only the first keys, against its own description.
+		read.Limit = 0
+	}
+	return read
 }
 
 func (d *dice) put() *pb.PutRequest {

@@ -17,6 +17,8 @@
 //! * `own_sessions` — sessions that tell how they stand, with threads and on Tokio.
 //! * `manual` — the client programs of the manual, and its first commands for operators.
 //! * `keyed` — a program that writes by key into several groups.
+//! * `kv_revisions` — `margay kv` with the machine `kv`.
+//! * `etcd` — the etcd door, by JSON and by gRPC.
 //! * `many_groups` — a thousand groups, and restarts.
 //! * `bootstraps` — bootstraps in the middle of which somebody dies.
 //! * `crowds` — large answers, and thousands of sessions that come back at once.
@@ -61,6 +63,8 @@ mod deletions;
 mod descriptors;
 mod dev;
 mod directories;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod events;
 mod failures;
 mod flips;

@@ -46,9 +46,14 @@ impl Dev {
 
     /// Starts it, with these arguments behind the verb.
     pub(crate) fn start(&mut self, arguments: &[&str]) {
+        self.start_for_people(&[&["-o", "json"], arguments].concat());
+    }
+
+    /// The same, but it prints text.
+    pub(crate) fn start_for_people(&mut self, arguments: &[&str]) {
         assert!(self.process.is_none(), "it runs already");
         let parent = std::process::id().to_string();
-        let mut command = margay(&["--parent", &parent, "dev", "-o", "json"]);
+        let mut command = margay(&["--parent", &parent, "dev"]);
         let output = File::create(self.path("stdout")).expect("the directory is ours");
         command
             .args(arguments)
@@ -65,6 +70,18 @@ impl Dev {
             assert_eq!(self.process().ended(), None, "dev has ended");
             let line = fs::read_to_string(self.path("stdout")).unwrap_or_default();
             serde_json::from_str(&line)
+        })
+    }
+
+    /// The line of that text which begins with these words.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn line(&self, words: &str) -> String {
+        eventually(words, || {
+            assert_eq!(self.process().ended(), None, "dev has ended");
+            let text = fs::read_to_string(self.path("stdout")).unwrap_or_default();
+            let mut lines = text.split_inclusive('\n').map(str::trim_start);
+            let line = lines.find(|it| it.starts_with(words) && it.ends_with('\n'));
+            line.map(str::to_owned).ok_or(text)
         })
     }
 

@@ -1,0 +1,14 @@
+//! The etcd door as a process, asked by clients that need nothing installed. `tests/etcd` has the real ones.
+//!
+//! * `door` — the process, and a client of its JSON.
+//! * `grpc` — a client of its gRPC, which shares no code with the door.
+//! * `calls` — keys, leases and refusals, and the door of `dev`.
+//! * `watches` — watchers that are behind, idle, or do not read.
+//! * `outages` — killed leaders and doors, a lost quorum, and a restore.
+
+mod door;
+mod grpc;
+
+mod calls;
+mod outages;
+mod watches;

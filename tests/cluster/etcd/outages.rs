@@ -1,0 +1,115 @@
+//! Doors and their watchers while nodes, doors and the keyspace go and come back.
+
+use super::door::{Door, base64, changed_at, cluster, number, revision};
+use crate::harness::{PATIENCE, eventually, text};
+use margay_client::operator;
+use serde_json::{Value, json};
+use std::ops::RangeInclusive;
+use std::thread;
+
+/// Gives the key `a` each of these values, which must be the revision that it gets.
+fn write(door: &Door, revisions: RangeInclusive<u64>) {
+    for revision in revisions {
+        assert_eq!(door.put("a", &revision.to_string()), revision);
+    }
+}
+
+/// Demands the events of [`write`], each once and in order.
+#[track_caller]
+fn demand_written(events: &[Value], revisions: RangeInclusive<u64>) {
+    let found = events.iter();
+    let found = found.map(|it| (changed_at(it), it["kv"]["value"].clone()));
+    let written = revisions.map(|it| (it, base64(it.to_string())));
+    assert_eq!(found.collect::<Vec<_>>(), written.collect::<Vec<_>>());
+}
+
+#[test]
+fn a_watch_gets_each_revision_once_through_a_killed_leader_and_a_killed_door() {
+    let mut cluster = cluster(3);
+    let [first, second] = [(); 2].map(|()| Door::start(&cluster));
+    let group = eventually("the group of the keyspace", || {
+        let map = operator::map(&cluster.endpoints(), PATIENCE);
+        let group = map.ok().and_then(|it| Some(it.keyspace("etcd")?.groups[0]));
+        group.ok_or("no keyspace")
+    });
+    let mut watch = first.watch(&json!({"key": base64("a")}));
+    let mut events = Vec::new();
+    thread::scope(|scope| {
+        let leader = cluster.leader(group);
+        scope.spawn(|| write(&second, 2..=200));
+        events.extend(watch.events_through(20));
+        cluster.nodes[leader].kill();
+    });
+    write(&second, 201..=201);
+    events.extend(watch.events_through(201));
+
+    thread::scope(|scope| {
+        scope.spawn(|| write(&second, 202..=400));
+        events.extend(watch.events_through(220));
+        drop(first);
+    });
+    write(&second, 401..=401);
+    let next = changed_at(events.last().unwrap()) + 1;
+    let mut watch = second.watch(&json!({"key": base64("a"), "start_revision": next}));
+    write(&second, 402..=410);
+    events.extend(watch.events_through(410));
+    demand_written(&events, 2..=410);
+}
+
+#[test]
+fn a_door_says_when_there_is_no_quorum_and_serves_again_with_one() {
+    const NEEDS_LEADER: &str = "Grpc-Metadata-Hasleader: true\r\n";
+    let mut cluster = cluster(3);
+    let door = Door::start(&cluster);
+    let key = json!({"key": base64("a")});
+    let mut patient = door.watch(&key);
+    let create = json!({"create_request": key}).to_string();
+    let mut impatient = door.post("watch", NEEDS_LEADER, &create);
+    assert_eq!(impatient.result()["created"], true);
+
+    cluster.nodes[1..].iter_mut().for_each(|node| node.kill());
+    door.http.says("/health", 503, r#""health":"false""#);
+    door.http.says("/livez", 200, "ok");
+    let no_leader = json!({"code": 14, "message": "etcdserver: no leader"});
+    assert_eq!(impatient.message()["error"], no_leader);
+    assert_eq!(impatient.line(), None);
+    let put = door.post("kv/put", NEEDS_LEADER, &key.to_string());
+    put.demand_refusal(503, 14, "etcdserver: no leader");
+    let status = door.call("maintenance/status", &json!({}));
+    assert_eq!(status["errors"], json!([no_leader["message"]]));
+
+    cluster.nodes[1].start();
+    door.http.says("/health", 200, r#""health":"true""#);
+    write(&door, 2..=3);
+    demand_written(&patient.events_through(3), 2..=3);
+}
+
+/// Clients have seen revisions that the backup lacks. They must learn that their caches are wrong.
+#[test]
+fn a_restore_under_a_running_door_ends_watches_and_repeats_no_revision() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    let backup = cluster.directory().join("backup");
+    write(&door, 2..=3);
+    cluster.succeeds(&["backup", "create", "--to", text(&backup)]);
+    write(&door, 4..=9);
+    let mut watch = door.watch(&json!({"key": base64("a")}));
+    cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
+    door.http.says("/health", 503, r#""health":"false""#);
+    cluster.succeeds(&["restore", "--from", text(&backup)]);
+
+    assert_eq!(watch.message()["error"]["code"], 14);
+    assert_eq!(watch.line(), None);
+    door.http.says("/health", 200, r#""health":"true""#);
+    let restored = door.get("a");
+    assert_eq!(restored["kvs"][0]["value"], base64("3"));
+    let bumped = revision(&restored);
+    assert!(bumped > 10, "{restored}");
+    let from = |start: u64| json!({"key": base64("a"), "start_revision": start});
+    let resumed = door.watch(&from(10)).result();
+    assert_eq!(number(&resumed["compact_revision"]), bumped);
+
+    let (mut watch, next) = (door.watch(&from(bumped + 1)), bumped + 1);
+    write(&door, next..=next);
+    demand_written(&watch.events_through(next), next..=next);
+}

@@ -173,7 +173,8 @@ fn systemd_accepts_the_unit_also_with_odd_paths() {
             .output()
             .expect("it was built");
         assert!(generated.status.success(), "{generated:?}");
-        let unit = folder.path().join("margay.service");
+        // The unit of a door is ordered after `margay.service`, so it needs another name.
+        let unit = folder.path().join("generated.service");
         fs::write(&unit, generated.stdout).expect("it is ours");
         let verified = Command::new("systemd-analyze")
             .arg("verify")
@@ -182,7 +183,7 @@ fn systemd_accepts_the_unit_also_with_odd_paths() {
             .expect("it is installed");
         let said = String::from_utf8_lossy(&verified.stderr);
         assert!(
-            verified.status.success() && !said.contains("margay.service"),
+            verified.status.success() && !said.contains("generated.service"),
             "{verified:?}"
         );
     }

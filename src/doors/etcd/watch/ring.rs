@@ -18,6 +18,9 @@ const LOOKED_AT_MAX: usize = 8_192;
 pub(super) struct Watcher {
     pub(super) request: WatchCreateRequest,
     pub(super) start: u64,
+    /// The compacted revision when it began. Its events get no previous values, by which Kubernetes knows that it is
+    /// too late.
+    pub(super) compacted: u64,
 }
 
 impl Watcher {
@@ -58,6 +61,7 @@ pub(super) struct Ring {
     head: u64,
     streams: HashMap<u64, Stream>,
     opened: u64,
+    /// A watcher leaves it when an event is found for it, so that the further events of a large revision cost nothing.
     index: Index,
     watcher_count: usize,
     watched_bytes: usize,
@@ -155,12 +159,15 @@ impl Ring {
     /// Takes all events after the head, up to a revision.
     pub(super) fn extend(&mut self, events: Vec<Event>, through: u64) {
         for event in events {
-            for (stream, id) in self.index.near(key_of(&event)) {
-                if let Some(stream) = self.streams.get_mut(&stream)
-                    && !stream.owed.contains_key(&id)
-                    && stream.watchers.get(&id).is_some_and(|it| it.wants(&event))
+            let near: Vec<WatcherId> = self.index.near(key_of(&event)).collect();
+            for (number, id) in near {
+                if let Some(stream) = self.streams.get_mut(&number)
+                    && let Some(watcher) = stream.watchers.get(&id).filter(|it| it.wants(&event))
                 {
-                    stream.owed.insert(id, revision_of(&event));
+                    let request = &watcher.request;
+                    self.index
+                        .remove(&request.key, &request.range_end, (number, id));
+                    stream.owed.entry(id).or_insert(revision_of(&event));
                     stream.wake.notify_one();
                 }
             }
@@ -230,12 +237,19 @@ impl Ring {
     }
 
     /// A watcher has its events up to this revision, which is not after the head.
-    pub(super) fn hand_over(&mut self, (stream, id): WatcherId, through: u64) {
-        if let Some(stream) = self.streams.get_mut(&stream) {
-            match through < self.head {
-                true => stream.owed.insert(id, through + 1),
-                false => stream.owed.remove(&id),
-            };
+    pub(super) fn hand_over(&mut self, (number, id): WatcherId, through: u64) {
+        let Some(stream) = self.streams.get_mut(&number) else {
+            return;
+        };
+        if through < self.head {
+            stream.owed.insert(id, through + 1);
+        } else if let Some(watcher) = stream.watchers.get(&id) {
+            stream.owed.remove(&id);
+            self.index.insert(
+                &watcher.request.key,
+                &watcher.request.range_end,
+                (number, id),
+            );
         }
     }
 }
@@ -251,7 +265,11 @@ mod tests {
             key: key.into(),
             ..WatchCreateRequest::default()
         };
-        Watcher { request, start }
+        Watcher {
+            request,
+            start,
+            compacted: 0,
+        }
     }
 
     fn put(ring: &mut Ring, key: &'static str, value: &Bytes) {
@@ -295,6 +313,20 @@ mod tests {
             ring.take_due(other, 0),
             Some((0, _, Due::Behind(100)))
         ));
+    }
+
+    #[test]
+    fn a_watcher_that_is_owed_something_is_not_looked_at_until_it_is_served() {
+        let (mut ring, value) = (Ring::default(), Bytes::new());
+        let stream = ring.open().0;
+        assert!(ring.add((stream, 0), watcher("a", 2), 1));
+        for _ in 0..2 {
+            put(&mut ring, "a", &value);
+            assert_eq!(ring.index.near(b"a").count(), 0);
+            put(&mut ring, "a", &value);
+            let due = ring.take_due(stream, 0);
+            assert!(matches!(due, Some((0, _, Due::Events(all, _))) if all.len() == 2));
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! by the same task as their events.
 
 use super::hub::{Hub, RETRY};
-use super::pull::{Pulled, event_bytes, pull};
+use super::pull::{Pulled, event_bytes, pull, revision_of};
 use super::ring::{Due, Watcher};
 use crate::etcd::failure::{COMPACTED, Code, Failure, Result, TOO_LARGE, TOO_MANY};
 use crate::etcd::limits::WRITE_BYTES_MAX;
@@ -16,7 +16,7 @@ use crate::etcd::validation::keys;
 use bytes::Bytes;
 use margay_resources::kv::{Changes, Position, Standing};
 use prost::Message;
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -43,7 +43,7 @@ pub(in crate::etcd) async fn serve(
         next_id: 0,
         last_served: 0,
         revision: 0,
-        is_progress_wanted: false,
+        progress_wanted: VecDeque::new(),
         busy: HashSet::new(),
     };
     tokio::select! {
@@ -62,7 +62,9 @@ struct Stream<'a> {
     last_served: i64,
     /// The newest revision that this stream knows the store to have. Progress waits until the ring has it, too.
     revision: u64,
-    is_progress_wanted: bool,
+    /// The revisions that the oldest and the newest unanswered request for progress must reach. A new request must not
+    /// put off the answer to an old one.
+    progress_wanted: VecDeque<u64>,
     /// The watchers that have got events since the last periodic progress.
     busy: HashSet<i64>,
 }
@@ -86,12 +88,12 @@ impl Stream<'_> {
         // The watchers of a client that has no more to say live on.
         let mut is_open = true;
         loop {
-            let (hub, moved) = (self.hub, self.hub.moved());
-            let is_early = hub.ring().head() < self.revision;
-            let has_served = !is_early && self.serve_next().await?;
-            if self.is_progress_wanted && !is_early && !has_served {
+            let moved = self.hub.moved();
+            let has_served = self.serve_next().await?;
+            if !has_served {
                 self.tell_progress().await?;
             }
+            let is_early = !self.progress_wanted.is_empty();
             tokio::select! {
                 biased;
                 requests = inlet.batch::<WatchRequest>(REQUESTS_AT_ONCE), if is_open => {
@@ -122,8 +124,9 @@ impl Stream<'_> {
                     self.response(cancel.watch_id, now.revision),
                 )
                 .await?;
-            } else {
-                self.is_progress_wanted |= request.progress_request.is_some();
+            } else if request.progress_request.is_some() {
+                self.progress_wanted.truncate(1);
+                self.progress_wanted.push_back(now.revision);
             }
         }
         if self.hub.ring().head() < self.revision {
@@ -156,7 +159,14 @@ impl Stream<'_> {
             .filter(|it| request.filters.contains(it))
             .collect();
         let start = positive(request.start_revision).unwrap_or(now.revision + 1);
-        let added = self.add(Watcher { request, start }, now.revision);
+        let added = self.add(
+            Watcher {
+                request,
+                start,
+                compacted: now.compacted,
+            },
+            now.revision,
+        );
         let mut response = self.response(added.as_ref().map_or(NO_WATCHER, |id| *id), now.revision);
         response.created = true;
         if let Err(reason) = &added {
@@ -283,7 +293,10 @@ impl Stream<'_> {
         through: u64,
     ) -> Result<()> {
         let (mut response, mut bytes) = (self.response(id, through), 0);
-        for event in events {
+        for mut event in events {
+            if revision_of(&event) <= watcher.compacted {
+                event.prev_kv = None;
+            }
             bytes += event_bytes(&event);
             if watcher.request.fragment && bytes > WRITE_BYTES_MAX && !response.events.is_empty() {
                 response.fragment = true;
@@ -306,13 +319,15 @@ impl Stream<'_> {
 
     /// Answers a request for progress. A stream with a watcher that starts in the future gets none, as from etcd.
     async fn tell_progress(&mut self) -> Result<()> {
-        self.is_progress_wanted = false;
         let head = {
             let ring = self.hub.ring();
+            let (head, wanted) = (ring.head(), self.progress_wanted.len());
+            self.progress_wanted.retain(|revision| *revision > head);
+            if self.progress_wanted.len() == wanted {
+                return Ok(());
+            }
             let last_start = ring.watchers(self.number).map(|(_, it)| it.start).max();
-            last_start
-                .filter(|start| *start <= ring.head() + 1)
-                .map(|_| ring.head())
+            last_start.filter(|start| *start <= head + 1).map(|_| head)
         };
         match head {
             Some(head) => self.outlet.send(self.response(NO_WATCHER, head)).await,

@@ -38,8 +38,8 @@ mod transaction;
 mod versions;
 
 pub use bounds::{
-    KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, STEPS_MAX, TTL_SECONDS_MAX,
-    TTL_SECONDS_MIN,
+    FIRST_REVISION_MAX, KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, STEPS_MAX,
+    TTL_SECONDS_MAX, TTL_SECONDS_MIN,
 };
 pub use commands::{
     Committed, Compact, Compare, Field, Grant, Lease, Listen, Moved, Put, Refused, Relation,

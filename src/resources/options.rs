@@ -56,7 +56,7 @@ fn of_queue(limits: &mut queue::Limits) -> [(&'static str, &mut u64, &'static st
 }
 
 /// The same of `kv`.
-fn of_kv(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 2] {
+fn of_kv(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 3] {
     [
         (
             "bytes_max",
@@ -67,6 +67,11 @@ fn of_kv(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 2]
             "history_bytes_max",
             &mut limits.history_bytes_max,
             "history beyond which it compacts by itself; 0 for a quarter of bytes_max",
+        ),
+        (
+            "first_revision",
+            &mut limits.first_revision,
+            "revision of the new store, from 1 to 10^15",
         ),
     ]
 }

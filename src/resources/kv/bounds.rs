@@ -19,5 +19,8 @@ pub const TTL_SECONDS_MIN: u64 = 2;
 /// A longer time to live is refused. Test: `a_renewal_moves_the_end_of_a_lease`.
 pub const TTL_SECONDS_MAX: u64 = 9_000_000_000;
 
+/// The highest revision at which a store can begin. Test: `a_store_can_begin_above_the_revisions_of_another`.
+pub const FIRST_REVISION_MAX: u64 = 1_000_000_000_000_000;
+
 /// Sessions that have a [`Stage`](super::Stage) waiting. Test: `a_large_transaction_comes_in_two_pieces`.
 pub const STAGED_MAX: usize = 64;

@@ -6,7 +6,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 use margay_machine::testing::Host;
-use margay_machine::{Command, Encode, Rules, SessionId};
+use margay_machine::{Command, Decode, Encode, Rules, SessionId};
 
 const SECOND: Duration = Duration::from_secs(1);
 pub(super) const ALL: Keys<'static> = Keys::From(b"");
@@ -42,10 +42,15 @@ impl Store {
     }
 
     fn limited(bytes_max: u64, history_bytes_max: u64) -> Self {
-        let mut host = Host::with_options(&encoded(&Limits {
+        Self::with(Limits {
             bytes_max,
             history_bytes_max,
-        }));
+            ..Limits::default()
+        })
+    }
+
+    fn with(limits: Limits) -> Self {
+        let mut host = Host::with_options(&encoded(&limits));
         Self {
             session: host.open(),
             host,
@@ -453,6 +458,72 @@ fn a_recovery_moves_the_revision_above_all_lost_ones_and_compacts_it() {
         Err(Refused::Compacted(revision))
     );
     assert_eq!(store.put(b"k", b"3"), revision + 1);
+}
+
+#[test]
+fn a_store_that_was_saved_before_its_first_entry_is_moved_above_all_the_same() {
+    let mut store = Store::new();
+    store.host = Host::new();
+    store.host.recover();
+    store.session = store.host.open();
+    assert_eq!(store.status().compacted, 10_000_000_000_000);
+}
+
+#[test]
+fn a_store_can_begin_above_the_revisions_of_another() {
+    let from = |first_revision| Limits {
+        first_revision,
+        ..Limits::default()
+    };
+    for wrong in [0, FIRST_REVISION_MAX + 1] {
+        assert!(Limits::decode(&encoded(&from(wrong))).is_err());
+    }
+    let mut store = Store::with(from(FIRST_REVISION_MAX));
+    assert_eq!(store.put(b"k", b"1"), FIRST_REVISION_MAX + 1);
+    assert_eq!(
+        store.values(At::Revision(7)),
+        Err(Refused::Compacted(FIRST_REVISION_MAX))
+    );
+    store.host.recover();
+    store.session = store.host.open();
+    assert_eq!(
+        store.put(b"k", b"2"),
+        FIRST_REVISION_MAX + 10_000_000_000_000
+    );
+}
+
+#[test]
+fn the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others() {
+    let mut store = Store::new();
+    let mut written = Vec::new();
+    for txn in [
+        Txn::put(b"qb", b"long"),
+        Txn::put(b"qa", b"long"),
+        Txn::delete(Keys::One(b"qb")),
+    ] {
+        store.fill(5_000, 0);
+        written.push(store.call(&txn).unwrap().revision);
+    }
+    store.fill(5_000, 0);
+    let last = store.status().revision;
+    let read = |keys| {
+        let mut query = Changes::new(keys, Position::default());
+        query.value_bytes_max = 1;
+        let (mut found, mut pages) = (Vec::new(), 0);
+        while query.from.revision <= last {
+            pages += 1;
+            query.from = store.host.query(store.session, &query, |page| {
+                let page = page.unwrap();
+                assert!(page.changes.iter().all(|it| it.pair.value.len() <= 1));
+                found.extend(page.changes.iter().map(|it| it.pair.position.revision));
+                page.next
+            });
+        }
+        (found, pages)
+    };
+    assert_eq!(read(Keys::Prefix(b"q")), (written, 4));
+    assert_eq!(read(Keys::One(b"never")), (vec![], 1));
+    assert_eq!(read(ALL).0.len(), 20_003);
 }
 
 #[test]

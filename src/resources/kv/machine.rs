@@ -1,6 +1,9 @@
 //! The machine: its state, its commands and its timers.
 
-use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
+use super::bounds::{
+    FIRST_REVISION_MAX, KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, TTL_SECONDS_MAX,
+    TTL_SECONDS_MIN,
+};
 use super::commands::{
     Committed, Compact, Grant, Lease, Listen, Moved, Refused, Remaining, Renew, Renewed, Revoke,
     Stage, Staged, Txn,
@@ -16,7 +19,7 @@ use margay_machine::{
     Apply, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
     TimerKey, era_of, serial_at, shared,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 /// One timer serves all leases, so that their number has no limit of its own and one entry ends a bounded number.
 const EXPIRY: TimerKey = (0, 0);
@@ -43,6 +46,16 @@ pub struct Limits {
     pub bytes_max: u64,
     /// With more history than this, the store compacts half of it by itself. 0 means a quarter of `bytes_max`.
     pub history_bytes_max: u64,
+    /// The revision of the new store, for clients that remember those of another one. At most [`FIRST_REVISION_MAX`].
+    #[serde(deserialize_with = "first_revision")]
+    pub first_revision: u64,
+}
+
+fn first_revision<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    match u64::deserialize(deserializer)? {
+        revision @ 1..=FIRST_REVISION_MAX => Ok(revision),
+        _ => Err(de::Error::custom("first_revision is out of range")),
+    }
 }
 
 impl Default for Limits {
@@ -50,6 +63,7 @@ impl Default for Limits {
         Self {
             bytes_max: 2 << 30,
             history_bytes_max: 0,
+            first_revision: 1,
         }
     }
 }
@@ -118,16 +132,20 @@ impl Kv {
 
     fn notice_era(&mut self, context: &mut Context<Self>) {
         let era = era_of(context.serial());
-        match self.state.era.replace(era) {
-            None => self.state.id = context.random().max(1),
-            Some(known) if known == era => {}
-            Some(_) => {
-                self.state.history.bump(serial_at(context.serial(), 0));
-                self.state
-                    .versions
-                    .on_floor_moved(self.state.history.floor());
-                set_timer(context, RECLAIM, Duration::ZERO);
-            }
+        let known = self.state.era.replace(era);
+        if known.is_none() {
+            self.state.id = context.random().max(1);
+        }
+        // A store without an entry may have been restored, too: clients have seen what came after its backup.
+        if known.unwrap_or(0) != era {
+            let State {
+                history, versions, ..
+            } = &mut self.state;
+            history.bump(
+                serial_at(context.serial(), 0).saturating_add(self.limits.first_revision - 1),
+            );
+            versions.on_floor_moved(history.floor());
+            set_timer(context, RECLAIM, Duration::ZERO);
         }
     }
 
@@ -231,7 +249,11 @@ impl Machine for Kv {
     const NAME: Option<&'static str> = Some("kv");
 
     fn new(limits: Limits) -> Self {
-        Self::restore(limits, State::default())
+        let mut state = State::default();
+        if limits.first_revision > 1 {
+            state.history.bump(limits.first_revision);
+        }
+        Self::restore(limits, state)
     }
 
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {

@@ -63,7 +63,7 @@ fn draw_txn(random: &mut Random, depth: u32) -> Txn<'static> {
                 let value = Some(*random.pick(&WORDS)).filter(|_| random.chance(7, 8));
                 let lease =
                     *random.pick(&[None, Some(0), Some(0), Some(0), Some(0), Some(1), Some(2)]);
-                put(*random.pick(&WORDS), value, lease)
+                put(random.pick::<&[u8]>(&WORDS), value, lease)
             }
         })
     })
@@ -83,7 +83,7 @@ impl Workload for Kv {
             4 => Drawn::command(&Remaining(id)),
             5 => Drawn::command(&Compact(number)),
             6 => Drawn::command(&Listen(random.chance(3, 4))),
-            7 => Drawn::command(&Stage(*random.pick(&WORDS))),
+            7 => Drawn::command(&Stage(random.pick::<&[u8]>(&WORDS))),
             8 => Drawn::command(&Staged(number, &encoded(&draw_txn(random, 1)))),
             9 => {
                 let head = branch(

@@ -83,7 +83,7 @@ pub struct Pair<'a> {
     pub version: u64,
     /// The lease with which it ends, or 0.
     pub lease: i64,
-    /// The value, or the beginning of one above 128 KiB. [`Value`] reads the rest.
+    /// The value, or the beginning of a long one: at most 128 KiB. [`Value`] reads the rest.
     #[serde(serialize_with = "whole")]
     pub value: &'a [u8],
     /// The length of the whole value; 0 if values were not asked for.
@@ -129,6 +129,8 @@ pub struct Changes<'a> {
     pub through: u64,
     /// Whether each change has what it replaced.
     pub has_previous: bool,
+    /// Longer values come only in part, so that a page has more changes.
+    pub value_bytes_max: u32,
 }
 
 impl<'a> Changes<'a> {
@@ -140,6 +142,7 @@ impl<'a> Changes<'a> {
             from,
             through: u64::MAX,
             has_previous: false,
+            value_bytes_max: u32::MAX,
         }
     }
 }

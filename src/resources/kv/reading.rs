@@ -41,21 +41,26 @@ const PAGE_BYTES_MAX: usize = 512 << 10;
 /// A page ends when it has looked at this many keys or changes. Test: `pages_of_a_pinned_state_add_up_to_it`.
 const PAGE_VISITS_MAX: usize = 2_048;
 
+/// Keys with fewer versions than this are asked where they change next, which spares reading the changes of all others.
+/// Test: `the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others`.
+const SKIP_VISITS_MAX: usize = 512;
+
 /// A pair has at most this much of its value. Test: `a_large_transaction_comes_in_two_pieces`.
 const VALUE_HEAD_BYTES_MAX: usize = 128 << 10;
 
 /// The encoded numbers of a pair have at most this many bytes.
 const PAIR_OVERHEAD_BYTES: usize = 64;
 
-fn pair<'a>(key: &'a SharedBytes, version: &'a Version, has_value: bool) -> Pair<'a> {
-    let value = if has_value { version.value() } else { &[] };
+fn pair<'a>(key: &'a SharedBytes, version: &'a Version, value_bytes_max: Option<u32>) -> Pair<'a> {
+    let value = value_bytes_max.map_or(&[][..], |_| version.value());
+    let bytes = VALUE_HEAD_BYTES_MAX.min(value_bytes_max.unwrap_or(0) as usize);
     Pair {
         key: key.borrow(),
         position: version.position,
         created: version.created,
         version: version.number,
         lease: version.lease,
-        value: &value[..value.len().min(VALUE_HEAD_BYTES_MAX)],
+        value: &value[..value.len().min(bytes)],
         value_bytes: value.len() as u64,
     }
 }
@@ -78,7 +83,7 @@ fn fill<'a>(
         let Some(version) = version else { continue };
         page.count += 1;
         if page.count <= range.pairs_max {
-            let pair = pair(key, version, range.has_values);
+            let pair = pair(key, version, range.has_values.then_some(u32::MAX));
             bytes += pair_bytes(&pair);
             page.pairs.push(pair);
         }
@@ -136,7 +141,9 @@ impl Answer<Changes<'_>> for Kv {
             .take_while(|(it, _)| **it < end);
         for (visits, (position, key)) in listed.enumerate() {
             if visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX {
-                next = *position;
+                next = versions
+                    .skip(query.keys, *position, SKIP_VISITS_MAX)
+                    .min(end);
                 break;
             }
             if !query.keys.contains(key.borrow()) {
@@ -148,8 +155,8 @@ impl Answer<Changes<'_>> for Kv {
                 .then(|| versions.previous(key, *position))
                 .flatten();
             let change = Change {
-                pair: pair(key, version, true),
-                previous: previous.map(|it| pair(key, it, true)),
+                pair: pair(key, version, Some(query.value_bytes_max)),
+                previous: previous.map(|it| pair(key, it, Some(query.value_bytes_max))),
             };
             bytes += pair_bytes(&change.pair) + change.previous.as_ref().map_or(0, pair_bytes);
             changes.push(change);

@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
 /// so it is a constant and not a measurement.
 const VERSION_OVERHEAD_BYTES: u64 = 240;
 
+/// Later than any change.
+const NEVER: Position = Position::new(u64::MAX, u32::MAX);
+
 /// The size of a version, as it counts towards the limit. The list of changes has the key a second time.
 pub(super) const fn version_bytes(key_bytes: usize, value_bytes: usize) -> u64 {
     2 * key_bytes as u64 + value_bytes as u64 + VERSION_OVERHEAD_BYTES
@@ -122,10 +125,9 @@ impl Versions {
             let ((key, _), _) = self.past.range((bound, Unbounded)).next()?;
             keys.contains(key.borrow()).then_some(key)
         };
-        let newest = Reverse(Position::new(u64::MAX, u32::MAX));
         let mut past = past_key(Included((
             SharedBytes::from(keys.start().max(from)),
-            newest,
+            Reverse(NEVER),
         )));
         let mut living = self.living(keys, from).peekable();
         iter::from_fn(move || {
@@ -162,6 +164,25 @@ impl Versions {
         from: Position,
     ) -> impl Iterator<Item = (&Position, &SharedBytes)> {
         self.changes.range(from..)
+    }
+
+    /// A position before which these keys have no change from `from` on. It is `from` itself if they have too many
+    /// versions to tell.
+    pub(super) fn skip(&self, keys: Keys<'_>, from: Position, visits_max: usize) -> Position {
+        let newest = (SharedBytes::from(keys.start()), Reverse(NEVER));
+        let past = self.past.range(newest..);
+        let past = past.take_while(|((key, _), _)| keys.contains(key.borrow()));
+        let living = self.living(keys, &[]).map(|(_, it)| it);
+        let mut versions = living
+            .chain(past.map(|(_, it)| it))
+            .map(|it| it.position)
+            .fuse();
+        let first = versions
+            .by_ref()
+            .take(visits_max)
+            .filter(|it| *it >= from)
+            .min();
+        versions.next().map_or(first.unwrap_or(NEVER), |_| from)
     }
 
     /// Sets a key, and returns the lease that it had and the one that it has. `None` keeps what is there.

@@ -90,6 +90,11 @@ fn the_verbs_take_revisions_for_versions_and_read_old_ones() {
         "deleted 2 keys"
     );
     assert!(run(&cluster, "keyspace show store", 0).contains("bytes_max=2GiB"));
+}
+
+#[test]
+fn options_that_a_keyspace_cannot_follow_are_refused() {
+    let cluster = cluster();
     for (line, reason) in [
         ("kv get store a --revision 99", "has not reached"),
         (

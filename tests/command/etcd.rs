@@ -42,7 +42,7 @@ fn an_address_in_use_is_refused_before_anything_else() {
 }
 
 #[test]
-fn a_keyspace_of_another_kind_is_refused() {
+fn a_keyspace_of_another_kind_or_a_missing_one_is_refused() {
     let cluster = Cluster::of(env!("CARGO_BIN_EXE_margay"), 1);
     let endpoints = cluster.endpoints();
     for (name, machine, groups, words) in [("a", "map", 1, "`map`"), ("b", "kv", 2, "2 groups")] {
@@ -58,6 +58,15 @@ fn a_keyspace_of_another_kind_is_refused() {
         ]);
         run.fails_with(5, &["M262", words, "--keyspace"]);
     }
+    let run = margay(&[
+        "etcd",
+        "--listen",
+        "127.0.0.1:0",
+        "--no-create",
+        "-e",
+        &endpoints,
+    ]);
+    run.fails_with(5, &["M262", "it is missing", "keyspace create etcd"]);
 }
 
 #[test]

@@ -121,6 +121,7 @@ const CONFINED: [Confined; 13] = [
             "src/client/examples/",
             "src/doors/",
             "tests/authors.rs",
+            "tests/cluster/etcd/grpc.rs",
             "tests/cluster/watches.rs",
             "tests/cluster/lock_guards.rs",
             "tests/cluster/own_sessions.rs",

@@ -20,11 +20,17 @@ pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// Requests and answers up to this size take nothing of the room, so large ones cannot shut them out.
 pub(super) const SMALL_BYTES_MAX: usize = 32 << 10;
 
-/// The room that all larger ones share. Without room, a request gets `too many requests`, and a watch waits.
+/// The room that all larger ones share. Without room, a request gets `too many requests`.
 pub(super) const ROOM_BYTES_MAX: usize = 1 << 30;
+
+/// The same for events on their way to watchers. Without room, a watcher waits.
+pub(super) const WATCH_ROOM_BYTES_MAX: usize = 512 << 20;
 
 /// A client that takes this long for a request, or for the next piece of a large answer, loses its stream.
 pub(super) const STALL: Duration = Duration::from_secs(30);
+
+/// The same while another client lacks the room that it holds.
+pub(super) const CROWDED_STALL: Duration = Duration::from_secs(1);
 
 /// Further connections wait in the kernel's queue.
 pub(super) const CONNECTIONS_MAX: usize = 16_384;
@@ -47,6 +53,9 @@ pub(super) const RING_BYTES_MAX: usize = 64 << 20;
 
 /// Later pages that are asked for at once. Other scans wait, so that the shard has time for short requests.
 pub(super) const SCANS_MAX: usize = 4;
+
+/// Watchers that catch up at once. The others wait, so that a storm of reconnects does not slow those that are current.
+pub(super) const CATCH_UPS_MAX: usize = 2;
 
 /// A store that has not answered for this long counts as having no leader.
 pub(super) const LEADERLESS: Duration = Duration::from_secs(3);

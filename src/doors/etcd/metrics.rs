@@ -58,11 +58,6 @@ impl Metrics {
         for (name, help, count) in counts {
             gauge(name, help, *count as u64);
         }
-        gauge(
-            "buffered_bytes",
-            "Memory of large requests and answers",
-            store.room.used_bytes() as u64,
-        );
         let standing = store.standing();
         gauge(
             "has_leader",

@@ -7,7 +7,7 @@
 //!                      └── maintenance ─────┘
 //! ```
 //!
-//! It runs on one thread. Several doors can serve one keyspace, and any of them may be killed.
+//! Watches have one thread, and all else another. Several doors can serve one keyspace, and any of them may be killed.
 
 mod failure;
 mod lease;

@@ -1,15 +1,40 @@
 //! The memory that large requests and answers share.
 
 use super::failure::{Result, TOO_LARGE, TOO_MANY};
-use super::limits::{ANSWER_BYTES_MAX, ROOM_BYTES_MAX, SMALL_BYTES_MAX};
+use super::limits::{ANSWER_BYTES_MAX, CROWDED_STALL, SMALL_BYTES_MAX, STALL};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
-/// The bytes that are in use.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Room(Arc<AtomicUsize>);
+#[derive(Clone, Debug)]
+pub(super) struct Room(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    bytes_max: usize,
+    used_bytes: AtomicUsize,
+    refused: Notify,
+}
 
 impl Room {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self(Arc::new(Shared {
+            bytes_max,
+            used_bytes: AtomicUsize::new(0),
+            refused: Notify::new(),
+        }))
+    }
+
+    /// Waits until a client has had the time to take so many pieces of an answer. That is short once others lack room.
+    pub(super) async fn patience(&self, pieces: u32) {
+        let crowded = async {
+            sleep(CROWDED_STALL * pieces).await;
+            self.0.refused.notified().await;
+        };
+        let _ = timeout(STALL * pieces, crowded).await;
+    }
+
     pub(super) fn share(&self) -> Share {
         Share {
             room: self.clone(),
@@ -18,7 +43,7 @@ impl Room {
     }
 
     pub(super) fn used_bytes(&self) -> usize {
-        self.0.load(Relaxed)
+        self.0.used_bytes.load(Relaxed)
     }
 }
 
@@ -30,6 +55,10 @@ pub(super) struct Share {
 }
 
 impl Share {
+    pub(super) const fn room(&self) -> &Room {
+        &self.room
+    }
+
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -40,11 +69,16 @@ impl Share {
             return Err(TOO_LARGE);
         }
         if had != needs {
-            let next = |used: usize| Some(used - had + needs).filter(|it| *it <= ROOM_BYTES_MAX);
-            self.room
-                .0
+            let room = &self.room.0;
+            let next = |used: usize| Some(used - had + needs).filter(|it| *it <= room.bytes_max);
+            if room
+                .used_bytes
                 .fetch_update(Relaxed, Relaxed, next)
-                .map_err(|_| TOO_MANY)?;
+                .is_err()
+            {
+                room.refused.notify_waiters();
+                return Err(TOO_MANY);
+            }
         }
         self.bytes = bytes;
         Ok(())
@@ -67,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_full_room_refuses_only_what_is_large() {
-        let room = Room::default();
+        let room = Room::new(4 * ANSWER_BYTES_MAX);
         assert_eq!(room.share().grow(ANSWER_BYTES_MAX + 1), Err(TOO_LARGE));
         let mut large = [(); 4].map(|()| room.share());
         for share in &mut large {

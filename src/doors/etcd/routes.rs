@@ -20,7 +20,8 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::timeout;
 
 type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>>> + Send>>;
@@ -37,6 +38,8 @@ enum Streamed {
 pub(super) struct Routes {
     pub(super) store: Store,
     pub(super) hub: Hub,
+    /// The thread of the hub and of all watch streams.
+    watching: Handle,
     renewals: mpsc::Sender<Renewal>,
     metrics: Metrics,
     requests: Arc<Semaphore>,
@@ -44,9 +47,18 @@ pub(super) struct Routes {
     lease_streams: Arc<Semaphore>,
 }
 
+/// What a call knows of its connection.
+#[derive(Clone)]
+pub(super) struct Connection {
+    pub(super) own_address: SocketAddr,
+    /// Closes it.
+    pub(super) hang_up: Arc<Notify>,
+}
+
 /// A call that has just come.
 struct Call {
     routes: Arc<Routes>,
+    connection: Connection,
     dialect: Dialect,
     inlet: Inlet,
     /// The client would rather fail than wait for a leader.
@@ -54,11 +66,12 @@ struct Call {
 }
 
 impl Routes {
-    pub(super) fn new(store: Store, renewals: mpsc::Sender<Renewal>) -> Self {
+    pub(super) fn new(store: Store, renewals: mpsc::Sender<Renewal>, watching: Handle) -> Self {
         let calls = || Arc::new(Semaphore::new(CALLS_MAX));
         Self {
             store,
-            hub: Hub::default(),
+            hub: Hub::new(),
+            watching,
             renewals,
             metrics: Metrics::new(),
             requests: calls(),
@@ -70,7 +83,7 @@ impl Routes {
     pub(super) async fn respond(
         self: Arc<Self>,
         request: Request<Incoming>,
-        own_address: SocketAddr,
+        connection: Connection,
     ) -> Response<Body> {
         let (head, body) = request.into_parts();
         let text = |name: &str| head.headers.get(name).and_then(|it| it.to_str().ok());
@@ -93,13 +106,14 @@ impl Routes {
         };
         let call = Call {
             routes: Arc::clone(&self),
+            connection,
             dialect,
             inlet: Inlet::new(body, dialect, self.store.room.share()),
             needs_leader: text("hasleader").or(text("grpc-metadata-hasleader")) == Some("true"),
         };
         let response = match call.needs_leader && self.store.standing().is_none() {
             true => Err(NO_LEADER),
-            false => call.route(head.uri.path(), own_address).await,
+            false => call.route(head.uri.path()).await,
         };
         response.unwrap_or_else(|failure| {
             self.metrics.note_failure(failure.code);
@@ -133,31 +147,7 @@ impl Routes {
                 );
             }
             "/metrics" => {
-                let used = |calls: &Semaphore| CALLS_MAX - calls.available_permits();
-                let counts = [
-                    (
-                        "requests",
-                        "Single requests under way",
-                        used(&self.requests),
-                    ),
-                    (
-                        "watch_streams",
-                        "Open watch streams",
-                        used(&self.watch_streams),
-                    ),
-                    (
-                        "lease_streams",
-                        "Open streams of renewals",
-                        used(&self.lease_streams),
-                    ),
-                    (
-                        "watchers",
-                        "Watchers in all streams",
-                        self.hub.watcher_count(),
-                    ),
-                ];
-                let text = self.metrics.text(&self.store, &counts);
-                return protocol::plain(StatusCode::OK, metrics::CONTENT_TYPE, text);
+                return protocol::plain(StatusCode::OK, metrics::CONTENT_TYPE, self.metrics_text());
             }
             _ if path.starts_with("/v3/") => (
                 StatusCode::METHOD_NOT_ALLOWED,
@@ -170,10 +160,43 @@ impl Routes {
         };
         protocol::plain(status, "application/json", json.to_string())
     }
+
+    fn metrics_text(&self) -> String {
+        let used = |calls: &Semaphore| CALLS_MAX - calls.available_permits();
+        let buffered = self.store.room.used_bytes() + self.hub.room.used_bytes();
+        let counts = [
+            (
+                "requests",
+                "Single requests under way",
+                used(&self.requests),
+            ),
+            (
+                "watch_streams",
+                "Open watch streams",
+                used(&self.watch_streams),
+            ),
+            (
+                "lease_streams",
+                "Open streams of renewals",
+                used(&self.lease_streams),
+            ),
+            (
+                "watchers",
+                "Watchers in all streams",
+                self.hub.watcher_count(),
+            ),
+            (
+                "buffered_bytes",
+                "Memory of large requests, answers and events",
+                buffered,
+            ),
+        ];
+        self.metrics.text(&self.store, &counts)
+    }
 }
 
 impl Call {
-    fn route(self, path: &str, own_address: SocketAddr) -> Answer {
+    fn route(self, path: &str) -> Answer {
         let prefixes = ["/etcdserverpb.", "/v3/", "/v3beta/"];
         let name = prefixes.iter().find_map(|it| path.strip_prefix(it));
         match name.unwrap_or_default() {
@@ -197,7 +220,7 @@ impl Call {
             "Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases" => {
                 Box::pin(self.single("LeaseLeases", lease::leases))
             }
-            "Cluster/MemberList" | "cluster/member/list" => Box::pin(self.members(own_address)),
+            "Cluster/MemberList" | "cluster/member/list" => Box::pin(self.members()),
             "Maintenance/Status" | "maintenance/status" => {
                 Box::pin(self.single("Status", maintenance::status))
             }
@@ -235,12 +258,12 @@ impl Call {
         Ok(protocol::answer(self.dialect, answer?, share))
     }
 
-    async fn members(mut self, own_address: SocketAddr) -> Result<Response<Body>> {
+    async fn members(mut self) -> Result<Response<Body>> {
         self.request::<Empty>().await?;
         let store = &self.routes.store;
         Ok(protocol::answer(
             self.dialect,
-            maintenance::members(store, own_address),
+            maintenance::members(store, self.connection.own_address),
             store.room.share(),
         ))
     }
@@ -248,16 +271,23 @@ impl Call {
     fn stream(mut self, kind: Streamed) -> Answer {
         Box::pin(async move {
             let routes = Arc::clone(&self.routes);
-            let calls = match kind {
-                Streamed::Range => &routes.requests,
-                Streamed::Watch => &routes.watch_streams,
-                Streamed::KeepAlive => &routes.lease_streams,
+            let (calls, room, thread) = match kind {
+                Streamed::Range => (&routes.requests, &routes.store.room, Handle::current()),
+                Streamed::Watch => (
+                    &routes.watch_streams,
+                    &routes.hub.room,
+                    routes.watching.clone(),
+                ),
+                Streamed::KeepAlive => {
+                    (&routes.lease_streams, &routes.store.room, Handle::current())
+                }
             };
             let place = Arc::clone(calls)
                 .try_acquire_owned()
                 .map_err(|_| TOO_MANY)?;
-            let (mut outlet, response) = protocol::stream(self.dialect);
-            tokio::spawn(async move {
+            let hang_up = Arc::clone(&self.connection.hang_up);
+            let (mut outlet, response) = protocol::stream(self.dialect, room, hang_up);
+            thread.spawn(async move {
                 let (closed, needs_leader) = (outlet.closed(), self.needs_leader);
                 let result: Result<()> = tokio::select! {
                     biased;

@@ -5,7 +5,7 @@ use super::limits::{
     CONNECTION_STREAMS_MAX, CONNECTIONS_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL,
 };
 use super::protocol::Lenient;
-use super::routes::Routes;
+use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -15,10 +15,10 @@ use margay_resources::kv::RENEWALS_MAX;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
+use std::{fmt, io, thread};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{self, Runtime};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// The pause between two looks at whether to stop, and after an accept that failed.
@@ -45,11 +45,7 @@ impl Door {
     /// # Errors
     /// `NoKeyspace` unless the keyspace exists, runs `kv` and has one group. Otherwise as the client's `connect`.
     pub fn connect(settings: Settings) -> Result<Self, ClientError> {
-        let runtime = runtime::Builder::new_current_thread()
-            .enable_all()
-            .max_blocking_threads(2)
-            .build();
-        let runtime = runtime.map_err(|error| ClientError::NotReached {
+        let runtime = new_runtime().map_err(|error| ClientError::NotReached {
             addresses: settings.addresses.clone(),
             reason: error.to_string(),
         })?;
@@ -67,15 +63,20 @@ impl Door {
         should_stop: impl Fn() -> bool,
     ) -> io::Result<()> {
         listener.set_nonblocking(true)?;
+        // One change can be due to thousands of watchers. On a thread of their own, they hold up no request or renewal.
+        let (watching, (_serving, ended)) = (new_runtime()?, oneshot::channel::<()>());
+        let handle = watching.handle().clone();
+        let builder = thread::Builder::new().name("watches".to_owned());
+        builder.spawn(move || watching.block_on(ended))?;
         let (renewals, waiting) = mpsc::channel(8 * RENEWALS_MAX);
-        let routes = Arc::new(Routes::new(self.store, renewals));
+        let routes = Arc::new(Routes::new(self.store, renewals, handle.clone()));
         self.runtime.block_on(async {
             let listener = TcpListener::from_std(listener)?;
             let [a, b, c, d] = [(); 4].map(|()| Arc::clone(&routes));
             let mut tasks = tokio::task::JoinSet::new();
             tasks.spawn(accept(listener, a));
             tasks.spawn(async move { b.store.observe().await });
-            tasks.spawn(async move { c.hub.follow(&c.store).await });
+            tasks.spawn_on(async move { c.hub.follow(&c.store).await }, &handle);
             tasks.spawn(async move { lease::renew(&d.store, waiting).await });
             while !should_stop() {
                 // Without one of them, watches or leases would stand still while the door seems well.
@@ -90,6 +91,11 @@ impl Door {
             Ok(())
         })
     }
+}
+
+fn new_runtime() -> io::Result<Runtime> {
+    let mut builder = runtime::Builder::new_current_thread();
+    builder.enable_all().max_blocking_threads(2).build()
 }
 
 async fn accept(listener: TcpListener, routes: Arc<Routes>) {
@@ -144,11 +150,17 @@ async fn converse(builder: &Builder<TokioExecutor>, socket: TcpStream, routes: A
     let Ok(own_address) = socket.local_addr() else {
         return;
     };
+    let connection = Connection {
+        own_address,
+        hang_up: Arc::default(),
+    };
+    let hang_up = Arc::clone(&connection.hang_up);
     let service = service_fn(move |request| {
-        let response = Arc::clone(&routes).respond(request, own_address);
+        let response = Arc::clone(&routes).respond(request, connection.clone());
         async move { Ok::<_, Infallible>(response.await) }
     });
-    let _ = builder
-        .serve_connection(TokioIo::new(Lenient::new(socket)), service)
-        .await;
+    tokio::select! {
+        _ = builder.serve_connection(TokioIo::new(Lenient::new(socket)), service) => {}
+        () = hang_up.notified() => {}
+    }
 }

@@ -1,7 +1,7 @@
 //! The keyspace behind a door: its sessions, and whether it answers.
 
 use super::failure::Result;
-use super::limits::{LEADERLESS, SCANS_MAX};
+use super::limits::{LEADERLESS, ROOM_BYTES_MAX, SCANS_MAX};
 use super::protocol::messages::ResponseHeader;
 use super::room::Room;
 use margay_client::{Client, ClientError, Conclusion, Options, QueryLevel, Session};
@@ -14,6 +14,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The pause between two looks at the store.
 const LOOK: Duration = Duration::from_millis(500);
+
+/// Renewals leave a silent leader after this time, so that they reach the next one before the shortest lease ends.
+const RENEWAL_SILENCE_NS: u64 = 500_000_000;
 
 /// What a door serves, and how.
 #[derive(Clone, Debug)]
@@ -59,16 +62,20 @@ pub(super) struct Sessions {
 
 impl Sessions {
     async fn open(settings: &Settings) -> std::result::Result<Self, ClientError> {
-        let open = || async {
-            let (addresses, options, limit) =
-                (&settings.addresses, Options::default(), settings.timeout);
+        let open = |options| async move {
+            let (addresses, limit) = (&settings.addresses, settings.timeout);
             let client = match &settings.cluster {
                 Some(cluster) => Client::connect_to(cluster, addresses, options, limit).await?,
                 None => Client::connect_with(addresses, options, limit).await?,
             };
             Ok::<_, ClientError>((client.session::<Kv>(&settings.keyspace).await?, client))
         };
-        let (writes, renewals, reads) = tokio::try_join!(open(), open(), open())?;
+        let usual = Options::default();
+        let hasty = Options {
+            silence_ns: RENEWAL_SILENCE_NS,
+            ..usual
+        };
+        let (writes, renewals, reads) = tokio::try_join!(open(usual), open(hasty), open(usual))?;
         let store_id = reads
             .0
             .ask(&Status, QueryLevel::Linearizable)
@@ -109,7 +116,7 @@ impl Store {
         Ok(Self {
             member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
             settings,
-            room: Room::default(),
+            room: Room::new(ROOM_BYTES_MAX),
             scans: Semaphore::new(SCANS_MAX),
             staging: Mutex::new(()),
             sessions: watch::Sender::new(Arc::new(sessions)),

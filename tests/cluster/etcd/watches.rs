@@ -88,3 +88,25 @@ fn a_watcher_that_does_not_read_holds_up_nobody_and_later_gets_everything() {
     let changed = grpc.put("a", "last");
     assert_eq!(stalled.events(1)[0].field(2).number(3), changed);
 }
+
+/// The door does not read long values that nobody watches, so it must read them for a watcher that comes later.
+#[test]
+fn a_late_watcher_gets_the_long_values_that_nobody_had_wanted() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    let mut early = door.watch(&json!({"key": base64("early")}));
+    let values = ["a".repeat(600), "b".repeat(200_000), "c".to_owned()];
+    let mut last = 0;
+    for value in &values {
+        door.put("late", value);
+        last = door.put("early", value);
+    }
+    let early = early.events_through(last);
+    let late = json!({"key": base64("late"), "start_revision": 2, "prev_kv": true});
+    let late = door.watch(&late).events_through(last - 1);
+    for events in [&early, &late] {
+        let found: Vec<_> = events.iter().map(|it| &it["kv"]["value"]).collect();
+        assert!(found.into_iter().eq(&values.each_ref().map(base64)));
+    }
+    assert!(late[2]["prev_kv"]["value"] == base64(&values[1]));
+}

@@ -69,7 +69,7 @@ impl Etcd {
 /// The cluster does not answer, or has no such keyspace as a door needs.
 pub(super) fn open(options: &DoorOptions, globals: &Globals) -> Result<Door, Failure> {
     let keyspace = options.keyspace();
-    if store::provide(globals, keyspace)? {
+    if store::provide(globals, keyspace, !options.no_create)? {
         tracing::info!(keyspace, machine = store::MACHINE, "created the keyspace");
     }
     let (cluster, endpoints) = globals.addresses_for_client();

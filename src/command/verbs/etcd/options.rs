@@ -21,6 +21,10 @@ pub(crate) struct DoorOptions {
     #[arg(long, value_name = "NAME", value_parser = argument_value::name)]
     keyspace: Option<String>,
 
+    /// Fail if the keyspace is missing, as it is before a restore
+    #[arg(long)]
+    pub(super) no_create: bool,
+
     /// URLs of all doors, this one first [default: as addressed]
     #[arg(long, value_name = "URL,..", value_delimiter = ',', value_parser = url)]
     pub(super) advertise: Vec<String>,
@@ -96,6 +100,7 @@ impl DoorOptions {
         let given = given.into_iter();
         let words = given.filter_map(|(flag, value)| Some(format!("{flag}={}", value?)));
         words
+            .chain(self.no_create.then(|| "--no-create".to_owned()))
             .chain(self.insecure.then(|| "--insecure".to_owned()))
             .collect()
     }

@@ -13,11 +13,19 @@ pub(super) const MACHINE: &str = "kv";
 ///
 /// # Errors
 /// The cluster does not answer, cannot create it, or has a keyspace of this name that a door cannot serve.
-pub(super) fn provide(globals: &Globals, name: &str) -> Result<bool, Failure> {
+pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result<bool, Failure> {
     let find = |all: &[Keyspace]| all.iter().find(|it| it.name == name).map(demand_fit);
     let map = read_map(globals)?;
     if let Some(fit) = find(&map.keyspaces) {
         return fit.map(|()| false);
+    }
+    if !may_create {
+        return Err(Failure::new(Code::DoorWithoutStore)
+            .with("keyspace", name)
+            .with("reason", "it is missing, and --no-create is given")
+            .remedy(format!(
+                "restore it, or: margay keyspace create {name} --machine {MACHINE}"
+            )));
     }
     let (endpoints, timeout) = (globals.addresses(), globals.timeout());
     let failed = |error| operator_failure(error, Named::WithEndpoints);

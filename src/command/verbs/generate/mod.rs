@@ -26,7 +26,7 @@ pub(crate) struct Generate {
 /// What to print.
 #[derive(Debug, Subcommand)]
 enum GenerateVerb {
-    Systemd(systemd::Systemd),
+    Systemd(Box<systemd::Systemd>),
     Alerts(alerts::Alerts),
     Dashboard(dashboard::Dashboard),
     Completion(completion::Completion),

@@ -1,12 +1,12 @@
 //! Writes the messages of a call, and how it ends.
 //!
 //! A large message is handed to the connection in small copies. So its memory can be taken back from a client that
-//! stops reading.
+//! stops reading. That of a JSON stream must go whole, and is taken back by closing the connection.
 
 use super::{Dialect, Message, PREFIX_BYTES};
 use crate::etcd::failure::{Failure, GONE, Result};
 use crate::etcd::limits::{SMALL_BYTES_MAX, STALL};
-use crate::etcd::room::Share;
+use crate::etcd::room::{Room, Share};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -14,8 +14,10 @@ use hyper::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -24,6 +26,9 @@ const JSON: &str = "application/json";
 
 /// Larger messages are encoded by another thread, so that they hold up nobody.
 const ENCODED_HERE_BYTES_MAX: usize = 1 << 20;
+
+/// A message that goes whole has the time of one piece for each of these.
+const WHOLE_PIECE_BYTES: usize = 4 << 20;
 
 /// The body of a response.
 #[derive(Default)]
@@ -108,8 +113,7 @@ pub(in crate::etcd) fn answer<M: Message>(
     share: Share,
 ) -> Response<Body> {
     if message.encoded_len() > SMALL_BYTES_MAX {
-        let (mut outlet, response) = stream(dialect);
-        outlet.is_stream = false;
+        let (mut outlet, response) = open(dialect, share.room(), None);
         tokio::spawn(async move {
             let sent = outlet.send(message).await;
             drop(share);
@@ -128,8 +132,16 @@ pub(in crate::etcd) fn answer<M: Message>(
     }
 }
 
-/// The response of a call with any number of messages.
-pub(in crate::etcd) fn stream(dialect: Dialect) -> (Outlet, Response<Body>) {
+/// The response of a call with any number of messages, which `room` pays for. `hang_up` closes its connection.
+pub(in crate::etcd) fn stream(
+    dialect: Dialect,
+    room: &Room,
+    hang_up: Arc<Notify>,
+) -> (Outlet, Response<Body>) {
+    open(dialect, room, Some(hang_up))
+}
+
+fn open(dialect: Dialect, room: &Room, hang_up: Option<Arc<Notify>>) -> (Outlet, Response<Body>) {
     let (sender, receiver) = channel(2);
     let body = Body {
         rest: Some(receiver),
@@ -138,7 +150,8 @@ pub(in crate::etcd) fn stream(dialect: Dialect) -> (Outlet, Response<Body>) {
     let outlet = Outlet {
         sender,
         dialect,
-        is_stream: true,
+        room: room.clone(),
+        hang_up,
         is_in_message: false,
     };
     let content_type = if dialect == Dialect::Grpc { GRPC } else { JSON };
@@ -149,14 +162,29 @@ pub(in crate::etcd) fn stream(dialect: Dialect) -> (Outlet, Response<Body>) {
 pub(in crate::etcd) struct Outlet {
     sender: Sender<Option<Frame<Bytes>>>,
     dialect: Dialect,
-    is_stream: bool,
+    room: Room,
+    /// Only a stream has it.
+    hang_up: Option<Arc<Notify>>,
     is_in_message: bool,
+}
+
+/// Bytes that tell when the connection has let go of them.
+struct Tracked {
+    bytes: Vec<u8>,
+    _held: oneshot::Sender<()>,
+}
+
+impl AsRef<[u8]> for Tracked {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Outlet {
     /// Waits until the connection has taken the message: for ever if it is small.
     pub(in crate::etcd) async fn send<M: Message>(&mut self, message: M) -> Result<()> {
-        let (dialect, is_stream, bytes) = (self.dialect, self.is_stream, message.encoded_len());
+        let (dialect, is_stream, bytes) =
+            (self.dialect, self.hang_up.is_some(), message.encoded_len());
         let encoded = move || encode(dialect, &message, is_stream);
         if bytes <= SMALL_BYTES_MAX {
             return self.put(Frame::data(encoded().into())).await;
@@ -166,18 +194,42 @@ impl Outlet {
             true => spawn_blocking(encoded).await.map_err(|_| GONE)?,
             false => encoded(),
         };
-        // Some clients of the gateway take each chunk of a stream for a message.
-        let is_whole = dialect == Dialect::Json && is_stream;
-        for piece in encoded.chunks(if is_whole {
-            encoded.len()
-        } else {
-            SMALL_BYTES_MAX
-        }) {
-            let piece = Frame::data(Bytes::copy_from_slice(piece));
-            timeout(STALL, self.put(piece)).await.map_err(|_| GONE)??;
+        match &self.hang_up {
+            // Some clients of the gateway take each chunk of a stream for a message.
+            Some(hang_up) if dialect == Dialect::Json => {
+                let sent = self.put_whole(encoded).await;
+                sent.inspect_err(|_| hang_up.notify_one())?;
+            }
+            _ => {
+                for piece in encoded.chunks(SMALL_BYTES_MAX) {
+                    let piece = Frame::data(Bytes::copy_from_slice(piece));
+                    self.patiently(1, self.put(piece)).await?;
+                }
+            }
         }
         self.is_in_message = false;
         Ok(())
+    }
+
+    async fn put_whole(&self, bytes: Vec<u8>) -> Result<()> {
+        let pieces =
+            u32::try_from(bytes.len().div_ceil(WHOLE_PIECE_BYTES)).expect("answers have a limit");
+        let (held, released) = oneshot::channel();
+        let frame = Frame::data(Bytes::from_owner(Tracked { bytes, _held: held }));
+        self.patiently(pieces, async {
+            self.put(frame).await?;
+            let _ = released.await;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn patiently(&self, pieces: u32, sent: impl Future<Output = Result<()>>) -> Result<()> {
+        tokio::select! {
+            biased;
+            result = sent => result,
+            () = self.room.patience(pieces) => Err(GONE),
+        }
     }
 
     /// Waits until the client has gone.
@@ -253,24 +305,56 @@ fn trailers(failure: Option<&Failure>) -> HeaderMap {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::etcd::limits::CROWDED_STALL;
     use crate::etcd::protocol::messages::KeyValue;
-    use crate::etcd::room::Room;
     use http_body_util::BodyExt;
+    use tokio::time::sleep;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_client_that_stops_reading_gives_back_the_room_and_sees_an_error() {
-        let room = Room::default();
+    /// A room, and a message with the share that fills it.
+    fn large() -> (Room, KeyValue, Share) {
+        let room = Room::new(500_000);
         let mut share = room.share();
         share.grow(500_000).unwrap();
         let message = KeyValue {
             value: vec![7; 500_000].into(),
             ..KeyValue::default()
         };
+        (room, message, share)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_stops_reading_gives_back_the_room_and_sees_an_error() {
+        let (room, message, share) = large();
         let body = answer(Dialect::Grpc, message, share).into_body();
-        tokio::time::sleep(STALL / 2).await;
+        sleep(STALL / 2).await;
         assert!(room.used_bytes() > 0);
-        tokio::time::sleep(STALL).await;
+        sleep(STALL).await;
         assert_eq!(room.used_bytes(), 0);
         assert!(body.collect().await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn it_has_less_time_when_another_lacks_the_room() {
+        let (room, message, share) = large();
+        let _body = answer(Dialect::Grpc, message, share);
+        for is_given in [false, false, true] {
+            assert_eq!(room.share().grow(500_000).is_ok(), is_given);
+            sleep(2 * CROWDED_STALL).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_that_keeps_a_whole_message_is_closed() {
+        let ((room, message, _), hang_up) = (large(), Arc::new(Notify::new()));
+        let (mut outlet, mut response) = stream(Dialect::Json, &room, Arc::clone(&hang_up));
+        let written = async { drop(response.body_mut().frame().await) };
+        assert_eq!(
+            tokio::join!(outlet.send(message.clone()), written).0,
+            Ok(())
+        );
+        assert!(timeout(STALL, hang_up.notified()).await.is_err());
+        let (sent, _kept) = tokio::join!(outlet.send(message), response.body_mut().frame());
+        assert_eq!(sent, Err(GONE));
+        assert!(timeout(STALL, hang_up.notified()).await.is_ok());
     }
 }

@@ -2,14 +2,16 @@
 
 use super::pull::{Pulled, pull};
 use super::ring::Ring;
-use crate::etcd::failure::{NO_LEADER, Result, TOO_LARGE, TOO_MANY};
+use crate::etcd::failure::{NO_LEADER, Result, TOO_LARGE};
+use crate::etcd::limits::{ANSWER_BYTES_MAX, CATCH_UPS_MAX, WATCH_ROOM_BYTES_MAX};
+use crate::etcd::room::Room;
 use crate::etcd::store::Store;
 use margay_client::{EventError, Session};
 use margay_resources::kv::{Changes, Keys, Kv, Listen, Moved, Position};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::sleep;
 
 /// The hub asks this often even if it hears of no change.
@@ -18,14 +20,30 @@ const POLL: Duration = Duration::from_secs(1);
 /// The pause after a failure.
 pub(super) const RETRY: Duration = Duration::from_millis(100);
 
-#[derive(Default)]
+/// The hub gets this much of every value, and asks for the rest only if the key is watched. Otherwise it could not keep
+/// up with writers of long values.
+const VALUE_HEAD_BYTES: u32 = 512;
+
 pub(in crate::etcd) struct Hub {
+    /// Pays for the events that streams have taken.
+    pub(in crate::etcd) room: Room,
+    pub(super) catch_ups: Semaphore,
     ring: Mutex<Ring>,
     bell: Notify,
     moved: Notify,
 }
 
 impl Hub {
+    pub(in crate::etcd) fn new() -> Self {
+        Self {
+            room: Room::new(WATCH_ROOM_BYTES_MAX),
+            catch_ups: Semaphore::new(CATCH_UPS_MAX),
+            ring: Mutex::default(),
+            bell: Notify::new(),
+            moved: Notify::new(),
+        }
+    }
+
     pub(super) fn ring(&self) -> MutexGuard<'_, Ring> {
         self.ring.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -47,14 +65,21 @@ impl Hub {
     /// Runs for ever. Without watchers, it has no session and costs the store nothing.
     pub(in crate::etcd) async fn follow(&self, store: &Store) {
         loop {
+            tokio::select! {
+                biased;
+                // All streams end with it, and no later one may get events of the store before.
+                () = store.replaced() => self.ring().skip_to(0),
+                () = Box::pin(self.follow_one(store)) => {}
+            }
+        }
+    }
+
+    async fn follow_one(&self, store: &Store) {
+        loop {
             while self.watcher_count() == 0 {
                 self.bell.notified().await;
             }
-            let is_done = tokio::select! {
-                result = Box::pin(self.listen(store)) => result.is_ok(),
-                () = store.replaced() => false,
-            };
-            if !is_done {
+            if self.listen(store).await.is_err() {
                 sleep(RETRY).await;
             }
         }
@@ -64,7 +89,7 @@ impl Hub {
     async fn listen(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
         let (_, mut events) = session.call_and_listen(&Listen(true)).await?;
-        self.catch_up(store, &session).await?;
+        self.catch_up(&session).await?;
         loop {
             tokio::select! {
                 biased;
@@ -80,16 +105,19 @@ impl Hub {
                 self.ring().skip_to(0);
                 return Ok(());
             }
-            self.catch_up(store, &session).await?;
+            self.catch_up(&session).await?;
         }
     }
 
-    async fn catch_up(&self, store: &Store, session: &Session<Kv>) -> Result<()> {
+    async fn catch_up(&self, session: &Session<Kv>) -> Result<()> {
+        // No watcher that holds room can stop the hub.
+        let room = Room::new(ANSWER_BYTES_MAX);
         loop {
             let head = self.ring().head();
             let mut query = Changes::new(Keys::From(&[]), Position::after(head));
-            query.has_previous = true;
-            let pulled = pull(session, query, &mut store.room.share()).await;
+            (query.has_previous, query.value_bytes_max) = (true, VALUE_HEAD_BYTES);
+            let is_wanted = |key: &[u8]| self.ring().is_watched(key);
+            let pulled = pull(session, query, &mut room.share(), is_wanted).await;
             let mut ring = self.ring();
             // A first watcher has set the head meanwhile.
             if ring.head() != head {
@@ -109,9 +137,7 @@ impl Hub {
                 }
                 Ok(Pulled::Compacted(revision)) => ring.skip_to(revision - 1),
                 // Most watchers want little of that revision, and can get it by themselves.
-                Err(failure) if failure == TOO_LARGE || failure == TOO_MANY => {
-                    ring.skip_to(head + 1)
-                }
+                Err(failure) if failure == TOO_LARGE => ring.skip_to(head + 1),
                 Err(failure) => return Err(failure),
             }
         }

@@ -4,13 +4,13 @@
 //! only those with the length of some anchor.
 
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A stream, and a watcher's id in it.
 pub(super) type WatcherId = (u64, i64);
 
 #[derive(Default)]
-pub(super) struct Index(BTreeMap<usize, HashMap<Bytes, BTreeSet<WatcherId>>>);
+pub(super) struct Index(BTreeMap<usize, BTreeMap<Bytes, BTreeSet<WatcherId>>>);
 
 impl Index {
     pub(super) fn insert(&mut self, key: &Bytes, range_end: &[u8], watcher: WatcherId) {

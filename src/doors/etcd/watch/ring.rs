@@ -3,11 +3,13 @@
 //! A watcher that is owed nothing has been handed all its events up to the head. Progress is told only of such a one.
 
 use super::index::{Index, WatcherId};
-use super::pull::{DELETE, event_bytes, key_of, revision_of};
+use super::pull::{OMITTED, event_bytes, key_of, revision_of};
+use crate::etcd::failure::TOO_MANY;
 use crate::etcd::limits::{RING_BYTES_MAX, SMALL_BYTES_MAX, WATCHED_BYTES_MAX, WATCHERS_MAX};
 use crate::etcd::protocol::messages::{Event, WatchCreateRequest};
+use crate::etcd::room::Share;
 use crate::etcd::validation::keys;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -26,7 +28,7 @@ pub(super) struct Watcher {
 impl Watcher {
     pub(super) fn wants(&self, event: &Event) -> bool {
         // The number of a filter is that of the kind which it leaves out.
-        !self.request.filters.contains(&event.kind.min(DELETE))
+        !self.request.filters.contains(&event.kind)
             && revision_of(event) >= self.start
             && keys(&self.request.key, &self.request.range_end).contains(key_of(event))
     }
@@ -38,7 +40,7 @@ impl Watcher {
 
 #[derive(Default)]
 struct Stream {
-    watchers: HashMap<i64, Arc<Watcher>>,
+    watchers: BTreeMap<i64, Arc<Watcher>>,
     /// The first revision that may have events which a watcher has not been handed.
     owed: BTreeMap<i64, u64>,
     wake: Arc<Notify>,
@@ -48,8 +50,10 @@ struct Stream {
 pub(super) enum Due {
     /// Its events up to this revision; perhaps none.
     Events(Vec<Event>, u64),
-    /// The ring does not have this revision.
+    /// The ring does not have this revision, or not all its values.
     Behind(u64),
+    /// Its events need this many bytes of the room.
+    NoRoom(usize),
 }
 
 #[derive(Default)]
@@ -59,8 +63,9 @@ pub(super) struct Ring {
     /// The ring has all events from `first` through `head`.
     first: u64,
     head: u64,
-    streams: HashMap<u64, Stream>,
+    streams: BTreeMap<u64, Stream>,
     opened: u64,
+    all: Index,
     /// A watcher leaves it when an event is found for it, so that the further events of a large revision cost nothing.
     index: Index,
     watcher_count: usize,
@@ -74,6 +79,11 @@ impl Ring {
 
     pub(super) const fn watcher_count(&self) -> usize {
         self.watcher_count
+    }
+
+    /// Whether a watcher may want events of this key.
+    pub(super) fn is_watched(&self, key: &[u8]) -> bool {
+        self.all.near(key).next().is_some()
     }
 
     /// Returns the number of a new stream, and what wakes it when it is owed something.
@@ -127,11 +137,13 @@ impl Ring {
         }
         self.watcher_count += 1;
         self.watched_bytes += watcher.bytes();
-        self.index.insert(
-            &watcher.request.key,
-            &watcher.request.range_end,
-            (stream, id),
-        );
+        for index in [&mut self.all, &mut self.index] {
+            index.insert(
+                &watcher.request.key,
+                &watcher.request.range_end,
+                (stream, id),
+            );
+        }
         let stream = self.streams.entry(stream).or_default();
         if watcher.start <= self.head {
             stream.owed.insert(id, watcher.start);
@@ -146,11 +158,13 @@ impl Ring {
             it.watchers.remove(&id)
         });
         let Some(watcher) = found else { return false };
-        self.index.remove(
-            &watcher.request.key,
-            &watcher.request.range_end,
-            (stream, id),
-        );
+        for index in [&mut self.all, &mut self.index] {
+            index.remove(
+                &watcher.request.key,
+                &watcher.request.range_end,
+                (stream, id),
+            );
+        }
         self.watcher_count -= 1;
         self.watched_bytes -= watcher.bytes();
         true
@@ -203,7 +217,13 @@ impl Ring {
     }
 
     /// What is due to the next watcher after the one with the id `last`, so that all get their turn.
-    pub(super) fn take_due(&mut self, stream: u64, last: i64) -> Option<(i64, Arc<Watcher>, Due)> {
+    /// `share` pays for it.
+    pub(super) fn take_due(
+        &mut self,
+        stream: u64,
+        last: i64,
+        share: &mut Share,
+    ) -> Option<(i64, Arc<Watcher>, Due)> {
         let found = self.streams.get(&stream)?;
         let (&id, &from) = found
             .owed
@@ -226,12 +246,19 @@ impl Ring {
             }
             revision = revision_of(event);
             if watcher.wants(event) {
-                let mut event = event.clone();
-                event.prev_kv.take_if(|_| !watcher.request.prev_kv);
-                bytes += prost::Message::encoded_len(&event);
+                bytes += event_bytes(event);
                 events.push(event);
             }
         }
+        if events.iter().any(|it| it.kind == OMITTED) {
+            return Some((id, watcher, Due::Behind(from)));
+        }
+        match share.resize(bytes) {
+            Ok(()) => {}
+            Err(failure) if failure == TOO_MANY => return Some((id, watcher, Due::NoRoom(bytes))),
+            Err(_) => return Some((id, watcher, Due::Behind(from))),
+        }
+        let events = events.into_iter().cloned().collect();
         self.hand_over((stream, id), through);
         Some((id, watcher, Due::Events(events, through)))
     }
@@ -258,6 +285,7 @@ impl Ring {
 mod tests {
     use super::*;
     use crate::etcd::protocol::messages::KeyValue;
+    use crate::etcd::room::Room;
     use bytes::Bytes;
 
     fn watcher(key: &'static str, start: u64) -> Watcher {
@@ -270,6 +298,10 @@ mod tests {
             start,
             compacted: 0,
         }
+    }
+
+    fn take(ring: &mut Ring, stream: u64) -> Option<(i64, Arc<Watcher>, Due)> {
+        ring.take_due(stream, 0, &mut Room::new(usize::MAX).share())
     }
 
     fn put(ring: &mut Ring, key: &'static str, value: &Bytes) {
@@ -296,7 +328,7 @@ mod tests {
         }
         for revision in 2..100 {
             put(&mut ring, "a", &value);
-            let due = ring.take_due(reader, 0);
+            let due = take(&mut ring, reader);
             let Some((0, _, Due::Events(all, through))) = due else {
                 panic!("no events are due")
             };
@@ -304,13 +336,13 @@ mod tests {
             assert!(ring.bytes <= RING_BYTES_MAX && !ring.is_owed((reader, 0)));
         }
         assert!(matches!(
-            ring.take_due(deaf, 0),
+            take(&mut ring, deaf),
             Some((0, _, Due::Behind(2)))
         ));
-        assert!(ring.take_due(other, 0).is_none());
+        assert!(take(&mut ring, other).is_none());
         ring.skip_to(200);
         assert!(matches!(
-            ring.take_due(other, 0),
+            take(&mut ring, other),
             Some((0, _, Due::Behind(100)))
         ));
     }
@@ -324,9 +356,25 @@ mod tests {
             put(&mut ring, "a", &value);
             assert_eq!(ring.index.near(b"a").count(), 0);
             put(&mut ring, "a", &value);
-            let due = ring.take_due(stream, 0);
+            let due = take(&mut ring, stream);
             assert!(matches!(due, Some((0, _, Due::Events(all, _))) if all.len() == 2));
         }
+    }
+
+    #[test]
+    fn events_stay_owed_while_they_lack_room_or_their_values() {
+        let mut ring = Ring::default();
+        let stream = ring.open().0;
+        assert!(ring.add((stream, 0), watcher("a", 2), 1));
+        put(&mut ring, "a", &vec![0; 1 << 20].into());
+        assert!(ring.is_watched(b"a") && !ring.is_watched(b"b"));
+        let due = ring.take_due(stream, 0, &mut Room::new(0).share());
+        assert!(matches!(due, Some((0, _, Due::NoRoom(bytes))) if bytes > 1 << 20));
+        ring.events[0].kind = OMITTED;
+        assert!(matches!(
+            take(&mut ring, stream),
+            Some((0, _, Due::Behind(2)))
+        ));
     }
 
     #[test]

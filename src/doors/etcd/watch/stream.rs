@@ -11,15 +11,16 @@ use crate::etcd::limits::WRITE_BYTES_MAX;
 use crate::etcd::protocol::messages::{Event, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::etcd::protocol::{Inlet, Outlet};
 use crate::etcd::range::positive;
+use crate::etcd::room::Share;
 use crate::etcd::store::Store;
 use crate::etcd::validation::keys;
 use bytes::Bytes;
 use margay_resources::kv::{Changes, Position, Standing};
-use prost::Message;
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 /// The id in a response that is for no single watcher.
@@ -44,7 +45,7 @@ pub(in crate::etcd) async fn serve(
         last_served: 0,
         revision: 0,
         progress_wanted: VecDeque::new(),
-        busy: HashSet::new(),
+        busy: BTreeSet::new(),
     };
     tokio::select! {
         biased;
@@ -66,7 +67,7 @@ struct Stream<'a> {
     /// put off the answer to an old one.
     progress_wanted: VecDeque<u64>,
     /// The watchers that have got events since the last periodic progress.
-    busy: HashSet<i64>,
+    busy: BTreeSet<i64>,
 }
 
 impl Drop for Stream<'_> {
@@ -231,34 +232,54 @@ impl Stream<'_> {
 
     /// Serves one watcher, and returns whether any was owed something.
     async fn serve_next(&mut self) -> Result<bool> {
-        let Some((id, watcher, due)) = self.hub.ring().take_due(self.number, self.last_served)
-        else {
-            return Ok(false);
-        };
-        self.last_served = id;
-        match due {
-            Due::Events(events, through) => {
-                let mut share = self.store.room.share();
-                while share.resize(events.iter().map(Message::encoded_len).sum()) == Err(TOO_MANY) {
-                    sleep(RETRY).await;
+        let (hub, mut share) = (self.hub, self.hub.room.share());
+        loop {
+            let due = hub
+                .ring()
+                .take_due(self.number, self.last_served, &mut share);
+            let Some((id, watcher, due)) = due else {
+                return Ok(false);
+            };
+            match due {
+                Due::NoRoom(bytes) => {
+                    share.resize(0)?;
+                    while share.resize(bytes).is_err() {
+                        sleep(RETRY).await;
+                    }
+                    continue;
                 }
-                self.deliver(id, &watcher, events, through).await?;
+                Due::Events(events, through) => {
+                    let is_far = events.is_empty() && through < hub.ring().head();
+                    self.deliver(id, &watcher, events, through).await?;
+                    if is_far {
+                        let _turn = hub.catch_ups.acquire().await;
+                        yield_now().await;
+                    }
+                }
+                Due::Behind(from) => Box::pin(self.fetch(id, &watcher, from, share)).await?,
             }
-            Due::Behind(from) => Box::pin(self.fetch(id, &watcher, from)).await?,
+            self.last_served = id;
+            return Ok(true);
         }
-        Ok(true)
     }
 
     /// Serves a watcher from the store.
-    async fn fetch(&mut self, id: i64, watcher: &Watcher, from: u64) -> Result<()> {
+    async fn fetch(
+        &mut self,
+        id: i64,
+        watcher: &Watcher,
+        from: u64,
+        mut share: Share,
+    ) -> Result<()> {
         let (request, sessions) = (&watcher.request, self.store.sessions());
         let mut query = Changes::new(
             keys(&request.key, &request.range_end),
             Position::new(from, 0),
         );
         (query.through, query.has_previous) = (self.hub.ring().head(), request.prev_kv);
-        let (turn, mut share) = (self.store.scans.acquire().await, self.store.room.share());
-        let pulled = pull(&sessions.reads, query, &mut share).await;
+        share.resize(0)?;
+        let turn = self.hub.catch_ups.acquire().await;
+        let pulled = pull(&sessions.reads, query, &mut share, |_| true).await;
         drop(turn);
         match pulled {
             Ok(Pulled::Events {
@@ -294,7 +315,7 @@ impl Stream<'_> {
     ) -> Result<()> {
         let (mut response, mut bytes) = (self.response(id, through), 0);
         for mut event in events {
-            if revision_of(&event) <= watcher.compacted {
+            if !watcher.request.prev_kv || revision_of(&event) <= watcher.compacted {
                 event.prev_kv = None;
             }
             bytes += event_bytes(&event);

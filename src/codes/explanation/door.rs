@@ -25,10 +25,12 @@ pub(super) const DOOR_NOT_LISTENING: Explanation = Explanation {
 
 pub(super) const DOOR_WITHOUT_STORE: Explanation = Explanation {
     meaning: "The door for the clients of etcd needs a keyspace of one group with the ready machine `kv`. Either the \
-              keyspace that was named is of another kind, or the cluster does not offer that machine.",
+              keyspace that was named is of another kind, or it is missing and may not be created, or the cluster \
+              does not offer that machine.",
     danger: "None for the data. The clients of this door are not served.",
     done: "Refused to start. Nothing was changed.",
-    remedy: "If the keyspace is of another kind, give `--keyspace` a new name: the door creates it. If the machine is \
+    remedy: "If the keyspace is of another kind, give `--keyspace` a new name: the door creates it. If it is \
+             missing, restore or create it. If the machine is \
              missing, start a binary with the ready machines on all nodes, and run `margay upgrade finalize`.",
     avoid: "Do not delete the keyspace to free its name before you know who uses it.",
     concerns: &[

@@ -11,6 +11,7 @@ pub(super) type Result<T> = std::result::Result<T, Failure>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Code {
     Canceled = 1,
+    Unknown = 2,
     InvalidArgument = 3,
     NotFound = 5,
     ResourceExhausted = 8,
@@ -27,6 +28,7 @@ impl Code {
                 StatusCode::BAD_REQUEST
             }
             Self::Canceled => StatusCode::REQUEST_TIMEOUT,
+            Self::Unknown => StatusCode::INTERNAL_SERVER_ERROR,
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
             Self::Unimplemented => StatusCode::NOT_IMPLEMENTED,
@@ -69,6 +71,7 @@ known! {
     TOO_MANY: ResourceExhausted, "too many requests";
     NO_LEADER: Unavailable, "no leader";
     TIMED_OUT: Unavailable, "request timed out";
+    REPLACED: Unavailable, "the keyspace was replaced";
     GONE: Canceled, "request canceled";
 }
 

@@ -26,11 +26,15 @@ pub(super) const ROOM_BYTES_MAX: usize = 1 << 30;
 /// The same for events on their way to watchers. Without room, a watcher waits.
 pub(super) const WATCH_ROOM_BYTES_MAX: usize = 512 << 20;
 
-/// A client that takes this long for a request, or for the next piece of a large answer, loses its stream.
+/// A client that takes this long for a request, or for the next piece of a large answer, loses its stream. A stream of
+/// messages may take any time.
 pub(super) const STALL: Duration = Duration::from_secs(30);
 
-/// The same while another client lacks the room that it holds.
+/// The time for such a piece, also of a stream, while another client lacks the room that it holds.
 pub(super) const CROWDED_STALL: Duration = Duration::from_secs(1);
+
+/// A connection that has no call for this long is closed, unless it speaks HTTP/2.
+pub(super) const IDLE: Duration = Duration::from_secs(300);
 
 /// Further connections wait in the kernel's queue.
 pub(super) const CONNECTIONS_MAX: usize = 16_384;
@@ -38,8 +42,8 @@ pub(super) const CONNECTIONS_MAX: usize = 16_384;
 /// Streams of one HTTP/2 connection. Its client waits before it opens more.
 pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;
 
-/// Calls under way, of each of three kinds: single requests, watch streams, and all that renews a lease. More get
-/// `too many requests`.
+/// Calls under way, of each of three kinds: single requests, all that waits for changes, and all that renews a lease.
+/// More get `too many requests`.
 pub(super) const CALLS_MAX: usize = 16_384;
 
 /// Watchers of a door. More are created and cancelled at once.

@@ -2,7 +2,7 @@
 
 use super::failure::{Code, Failure, NO_AUTHENTICATION, NO_LEADER, Result};
 use super::protocol::messages::{
-    AlarmRequest, Empty, HeaderResponse, Member, MemberListResponse, StatusResponse,
+    AlarmRequest, Empty, HeaderResponse, HealthResponse, Member, MemberListResponse, StatusResponse,
 };
 use super::room::Share;
 use super::store::{Store, member_id};
@@ -78,6 +78,13 @@ pub(super) async fn nothing(store: &Store, _: Empty, _: &mut Share) -> Result<He
     Ok(HeaderResponse { header })
 }
 
+/// The answer of gRPC's own health service. As from etcd, it speaks of the process alone.
+pub(super) const SERVING: HealthResponse = HealthResponse { status: 1 };
+
+pub(super) async fn check(_: &Store, _: Empty, _: &mut Share) -> Result<HealthResponse> {
+    Ok(SERVING)
+}
+
 /// The failure for a path that the door does not serve.
 pub(super) fn not_offered(path: &str) -> Failure {
     let path = path.to_ascii_lowercase();
@@ -92,8 +99,6 @@ pub(super) fn not_offered(path: &str) -> Failure {
         ("hash", "`margay group show` compares the replicas"),
         ("leader", "use `margay group transfer`"),
         ("downgrade", "use `margay upgrade`"),
-        ("lock", "use the locks of your client library"),
-        ("election", "use the elections of your client library"),
     ];
     let hint = hints.iter().find(|(word, _)| path.contains(word));
     let hint = hint.map_or("see \"Coming from etcd\" in its manual", |(_, hint)| hint);

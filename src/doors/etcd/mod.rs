@@ -3,17 +3,19 @@
 //! ```text
 //!   server ── routes ──┬── txn, range ──────┐
 //!                │     ├── lease ───────────┼── store: three clients, for writes, renewals and reads
-//!            protocol  ├── watch ── hub ────┤
+//!            protocol  ├── watch, election ─┤
 //!                      └── maintenance ─────┘
 //! ```
 //!
 //! Watches have one thread, and all else another. Several doors can serve one keyspace, and any of them may be killed.
 
+mod election;
 mod failure;
 mod lease;
 mod limits;
 mod maintenance;
 mod metrics;
+mod probes;
 mod protocol;
 mod range;
 mod room;

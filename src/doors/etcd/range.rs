@@ -13,7 +13,7 @@ use std::cmp::Ordering;
 
 const BY_KEY: i32 = 0;
 const BY_VERSION: i32 = 1;
-const BY_CREATION: i32 = 2;
+pub(super) const BY_CREATION: i32 = 2;
 const BY_VALUE: i32 = 4;
 const DESCENDING: i32 = 2;
 

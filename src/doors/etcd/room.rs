@@ -1,11 +1,10 @@
 //! The memory that large requests and answers share.
 
 use super::failure::{Result, TOO_LARGE, TOO_MANY};
-use super::limits::{ANSWER_BYTES_MAX, CROWDED_STALL, SMALL_BYTES_MAX, STALL};
+use super::limits::{ANSWER_BYTES_MAX, SMALL_BYTES_MAX};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
 
 #[derive(Clone, Debug)]
 pub(super) struct Room(Arc<Shared>);
@@ -26,13 +25,9 @@ impl Room {
         }))
     }
 
-    /// Waits until a client has had the time to take so many pieces of an answer. That is short once others lack room.
-    pub(super) async fn patience(&self, pieces: u32) {
-        let crowded = async {
-            sleep(CROWDED_STALL * pieces).await;
-            self.0.refused.notified().await;
-        };
-        let _ = timeout(STALL * pieces, crowded).await;
+    /// Waits until somebody lacks room.
+    pub(super) async fn wanted(&self) {
+        self.0.refused.notified().await;
     }
 
     pub(super) fn share(&self) -> Share {

@@ -1,27 +1,26 @@
 //! Which path leads to which call, and how many calls there may be.
 
-use super::failure::{Failure, NO_LEADER, Result, TIMED_OUT, TOO_MANY};
+use super::failure::{Failure, GONE, NO_LEADER, REPLACED, Result, TIMED_OUT, TOO_MANY};
 use super::lease::{self, Renewal};
 use super::limits::{CALLS_MAX, STALL};
-use super::maintenance::{self, VERSION};
+use super::maintenance::{self, SERVING};
 use super::metrics::{self, Metrics};
-use super::protocol::messages::Empty;
+use super::protocol::messages::{CampaignResponse, Empty, LockResponse};
 use super::protocol::{self, Body, Dialect, Inlet, Message, Outlet};
 use super::room::Share;
 use super::store::Store;
 use super::watch::{self, Hub};
-use super::{range, txn};
+use super::{election, probes, range, txn};
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, ORIGIN};
 use hyper::{Method, Request, Response, StatusCode};
 use margay_client::clock::now_ns;
-use serde_json::json;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>>> + Send>>;
@@ -32,6 +31,8 @@ enum Streamed {
     Range,
     Watch,
     KeepAlive,
+    Observe,
+    Health,
 }
 
 /// Everything that serves calls.
@@ -88,7 +89,12 @@ impl Routes {
         let (head, body) = request.into_parts();
         let text = |name: &str| head.headers.get(name).and_then(|it| it.to_str().ok());
         if head.method != Method::POST {
-            return self.page(head.uri.path());
+            return match head.uri.path() {
+                "/metrics" => {
+                    protocol::plain(StatusCode::OK, metrics::CONTENT_TYPE, self.metrics_text())
+                }
+                _ => probes::answer(&head.uri, self.store.standing().is_some()),
+            };
         }
         // Else any page that is open in a browser on this host could write to a door on loopback.
         if head.headers.contains_key(ORIGIN) {
@@ -121,46 +127,6 @@ impl Routes {
         })
     }
 
-    fn page(&self, path: &str) -> Response<Body> {
-        let has_leader = self.store.standing().is_some();
-        let health = if has_leader {
-            StatusCode::OK
-        } else {
-            StatusCode::SERVICE_UNAVAILABLE
-        };
-        let reason = if has_leader { "" } else { "RAFT NO LEADER" };
-        let (status, json) = match path {
-            "/version" => (
-                StatusCode::OK,
-                json!({"etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION}),
-            ),
-            "/health" => (
-                health,
-                json!({"health": has_leader.to_string(), "reason": reason}),
-            ),
-            "/livez" => return protocol::plain(StatusCode::OK, "text/plain", "ok\n"),
-            "/readyz" => {
-                return protocol::plain(
-                    health,
-                    "text/plain",
-                    if has_leader { "ok\n" } else { "no leader\n" },
-                );
-            }
-            "/metrics" => {
-                return protocol::plain(StatusCode::OK, metrics::CONTENT_TYPE, self.metrics_text());
-            }
-            _ if path.starts_with("/v3/") => (
-                StatusCode::METHOD_NOT_ALLOWED,
-                json!({"code": 12, "message": "use POST"}),
-            ),
-            _ => (
-                StatusCode::NOT_FOUND,
-                json!({"code": 5, "message": "Not Found"}),
-            ),
-        };
-        protocol::plain(status, "application/json", json.to_string())
-    }
-
     fn metrics_text(&self) -> String {
         let used = |calls: &Semaphore| CALLS_MAX - calls.available_permits();
         let buffered = self.store.room.used_bytes() + self.hub.room.used_bytes();
@@ -172,7 +138,7 @@ impl Routes {
             ),
             (
                 "watch_streams",
-                "Open watch streams",
+                "Open watch streams, and calls that wait for a lock or an election",
                 used(&self.watch_streams),
             ),
             (
@@ -197,7 +163,14 @@ impl Routes {
 
 impl Call {
     fn route(self, path: &str) -> Answer {
-        let prefixes = ["/etcdserverpb.", "/v3/", "/v3beta/"];
+        let prefixes = [
+            "/etcdserverpb.",
+            "/v3lockpb.",
+            "/v3electionpb.",
+            "/grpc.health.v1.",
+            "/v3/",
+            "/v3beta/",
+        ];
         let name = prefixes.iter().find_map(|it| path.strip_prefix(it));
         match name.unwrap_or_default() {
             "KV/Range" | "kv/range" => Box::pin(self.single("Range", range::range)),
@@ -220,6 +193,23 @@ impl Call {
             "Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases" => {
                 Box::pin(self.single("LeaseLeases", lease::leases))
             }
+            "Lock/Lock" | "lock/lock" => Box::pin(self.campaign::<LockResponse>()),
+            "Lock/Unlock" | "lock/unlock" => Box::pin(self.single("Unlock", election::unlock)),
+            "Election/Campaign" | "election/campaign" => {
+                Box::pin(self.campaign::<CampaignResponse>())
+            }
+            "Election/Proclaim" | "election/proclaim" => {
+                Box::pin(self.single("Proclaim", election::proclaim))
+            }
+            "Election/Resign" | "election/resign" => {
+                Box::pin(self.single("Resign", election::resign))
+            }
+            "Election/Leader" | "election/leader" => {
+                Box::pin(self.single("Leader", election::leader))
+            }
+            "Election/Observe" | "election/observe" => self.stream(Streamed::Observe),
+            "Health/Check" => Box::pin(self.single("Check", maintenance::check)),
+            "Health/Watch" => self.stream(Streamed::Health),
             "Cluster/MemberList" | "cluster/member/list" => Box::pin(self.members()),
             "Maintenance/Status" | "maintenance/status" => {
                 Box::pin(self.single("Status", maintenance::status))
@@ -268,12 +258,32 @@ impl Call {
         ))
     }
 
+    /// It may wait for long, so it counts as a watch. Its task outlives the call, to tidy up after a client that goes.
+    async fn campaign<A: Message + From<CampaignResponse>>(mut self) -> Result<Response<Body>> {
+        let routes = Arc::clone(&self.routes);
+        let place = Arc::clone(&routes.watch_streams).try_acquire_owned();
+        let (place, request) = (place.map_err(|_| TOO_MANY)?, self.request().await?);
+        let (mut sender, answer) = oneshot::channel();
+        self.routes.watching.spawn(async move {
+            let led = election::campaign(&routes.store, &routes.hub, request, sender.closed());
+            let led = Box::pin(led).await;
+            let _ = sender.send(led);
+            drop(place);
+        });
+        let answer = A::from(answer.await.unwrap_or(Err(GONE))?);
+        Ok(protocol::answer(
+            self.dialect,
+            answer,
+            self.routes.store.room.share(),
+        ))
+    }
+
     fn stream(mut self, kind: Streamed) -> Answer {
         Box::pin(async move {
             let routes = Arc::clone(&self.routes);
             let (calls, room, thread) = match kind {
                 Streamed::Range => (&routes.requests, &routes.store.room, Handle::current()),
-                Streamed::Watch => (
+                Streamed::Watch | Streamed::Observe | Streamed::Health => (
                     &routes.watch_streams,
                     &routes.hub.room,
                     routes.watching.clone(),
@@ -291,6 +301,7 @@ impl Call {
                 let (closed, needs_leader) = (outlet.closed(), self.needs_leader);
                 let result: Result<()> = tokio::select! {
                     biased;
+                    () = routes.store.replaced() => Err(REPLACED),
                     result = Box::pin(self.serve(kind, &mut outlet)) => result,
                     () = closed => return,
                     () = routes.store.leader_lost(), if needs_leader => Err(NO_LEADER),
@@ -314,6 +325,14 @@ impl Call {
                 lease::keep_alive(store, &routes.renewals, &mut self.inlet, outlet).await
             }
             Streamed::Watch => watch::serve(store, &routes.hub, &mut self.inlet, outlet).await,
+            Streamed::Observe => {
+                election::observe(store, &routes.hub, self.request().await?, outlet).await
+            }
+            Streamed::Health => {
+                self.request::<Empty>().await?;
+                outlet.send(SERVING).await?;
+                std::future::pending().await
+            }
         }
     }
 }

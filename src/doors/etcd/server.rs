@@ -2,7 +2,7 @@
 
 use super::lease;
 use super::limits::{
-    CONNECTION_STREAMS_MAX, CONNECTIONS_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL,
+    CONNECTION_STREAMS_MAX, CONNECTIONS_MAX, IDLE, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL,
 };
 use super::protocol::Lenient;
 use super::routes::{Connection, Routes};
@@ -103,7 +103,7 @@ async fn accept(listener: TcpListener, routes: Arc<Routes>) {
     builder
         .http1()
         .timer(TokioTimer::new())
-        .header_read_timeout(10 * STALL)
+        .header_read_timeout(IDLE)
         .max_buf_size(2 * SMALL_BYTES_MAX);
     let window_bytes = u32::try_from(MESSAGE_BYTES_MAX / 2).expect("it is small");
     builder
@@ -144,7 +144,7 @@ async fn converse(builder: &Builder<TokioExecutor>, socket: TcpStream, routes: A
     let _ = socket.set_nodelay(true);
     // Neither protocol times a connection before it is known which one it speaks.
     let mut first = [0];
-    if timeout(STALL, socket.peek(&mut first)).await.is_err() {
+    if timeout(IDLE, socket.peek(&mut first)).await.is_err() {
         return;
     }
     let Ok(own_address) = socket.local_addr() else {

@@ -382,6 +382,7 @@ fn read_both(store: &Store, model: &Model, random: &mut Random) {
         from: position,
         through: revision + random.below(20),
         has_previous: true,
+        value_bytes_max: u32::MAX,
     };
     let wanted = position..Position::after(query.through);
     let changes = model.log.iter().map(|it| it.0);

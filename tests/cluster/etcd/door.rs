@@ -60,16 +60,21 @@ impl Door {
     }
 
     /// Posts to a path below `/v3/`. Each of the further `headers` has its line end.
-    pub(super) fn post(&self, path: &str, headers: &str, body: &str) -> Response {
+    pub(super) fn send(&self, path: &str, headers: &str, body: &str) -> TcpStream {
         let mut socket = TcpStream::connect(&self.http.address).expect("it listens");
         socket.set_read_timeout(Some(PATIENCE)).expect("it is open");
         // With this version, a stream comes without chunks.
         let head = format!("POST /v3/{path} HTTP/1.0\r\nContent-Length: {}", body.len());
         let request = format!("{head}\r\n{headers}\r\n{body}");
         socket.write_all(request.as_bytes()).expect("it reads");
+        socket
+    }
+
+    /// The same, and waits for the head of the response.
+    pub(super) fn post(&self, path: &str, headers: &str, body: &str) -> Response {
         let mut response = Response {
             status: 0,
-            reader: BufReader::new(socket),
+            reader: BufReader::new(self.send(path, headers, body)),
         };
         let first = response.line().expect("it answers");
         response.status = first[9..12].parse().expect("it has a status");

@@ -117,9 +117,14 @@ impl Grpc {
         Self { requests, runtime }
     }
 
-    /// Begins a call, such as `Watch/Watch`.
+    /// Begins a call, such as `Watch/Watch`. That of another package is given by its path.
     pub(super) fn open(&self, method: &str) -> Stream<'_> {
-        let request = Request::post(format!("http://localhost/etcdserverpb.{method}"))
+        let package = if method.starts_with('/') {
+            ""
+        } else {
+            "/etcdserverpb."
+        };
+        let request = Request::post(format!("http://localhost{package}{method}"))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(());

@@ -3,6 +3,7 @@
 //! * `door` — the process, and a client of its JSON.
 //! * `grpc` — a client of its gRPC, which shares no code with the door.
 //! * `calls` — keys, leases and refusals, and the door of `dev`.
+//! * `elections` — the services for locks and elections.
 //! * `watches` — watchers that are behind, idle, or do not read.
 //! * `outages` — killed leaders and doors, a lost quorum, and a restore.
 
@@ -10,5 +11,6 @@ mod door;
 mod grpc;
 
 mod calls;
+mod elections;
 mod outages;
 mod watches;

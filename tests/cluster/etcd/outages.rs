@@ -1,6 +1,7 @@
 //! Doors and their watchers while nodes, doors and the keyspace go and come back.
 
 use super::door::{Door, base64, changed_at, cluster, number, revision};
+use super::grpc::{Grpc, Message};
 use crate::harness::{PATIENCE, eventually, text};
 use margay_client::operator;
 use serde_json::{Value, json};
@@ -69,7 +70,12 @@ fn a_door_says_when_there_is_no_quorum_and_serves_again_with_one() {
 
     cluster.nodes[1..].iter_mut().for_each(|node| node.kill());
     door.http.says("/health", 503, r#""health":"false""#);
+    door.http
+        .says("/readyz/linearizable_read", 503, "no leader");
     door.http.says("/livez", 200, "ok");
+    door.http.says("/health?serializable=true", 200, "true");
+    let probed = Grpc::connect(&door).call("/grpc.health.v1.Health/Check", &Message::default());
+    assert_eq!(probed.unwrap().number(1), 1);
     let no_leader = json!({"code": 14, "message": "etcdserver: no leader"});
     assert_eq!(impatient.message()["error"], no_leader);
     assert_eq!(impatient.line(), None);

@@ -32,11 +32,18 @@ pub(super) fn is_name_of(given: &str, field: &str) -> bool {
 }
 
 fn number<T: std::str::FromStr>(value: &Value) -> Result<T, String> {
-    let parsed = match value.as_str() {
-        Some(text) => text.parse(),
-        None => value.to_string().parse(),
-    };
-    parsed.map_err(|_| "expected a whole number".to_owned())
+    let text = value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned);
+    // Some encoders write every number as a float, with 14 digits. A longer one may have been rounded.
+    let float = || text.parse::<f64>().ok().filter(|it| it.abs() < 1e14);
+    let whole = text
+        .parse()
+        .ok()
+        .or_else(|| float()?.to_string().parse().ok());
+    whole.ok_or_else(|| {
+        "expected a whole number; write one of more than 14 digits in full".to_owned()
+    })
 }
 
 macro_rules! wide_numbers {

@@ -203,6 +203,42 @@ messages! {
         1 header: Option<ResponseHeader> = (message, optional);
         2 leases: Vec<LeaseId> = (message, repeated);
     }
+    CampaignRequest {
+        1 name: Bytes = (bytes = "bytes");
+        2 lease: i64 = (int64);
+        3 value: Bytes = (bytes = "bytes");
+    }
+    CampaignResponse {
+        1 header: Option<ResponseHeader> = (message, optional);
+        2 leader: Option<LeaderKey> = (message, optional);
+    }
+    LeaderKey {
+        1 name: Bytes = (bytes = "bytes");
+        2 key: Bytes = (bytes = "bytes");
+        3 rev: i64 = (int64);
+        4 lease: i64 = (int64);
+    }
+    ProclaimRequest {
+        1 leader: Option<LeaderKey> = (message, optional);
+        2 value: Bytes = (bytes = "bytes");
+    }
+    LeaderRequest {
+        1 name: Bytes = (bytes = "bytes");
+    }
+    LeaderResponse {
+        1 header: Option<ResponseHeader> = (message, optional);
+        2 kv: Option<KeyValue> = (message, optional);
+    }
+    LockResponse {
+        1 header: Option<ResponseHeader> = (message, optional);
+        2 key: Bytes = (bytes = "bytes");
+    }
+    UnlockRequest {
+        1 key: Bytes = (bytes = "bytes");
+    }
+    HealthResponse {
+        1 status: i32 = (int32);
+    }
     Member {
         1 id as "ID": u64 = (uint64);
         2 name: String = (string);
@@ -246,6 +282,12 @@ mod tests {
             json!({"key": "YQ==", "range_end": "+/8=", "limit": "7", "sort_order": "DESCEND"});
         assert_eq!(RangeRequest::read(&given).unwrap().write(), written);
         assert_eq!(RangeRequest::read(&written).unwrap().write(), written);
+        let ttl = |ttl| {
+            LeaseGrantRequest::read(&json!({"TTL": ttl}))
+                .map(|it| it.ttl)
+                .ok()
+        };
+        assert_eq!([60.0, 60.5, 2e14].map(ttl), [Some(60), None, None]);
         let wrong = TxnRequest::read(&json!({"compare": [{"result": "SAME"}]}));
         assert!(
             wrong

@@ -5,7 +5,7 @@
 
 use super::{Dialect, Message, PREFIX_BYTES};
 use crate::etcd::failure::{Failure, GONE, Result};
-use crate::etcd::limits::{SMALL_BYTES_MAX, STALL};
+use crate::etcd::limits::{CROWDED_STALL, SMALL_BYTES_MAX, STALL};
 use crate::etcd::room::{Room, Share};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
@@ -19,7 +19,7 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 const GRPC: &str = "application/grpc";
 const JSON: &str = "application/json";
@@ -224,11 +224,17 @@ impl Outlet {
         .await
     }
 
+    /// Gives the client the time for so many pieces.
     async fn patiently(&self, pieces: u32, sent: impl Future<Output = Result<()>>) -> Result<()> {
+        let crowded = async {
+            sleep(CROWDED_STALL * pieces).await;
+            self.room.wanted().await;
+        };
         tokio::select! {
             biased;
             result = sent => result,
-            () = self.room.patience(pieces) => Err(GONE),
+            () = crowded => Err(GONE),
+            () = sleep(STALL), if self.hang_up.is_none() => Err(GONE),
         }
     }
 
@@ -305,10 +311,8 @@ fn trailers(failure: Option<&Failure>) -> HeaderMap {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::limits::CROWDED_STALL;
     use crate::etcd::protocol::messages::KeyValue;
     use http_body_util::BodyExt;
-    use tokio::time::sleep;
 
     /// A room, and a message with the share that fills it.
     fn large() -> (Room, KeyValue, Share) {
@@ -344,7 +348,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_keeps_a_whole_message_is_closed() {
+    async fn a_connection_that_keeps_a_whole_message_is_closed_when_the_room_is_wanted() {
         let ((room, message, _), hang_up) = (large(), Arc::new(Notify::new()));
         let (mut outlet, mut response) = stream(Dialect::Json, &room, Arc::clone(&hang_up));
         let written = async { drop(response.body_mut().frame().await) };
@@ -353,7 +357,10 @@ mod tests {
             Ok(())
         );
         assert!(timeout(STALL, hang_up.notified()).await.is_err());
-        let (sent, _kept) = tokio::join!(outlet.send(message), response.body_mut().frame());
+        let (mut sent, body) = (Box::pin(outlet.send(message)), response.body_mut());
+        let (waited, _kept) = tokio::join!(timeout(10 * STALL, &mut sent), body.frame());
+        assert!(waited.is_err() && room.share().grow(1 << 20).is_err());
+        let sent = sent.await;
         assert_eq!(sent, Err(GONE));
         assert!(timeout(STALL, hang_up.notified()).await.is_ok());
     }

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 const POLL: Duration = Duration::from_secs(1);
 
 /// The pause after a failure.
-pub(super) const RETRY: Duration = Duration::from_millis(100);
+pub(in crate::etcd) const RETRY: Duration = Duration::from_millis(100);
 
 /// The hub gets this much of every value, and asks for the rest only if the key is watched. Otherwise it could not keep
 /// up with writers of long values.

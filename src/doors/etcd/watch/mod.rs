@@ -13,6 +13,8 @@ mod index;
 mod pull;
 mod ring;
 mod stream;
+mod wait;
 
-pub(super) use hub::Hub;
+pub(super) use hub::{Hub, RETRY};
 pub(super) use stream::serve;
+pub(super) use wait::next_change;

@@ -6,7 +6,7 @@
 use super::hub::{Hub, RETRY};
 use super::pull::{Pulled, event_bytes, pull, revision_of};
 use super::ring::{Due, Watcher};
-use crate::etcd::failure::{COMPACTED, Code, Failure, Result, TOO_LARGE, TOO_MANY};
+use crate::etcd::failure::{COMPACTED, Result, TOO_LARGE, TOO_MANY};
 use crate::etcd::limits::WRITE_BYTES_MAX;
 use crate::etcd::protocol::messages::{Event, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::etcd::protocol::{Inlet, Outlet};
@@ -47,11 +47,7 @@ pub(in crate::etcd) async fn serve(
         progress_wanted: VecDeque::new(),
         busy: BTreeSet::new(),
     };
-    tokio::select! {
-        biased;
-        () = store.replaced() => Err(Failure::new(Code::Unavailable, "the keyspace was replaced")),
-        result = stream.run(inlet, &wake) => result,
-    }
+    stream.run(inlet, &wake).await
 }
 
 struct Stream<'a> {

@@ -1,0 +1,252 @@
+//! The services for locks and elections. A lock is an election without a value.
+//!
+//! Each candidate has the key `NAME/LEASE`, which ends with its lease. The oldest key leads. Libraries that do this by
+//! themselves use the same keys, so both kinds of client can share a lock.
+
+use super::failure::{COMPACTED, Code, Failure, GONE, REPLACED, Result};
+use super::protocol::Outlet;
+use super::protocol::messages::{
+    CampaignRequest, CampaignResponse, DeleteRangeRequest, HeaderResponse, KeyValue, LeaderKey,
+    LeaderRequest, LeaderResponse, LockResponse, ProclaimRequest, PutRequest, RangeRequest,
+    RangeResponse, UnlockRequest,
+};
+use super::range::{BY_CREATION, range};
+use super::room::Share;
+use super::store::Store;
+use super::txn;
+use super::watch::{Hub, RETRY, next_change};
+use bytes::Bytes;
+use margay_resources::kv::{Compare, Field, Grant, Keys, Put, Relation, Step, Txn};
+use tokio::time::sleep;
+
+/// The time to live of the lease that a candidate gets if it brings none.
+const TTL_SECONDS: u64 = 60;
+
+/// Waits until the candidate leads. When its client `has_gone`, it leaves the queue.
+pub(super) async fn campaign(
+    store: &Store,
+    hub: &Hub,
+    request: CampaignRequest,
+    has_gone: impl Future<Output = ()>,
+) -> Result<CampaignResponse> {
+    let (CampaignRequest { name, lease, value }, sessions) = (request, store.sessions());
+    let lease = match lease {
+        0 => sessions.writes.call(&Grant::new(TTL_SECONDS)).await??.id,
+        lease => lease,
+    };
+    let suffix = format!(
+        "/{}{:x}",
+        if lease < 0 { "-" } else { "" },
+        lease.unsigned_abs()
+    );
+    let key = Bytes::from([&name, suffix.as_bytes()].concat());
+    let put = PutRequest {
+        key: key.clone(),
+        value,
+        lease,
+        prev_kv: true,
+        ..PutRequest::default()
+    };
+    let put = txn::put(store, put, &mut store.room.share()).await?;
+    // A client that asks again may lead already. Then its key must stay, whatever becomes of this call.
+    let mut may_lead = put.prev_kv.is_some();
+    let led = tokio::select! {
+        led = Box::pin(wait_for_turn(store, hub, &name, &key, &mut may_lead)) => led,
+        () = has_gone => Err(GONE),
+        () = store.replaced() => return Err(REPLACED),
+    };
+    if led.is_err() && !may_lead {
+        // A later call with the same lease has put the key again, and keeps it.
+        let is_ours = Field::Modified(put.header.map_or(0, |it| it.revision));
+        let _ = sessions
+            .writes
+            .call(&only_if(&key, is_ours, Txn::delete(Keys::One(&key))))
+            .await;
+    }
+    let (revision, rev) = led?;
+    let leader = Some(LeaderKey {
+        name,
+        key,
+        rev,
+        lease,
+    });
+    Ok(CampaignResponse {
+        header: store.header(revision),
+        leader,
+    })
+}
+
+impl From<CampaignResponse> for LockResponse {
+    fn from(CampaignResponse { header, leader }: CampaignResponse) -> Self {
+        let key = leader.unwrap_or_default().key;
+        Self { header, key }
+    }
+}
+
+/// Returns a revision at which the key leads, and the one that has created it.
+async fn wait_for_turn(
+    store: &Store,
+    hub: &Hub,
+    name: &[u8],
+    key: &Bytes,
+    may_lead: &mut bool,
+) -> Result<(u64, i64)> {
+    let request = RangeRequest {
+        keys_only: true,
+        ..candidates(name)
+    };
+    loop {
+        let (revision, queue) = read_patiently(store, &request).await?;
+        let own = queue.iter().position(|it| it.key == key);
+        let own = own.ok_or_else(|| Failure::new(Code::Unknown, "mutex: session is expired"))?;
+        // Only the next in the queue wakes when one leaves.
+        let Some(ahead) = own.checked_sub(1) else {
+            return Ok((revision, queue[own].create_revision));
+        };
+        *may_lead = false;
+        let keys = [&queue[ahead].key, key].map(|it| (it.clone(), Bytes::new()));
+        drop(queue);
+        next_change(hub, keys.into(), revision).await?;
+    }
+}
+
+pub(super) async fn unlock(
+    store: &Store,
+    request: UnlockRequest,
+    share: &mut Share,
+) -> Result<HeaderResponse> {
+    let delete = DeleteRangeRequest {
+        key: request.key,
+        ..DeleteRangeRequest::default()
+    };
+    let header = txn::delete(store, delete, share).await?.header;
+    Ok(HeaderResponse { header })
+}
+
+pub(super) async fn proclaim(
+    store: &Store,
+    request: ProclaimRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    let leader = given(request.leader)?;
+    let mut put = Put::new(&leader.key, &request.value);
+    put.lease = None;
+    let txn = only_if(
+        &leader.key,
+        Field::Created(leader.rev),
+        Step::Put(put).into(),
+    );
+    let committed = store.sessions().writes.call(&txn).await??;
+    let header = store.header(committed.revision);
+    match committed.has_succeeded() {
+        true => Ok(HeaderResponse { header }),
+        false => Err(Failure::new(Code::Unknown, "election: not leader")),
+    }
+}
+
+/// The request has no value.
+pub(super) async fn resign(
+    store: &Store,
+    request: ProclaimRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    let LeaderKey { key, rev, .. } = given(request.leader)?;
+    let txn = only_if(&key, Field::Created(rev), Txn::delete(Keys::One(&key)));
+    let header = store.header(store.sessions().writes.call(&txn).await??.revision);
+    Ok(HeaderResponse { header })
+}
+
+pub(super) async fn leader(
+    store: &Store,
+    request: LeaderRequest,
+    share: &mut Share,
+) -> Result<LeaderResponse> {
+    let first = RangeRequest {
+        limit: 1,
+        ..candidates(&request.name)
+    };
+    let RangeResponse {
+        header, mut kvs, ..
+    } = range(store, first, share).await?;
+    let kv = Some(
+        kvs.pop()
+            .ok_or_else(|| Failure::new(Code::Unknown, "election: no leader"))?,
+    );
+    Ok(LeaderResponse { header, kv })
+}
+
+/// Tells of the leader, and of each later leader and value.
+pub(super) async fn observe(
+    store: &Store,
+    hub: &Hub,
+    request: LeaderRequest,
+    outlet: &mut Outlet,
+) -> Result<()> {
+    let mut first = RangeRequest {
+        limit: 1,
+        ..candidates(&request.name)
+    };
+    let mut told = None;
+    loop {
+        let (revision, mut found) = match read_patiently(store, &first).await {
+            Err(failure) if failure == COMPACTED => {
+                first.revision = 0;
+                continue;
+            }
+            read => read?,
+        };
+        if let Some(kv) = found.pop()
+            && told.replace((kv.key.clone(), kv.mod_revision))
+                != Some((kv.key.clone(), kv.mod_revision))
+        {
+            let mut share = hub.room.share();
+            share.resize(kv.value.len())?;
+            outlet
+                .send(LeaderResponse {
+                    header: store.header(revision),
+                    kv: Some(kv),
+                })
+                .await?;
+        }
+        let all = vec![(first.key.clone(), first.range_end.clone())];
+        first.revision = next_change(hub, all, revision).await?.cast_signed();
+    }
+}
+
+/// The keys of an election, the oldest first.
+fn candidates(name: &[u8]) -> RangeRequest {
+    RangeRequest {
+        key: [name, b"/"].concat().into(),
+        range_end: [name, b"0"].concat().into(),
+        sort_target: BY_CREATION,
+        ..RangeRequest::default()
+    }
+}
+
+/// The revision that was read, and its pairs. Whoever waits for a leader of its own also waits for that of the store.
+async fn read_patiently(store: &Store, request: &RangeRequest) -> Result<(u64, Vec<KeyValue>)> {
+    loop {
+        match range(store, request.clone(), &mut store.room.share()).await {
+            Err(failure) if failure.code == Code::Unavailable => sleep(RETRY).await,
+            read => {
+                let RangeResponse { header, kvs, .. } = read?;
+                let now = header.map_or(0, |it| it.revision);
+                let revision = if request.revision > 0 {
+                    request.revision
+                } else {
+                    now
+                };
+                return Ok((revision.cast_unsigned(), kvs));
+            }
+        }
+    }
+}
+
+fn only_if<'a>(key: &'a [u8], field: Field<'a>, then: Txn<'a>) -> Txn<'a> {
+    let compare = Compare::new(Keys::One(key), field, Relation::Equal);
+    Txn::when(vec![compare], then, Txn::default())
+}
+
+fn given(leader: Option<LeaderKey>) -> Result<LeaderKey> {
+    leader.ok_or_else(|| Failure::new(Code::Unknown, "\"leader\" field must be provided"))
+}

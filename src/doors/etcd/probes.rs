@@ -1,0 +1,44 @@
+//! What a door answers to GET, but for its metrics.
+
+use super::maintenance::VERSION;
+use super::protocol::{Body, plain};
+use hyper::{Response, StatusCode, Uri};
+use serde_json::json;
+
+pub(super) fn answer(uri: &Uri, has_leader: bool) -> Response<Body> {
+    let status = |is_well: bool| match is_well {
+        true => StatusCode::OK,
+        false => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    // Below `/livez` and `/readyz`, etcd has its single checks.
+    let (status, json) = match uri.path().split('/').nth(1).unwrap_or_default() {
+        "version" => (
+            StatusCode::OK,
+            json!({"etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION}),
+        ),
+        "health" => {
+            // Probes ask this way whether to restart the process, which never brings a quorum back.
+            let mut options = uri.query().unwrap_or_default().split('&');
+            let is_well = has_leader || options.any(|it| it == "serializable=true");
+            let reason = if is_well { "" } else { "RAFT NO LEADER" };
+            (
+                status(is_well),
+                json!({"health": is_well.to_string(), "reason": reason}),
+            )
+        }
+        "livez" => return plain(StatusCode::OK, "text/plain", "ok\n"),
+        "readyz" => {
+            let text = if has_leader { "ok\n" } else { "no leader\n" };
+            return plain(status(has_leader), "text/plain", text);
+        }
+        "v3" => (
+            StatusCode::METHOD_NOT_ALLOWED,
+            json!({"code": 12, "message": "use POST; WebSocket is not offered"}),
+        ),
+        _ => (
+            StatusCode::NOT_FOUND,
+            json!({"code": 5, "message": "Not Found"}),
+        ),
+    };
+    plain(status, "application/json", json.to_string())
+}

@@ -1,0 +1,60 @@
+//! Lets the door itself wait for a change.
+
+use super::hub::Hub;
+use super::pull::revision_of;
+use super::ring::{Due, Watcher};
+use crate::etcd::failure::{Result, TOO_MANY};
+use crate::etcd::protocol::messages::WatchCreateRequest;
+use crate::etcd::room::Room;
+use bytes::Bytes;
+use tokio::task::consume_budget;
+
+/// A stream of the ring, until this is dropped.
+struct Opened<'a>(&'a Hub, u64);
+
+impl Drop for Opened<'_> {
+    fn drop(&mut self) {
+        self.0.ring().close(self.1);
+    }
+}
+
+/// Waits until one of these ranges changes after a revision. Returns a later revision, before which that range is as it
+/// was. If the ring cannot tell, it may return without a change.
+pub(in crate::etcd) async fn next_change(
+    hub: &Hub,
+    ranges: Vec<(Bytes, Bytes)>,
+    after: u64,
+) -> Result<u64> {
+    let (number, wake) = hub.ring().open();
+    let _opened = Opened(hub, number);
+    for (id, (key, range_end)) in (0..).zip(ranges) {
+        let request = WatchCreateRequest {
+            key,
+            range_end,
+            ..WatchCreateRequest::default()
+        };
+        let watcher = Watcher {
+            request,
+            start: after + 1,
+            compacted: 0,
+        };
+        if !hub.ring().add((number, id), watcher, after) {
+            return Err(TOO_MANY);
+        }
+    }
+    hub.hurry();
+    // The events are dropped at once, so they need no room.
+    let mut share = Room::new(usize::MAX).share();
+    loop {
+        let due = hub.ring().take_due(number, 0, &mut share);
+        match due.map(|(_, _, due)| due) {
+            None => wake.notified().await,
+            Some(Due::Events(events, _)) => match events.first() {
+                Some(first) => return Ok(revision_of(first)),
+                None => consume_budget().await,
+            },
+            Some(Due::Behind(from)) => return Ok(from),
+            Some(Due::NoRoom(_)) => return Ok(after + 1),
+        }
+    }
+}

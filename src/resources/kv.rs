@@ -24,7 +24,8 @@
 //!
 //! **After a restore or a recovery** revisions that clients have seen may be lost. The first entry that reaches the
 //! machine then moves the revision above all of them and compacts it, so that caches and watches begin again. The
-//! opening of a session is such an entry: read in a session, and you never see the state before it.
+//! opening of a session is such an entry: read in a session, and you never see the state before it. A keyspace
+//! that gets the name of a deleted one begins in the same way.
 
 mod bounds;
 mod commands;

@@ -90,6 +90,10 @@ fn the_verbs_take_revisions_for_versions_and_read_old_ones() {
         "deleted 2 keys"
     );
     assert!(run(&cluster, "keyspace show store", 0).contains("bytes_max=2GiB"));
+    for (options, oldest) in [(" --revision 3", 3), ("", 7), (" --revision 3", 7)] {
+        let said = run(&cluster, &format!("kv compact store{options}"), 0);
+        assert!(said.contains(&format!("revision {oldest};")), "{said}");
+    }
 }
 
 #[test]
@@ -97,6 +101,8 @@ fn options_that_a_keyspace_cannot_follow_are_refused() {
     let cluster = cluster();
     for (line, reason) in [
         ("kv get store a --revision 99", "has not reached"),
+        ("kv compact store --revision 99", "has not reached"),
+        ("kv compact kv", "compact needs the machine `kv`"),
         (
             "kv get kv a --revision 1",
             "--revision needs the machine `kv`",

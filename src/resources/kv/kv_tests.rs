@@ -354,6 +354,21 @@ fn a_full_store_refuses_puts_and_grants_only() {
     assert_eq!(store.call(&Compact(revision)), Ok(revision));
 }
 
+#[test]
+fn a_store_that_is_full_of_history_gives_it_up_at_once() {
+    let mut store = Store::limited(100_000, 0);
+    for key in 0_u8.. {
+        if store.call(&Txn::put(&[key], &[0; 300])).is_err() {
+            break;
+        }
+    }
+    store.call(&Txn::delete(ALL)).unwrap();
+    assert_eq!(store.call(&Txn::put(b"a", b"")), Err(Refused::Full));
+    store.host.pass(GRACE + SECOND);
+    store.host.pass(GRACE + SECOND);
+    store.put(b"a", b"");
+}
+
 /// No compaction can go beyond the deletion, and without keys or room nothing could make a later revision.
 #[test]
 fn a_full_store_has_room_again_when_its_last_revision_deleted_everything() {

@@ -58,6 +58,15 @@ fn first_revision<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::
     }
 }
 
+impl Limits {
+    const fn history_bytes(&self) -> u64 {
+        match self.history_bytes_max {
+            0 => self.bytes_max / 4,
+            bytes => bytes,
+        }
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
@@ -136,7 +145,7 @@ impl Kv {
         if known.is_none() {
             self.state.id = context.random().max(1);
         }
-        // A store without an entry may have been restored, too: clients have seen what came after its backup.
+        // Also at the first entry: clients may have seen a store of this name, or what came after an empty backup.
         if known.unwrap_or(0) != era {
             let State {
                 history, versions, ..
@@ -153,11 +162,7 @@ impl Kv {
         let State {
             history, versions, ..
         } = &mut self.state;
-        let history_bytes_max = match self.limits.history_bytes_max {
-            0 => self.limits.bytes_max / 4,
-            bytes => bytes,
-        };
-        if versions.past_bytes() > history_bytes_max
+        if versions.past_bytes() > self.limits.history_bytes()
             && !versions.has_changes_before(history.floor())
             && let Some((oldest, _)) = versions.changes(Position::default()).next()
         {
@@ -170,7 +175,16 @@ impl Kv {
 
     /// Writers help, so that reclaiming keeps up with any number of them.
     fn commit(&mut self, txn: &Txn<'_>) -> Result<Committed, Refused> {
-        let committed = self.transact(txn)?;
+        let committed = self.transact(txn);
+        let State {
+            history, versions, ..
+        } = &mut self.state;
+        // Halving takes a grace for each step, and frees nothing while the room is held by the newest revisions.
+        if committed == Err(Refused::Full) && versions.history_bytes() > self.limits.history_bytes()
+        {
+            let _ = history.compact(history.revision());
+        }
+        let committed = committed?;
         let count = (2 * committed.changes as usize).min(RECLAIMED_AT_ONCE);
         self.state
             .versions

@@ -6,6 +6,7 @@
 //!                 └──> revisions: the same with the machine `kv`
 //! ```
 
+mod compact;
 mod delete;
 mod get;
 mod key;
@@ -40,6 +41,7 @@ enum Verb {
     Delete(delete::Delete),
     List(list::List),
     Watch(watch::Watch),
+    Compact(compact::Compact),
 }
 
 impl Kv {
@@ -50,6 +52,7 @@ impl Kv {
             Verb::Delete(delete) => delete.execute(console, globals),
             Verb::Watch(watch) => watch.execute(console, globals),
             Verb::List(list) => list.execute(console, globals),
+            Verb::Compact(compact) => compact.execute(console, globals),
         }
     }
 }

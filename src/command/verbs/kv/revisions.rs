@@ -7,8 +7,8 @@ use margay_client::sync::{Client, Events, Session};
 use margay_client::{ClientError, QueryLevel};
 use margay_machine::{COMMAND_HEADER_BYTES, Command, Encode, Query};
 use margay_resources::kv::{
-    At, Committed, Compare, Field, Grant, Keys, Kv, Listen, Moved, Pair, Position, Put, Range,
-    Refused, Relation, Revoke, Stage, Staged, Step, Txn, Value,
+    At, Committed, Compact, Compare, Field, Grant, Keys, Kv, Listen, Moved, Pair, Position, Put,
+    Range, Refused, Relation, Revoke, Stage, Staged, Status, Step, Txn, Value,
 };
 use std::time::Duration;
 
@@ -203,6 +203,17 @@ impl Revisions {
         }
     }
 
+    /// Compacts up to a revision, by default the newest. Returns the oldest that is left.
+    pub(super) fn compact(&self, revision: Option<u64>) -> Result<u64, Failure> {
+        let newest = || self.ask(&Status, QueryLevel::Linearizable, |it| Ok(it.revision));
+        let revision = revision.map_or_else(newest, Ok)?;
+        match self.call(&Compact(revision))? {
+            Ok(_) => Ok(revision),
+            Err(Refused::Compacted(oldest)) => Ok(oldest),
+            Err(why) => Err(self.refused(why)),
+        }
+    }
+
     /// Events that say when to ask for changes. Without them a watch is only slower, so a failure needs no reason.
     pub(super) fn listen(&self) -> Option<Events<Moved>> {
         let events = self.session.events().ok()?;
@@ -242,7 +253,12 @@ impl Revisions {
                 .remedy(format!("the oldest that is left: --revision {oldest}"))
                 .remedy("a watch can also begin again with all present values: --after 0")
         } else if why == Refused::Full {
-            failure.remedy("delete keys and compact, or create a keyspace with a larger bytes_max")
+            failure
+                .remedy(format!(
+                    "delete keys, then: margay kv compact {}",
+                    self.name
+                ))
+                .remedy("or create a keyspace with a larger bytes_max")
         } else {
             failure
         }

@@ -103,13 +103,18 @@ impl Store {
         if !is_given || matches!(self.handle, Handle::Kv(_)) {
             return Ok(());
         }
-        Err(Failure::new(Code::Refused)
+        Err(self.lacks(option))
+    }
+
+    /// Why a `map` refuses what only the machine `kv` has.
+    pub(super) fn lacks(&self, option: &str) -> Failure {
+        Failure::new(Code::Refused)
             .with("keyspace", &self.name)
             .with(
                 "reason",
                 format!("{option} needs the machine `kv`, and this is a `map`"),
             )
-            .remedy("margay keyspace create NAME --machine kv   has old revisions and leases"))
+            .remedy("margay keyspace create NAME --machine kv   has old revisions and leases")
     }
 
     /// The groups that may have keys.

@@ -1,0 +1,48 @@
+//! `margay kv compact`: gives up the history of a keyspace with the machine `kv`.
+
+use super::store::{Handle, Store};
+use crate::codes::Exit;
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::{Args, value_parser};
+use serde::Serialize;
+
+/// Give up old revisions, to free their room (machine `kv`)
+#[derive(Args, Debug)]
+pub(super) struct Compact {
+    /// The keyspace
+    keyspace: String,
+
+    /// The oldest revision to keep [default: the newest]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    revision: Option<u64>,
+}
+
+/// The result, for programs.
+#[derive(Serialize)]
+struct Report<'a> {
+    schema: u32,
+    keyspace: &'a str,
+    /// The oldest revision that can be read.
+    compacted: u64,
+}
+
+impl Compact {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let store = Store::open(console, globals, &self.keyspace)?;
+        let Handle::Kv(kv) = store.handle() else {
+            return Err(store.lacks("compact"));
+        };
+        let report = Report {
+            schema: 1,
+            keyspace: &self.keyspace,
+            compacted: kv.compact(self.revision)?,
+        };
+        console.result(&report, |it| {
+            format!(
+                "the history begins at revision {}; the room of the rest is free within 20 s",
+                it.compacted
+            )
+        });
+        Ok(Exit::Done)
+    }
+}

@@ -2,7 +2,10 @@
 
 use super::{margay, margay_with};
 use margay::testing::Cluster;
+use margay_client::operator::keyspace_create;
+use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated};
 use std::net::TcpListener;
+use std::time::Duration;
 
 #[test]
 fn a_value_that_makes_no_sense_is_answered_with_one_that_does() {
@@ -11,6 +14,7 @@ fn a_value_that_makes_no_sense_is_answered_with_one_that_does() {
         (["etcd", "--keyspace", "a b"], "1 to 64"),
         (["etcd", "--advertise", "n1:2379"], "http://"),
         (["etcd", "--advertise", "http://n1,http://"], "http://10"),
+        (["etcd", "--advertise", "http://0.0.0.0:2379"], "can reach"),
         (["etcd", "--progress-interval", "0s"], "longer than zero"),
         (["etcd", "--config", "a.toml"], "no effect"),
         (["dev", "--etcd", "2379"], "127.0.0.1:2379"),
@@ -45,8 +49,26 @@ fn an_address_in_use_is_refused_before_anything_else() {
 fn a_keyspace_of_another_kind_or_a_missing_one_is_refused() {
     let cluster = Cluster::of(env!("CARGO_BIN_EXE_margay"), 1);
     let endpoints = cluster.endpoints();
-    for (name, machine, groups, words) in [("a", "map", 1, "`map`"), ("b", "kv", 2, "2 groups")] {
-        cluster.create_keyspace(name, machine, groups);
+    cluster.create_keyspace("a", "map", 1);
+    let wide = KeyspaceCreate {
+        name: "b".to_owned(),
+        machine: "kv".to_owned(),
+        machine_version: 1,
+        options: Vec::new(),
+        groups: 2,
+        replicas: 0,
+    };
+    // The command line refuses it, but a program can ask for it.
+    let created = keyspace_create(
+        std::slice::from_ref(&endpoints),
+        &wide,
+        Duration::from_secs(60),
+    );
+    assert!(
+        matches!(created, Ok(KeyspaceCreated::Created(_))),
+        "{created:?}"
+    );
+    for (name, words) in [("a", "`map`"), ("b", "2 groups")] {
         let run = margay(&[
             "etcd",
             "--listen",

@@ -19,6 +19,9 @@ pub(super) async fn status(store: &Store, _: Empty, _: &mut Share) -> Result<Sta
         version: VERSION.to_owned(),
         storage_version: VERSION.to_owned(),
         raft_term: 1,
+        // etcdctl divides by the size.
+        db_size: 1,
+        db_size_in_use: 1,
         ..StatusResponse::default()
     };
     if store.standing().is_none() {
@@ -36,8 +39,8 @@ pub(super) async fn status(store: &Store, _: Empty, _: &mut Share) -> Result<Sta
         leader: store.member_id,
         raft_index: index,
         raft_applied_index: index,
-        db_size: standing.bytes.cast_signed(),
-        db_size_in_use: standing.bytes.cast_signed(),
+        db_size: standing.bytes.max(1).cast_signed(),
+        db_size_in_use: standing.bytes.max(1).cast_signed(),
         db_size_quota: standing.bytes_max.cast_signed(),
         ..response
     })

@@ -6,6 +6,7 @@ use super::protocol::messages::ResponseHeader;
 use super::room::Room;
 use margay_client::{Client, ClientError, Conclusion, Options, QueryLevel, Session};
 use margay_resources::kv::{Kv, Standing, Status};
+use margay_types::ClusterId;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -57,7 +58,9 @@ pub(super) struct Sessions {
     pub(super) renewals: Session<Kv>,
     pub(super) reads: Session<Kv>,
     clients: [Client; 3],
-    store_id: u64,
+    cluster: ClusterId,
+    /// How the store stood when they were opened.
+    first: Standing,
 }
 
 impl Sessions {
@@ -76,18 +79,24 @@ impl Sessions {
             ..usual
         };
         let (writes, renewals, reads) = tokio::try_join!(open(usual), open(hasty), open(usual))?;
-        let store_id = reads
+        let first = reads
             .0
             .ask(&Status, QueryLevel::Linearizable)
             .await?
-            .value()?
-            .id;
+            .value()?;
+        if i64::try_from(first.revision).is_err() {
+            let why =
+                "the revision of the keyspace is above 2^63, which etcd's clients cannot read";
+            return Err(ClientError::NoKeyspace(why.to_owned()));
+        }
+        let cluster = reads.1.driver().refresh_map().await?.cluster;
         Ok(Self {
             writes: writes.0,
             renewals: renewals.0,
             reads: reads.0,
             clients: [writes.1, renewals.1, reads.1],
-            store_id,
+            cluster,
+            first,
         })
     }
 }
@@ -108,11 +117,7 @@ pub(super) struct Store {
 impl Store {
     pub(super) async fn connect(settings: Settings) -> std::result::Result<Self, ClientError> {
         let sessions = Sessions::open(&settings).await?;
-        let standing = sessions
-            .reads
-            .ask(&Status, QueryLevel::Linearizable)
-            .await?
-            .value()?;
+        let standing = sessions.first;
         Ok(Self {
             member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
             settings,
@@ -138,7 +143,7 @@ impl Store {
 
     pub(super) fn header(&self, revision: u64) -> Option<ResponseHeader> {
         Some(ResponseHeader {
-            cluster_id: self.sessions.borrow().store_id,
+            cluster_id: self.sessions.borrow().first.id,
             member_id: self.member_id,
             revision: revision.cast_signed(),
             raft_term: 1,
@@ -166,6 +171,7 @@ impl Store {
 
     /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.
     pub(super) async fn observe(&self) {
+        let (mut revision, mut told) = (self.sessions().first.revision, None);
         loop {
             let session = self.sessions().renewals.within(LEADERLESS);
             let answer = session.ask(&Status, QueryLevel::Linearizable).await;
@@ -175,13 +181,21 @@ impl Store {
                 .send_replace(standing.as_ref().ok().copied())
                 .is_some();
             match standing {
-                Ok(_) if had_leader => {}
-                Ok(_) => tracing::info!("the keyspace answers again"),
+                Ok(standing) => {
+                    (revision, told) = (standing.revision, None);
+                    if !had_leader {
+                        tracing::info!("the keyspace answers again");
+                    }
+                }
                 Err(error) => {
                     if had_leader {
-                        tracing::warn!(%error, "the keyspace does not answer; `margay health` says why");
+                        tracing::warn!(%error, "the keyspace does not answer");
                     }
-                    self.find_again(error.conclusion()).await;
+                    if let Err(why) = Box::pin(self.find_again(error.conclusion(), revision)).await
+                        && told.replace(why.clone()).as_ref() != Some(&why)
+                    {
+                        tracing::warn!(why, "the door has no store to serve");
+                    }
                 }
             }
             sleep(LOOK).await;
@@ -189,18 +203,42 @@ impl Store {
     }
 
     /// A keyspace that was deleted may be restored under its name. The door never creates it again, which would take
-    /// the name from the restore.
-    async fn find_again(&self, conclusion: Conclusion) {
-        let Ok(Ok(found)) = timeout(LEADERLESS, Sessions::open(&self.settings)).await else {
-            return;
-        };
-        let known = self.sessions();
-        let is_same =
-            found.store_id == known.store_id && found.reads.group() == known.reads.group();
-        if !is_same || conclusion == Conclusion::Refused {
-            tracing::info!("the door has found its keyspace anew; all watch streams begin again");
+    /// the name from the restore. Clients may have seen the revision `seen`. An error says why nothing fit was found.
+    async fn find_again(
+        &self,
+        conclusion: Conclusion,
+        seen: u64,
+    ) -> std::result::Result<(), String> {
+        let (known, mut settings) = (self.sessions(), self.settings.clone());
+        // The nodes of the start may all have left.
+        if let Ok(map) = known.clients[1].within(LOOK).driver().refresh_map().await {
+            let addresses = map.nodes.into_iter().map(|it| it.address);
+            settings.addresses = addresses
+                .chain([settings.addresses])
+                .collect::<Vec<_>>()
+                .join(",");
+        }
+        let found = timeout(LEADERLESS, Sessions::open(&settings)).await;
+        let found = found.map_err(|_| "no leader answers; `margay health` says why".to_owned())?;
+        let found = found.map_err(|error| error.to_string())?;
+        if found.cluster != known.cluster && settings.cluster.is_none() {
+            return Err(
+                "another cluster has taken the addresses; restart the door if it is to serve that"
+                    .to_owned(),
+            );
+        }
+        if found.first.revision < seen {
+            return Err(format!(
+                "its revision is below {seen}, so watchers would miss changes; delete it, and restore with `--above` \
+                 that number, or restart all clients and then the door"
+            ));
+        }
+        let place = |it: &Sessions| (it.cluster, it.reads.group(), it.first.id);
+        if place(&found) != place(&known) || conclusion == Conclusion::Refused {
+            tracing::info!("the door has found its keyspace anew; all streams begin again");
             self.sessions.send_replace(Arc::new(found));
         }
+        Ok(())
     }
 
     pub(super) async fn close(&self) {

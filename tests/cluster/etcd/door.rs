@@ -36,17 +36,22 @@ pub(super) fn revision(answer: &Value) -> u64 {
 
 /// It is killed when this is dropped.
 pub(super) struct Door {
-    process: Verb,
+    pub(super) process: Verb,
     pub(super) http: Http,
 }
 
 impl Door {
     /// Starts one, and waits until it is healthy. Its requests outlast an election.
     pub(super) fn start(cluster: &Cluster) -> Self {
+        Self::start_at(cluster, &cluster.endpoints())
+    }
+
+    /// The same, told of only these nodes.
+    pub(super) fn start_at(cluster: &Cluster, endpoints: &[String]) -> Self {
         let (http, parent) = (Http::draw(), std::process::id().to_string());
         let mut command = margay(&["--parent", &parent, "etcd", "--listen", &http.address]);
         command.args(["--progress-interval", "100ms", "--timeout", "30s"]);
-        command.args(["-e", &cluster.endpoints().join(",")]);
+        command.args(["-e", &endpoints.join(",")]);
         let process = Verb::of(cluster, command);
         let door = Self { process, http };
         door.http.says("/health", 200, r#""health":"true""#);

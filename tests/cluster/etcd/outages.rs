@@ -2,7 +2,7 @@
 
 use super::door::{Door, base64, changed_at, cluster, number, revision};
 use super::grpc::{Grpc, Message};
-use crate::harness::{PATIENCE, eventually, text};
+use crate::harness::{Cluster, PATIENCE, eventually, text};
 use margay_client::operator;
 use serde_json::{Value, json};
 use std::ops::RangeInclusive;
@@ -83,6 +83,7 @@ fn a_door_says_when_there_is_no_quorum_and_serves_again_with_one() {
     put.demand_refusal(503, 14, "etcdserver: no leader");
     let status = door.call("maintenance/status", &json!({}));
     assert_eq!(status["errors"], json!([no_leader["message"]]));
+    assert_ne!(number(&status["dbSize"]), 0, "etcdctl divides by it");
 
     cluster.nodes[1].start();
     door.http.says("/health", 200, r#""health":"true""#);
@@ -118,4 +119,53 @@ fn a_restore_under_a_running_door_ends_watches_and_repeats_no_revision() {
     let (mut watch, next) = (door.watch(&from(bumped + 1)), bumped + 1);
     write(&door, next..=next);
     demand_written(&watch.events_through(next), next..=next);
+}
+
+#[test]
+fn a_door_finds_a_new_store_without_its_first_node_but_none_whose_revision_is_lower() {
+    let mut cluster = cluster(3);
+    let door = Door::start_at(&cluster, &cluster.endpoints()[..1]);
+    assert_ne!(
+        number(&door.call("maintenance/status", &json!({}))["dbSize"]),
+        0
+    );
+    let replace = |cluster: &Cluster, option: &str| {
+        cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
+        door.http.says("/health", 503, "false");
+        cluster.succeeds(&[
+            "keyspace",
+            "create",
+            "etcd",
+            "--machine",
+            "kv",
+            "--options",
+            option,
+        ]);
+    };
+    cluster.nodes[0].kill();
+    replace(&cluster, "first_revision=1000000000000000");
+    door.http.says("/health", 200, "true");
+    assert!(door.put("a", "") > 1_000_000_000_000_000);
+    replace(&cluster, "first_revision=1");
+    door.process.says("its revision is below");
+    door.http.says("/health", 503, "false");
+}
+
+#[test]
+fn a_door_does_not_go_over_to_another_cluster_at_the_same_address() {
+    let mut cluster = cluster(1);
+    let door = Door::start(&cluster);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].wipe();
+    cluster.nodes[0].start();
+    cluster.succeeds(&[
+        "bootstrap",
+        "--name",
+        "staging",
+        "--nodes",
+        &cluster.endpoints()[0],
+    ]);
+    cluster.succeeds(&["keyspace", "create", "etcd", "--machine", "kv"]);
+    door.process.says("another cluster has taken the addresses");
+    door.http.says("/health", 503, "false");
 }

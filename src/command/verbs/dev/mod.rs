@@ -130,6 +130,15 @@ struct Start<'a> {
 }
 
 impl Dev {
+    /// The option for the door with a space before it, if it was given.
+    fn door_option(&self) -> String {
+        #[cfg(feature = "etcd")]
+        if let Some(address) = self.etcd {
+            return format!(" --etcd {}", shell_word::quoted(&address.to_string()));
+        }
+        String::new()
+    }
+
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let signals = Signals::block_with_hangup().map_err(runtime_failure)?;
         #[cfg(feature = "etcd")]
@@ -181,7 +190,7 @@ impl Dev {
         let stopped = nodes.stop(&signals);
         let exit = watched?;
         stopped?;
-        console.note(&farewell(&folder));
+        console.note(&farewell(&folder, &self.door_option()));
         Ok(exit)
     }
 }
@@ -388,13 +397,13 @@ fn greeting(folder: &DevFolder, places: &[DevPlace]) -> String {
     )
 }
 
-fn farewell(folder: &DevFolder) -> String {
+fn farewell(folder: &DevFolder, more: &str) -> String {
     let path = shell_word::quoted(&folder.path().to_string_lossy());
     if folder.is_removed() {
         format!("all nodes stopped; {path} removed")
     } else {
         program::commands(&format!(
-            "all nodes stopped; margay dev --data {path}   starts the same cluster again"
+            "all nodes stopped; margay dev --data {path}{more}   starts the same cluster again"
         ))
     }
 }

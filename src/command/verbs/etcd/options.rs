@@ -66,8 +66,7 @@ impl DoorOptions {
                 "reason",
                 "whoever reaches a door can read and change all its keys",
             )
-            .remedy("listen on 127.0.0.1, or if you trust the whole network:")
-            .remedy(format!("margay etcd --listen {address} --insecure")))
+            .remedy("listen on 127.0.0.1, or add --insecure if you trust the whole network"))
     }
 
     /// Listens. `option` is the one with which the user can name another address.
@@ -120,7 +119,12 @@ fn url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
     let host = url.strip_prefix("http://").or(url.strip_prefix("https://"));
     let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_:[]".contains(it);
+    let is_any = |host: &str| {
+        host.parse()
+            .is_ok_and(|it: SocketAddr| it.ip().is_unspecified())
+    };
     match host {
+        Some(host) if is_any(host) => Err("write an address that clients can reach".to_owned()),
         Some(host) if host.chars().all(is_plain) => Ok(url.to_owned()),
         Some(_) | None => {
             Err("write a URL without a path, such as http://10.0.0.1:2379".to_owned())

@@ -3,7 +3,7 @@
 //! Each candidate has the key `NAME/LEASE`, which ends with its lease. The oldest key leads. Libraries that do this by
 //! themselves use the same keys, so both kinds of client can share a lock.
 
-use super::failure::{COMPACTED, Code, Failure, GONE, REPLACED, Result};
+use super::failure::{COMPACTED, Code, Failure, GONE, Result, TOO_LARGE, TOO_MANY};
 use super::protocol::Outlet;
 use super::protocol::messages::{
     CampaignRequest, CampaignResponse, DeleteRangeRequest, HeaderResponse, KeyValue, LeaderKey,
@@ -16,97 +16,156 @@ use super::store::Store;
 use super::txn;
 use super::watch::{Hub, RETRY, next_change};
 use bytes::Bytes;
-use margay_resources::kv::{Compare, Field, Grant, Keys, Put, Relation, Step, Txn};
+use margay_resources::kv::{Compare, Field, Grant, KEY_BYTES_MAX, Keys, Put, Relation, Step, Txn};
 use tokio::time::sleep;
 
 /// The time to live of the lease that a candidate gets if it brings none.
 const TTL_SECONDS: u64 = 60;
 
-/// Waits until the candidate leads. When its client `has_gone`, it leaves the queue.
-pub(super) async fn campaign(
-    store: &Store,
-    hub: &Hub,
-    request: CampaignRequest,
-    has_gone: impl Future<Output = ()>,
-) -> Result<CampaignResponse> {
-    let (CampaignRequest { name, lease, value }, sessions) = (request, store.sessions());
-    let lease = match lease {
-        0 => sessions.writes.call(&Grant::new(TTL_SECONDS)).await??.id,
-        lease => lease,
-    };
-    let suffix = format!(
-        "/{}{:x}",
-        if lease < 0 { "-" } else { "" },
-        lease.unsigned_abs()
-    );
-    let key = Bytes::from([&name, suffix.as_bytes()].concat());
-    let put = PutRequest {
-        key: key.clone(),
-        value,
-        lease,
-        prev_kv: true,
-        ..PutRequest::default()
-    };
-    let put = txn::put(store, put, &mut store.room.share()).await?;
-    // A client that asks again may lead already. Then its key must stay, whatever becomes of this call.
-    let mut may_lead = put.prev_kv.is_some();
-    let led = tokio::select! {
-        led = Box::pin(wait_for_turn(store, hub, &name, &key, &mut may_lead)) => led,
-        () = has_gone => Err(GONE),
-        () = store.replaced() => return Err(REPLACED),
-    };
-    if led.is_err() && !may_lead {
-        // A later call with the same lease has put the key again, and keeps it.
-        let is_ours = Field::Modified(put.header.map_or(0, |it| it.revision));
-        let _ = sessions
-            .writes
-            .call(&only_if(&key, is_ours, Txn::delete(Keys::One(&key))))
-            .await;
+/// A call that has put its key.
+pub(super) struct Candidate {
+    name: Bytes,
+    key: Bytes,
+    lease: i64,
+    /// The revision of its put.
+    entered: i64,
+    /// Otherwise an earlier call with this lease has made the key.
+    is_new: bool,
+}
+
+impl Candidate {
+    pub(super) async fn enter(store: &Store, request: CampaignRequest) -> Result<Self> {
+        let CampaignRequest { name, lease, value } = request;
+        let lease = match lease {
+            0 => {
+                store
+                    .sessions()
+                    .writes
+                    .call(&Grant::new(TTL_SECONDS))
+                    .await??
+                    .id
+            }
+            lease => lease,
+        };
+        let suffix = format!(
+            "/{}{:x}",
+            if lease < 0 { "-" } else { "" },
+            lease.unsigned_abs()
+        );
+        let key = Bytes::from([&name, suffix.as_bytes()].concat());
+        let put = PutRequest {
+            key: key.clone(),
+            value,
+            lease,
+            prev_kv: true,
+            ..PutRequest::default()
+        };
+        let put = txn::put(store, put, &mut store.room.share()).await?;
+        Ok(Self {
+            name: key.slice(..name.len()),
+            key,
+            lease,
+            entered: put.header.map_or(0, |it| it.revision),
+            is_new: put.prev_kv.is_none(),
+        })
     }
-    let (revision, rev) = led?;
-    let leader = Some(LeaderKey {
-        name,
-        key,
-        rev,
-        lease,
-    });
-    Ok(CampaignResponse {
-        header: store.header(revision),
-        leader,
-    })
+
+    /// Waits until it leads. When its client `has_gone`, it leaves the queue.
+    pub(super) async fn campaign(
+        self,
+        store: &Store,
+        hub: &Hub,
+        has_gone: impl Future<Output = ()>,
+    ) -> Result<CampaignResponse> {
+        let led = tokio::select! {
+            led = Box::pin(self.wait(store, hub)) => led,
+            () = has_gone => Err(GONE),
+        };
+        if led.is_err() {
+            // If this fails, the key ends with its lease.
+            let _ = Box::pin(self.leave(store)).await;
+        }
+        let (
+            Self {
+                name, key, lease, ..
+            },
+            Place {
+                revision, created, ..
+            },
+        ) = (self, led?);
+        let leader = Some(LeaderKey {
+            name,
+            key,
+            rev: created,
+            lease,
+        });
+        Ok(CampaignResponse {
+            header: store.header(revision),
+            leader,
+        })
+    }
+
+    async fn wait(&self, store: &Store, hub: &Hub) -> Result<Place> {
+        loop {
+            let place = self.place(store).await?;
+            let Some(ahead) = &place.ahead else {
+                return Ok(place);
+            };
+            // Only the next in the queue wakes when one leaves.
+            let keys = [&ahead.key, &self.key].map(|it| (it.clone(), Bytes::new()));
+            next_change(store, hub, keys.into(), place.revision).await?;
+        }
+    }
+
+    async fn place(&self, store: &Store) -> Result<Place> {
+        let request = RangeRequest {
+            keys_only: true,
+            ..candidates(&self.name)
+        };
+        let (revision, mut queue) = read_patiently(store, &request).await?;
+        let own = queue.iter().position(|it| it.key == self.key);
+        let own = own.ok_or_else(|| Failure::new(Code::Unknown, "mutex: session is expired"))?;
+        let created = queue[own].create_revision;
+        queue.truncate(own);
+        Ok(Place {
+            revision,
+            created,
+            ahead: queue.pop(),
+        })
+    }
+
+    /// Deletes the key, unless another call with this lease may have been told that it leads. A later one has put the
+    /// key again. An earlier one cannot have led while a key is ahead.
+    async fn leave(&self, store: &Store) -> Result<()> {
+        let ahead = match self.is_new {
+            true => None,
+            false => Some(self.place(store).await?.ahead.ok_or(GONE)?),
+        };
+        let mut txn = only_if(
+            &self.key,
+            Field::Modified(self.entered),
+            Txn::delete(Keys::One(&self.key)),
+        );
+        if let Some(ahead) = &ahead {
+            txn = only_if(&ahead.key, Field::Created(ahead.create_revision), txn);
+        }
+        store.sessions().writes.call(&txn).await??;
+        Ok(())
+    }
+}
+
+/// How a candidate stood at a revision.
+struct Place {
+    revision: u64,
+    created: i64,
+    /// The one before it in the queue.
+    ahead: Option<KeyValue>,
 }
 
 impl From<CampaignResponse> for LockResponse {
     fn from(CampaignResponse { header, leader }: CampaignResponse) -> Self {
         let key = leader.unwrap_or_default().key;
         Self { header, key }
-    }
-}
-
-/// Returns a revision at which the key leads, and the one that has created it.
-async fn wait_for_turn(
-    store: &Store,
-    hub: &Hub,
-    name: &[u8],
-    key: &Bytes,
-    may_lead: &mut bool,
-) -> Result<(u64, i64)> {
-    let request = RangeRequest {
-        keys_only: true,
-        ..candidates(name)
-    };
-    loop {
-        let (revision, queue) = read_patiently(store, &request).await?;
-        let own = queue.iter().position(|it| it.key == key);
-        let own = own.ok_or_else(|| Failure::new(Code::Unknown, "mutex: session is expired"))?;
-        // Only the next in the queue wakes when one leaves.
-        let Some(ahead) = own.checked_sub(1) else {
-            return Ok((revision, queue[own].create_revision));
-        };
-        *may_lead = false;
-        let keys = [&queue[ahead].key, key].map(|it| (it.clone(), Bytes::new()));
-        drop(queue);
-        next_change(hub, keys.into(), revision).await?;
     }
 }
 
@@ -186,6 +245,10 @@ pub(super) async fn observe(
         limit: 1,
         ..candidates(&request.name)
     };
+    if request.name.len() > KEY_BYTES_MAX {
+        return Err(TOO_LARGE);
+    }
+    drop(request);
     let mut told = None;
     loop {
         let (revision, mut found) = match read_patiently(store, &first).await {
@@ -200,7 +263,9 @@ pub(super) async fn observe(
                 != Some((kv.key.clone(), kv.mod_revision))
         {
             let mut share = hub.room.share();
-            share.resize(kv.value.len())?;
+            while share.resize(kv.value.len()).is_err() {
+                sleep(RETRY).await;
+            }
             outlet
                 .send(LeaderResponse {
                     header: store.header(revision),
@@ -209,7 +274,7 @@ pub(super) async fn observe(
                 .await?;
         }
         let all = vec![(first.key.clone(), first.range_end.clone())];
-        first.revision = next_change(hub, all, revision).await?.cast_signed();
+        first.revision = next_change(store, hub, all, revision).await?.cast_signed();
     }
 }
 
@@ -227,7 +292,9 @@ fn candidates(name: &[u8]) -> RangeRequest {
 async fn read_patiently(store: &Store, request: &RangeRequest) -> Result<(u64, Vec<KeyValue>)> {
     loop {
         match range(store, request.clone(), &mut store.room.share()).await {
-            Err(failure) if failure.code == Code::Unavailable => sleep(RETRY).await,
+            Err(failure) if failure.code == Code::Unavailable || failure == TOO_MANY => {
+                sleep(RETRY).await
+            }
             read => {
                 let RangeResponse { header, kvs, .. } = read?;
                 let now = header.map_or(0, |it| it.revision);

@@ -1,5 +1,6 @@
 //! Which path leads to which call, and how many calls there may be.
 
+use super::election::Candidate;
 use super::failure::{Failure, GONE, NO_LEADER, REPLACED, Result, TIMED_OUT, TOO_MANY};
 use super::lease::{self, Renewal};
 use super::limits::{CALLS_MAX, STALL};
@@ -263,10 +264,20 @@ impl Call {
         let routes = Arc::clone(&self.routes);
         let place = Arc::clone(&routes.watch_streams).try_acquire_owned();
         let (place, request) = (place.map_err(|_| TOO_MANY)?, self.request().await?);
-        let (mut sender, answer) = oneshot::channel();
+        let ((mut sender, answer), inlet) = (oneshot::channel(), self.inlet);
         self.routes.watching.spawn(async move {
-            let led = election::campaign(&routes.store, &routes.hub, request, sender.closed());
-            let led = Box::pin(led).await;
+            let store = &routes.store;
+            let campaign = async {
+                let entered = Candidate::enter(store, request).await;
+                // It has paid for the request.
+                drop(inlet);
+                entered?.campaign(store, &routes.hub, sender.closed()).await
+            };
+            let led = tokio::select! {
+                biased;
+                () = store.replaced() => Err(REPLACED),
+                led = Box::pin(campaign) => led,
+            };
             let _ = sender.send(led);
             drop(place);
         });

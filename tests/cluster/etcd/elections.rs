@@ -3,6 +3,7 @@
 use super::door::{Door, base64, cluster, number};
 use super::grpc::{Grpc, Message};
 use crate::harness::eventually;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::thread;
 
@@ -110,4 +111,28 @@ fn an_observer_hears_of_each_leader_and_each_of_its_values() {
     }
     let leader = Grpc::connect(&door).call("/v3electionpb.Election/Leader", &Message::of("e"));
     assert_eq!(leader.unwrap().field(2).field(5).0, b"five");
+}
+
+#[test]
+fn a_call_that_is_given_up_late_does_not_take_the_lock_from_another_of_its_lease() {
+    let cluster = cluster(1);
+    let [door, slow] = [(); 2].map(|()| Door::start(&cluster));
+    grant(&door, 1..=2);
+    let request = |lease: u64| json!({"name": base64("l"), "lease": lease});
+    let held = door.call("lock/lock", &request(1));
+    let waits = |door: &Door| door.http.measures("margay_etcd_watchers", |it| it > 0.0);
+    thread::scope(|scope| {
+        let first = scope.spawn(|| door.call("lock/lock", &request(2)));
+        waits(&door);
+        let again = slow.send("lock/lock", "", &request(2).to_string());
+        waits(&slow);
+        slow.process.signal(Signal::STOP);
+        drop(again);
+        door.call("lock/unlock", &held);
+        first.join().unwrap();
+    });
+    slow.process.signal(Signal::CONT);
+    slow.http
+        .measures("margay_etcd_watch_streams", |it| it < 1.0);
+    assert!(door.get("l/2")["kvs"].is_array());
 }

@@ -2,7 +2,7 @@
 
 use super::{Dialect, Message, PREFIX_BYTES};
 use crate::etcd::failure::{Code, Failure, GONE, Result};
-use crate::etcd::limits::{JSON_BYTES_MAX, MESSAGE_BYTES_MAX};
+use crate::etcd::limits::{JSON_BYTES_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX};
 use crate::etcd::room::Share;
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -16,6 +16,8 @@ pub(in crate::etcd) struct Inlet {
     dialect: Dialect,
     buffer: BytesMut,
     scan: Scan,
+    /// The size of the last message as it came. Its keys and values keep all of that alive.
+    message_bytes: usize,
     share: Share,
 }
 
@@ -26,6 +28,7 @@ impl Inlet {
             dialect,
             buffer: BytesMut::new(),
             scan: Scan::default(),
+            message_bytes: 0,
             share,
         }
     }
@@ -60,10 +63,9 @@ impl Inlet {
         let message = self.next().await?.unwrap_or_default();
         // A body that is dropped before its end costs a reset of the stream, or the connection.
         match self.next::<M>().await? {
-            None => Ok(message),
+            None => self.share.resize(self.message_bytes).map(|()| message),
             Some(_) => Err(malformed("another one follows it")),
         }
-        .and_then(|message: M| self.share.resize(message.encoded_len()).map(|()| message))
     }
 
     /// Up to `count` messages: the next one, and those that have come with it.
@@ -78,7 +80,8 @@ impl Inlet {
     }
 
     fn buffered<M: Message>(&mut self) -> Result<Option<M>> {
-        match self.dialect {
+        let had_bytes = self.buffer.len();
+        let message = match self.dialect {
             Dialect::Grpc => {
                 take_frame(&mut self.buffer)?.map(|it| M::decode(it).map_err(malformed))
             }
@@ -86,8 +89,15 @@ impl Inlet {
                 .scan
                 .take_object(&mut self.buffer)?
                 .map(|it| parse(&it)),
+        };
+        if message.is_some() {
+            self.message_bytes = had_bytes - self.buffer.len();
+            // Otherwise the rest keeps the memory of the message for as long as the stream lives.
+            if self.message_bytes > SMALL_BYTES_MAX {
+                self.buffer = BytesMut::from(&self.buffer[..]);
+            }
         }
-        .transpose()
+        message.transpose()
     }
 }
 

@@ -194,13 +194,10 @@ impl Outlet {
             true => spawn_blocking(encoded).await.map_err(|_| GONE)?,
             false => encoded(),
         };
-        match &self.hang_up {
+        match dialect {
             // Some clients of the gateway take each chunk of a stream for a message.
-            Some(hang_up) if dialect == Dialect::Json => {
-                let sent = self.put_whole(encoded).await;
-                sent.inspect_err(|_| hang_up.notify_one())?;
-            }
-            _ => {
+            Dialect::Json if is_stream => self.put_whole(encoded).await?,
+            Dialect::Json | Dialect::Grpc => {
                 for piece in encoded.chunks(SMALL_BYTES_MAX) {
                     let piece = Frame::data(Bytes::copy_from_slice(piece));
                     self.patiently(1, self.put(piece)).await?;
@@ -246,6 +243,10 @@ impl Outlet {
 
     pub(in crate::etcd) async fn end(self, result: Result<()>) {
         if self.is_in_message {
+            // The connection may still hold the whole message.
+            if let (Dialect::Json, Some(hang_up)) = (self.dialect, self.hang_up) {
+                hang_up.notify_one();
+            }
             return;
         }
         let last = match (self.dialect, result.err()) {
@@ -362,6 +363,7 @@ mod tests {
         assert!(waited.is_err() && room.share().grow(1 << 20).is_err());
         let sent = sent.await;
         assert_eq!(sent, Err(GONE));
+        outlet.end(sent).await;
         assert!(timeout(STALL, hang_up.notified()).await.is_ok());
     }
 }

@@ -1,12 +1,15 @@
 //! Lets the door itself wait for a change.
 
 use super::hub::Hub;
-use super::pull::revision_of;
+use super::pull::{Pulled, pull, revision_of};
 use super::ring::{Due, Watcher};
 use crate::etcd::failure::{Result, TOO_MANY};
 use crate::etcd::protocol::messages::WatchCreateRequest;
 use crate::etcd::room::Room;
+use crate::etcd::store::Store;
+use crate::etcd::validation::keys;
 use bytes::Bytes;
+use margay_resources::kv::{Changes, Position};
 use tokio::task::consume_budget;
 
 /// A stream of the ring, until this is dropped.
@@ -19,8 +22,9 @@ impl Drop for Opened<'_> {
 }
 
 /// Waits until one of these ranges changes after a revision. Returns a later revision, before which that range is as it
-/// was. If the ring cannot tell, it may return without a change.
+/// was. If the store cannot tell, it may return without a change.
 pub(in crate::etcd) async fn next_change(
+    store: &Store,
     hub: &Hub,
     ranges: Vec<(Bytes, Bytes)>,
     after: u64,
@@ -47,14 +51,31 @@ pub(in crate::etcd) async fn next_change(
     let mut share = Room::new(usize::MAX).share();
     loop {
         let due = hub.ring().take_due(number, 0, &mut share);
-        match due.map(|(_, _, due)| due) {
+        match due {
             None => wake.notified().await,
-            Some(Due::Events(events, _)) => match events.first() {
+            Some((_, _, Due::Events(events, _))) => match events.first() {
                 Some(first) => return Ok(revision_of(first)),
                 None => consume_budget().await,
             },
-            Some(Due::Behind(from)) => return Ok(from),
-            Some(Due::NoRoom(_)) => return Ok(after + 1),
+            Some((id, watcher, Due::Behind(from))) => {
+                let request = &watcher.request;
+                let mut query = Changes::new(
+                    keys(&request.key, &request.range_end),
+                    Position::new(from, 0),
+                );
+                (query.through, query.value_bytes_max) = (hub.ring().head(), 0);
+                let (_turn, sessions) = (hub.catch_ups.acquire().await, store.sessions());
+                match pull(&sessions.reads, query, &mut share, |_| false).await {
+                    Ok(Pulled::Events {
+                        events, through, ..
+                    }) => match events.first() {
+                        Some(first) => return Ok(revision_of(first)),
+                        None => hub.ring().hand_over((number, id), through),
+                    },
+                    Ok(Pulled::Compacted(_)) | Err(_) => return Ok(from),
+                }
+            }
+            Some((_, _, Due::NoRoom(_))) => return Ok(after + 1),
         }
     }
 }

@@ -33,6 +33,7 @@ mod plan;
 mod reports;
 mod servers;
 mod stop;
+mod tls;
 
 use failure::Failure;
 use host::floor;

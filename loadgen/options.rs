@@ -4,6 +4,7 @@ use crate::plan::condition::{Condition, Metric};
 use crate::plan::fault::Fault;
 use crate::plan::rate::{Arrival, Rate};
 use crate::plan::target::Target;
+use crate::plan::tls::TlsOptions;
 use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 use margay_client::ReadFrom;
 use margay_client::input::{Endpoint, size, time};
@@ -138,6 +139,9 @@ pub(crate) struct Run {
     /// Use only endpoints of the cluster with this name [env: MARGAY_CLUSTER]
     #[arg(long, value_name = "NAME", requires = "endpoints")]
     cluster: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) tls: TlsOptions,
 
     /// Nodes of the cluster to start for this run [default: 3]
     #[arg(long, value_name = "NODES", conflicts_with = "endpoints")]

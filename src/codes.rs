@@ -17,6 +17,7 @@
 //! | M190..M199 | a node as a service |
 //! | M200..M219 | the log of a running node |
 //! | M260..M264 | the door for the clients of etcd |
+//! | M270..M279 | certificates and roles |
 //! | M300..M319 | the cluster as a whole |
 //! | M400..M419 | connections of a running node |
 //!
@@ -301,6 +302,8 @@ codes! {
     OperatorCommand = 251, Done, "an operator gave a command";
     /// Lines were not written, because there were too many, or they repeated the one before.
     LinesLeftOut = 252, Done, "lines of the log were left out";
+    /// The state of a machine is at its limit, or nearly.
+    KeyspaceFull = 253, Done, "a keyspace is nearly full, or full";
 
     /// A door would be open to other machines, and nobody has agreed to that.
     DoorExposed = 260, Configuration, "the door would be open to the network";
@@ -308,6 +311,25 @@ codes! {
     DoorNotListening = 261, Configuration, "the door cannot listen on its address";
     /// The keyspace of a door is of another kind, or the cluster lacks its machine.
     DoorWithoutStore = 262, Refused, "the door has no keyspace that it can serve";
+
+    /// A file of TLS cannot be read, or does not fit the others.
+    CertificateUnfit = 270, Configuration, "a certificate or its key cannot be used";
+    /// The certificate of a node ends soon, or has ended.
+    CertificateExpires = 271, Done, "a certificate expires";
+    /// The certificate of a node is not for its address.
+    CertificateLacksHost = 272, Done, "a certificate lacks the host of its node";
+    /// Changed files are not fit, so the old ones stay in use.
+    CertificatesKept = 273, Done, "new certificates are not in use";
+    /// Changed files are in use.
+    CertificatesRead = 274, Done, "certificates were read again";
+    /// `certs` would replace a file, or cannot write one.
+    CertificateNotMade = 275, Configuration, "no certificate was made";
+    /// Other machines can connect without TLS.
+    Unprotected = 276, Done, "a node is open to the network";
+    /// A principal lacks a role.
+    AccessDenied = 277, Refused, "access is denied";
+    /// One side refuses the certificate of the other, or only one has TLS.
+    TlsRefused = 278, Refused, "TLS was refused";
 
     /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
     /// each other.

@@ -1,8 +1,7 @@
 //! The server's limits that are not settings, with the relations that must hold between them.
 //!
 //! Every queue, batch, window, table and cache that outlives a turn has a limit. The comment of a constant says what
-//! happens at the limit, and names the test that shows it. Names such as `Overloaded` are refusals that `margay_wire`
-//! defines.
+//! happens at the limit, and names the test that shows it. Names such as `Overloaded` are refusals of `margay_wire`.
 //!
 //! Limits that belong to one subject are elsewhere:
 //!
@@ -17,12 +16,13 @@
 //! Numbers that affect files (`*_BYTES_MAX` of batches, directories and records) are frozen: a smaller number would
 //! refuse data that an earlier version wrote. The others may be tuned, within the assertions.
 
+mod access;
 mod backup;
 mod journal;
 mod kept;
 pub mod monitor;
 
-pub use self::{backup::*, journal::*, kept::*};
+pub use self::{access::*, backup::*, journal::*, kept::*};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;

@@ -9,16 +9,18 @@ mod preparation;
 use self::preparation::{Preparation, Publisher};
 use crate::codes::Code;
 use crate::command::{Start, describe_cluster};
-use crate::config::Config;
+use crate::config::{Config, HttpTls, SecurityMode};
 use crate::limits;
 use crate::limits::monitor::HTTP_DESCRIPTORS;
-use crate::monitor::{Monitor, Setup};
+use crate::monitor::{Monitor, Protection, Setup};
 use crate::runtime::disk_probe::{self, DiskFacts, Hazard};
+use crate::runtime::host::certificates;
 use crate::runtime::host::service_manager::Notifier;
 use crate::runtime::probe;
+use crate::runtime::security::handshakes::Handshakes;
 use crate::runtime::{
-    CoreSeams, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, RuntimeError, ShardCore,
-    ShardPlacement, Shards,
+    CoreSeams, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, RuntimeError, Security,
+    ShardCore, ShardPlacement, Shards, keep_off,
 };
 use crate::shard::{BootError, BootPlace, NodeFacts, Process, Shard, boot, prepare, timeout_ticks};
 use crate::storage::manifest::ManifestError;
@@ -28,12 +30,14 @@ use crate::storage::{Disk, LogOptions, StorageError};
 use margay_machine::Registry;
 use margay_raft::Options;
 use margay_raft::options::Window;
+use margay_tls::ClientCertificates;
 use margay_types::{Incarnation, ProcessLife, ShardId};
 use margay_wire::admin::{Durability, IoSettings};
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 /// What every shard of a node needs to start.
@@ -44,6 +48,7 @@ struct Plan {
     facts: NodeFacts,
     machines: Registry,
     secret: u64,
+    security: Option<Arc<Security>>,
 }
 
 /// Runs the shards of a node until it is told to stop. Returns the reason if a shard stopped by itself.
@@ -57,11 +62,15 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         shards,
         signals,
         lock,
+        security,
     } = start;
+    security
+        .as_deref()
+        .map_or(Ok(()), |it| secure(it, &shards))?;
     let reserved = config.http_listen.map_or(0, |_| HTTP_DESCRIPTORS);
     let shares = probe::descriptor_shares_beside(probe::process_limits(), shards.len(), reserved)?;
     // It comes before the first write, so that it answers if the disk does not.
-    let monitor = monitor(&config, &shards, shares.clients_max)?;
+    let monitor = monitor(&config, security.as_deref(), &shards, shares.clients_max)?;
     let disk = disk_probe::probe(&config.data)?;
     if let Some(hazard) = disk.hazard {
         hazard.warn(&config.data);
@@ -78,6 +87,7 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         machines: machines.clone(),
         data: config.data,
         secret,
+        security: security.clone(),
     };
     let preparation = Preparation::new();
     let kept = lock.file().map_err(|source| RuntimeError::Lock {
@@ -88,6 +98,7 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         ExecutorConfig {
             kept: Some(Arc::new(kept)),
             clients_max: shares.clients_max,
+            security,
             ..ExecutorConfig::new(shards, config.listen)
         },
         Some(&signals),
@@ -113,9 +124,43 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     }
 }
 
+/// Starts the threads that TLS needs.
+fn secure(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
+    let (handshakes, shards) = (Arc::downgrade(&security.handshakes), shards.to_vec());
+    let started = thread::Builder::new()
+        .name("handshakes".to_owned())
+        .spawn(move || {
+            keep_off(&shards);
+            Handshakes::serve(&handshakes);
+        });
+    started.map_err(|source| RuntimeError::Kernel {
+        what: "start the thread of handshakes",
+        source,
+    })?;
+    certificates::follow(&security.store)
+}
+
+/// Whom the HTTP port serves. `None` if it has no TLS.
+fn protection(config: &Config, security: &Security) -> Option<Protection> {
+    let (clients, allows_plain) = match config.security.as_ref()?.http {
+        HttpTls::Auto => (
+            ClientCertificates::Required,
+            security.mode == SecurityMode::Mixed,
+        ),
+        HttpTls::Server => (ClientCertificates::Ignored, false),
+        HttpTls::Off => return None,
+    };
+    Some(Protection {
+        store: Arc::clone(&security.store),
+        clients,
+        allows_plain,
+    })
+}
+
 /// Opens the HTTP port, if there is to be one.
 fn monitor(
     config: &Config,
+    security: Option<&Security>,
     shards: &[ShardPlacement],
     clients_max: usize,
 ) -> Result<Option<Monitor>, RuntimeError> {
@@ -126,6 +171,7 @@ fn monitor(
             shards: shards.to_vec(),
             clients_max,
             describe: describe_cluster,
+            protection: security.and_then(|it| protection(config, it)),
         })
     };
     config.http_listen.map(start).transpose()
@@ -214,7 +260,7 @@ impl Plan {
             seams.outbox,
             seams.clock,
         );
-        Ok(ShardCore::new(facts, shard))
+        Ok(ShardCore::new(facts, shard).with_security(self.security))
     }
 }
 

@@ -4,6 +4,7 @@
 //! given up. Only an output counts as a result.
 
 use crate::checks::check::Place;
+use margay_client::operator::{Deadline, Socket};
 use margay_types::{ClusterId, NodeId, SessionId};
 use margay_wire::client::{Answer, Attach, Attachment, Command, Response, attached, response};
 use margay_wire::hello::HELLO_BYTES;
@@ -47,7 +48,7 @@ pub(crate) enum Standing {
 /// The connection, and the requests that have no answer yet.
 #[derive(Debug)]
 pub(crate) struct RepeatLink {
-    stream: TcpStream,
+    stream: Socket,
     splitter: Splitter,
     attachments: BTreeMap<SessionId, Attachment>,
     asked: BTreeMap<u64, Asked>,
@@ -63,10 +64,10 @@ impl RepeatLink {
             .to_socket_addrs()?
             .next()
             .ok_or_else(|| io::Error::other("the name has no address"))?;
-        let mut stream = TcpStream::connect_timeout(&place, GREETING_TIME)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(GREETING_TIME))?;
-        stream.set_write_timeout(Some(GREETING_TIME))?;
+        let stream = TcpStream::connect_timeout(&place, GREETING_TIME)?;
+        let mut stream = Socket::new(stream, address, Deadline::after(GREETING_TIME))?;
+        stream.stream().set_read_timeout(Some(GREETING_TIME))?;
+        stream.stream().set_write_timeout(Some(GREETING_TIME))?;
         stream.write_all(&Hello::of_client(HelloKind::Client, ClusterId::ZERO).encode())?;
         let mut answer = [0; HELLO_BYTES];
         stream.read_exact(&mut answer)?;
@@ -74,7 +75,7 @@ impl RepeatLink {
         if let Some(code) = hello.refusal {
             return Err(io::Error::other(code.text()));
         }
-        stream.set_nonblocking(true)?;
+        stream.stream().set_nonblocking(true)?;
         Ok(Self {
             stream,
             splitter: Splitter::default(),

@@ -5,4 +5,5 @@ pub(crate) mod fault;
 pub(crate) mod rate;
 pub(crate) mod schedule;
 pub(crate) mod target;
+pub(crate) mod tls;
 pub(crate) mod workload;

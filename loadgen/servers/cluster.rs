@@ -77,6 +77,9 @@ impl Cluster {
         options: &Run,
         stop: &Stop,
     ) -> Result<Self, Failure> {
+        if options.tls.is_for_started_nodes() {
+            processes.secure(CLUSTER_NAME)?;
+        }
         processes.start()?;
         stop.check()?;
         processes.bootstrap(CLUSTER_NAME, ASK_TIME * 4)?;
@@ -87,6 +90,7 @@ impl Cluster {
 
     /// Joins a cluster that is running.
     pub(crate) fn join(options: &Run, stop: &Stop) -> Result<Self, Failure> {
+        options.tls.apply()?;
         let expected = options.cluster_name();
         let chosen = operator::choose_cluster(&options.endpoints, expected.as_deref(), ASK_TIME);
         let chosen = chosen.map_err(|error| {

@@ -8,7 +8,10 @@ use super::port::Port;
 use super::process::{Process, last_lines};
 use crate::failure::{Exit, Failure};
 use crate::servers::usage;
+use crate::tls::unfit;
+use margay_client::tls::{self, Choice, Tls};
 use rustix::process::{Signal, getpid};
+use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -26,6 +29,9 @@ const LINES_SHOWN: usize = 8;
 /// The nodes share this machine, so none is pinned. The kernel distributes their shards, one per node.
 const CORES: &str = "anywhere:1";
 
+/// The name in the certificate of the load.
+const PRINCIPAL: &str = "loadgen";
+
 /// One node and its process.
 #[derive(Debug)]
 struct Node {
@@ -40,6 +46,8 @@ struct Node {
 pub(crate) struct Processes {
     nodes: Vec<Node>,
     program: PathBuf,
+    /// The variables that give the nodes and their commands TLS. Empty without it.
+    variables: Vec<(&'static str, OsString)>,
     // Removed after the processes have ended, because fields are dropped in this order.
     directory: TempDir,
     /// Marks the directory as in use while this process lives.
@@ -69,6 +77,7 @@ impl Processes {
         Ok(Self {
             nodes: (1..).zip(ports).map(node).collect(),
             program,
+            variables: Vec::new(),
             directory,
             _owner: owner,
         })
@@ -83,6 +92,36 @@ impl Processes {
     pub(crate) fn addresses(&self) -> Vec<String> {
         let address = |node: &Node| format!("127.0.0.1:{}", node.port.number());
         self.nodes.iter().map(address).collect()
+    }
+
+    /// Makes certificates, and lets the nodes require them. The load has a granted role, so its requests are checked
+    /// as those of any program are.
+    pub(crate) fn secure(&mut self, cluster: &str) -> Result<(), Failure> {
+        let folder = self.directory.path().join("certs");
+        for (action, more) in [
+            ("init", ["--cluster", cluster].as_slice()),
+            ("node", &["node", "--hosts", "127.0.0.1"]),
+            ("client", &[PRINCIPAL]),
+        ] {
+            self.command("make certificates", |command| {
+                command.args(["certs", action]).arg(&folder).args(more);
+            })?;
+        }
+        let [ca, cert, key] =
+            ["ca.crt", "node.crt", "node.key"].map(|it| folder.join(it).into_os_string());
+        let own = ["crt", "key"].map(|end| folder.join(format!("{PRINCIPAL}.{end}")));
+        tls::set_default(Some(Tls::new(&ca, &own[0], &own[1]).map_err(unfit)?));
+        self.variables = vec![
+            ("MARGAY_SECURITY_MODE", "required".into()),
+            ("MARGAY_SECURITY_ADMIN", "node".into()),
+            ("MARGAY_SECURITY_CA", ca.clone()),
+            ("MARGAY_SECURITY_CERT", cert.clone()),
+            ("MARGAY_SECURITY_KEY", key.clone()),
+            ("MARGAY_TLS_CA", ca),
+            ("MARGAY_TLS_CERT", cert),
+            ("MARGAY_TLS_KEY", key),
+        ];
+        Ok(())
     }
 
     /// Formats all data directories and starts all nodes.
@@ -103,7 +142,7 @@ impl Processes {
         let node = &mut self.nodes[at];
         let start = || -> io::Result<Child> {
             let output = File::create(&node.output)?;
-            sealed(&program)
+            sealed(&program, &self.variables)
                 .args(["run", "--cores", CORES, "--set"])
                 .arg(format!("listen=127.0.0.1:{}", node.port.number()))
                 .arg("--data")
@@ -138,6 +177,13 @@ impl Processes {
         self.command("form a cluster", |command| {
             command.args(["--endpoints", &nodes, "--timeout", &timeout]);
             command.args(["bootstrap", "--name", name, "--nodes", &nodes]);
+        })?;
+        if self.variables.is_empty() {
+            return Ok(());
+        }
+        self.command("grant a role", |command| {
+            command.args(["--endpoints", &nodes, "--timeout", &timeout]);
+            command.args(["access", "grant", PRINCIPAL, "admin", "*"]);
         })
     }
 
@@ -156,7 +202,7 @@ impl Processes {
 
     fn command(&self, what: &str, arguments: impl FnOnce(&mut Command)) -> Result<(), Failure> {
         let run = || {
-            let mut command = sealed(&self.program);
+            let mut command = sealed(&self.program, &self.variables);
             arguments(&mut command);
             command.stdin(Stdio::null()).output()
         };
@@ -227,9 +273,13 @@ impl Drop for Processes {
 /// A command that runs the server. The server ends with this process, even if this process is killed.
 ///
 /// The kernel ties the child to the *thread* that starts it, so start it on the main thread.
-fn sealed(program: &Path) -> Command {
+fn sealed(program: &Path, variables: &[(&str, OsString)]) -> Command {
     let mut command = Command::new(program);
+    for name in Choice::VARIABLES {
+        command.env_remove(name);
+    }
     command
+        .envs(variables.iter().cloned())
         .arg("--parent")
         .arg(getpid().as_raw_nonzero().to_string())
         // Ctrl-C is meant for the generator, which then ends its children in the right order.
@@ -302,6 +352,7 @@ mod tests {
         Processes {
             nodes: vec![node],
             program: PathBuf::from("sh"),
+            variables: Vec::new(),
             _owner: own(directory.path()).expect("it is new"),
             directory,
         }

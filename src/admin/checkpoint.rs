@@ -1,6 +1,8 @@
 //! The content of a checkpoint of group 0, in the format of each version of its machine. Nodes that have never
 //! changed come from the genesis.
 
+use super::access::Grants;
+use super::audit::Audit;
 use super::creation::Founded;
 use super::deletions::Deletions;
 use super::eras::Eras;
@@ -13,9 +15,17 @@ use margay_wire::admin::system::{Creation, Placed};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
-/// The format of version 7, the newest.
+/// The format of version 10, the newest.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
+    first: FrozenSystem7,
+    grants: Grants,
+    audit: Audit,
+}
+
+/// The format of versions 7 to 9.
+#[derive(Clone, Serialize, Deserialize)]
+struct FrozenSystem7 {
     first: FrozenSystem6,
     eras: Eras,
 }
@@ -73,23 +83,31 @@ impl Residual for System {
             placements: self.placements.clone(),
         };
         let eras = self.eras.clone();
-        FrozenSystem { first, eras }
+        FrozenSystem {
+            first: FrozenSystem7 { first, eras },
+            grants: self.grants.clone(),
+            audit: self.audit.clone(),
+        }
     }
 
-    fn restore(options: Founding, FrozenSystem { first, eras }: FrozenSystem) -> Self {
-        let mut system = Self::restore_4(options, first.first);
-        system.placements = first.placements;
-        system.eras = eras;
-        if let Some(table) = first.table {
-            system.put_table(table);
+    fn restore(options: Founding, frozen: FrozenSystem) -> Self {
+        Self {
+            grants: frozen.grants,
+            audit: frozen.audit,
+            ..Self::restore_7(options, frozen.first)
         }
-        system
     }
 
     fn restore_old(version: u32, options: Founding, bytes: &[u8]) -> Result<Self, DecodeError> {
+        // There are checkpoints of versions 7 and 8 that lack the eras.
+        if version > 6
+            && let Ok(frozen) = FrozenSystem7::decode(bytes)
+        {
+            return Ok(Self::restore_7(options, frozen));
+        }
         if version > 5 {
             let (first, eras) = (FrozenSystem6::decode(bytes)?, Eras::default());
-            return Ok(Self::restore(options, FrozenSystem { first, eras }));
+            return Ok(Self::restore_7(options, FrozenSystem7 { first, eras }));
         }
         if version > 3 {
             return Ok(Self::restore_4(options, FrozenSystem4::decode(bytes)?));
@@ -118,7 +136,10 @@ impl Residual for System {
     }
 
     fn write_old(version: u32, frozen: &FrozenSystem, sink: &mut dyn Sink) {
-        let frozen = &frozen.first;
+        if version > 6 {
+            return frozen.first.encode_to(sink);
+        }
+        let frozen = &frozen.first.first;
         if version > 5 {
             return frozen.encode_to(sink);
         }
@@ -168,6 +189,16 @@ impl System {
         }
     }
 
+    fn restore_7(options: Founding, FrozenSystem7 { first, eras }: FrozenSystem7) -> Self {
+        let mut system = Self::restore_4(options, first.first);
+        system.placements = first.placements;
+        system.eras = eras;
+        if let Some(table) = first.table {
+            system.put_table(table);
+        }
+        system
+    }
+
     fn restore_4(options: Founding, frozen: FrozenSystem4) -> Self {
         let mut system = Self {
             stamps: frozen.stamps,
@@ -211,6 +242,23 @@ mod tests {
         system.stamps.insert("jobs".to_owned(), Stamp::new(8));
         system.keyspaces.insert(keyspace.name.clone(), keyspace);
         system
+    }
+
+    /// Without them, a replica that has restarted would give a new keyspace other fences than the others do.
+    #[test]
+    fn every_version_that_has_eras_keeps_them_in_its_checkpoints() {
+        let mut system = system();
+        system.eras = postcard::from_bytes(&[0, 5]).unwrap();
+        for version in 6..System::VERSION {
+            let mut bytes = Vec::new();
+            System::write_old(version, &system.freeze(), &mut bytes);
+            let read = System::restore_old(version, Founding::default(), &bytes).unwrap();
+            let era = if version > 6 { 5 } else { 0 };
+            assert_eq!(read.eras.next_of("jobs"), era, "version {version}");
+        }
+        let mut without = Vec::new();
+        System::write_old(6, &system.freeze(), &mut without);
+        assert!(System::restore_old(8, Founding::default(), &without).is_ok());
     }
 
     /// As long as version 2 is in force, the nodes may go back to a binary that does not support slots.

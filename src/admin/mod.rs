@@ -1,7 +1,7 @@
 //! The data that the cluster has about itself: the machine of group 0.
-//!
-//! Not done: the HTTP endpoint for health and metrics.
 
+mod access;
+mod audit;
 mod checkpoint;
 mod creation;
 mod deletions;

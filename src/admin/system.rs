@@ -11,13 +11,15 @@
 //! the settings with which groups start, and the versions of machines that all nodes have. Version 3 can spread the
 //! keys of a keyspace over its groups, by slots. Version 4 stamps groups and deletes keyspaces: see `deletions`.
 //! Version 6 lets nodes and the members of groups change: see `nodes` and `placements`. Version 9 restores
-//! keyspaces: see `restoring`.
+//! keyspaces: see `restoring`. Version 10 has grants and an audit: see `access` and `audit`.
 //!
 //! Invariants:
 //! * Group ids are assigned in ascending order and never reused.
 //! * The index at which a group was created never changes. So a node that has handled everything up to an index of
 //!   group 0 never creates another group for that index or a lower one.
 
+use super::access::Grants;
+use super::audit::Audit;
 use super::creation::Founded;
 use super::deletions::Deletions;
 use super::eras::Eras;
@@ -26,6 +28,8 @@ use super::placements::Placements;
 use margay_machine::{Answer, Apply, Commit, Context, Machine, Never, View, operations, shared};
 use margay_types::Stamp;
 use margay_wire::admin::GroupsCountOn;
+use margay_wire::admin::access::{AccessChange, AccessRead};
+use margay_wire::admin::audit::{AuditAppend, AuditRequest, AuditStored};
 use margay_wire::admin::backup::{KeyspaceRestore, RestorePlace};
 use margay_wire::admin::placement::{
     GroupsOn, KeyspacePlace, KeyspacePlaceSpread, PlacementsEdit, PlacementsRead, SettingPut,
@@ -66,6 +70,8 @@ pub struct System {
     /// The nodes whose data directory is not that of the genesis, by number.
     pub(super) places: shared::Map<u16, Placed>,
     pub(super) placements: Placements,
+    pub(super) grants: Grants,
+    pub(super) audit: Audit,
 }
 
 operations! { System {
@@ -82,6 +88,8 @@ operations! { System {
     command 18 PlacementsEdit;
     command 19 SettingPut;
     command 40 RestorePlace;
+    command 50 AccessChange;
+    command 51 AuditAppend;
     query 1 Creations;
     query 2 Directory;
     query 3 KeyspaceListRequest;
@@ -96,6 +104,9 @@ operations! { System {
     query 16 PlacementsRead;
     query 17 GroupsOn;
     query 40 KeyspaceRestore;
+    query 50 AccessRead;
+    query 51 AuditRequest;
+    query 52 AuditStored;
     residual
 } }
 
@@ -111,7 +122,7 @@ pub const NAMES_BYTES_MAX: usize = 256 << 10;
 impl Machine for System {
     type Options = Founding;
     type Event = Never;
-    const VERSION: u32 = 9;
+    const VERSION: u32 = 10;
     const VERSION_OLDEST: u32 = 1;
 
     fn new(options: Founding) -> Self {
@@ -129,6 +140,8 @@ impl Machine for System {
             eras: Eras::default(),
             places: shared::Map::new(),
             placements: Placements::new(options.rules()),
+            grants: Grants::default(),
+            audit: Audit::default(),
         }
     }
 }

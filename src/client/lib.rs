@@ -36,6 +36,7 @@
 //! | --- | --- |
 //! | other timeouts and limits | [`Options::builder`], `connect_with` |
 //! | making sure that it is the right cluster | `connect_to` |
+//! | certificates | the module `tls`, with the feature of that name |
 //! | locks | [`Keyspace::lock`], [`LockGuard`] |
 //! | work queues | [`Keyspace::queue`], [`Queue`], [`Taker`] |
 //! | your own machines | the crate `margay-machine`; their operations are called in the same way |
@@ -87,6 +88,11 @@ pub mod protocol;
 mod queue_error;
 mod strategy;
 pub mod sync;
+#[cfg(feature = "tls")]
+pub mod tls;
+#[cfg(not(feature = "tls"))]
+#[path = "tls/absent.rs"]
+mod tls;
 pub mod watch;
 
 #[cfg(feature = "tokio")]

@@ -20,6 +20,7 @@ mod monitor;
 mod nodes;
 mod process;
 mod reaching;
+mod security;
 mod whole;
 
 use super::Code;
@@ -160,6 +161,16 @@ impl Code {
             Self::EntriesSetAside => &history::ENTRIES_SET_ASIDE,
             Self::GroupForked => &history::GROUP_FORKED,
             Self::ReplicasLeft => &history::REPLICAS_LEFT,
+            Self::KeyspaceFull => &log::KEYSPACE_FULL,
+            Self::CertificateUnfit => &security::CERTIFICATE_UNFIT,
+            Self::CertificateExpires => &security::CERTIFICATE_EXPIRES,
+            Self::CertificateLacksHost => &security::CERTIFICATE_LACKS_HOST,
+            Self::CertificatesKept => &security::CERTIFICATES_KEPT,
+            Self::CertificatesRead => &security::CERTIFICATES_READ,
+            Self::CertificateNotMade => &security::CERTIFICATE_NOT_MADE,
+            Self::Unprotected => &security::UNPROTECTED,
+            Self::AccessDenied => &security::ACCESS_DENIED,
+            Self::TlsRefused => &security::TLS_REFUSED,
             Self::GroupNotLed => &whole::GROUP_NOT_LED,
             Self::NoQuorum => &whole::NO_QUORUM,
             Self::ChangeStuck => &whole::CHANGE_STUCK,

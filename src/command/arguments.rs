@@ -5,6 +5,7 @@ use super::verbs::Verb;
 use crate::codes::program;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
+use margay_client::tls::Choice;
 use std::ffi::OsString;
 
 /// A replicated state machine server for bare-metal Linux.
@@ -29,6 +30,7 @@ impl Arguments {
         let mut arguments = Self::try_parse_from(words)?;
         arguments.globals.has_separator = words.iter().any(|word| word == "--");
         arguments.demand_no_file()?;
+        arguments.demand_no_tls()?;
         let refused = |text| Self::command().error(ErrorKind::ValueValidation, text);
         let Self { globals, verb } = &mut arguments;
         if verb.asks_cluster() {
@@ -41,6 +43,18 @@ impl Arguments {
             globals.take_cluster(cluster).map_err(refused)?;
         }
         Ok(arguments)
+    }
+
+    /// Refuses the options of TLS for verbs that connect to nothing. Their user may believe that they protect a node.
+    fn demand_no_tls(&self) -> Result<(), clap::Error> {
+        let reads_them =
+            self.verb.connects() || matches!(self.verb, Verb::Dev(_) | Verb::Generate(_));
+        if reads_them || self.globals.tls.typed() == Choice::default() {
+            return Ok(());
+        }
+        let text = "this command connects to no node, so the options of TLS have no effect\n\n  \
+                    A node has the settings security.mode, security.ca, security.cert, security.key and security.admin";
+        Err(Self::command().error(ErrorKind::ArgumentConflict, text))
     }
 
     /// Refuses `--config` for verbs that do not read it, because it would have no effect.

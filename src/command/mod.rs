@@ -80,6 +80,9 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     if let Some(parent) = globals.parent {
         parent::end_with(parent)?;
     }
+    if verb.connects() {
+        globals.tls.apply()?;
+    }
     // A server first takes its signals and its address.
     if verb.asks_cluster() && !verb.is_server() {
         cluster::choose(console, &mut globals)?;

@@ -22,6 +22,7 @@ mod layers;
 mod nearest;
 mod problem;
 mod profile;
+mod security;
 mod setting;
 #[path = "../client/input/size.rs"]
 #[expect(unreachable_pub, reason = "it is public where it comes from")]
@@ -36,6 +37,7 @@ pub use layers::Layers;
 pub(crate) use nearest::distance;
 pub use problem::{Problem, Problems, Subject};
 pub(crate) use profile::Profile;
+pub use security::{HttpTls, SecurityConfig, SecurityMode};
 pub use setting::{Range, Restart, SETTINGS, Setting};
 pub use source::Source;
 
@@ -58,6 +60,8 @@ pub struct Config {
     pub log: LogConfig,
     /// `election.least_ms`: the least election timeout.
     pub election_timeout_min_ms: u64,
+    /// `security.*`; `None` in the mode `off`.
+    pub security: Option<SecurityConfig>,
 }
 
 /// Settings of the log of each shard.
@@ -104,7 +108,9 @@ impl Config {
         let segment_bytes = layers.value(&setting::SEGMENT_BYTES, value::blocks, problems);
         let spares = layers.value(&setting::SPARES, value::number, problems);
         let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
+        let security = SecurityConfig::read(layers, problems);
         Some(Self {
+            security,
             election_timeout_min_ms: timeout_ms?,
             data: data?,
             listen: listen?,

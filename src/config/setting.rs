@@ -137,8 +137,8 @@ pub(super) const HTTP_LISTEN: Setting = Setting {
     default: Some("off"),
     range: None,
     unit: "off, or address:port",
-    consequence: "the address of the node's metrics, probes and page, usually with port 7480; it changes nothing and \
-                  asks for no password, and shows the names of nodes and keyspaces to whoever reaches it",
+    consequence: "the address of the node's metrics, probes and page, usually with port 7480; it changes nothing, \
+                  and shows the names of nodes and keyspaces to whoever http.tls lets in",
     restart: Restart::Needed,
 };
 
@@ -192,8 +192,70 @@ pub(super) const ELECTION_TIMEOUT_MIN: Setting = Setting {
     restart: Restart::Needed,
 };
 
+/// The value of a file or a name that is not set.
+pub(super) const NONE: &str = "none";
+
+pub(super) const SECURITY_MODE: Setting = Setting {
+    key: "security.mode",
+    default: Some("off"),
+    range: None,
+    unit: "off, mixed or required",
+    consequence: "whether connections need TLS and a certificate; mixed takes both kinds, for the time in which a \
+                  cluster changes; a connection without TLS may do everything",
+    restart: Restart::Needed,
+};
+
+pub(super) const SECURITY_CA: Setting = Setting {
+    key: "security.ca",
+    default: Some(NONE),
+    range: None,
+    unit: "file",
+    consequence: "the authorities whose certificates the node accepts, in PEM; the three files are read again when \
+                  they change, and on SIGHUP",
+    restart: Restart::Needed,
+};
+
+pub(super) const SECURITY_CERT: Setting = Setting {
+    key: "security.cert",
+    default: Some(NONE),
+    range: None,
+    unit: "file",
+    consequence: "the certificate of the node, and those between it and an authority; it names the cluster, and the \
+                  host by which the cluster knows the node",
+    restart: Restart::Needed,
+};
+
+pub(super) const SECURITY_KEY: Setting = Setting {
+    key: "security.key",
+    default: Some(NONE),
+    range: None,
+    unit: "file",
+    consequence: "the key of that certificate; whoever reads it can do everything in the cluster",
+    restart: Restart::Needed,
+};
+
+pub(super) const SECURITY_ADMIN: Setting = Setting {
+    key: "security.admin",
+    default: Some(NONE),
+    range: None,
+    unit: "names, with commas",
+    consequence: "the principals that may do everything at this node, whatever is granted, and also without a quorum; \
+                  give all nodes the same",
+    restart: Restart::Needed,
+};
+
+pub(super) const HTTP_TLS: Setting = Setting {
+    key: "http.tls",
+    default: Some("auto"),
+    range: None,
+    unit: "auto, server or off",
+    consequence: "TLS of the HTTP port; auto follows security.mode; server needs TLS but no certificate of the client, \
+                  for probes and browsers; off serves plain text only",
+    restart: Restart::Needed,
+};
+
 /// All settings, in the order of the reference.
-pub const SETTINGS: [&Setting; 8] = [
+pub const SETTINGS: [&Setting; 14] = [
     &DATA,
     &LISTEN,
     &HTTP_LISTEN,
@@ -202,6 +264,12 @@ pub const SETTINGS: [&Setting; 8] = [
     &SEGMENT_BYTES,
     &SPARES,
     &ELECTION_TIMEOUT_MIN,
+    &SECURITY_MODE,
+    &SECURITY_CA,
+    &SECURITY_CERT,
+    &SECURITY_KEY,
+    &SECURITY_ADMIN,
+    &HTTP_TLS,
 ];
 
 /// An operator should be able to know all settings.

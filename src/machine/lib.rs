@@ -58,6 +58,7 @@ pub use host::host::{Host, StopReason, Stopped};
 pub use host::host_error::HostError;
 pub use host::keep_alives::KeepAlives;
 pub use host::outline::Outline;
+pub use host::owning::Ownership;
 pub use host::reading::{CheckedCommand, Outcome, QueryError, Refusal, SessionView};
 pub use host::registry::{Registry, UnknownMachine};
 pub use host::revoking::ListedSession;

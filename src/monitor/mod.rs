@@ -18,16 +18,16 @@ mod server;
 mod shared;
 mod snapshot;
 pub(crate) mod table;
+mod tls;
 
 use crate::codes::Code;
 use crate::limits::monitor::USAGE_PAUSE;
 use crate::runtime::host::usage::Usage;
 use crate::runtime::{
-    BootClock, Executor, RuntimeError, ShardCore, ShardPlacement, allowed_cores, bind,
+    BootClock, Executor, RuntimeError, ShardCore, ShardPlacement, bind, keep_off,
 };
 use crate::shard::Clock;
 use node::{Attached, Node};
-use rustix::thread::{CpuSet, sched_setaffinity};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -39,6 +39,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{LocalSet, spawn_local};
 
 pub(crate) use routes::{Describe, Description};
+pub(crate) use tls::Protection;
 
 /// What the port needs to know of its node.
 pub(crate) struct Setup {
@@ -48,6 +49,7 @@ pub(crate) struct Setup {
     /// Of each shard.
     pub(crate) clients_max: usize,
     pub(crate) describe: Describe,
+    pub(crate) protection: Option<Protection>,
 }
 
 /// The open port. It is closed when this is dropped.
@@ -93,7 +95,7 @@ impl Monitor {
                 let node = Rc::new(node);
                 node.begin();
                 let routes = routes::Routes::begin(node, setup.describe);
-                spawn_local(server::serve(listener, routes));
+                spawn_local(server::serve(listener, routes, setup.protection));
                 let _ = stopped.await;
             });
         })?;
@@ -155,16 +157,4 @@ fn watch_usage(setup: &Setup) -> io::Result<watch::Receiver<(u64, Usage)>> {
         }
     })?;
     Ok(receiver)
-}
-
-/// Keeps this thread, and those that it starts, on the cores without a shard.
-fn keep_off(shards: &[ShardPlacement]) {
-    let mut cores = CpuSet::new();
-    for core in allowed_cores() {
-        if core < CpuSet::MAX_CPU && !shards.contains(&ShardPlacement::Core(core)) {
-            cores.set(core);
-        }
-    }
-    // If there is none, the kernel refuses, and the thread runs anywhere.
-    let _ = sched_setaffinity(None, &cores);
 }

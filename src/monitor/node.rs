@@ -130,6 +130,8 @@ impl Node {
         for pulse in shards.iter().filter_map(|shard| shard.pulse.as_ref()) {
             counts.add(&pulse.counts);
         }
+        let facts = self.attached.get().into_iter();
+        let facts = facts.flat_map(|it| it.shards.numbers().map(|shard| it.shards.facts_of(shard)));
         let (looked_ns, usage) = *self.usage.borrow();
         let usage = (since(looked_ns) < USAGE_AGE_MAX).then_some(usage);
         Snapshot {
@@ -139,6 +141,7 @@ impl Node {
             usage: usage.unwrap_or_default(),
             up_seconds: since(self.started_ns).as_secs_f64(),
             clients_max: self.clients_max,
+            tls_refusals: facts.map(|it| it.tls_refusals()).sum(),
         }
     }
 
@@ -187,6 +190,8 @@ impl Node {
             return None;
         };
         let mut endpoints = vec![self.attached.get()?.address.clone()];
+        // A certificate need not name the loopback address.
+        endpoints.extend(pulse.address.clone());
         endpoints.extend(pulse.peers.values().map(|(address, _)| address.clone()));
         Some((cluster, endpoints))
     }

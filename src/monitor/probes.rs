@@ -90,6 +90,8 @@ mod tests {
             is_disk_hung: false,
             peers: [(NodeId::new(2), ("n2:7400".to_owned(), false))].into(),
             counts: Counts::default(),
+            expiry_seconds: None,
+            address: None,
             turns: 1,
             requests: 0,
             hopped_requests: 0,

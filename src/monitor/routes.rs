@@ -156,6 +156,12 @@ async fn description(node: &Node, describe: Describe) -> Result<Description, Str
     receiver.await.map_err(|_| "see the log of the node")?
 }
 
+/// The answer to plain text, if the port has only TLS.
+pub(super) fn use_tls() -> Response<Full<Bytes>> {
+    let text = "this port needs TLS: use https, and see the setting http.tls\n";
+    response(StatusCode::BAD_REQUEST, TEXT, text)
+}
+
 fn response(
     status: StatusCode,
     kind: &'static str,

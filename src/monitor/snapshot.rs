@@ -40,6 +40,7 @@ pub(crate) struct Snapshot {
     pub(super) up_seconds: f64,
     /// Of each shard.
     pub(super) clients_max: usize,
+    pub(super) tls_refusals: u64,
 }
 
 impl Snapshot {

@@ -8,6 +8,7 @@ use super::snapshot::{ShardView, Snapshot};
 use crate::codes::Code;
 use crate::limits::monitor::METRICS_KEYSPACES_MAX;
 use crate::shard::{KeyspaceInventory, Latencies, Pulse};
+use margay_wire::Refusal;
 use margay_wire::admin::Formation;
 use margay_wire::code::Code as Answer;
 use std::collections::BTreeMap;
@@ -182,6 +183,17 @@ metrics! {
         INFO: Gauge "node_info" ["cluster", "node", "version"], "Versions",
             "Always 1. Cluster and node are empty while the node is blank, or reads its log.",
             info;
+    }
+    "Security" {
+        EXPIRY: Gauge "certificate_expiry_timestamp_seconds" [], "Expiry of the certificates",
+            "When the certificate of the node, or the first that vouches for it, expires. Missing without TLS.",
+            |it| it.first().and_then(|pulse| pulse.expiry_seconds).map(one).unwrap_or_default();
+        TLS_REFUSALS: Counter "tls_refusals_total" [], "Refused connections",
+            "Connections that failed because of a certificate, or because only one side has TLS.",
+            |it| one(it.tls_refusals);
+        DENIALS: Counter "access_denials_total" [], "Denied requests",
+            "Requests for which the principal lacked the role.",
+            |it| one(it.counts.refusals.get(&Refusal::DENIED.code()).copied().unwrap_or(0));
     }
 }
 

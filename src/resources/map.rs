@@ -317,6 +317,8 @@ impl Machine for Map {
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[4];
+    /// [`Watch`] and [`Unwatch`].
+    const COMMANDS_FOR_READERS: &'static [u16] = &[5, 6];
 
     fn new(limits: Limits) -> Self {
         Self::restore(limits, State::default())

@@ -24,6 +24,11 @@ impl Clock for BootClock {
         let waited = numbers.nth(1).and_then(|text| text.parse().ok());
         waited.unwrap_or(0)
     }
+
+    fn date_ms(&self) -> Option<u64> {
+        let time = clock_gettime(ClockId::Realtime);
+        Some(u64::try_from(time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).unwrap_or(0))
+    }
 }
 
 /// Nanoseconds in a second.

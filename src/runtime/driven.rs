@@ -5,7 +5,7 @@
 //! overlap.
 
 use crate::codes::Code;
-use crate::shard::{ConnectionId, PeerId, SiblingMessage};
+use crate::shard::{ConnectionId, PeerId, Principal, SiblingMessage};
 use crate::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, Rules, ShardId};
 use margay_wire::{AnyFrame, Hello};
@@ -55,6 +55,9 @@ pub trait Core {
 
     /// The address from which that connection comes, before its first frame.
     fn on_client_origin(&mut self, _connection: ConnectionId, _address: String) {}
+
+    /// The principal of that connection, if it has TLS: after its origin, and before its first frame.
+    fn on_client_principal(&mut self, _connection: ConnectionId, _principal: Principal) {}
 
     /// A frame of a client or an operator, lent from where it was received.
     fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>);

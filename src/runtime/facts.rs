@@ -11,6 +11,7 @@ pub struct Facts {
     is_asked_to_stop: AtomicBool,
     connections: AtomicUsize,
     clients: AtomicUsize,
+    tls_refusals: AtomicU64,
 }
 
 impl Facts {
@@ -45,6 +46,15 @@ impl Facts {
     #[must_use]
     pub fn clients(&self) -> usize {
         self.clients.load(Ordering::Relaxed)
+    }
+
+    /// Connections that failed because of TLS so far.
+    pub(crate) fn tls_refusals(&self) -> u64 {
+        self.tls_refusals.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_tls_refusals(&self, count: u64) {
+        self.tls_refusals.store(count, Ordering::Relaxed);
     }
 
     pub(crate) fn count_turn(&self) {

@@ -18,6 +18,35 @@ pub const COMPLETIONS_TIME: Duration = Duration::from_millis(10);
 /// Tests: `a_hello_that_does_not_come_in_time_ends_the_connection`, `a_hello_that_trickles_in_is_not_waited_for`.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Bytes that the other side may send before it has proved its certificate. Then the connection is closed.
+/// Test: `handshakes_without_end_and_by_the_thousand_cause_no_election`.
+pub const HANDSHAKE_BYTES_MAX: usize = 24 << 10;
+
+/// Steps of new handshakes that wait for their thread, and as many of begun ones. Then the oldest is dropped.
+/// Test: `begun_handshakes_go_first_then_the_newest_and_the_oldest_are_dropped`.
+pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
+
+/// Connections that a core ends in one tick after an authority was removed, so that they do not all return at once.
+pub const DISTRUSTED_PER_TICK: usize = 4;
+
+/// The pause between two looks at the files of certificates. New ones are taken at the second look.
+pub const CERTIFICATES_PAUSE: Duration = Duration::from_millis(500);
+
+/// The ticks between two reports of a node's security to its first shard.
+pub const SECURITY_TICKS: u64 = 25;
+
+/// How long before a certificate expires that is a problem. `health` waits until at most one part in
+/// [`EXPIRY_NOTICE_SHARE`] of its life is left.
+pub const EXPIRY_NOTICE: Duration = Duration::from_hours(14 * 24);
+/// See [`EXPIRY_NOTICE`].
+pub const EXPIRY_NOTICE_SHARE: u64 = 4;
+
+/// Hosts that are listed as speaking plain text. Further ones are counted together.
+/// Test: `hosts_beyond_the_limit_are_counted_together_and_closed_ones_are_remembered`.
+pub const PLAIN_SPEAKERS_MAX: usize = 256;
+/// How long one stays in the list after its last connection.
+pub const PLAIN_REMEMBERED: Duration = Duration::from_mins(15);
+
 /// How long a client that has ended its sending direction may take to read the queued answers.
 pub const FAREWELL_MAX: Duration = Duration::from_secs(30);
 

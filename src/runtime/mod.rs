@@ -8,6 +8,7 @@
 //!      │   │
 //!      └───┴ kernel    the io_uring of a core, and what it lends to Linux
 //!
+//!     security  the certificates of the node, and the thread of its handshakes
 //!     host      what this machine offers: checked before a server starts, and watched while it runs
 //! ```
 //!
@@ -24,6 +25,7 @@ pub mod host;
 mod kernel;
 pub mod limits;
 mod mailbox;
+pub(crate) mod security;
 mod slots;
 mod sockets;
 mod uring_refusal;
@@ -38,10 +40,11 @@ pub use error::RuntimeError;
 pub use facts::Facts;
 pub use host::directory_lock::DirectoryLock;
 pub(crate) use host::directory_watch::DirectoryWatch;
-pub(crate) use host::placement::HostCores;
+pub(crate) use host::placement::{HostCores, keep_off};
 pub use host::placement::{ShardPlacement, allowed_cores, parse_core_list};
 pub use host::signal::Signals;
 pub use host::{disk_probe, huge_pages, probe};
 pub use kernel::buffers::ReceiveBufferSizes;
 pub(crate) use kernel::listener::bind;
+pub use security::Security;
 pub use sockets::outbox::RingOutbox;

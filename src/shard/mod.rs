@@ -19,6 +19,8 @@
 //! | `divergence` | which replica stops when results differ |
 //! | `health` | what operators see |
 //! | `journal` | what the node's log tells of leaders, members, versions and the commands of operators |
+//! | `access` | what principals may do, and whose a session is |
+//! | `audit` | how the commands of operators get into group 0 |
 //! | `quiescence` | when an idle group stops its heartbeats |
 //! | `leader_balance` | which member should lead |
 //! | `space` | what groups do when a log is full |
@@ -34,6 +36,8 @@
 //! The end of a turn sends appends to followers, then submits the open batch, then sends answers. Nothing here blocks,
 //! and the time comes only from `links::clock`.
 
+mod access;
+mod audit;
 mod catch_up;
 mod changes;
 mod checkpoint;
@@ -84,6 +88,7 @@ pub use links::message::SiblingMessage;
 #[cfg(test)]
 pub(crate) use links::message::Word;
 pub use links::outbox::Outbox;
+pub use links::principal::Principal;
 pub use links::seams::Seams;
 pub use links::{clock, message as siblings, outbox};
 pub use membership::NodeCopy;

@@ -11,6 +11,8 @@
 //! ```
 
 use crate::limits::{GROUPS_AT_ONCE, STOP_TICKS, STOP_TICKS_MAX};
+use crate::shard::access::Access;
+use crate::shard::audit::Audit;
 use crate::shard::changes::Changes;
 use crate::shard::context::ShardContext;
 use crate::shard::disk::boot::RecoveredShard;
@@ -72,6 +74,8 @@ pub struct Shard<S: Seams> {
     pub(crate) balancer: Balancer,
     pub(crate) space: Space,
     pub(crate) operators: Operators,
+    pub(crate) access: Access,
+    pub(crate) audit: Audit,
     pub(crate) siblings: Siblings,
     pub(crate) turns: u64,
     pub(crate) requests: u64,
@@ -115,6 +119,8 @@ impl<S: Seams> Shard<S> {
             balancer: Balancer::default(),
             space: Space::default(),
             operators: Operators::default(),
+            access: Access::default(),
+            audit: Audit::default(),
             siblings: Siblings::default(),
             turns: 0,
             requests: 0,
@@ -291,6 +297,7 @@ impl<S: Seams> Shard<S> {
         self.apply_groups();
         if std::mem::take(&mut self.is_system_served) {
             self.learn_versions();
+            self.learn_access();
             self.follow_system();
         }
         self.answer_maps();
@@ -395,7 +402,7 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    /// Has the shard handed over all leaderships, or has the time for that passed?
+    /// Has the shard handed over all leaderships and its records of the audit, or has the time for that passed?
     pub fn is_ready_to_stop(&self) -> bool {
         let Some(until) = self.stop_by_ticks else {
             return false;
@@ -406,7 +413,7 @@ impl<S: Seams> Shard<S> {
                 && !group.is_set_aside()
         };
         self.context.alarms.tick() >= until
-            || !self.groups.values().any(|group| is_shared_leader(group))
+            || !(self.has_audit_to_send() || self.groups.values().any(|it| is_shared_leader(it)))
     }
 
     /// Returns once why this shard cannot continue.

@@ -12,6 +12,20 @@ use margay_types::GroupId;
 use margay_wire::admin::system::{SystemCommand, SystemQuery};
 use margay_wire::refusal::Refusal;
 
+impl Group {
+    /// Sends a query to this replica, which is of group 0.
+    pub(crate) fn ask_as_system<Q: SystemQuery>(&self, query: &Q) -> Result<Q::Output, Refusal> {
+        let (mut payload, mut output) = (Vec::new(), Vec::new());
+        margay_wire::admin::encode(&mut payload, query).map_err(|_| Refusal::BadRequest)?;
+        self.machine
+            .host
+            .answer(Q::OPERATION, &payload, None, &mut output)
+            .map_err(|_| Refusal::StoppedMachine)?;
+        margay_wire::admin::decode("answer of group 0", &output)
+            .map_err(|_| Refusal::StoppedMachine)
+    }
+}
+
 impl<S: Seams> Shard<S> {
     /// Like [`Shard::enter`], for group 0.
     pub(crate) fn enter_system(&mut self) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
@@ -20,17 +34,7 @@ impl<S: Seams> Shard<S> {
 
     /// Sends a query to this node's replica of group 0. The answer reflects what this replica has applied.
     pub(crate) fn ask_system<Q: SystemQuery>(&mut self, query: &Q) -> Result<Q::Output, Refusal> {
-        let mut payload = Vec::new();
-        margay_wire::admin::encode(&mut payload, query).map_err(|_| Refusal::BadRequest)?;
-        let (group, _) = self.enter_system()?;
-        let mut output = Vec::new();
-        group
-            .machine
-            .host
-            .answer(Q::OPERATION, &payload, None, &mut output)
-            .map_err(|_| Refusal::StoppedMachine)?;
-        margay_wire::admin::decode("answer of group 0", &output)
-            .map_err(|_| Refusal::StoppedMachine)
+        self.enter_system()?.0.ask_as_system(query)
     }
 
     /// Proposes a command to group 0. The request, if there is one, is answered when the command is applied.

@@ -87,6 +87,8 @@ impl<S: Seams> Shard<S> {
         self.check_space();
         self.watch_health();
         self.write_journal(Moment::Running);
+        self.send_audit();
+        self.learn_access();
         self.request_replacements();
         self.ask_about_removals();
         self.persist_peers();

@@ -31,7 +31,7 @@ mod random;
 pub use history::{Ballot, History, RECOVERIES_MAX, Recovery, Revision};
 pub use identity::{ClientId, ClusterId, Incarnation, ReplicaId};
 pub use number::{
-    GroupId, Index, LogTime, NodeId, OperationId, ProcessLife, ReplicaNumber, Rules,
+    GroupId, Index, LogTime, NodeId, OperationId, PrincipalId, ProcessLife, ReplicaNumber, Rules,
     SequenceNumber, SessionId, ShardId, Stamp, Term, Ticks,
 };
 pub use overflow::Overflow;

@@ -98,8 +98,15 @@ impl Rules {
     pub const KEEPING: Self = Self::new(8);
     /// The first rules by which groups are restored from backups, and operators end sessions.
     pub const RESTORING: Self = Self::new(9);
+    /// The first rules by which principals have roles and own sessions, and group 0 keeps an audit.
+    pub const ACCESS: Self = Self::new(10);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::RESTORING;
+    pub const NEWEST: Self = Self::ACCESS;
+}
+
+number! {
+    /// Stands for the name of a principal: the first bytes of its SHA-256.
+    PrincipalId: u64
 }
 
 number! {

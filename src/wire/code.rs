@@ -164,6 +164,14 @@ codes! {
         FrameTooSmall = 406, "largest frame too small";
     }
     added {
+        /// The hello came in plain text, and the node requires TLS.
+        TlsRequired = 407, "TLS: the node requires TLS, and this connection is in plain text";
+        /// A handshake of TLS came, and the node does not use it.
+        TlsOff = 408, "TLS: `security.mode` is off at the node, and this connection has TLS";
+        /// The certificate of a peer does not name the cluster.
+        NotANode = 409, "TLS: the certificate is not that of a node of this cluster";
+        /// The certificate of a peer does not name the host that the cluster has for it.
+        WrongHost = 410, "TLS: the certificate does not name the host that the cluster has for its node";
         /// Lets the tests of this crate take the way of an added code.
         #[cfg(test)]
         Example = 499, "an example";

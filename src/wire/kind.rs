@@ -232,6 +232,16 @@ kinds! {
         SessionList = 0x043C, Operator;
         /// Ends a session (`admin::SessionExpire`). Since protocol 9.
         SessionExpire = 0x043D, Operator;
+        /// Grants or revokes a role (`admin::access::AccessChange`). Since protocol 10.
+        AccessChange = 0x0440, Operator;
+        /// The grants that a node goes by (`admin::access::AccessListRequest`). Since protocol 10.
+        AccessList = 0x0441, Operator;
+        /// A page of the audit (`admin::audit::AuditRequest`). Since protocol 10.
+        Audit = 0x0442, Operator;
+        /// How a node protects its connections (`admin::security::SecurityRequest`). Since protocol 10.
+        Security = 0x0443, Operator;
+        /// Records for the audit (`admin::audit::AuditAppend`). Since rules version 10.
+        PeerAudit = 0x011C, Peer;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -93,7 +93,7 @@ pub enum Refusal {
     OtherCluster,
     /// Another data directory answers at this address.
     OtherNode,
-    /// The cluster does not know the sender.
+    /// The cluster does not know the sender. To a client or an operator this is [`Refusal::DENIED`].
     UnknownPeer,
     /// The node has no such shard.
     UnknownShard,
@@ -120,6 +120,10 @@ struct NumberDetail {
 }
 
 impl Refusal {
+    /// The principal lacks the role for this request, or the session belongs to another one. Programs match all
+    /// variants, so this is one that no client got before.
+    pub const DENIED: Self = Self::UnknownPeer;
+
     /// Its number's name.
     #[must_use]
     pub const fn code(&self) -> Code {
@@ -391,7 +395,10 @@ fn number(detail: &[u8]) -> Result<u32, WireError> {
 
 impl core::fmt::Display for Refusal {
     fn fmt(&self, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        formatter.write_str(self.code().text())?;
+        formatter.write_str(match *self == Self::DENIED {
+            true => "access denied: the principal lacks the role for this",
+            false => self.code().text(),
+        })?;
         if let Some((Some(leader), term)) = self.leader_hint() {
             write!(formatter, " (node {leader} leads in term {term})")?;
         }

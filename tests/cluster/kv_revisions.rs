@@ -161,3 +161,32 @@ fn a_watch_replays_the_history_sees_a_lease_end_and_tells_of_a_compaction() {
     let oldest = run(&cluster, "kv watch store a --revision 4 --count 1", 0);
     assert_eq!(oldest, "4\tput\ta\tbrief\n");
 }
+
+#[test]
+fn health_tells_that_a_store_is_full_until_it_has_room() {
+    let cluster = Cluster::one_with_locks();
+    run(
+        &cluster,
+        "keyspace create store --machine kv --options bytes_max=100000",
+        0,
+    );
+    let put = |key: usize| {
+        cluster.operator(&["kv", "put", "store", &key.to_string(), &"x".repeat(3_000)])
+    };
+    let count = (0..100)
+        .take_while(|key| put(*key).status.success())
+        .count();
+    assert!((20..40).contains(&count), "{count}");
+    let said = run(&cluster, "health", 10);
+    assert!(
+        said.contains("M253") && said.contains("keyspace store uses"),
+        "{said}"
+    );
+    for key in 0..count {
+        run(&cluster, &format!("kv delete store {key}"), 0);
+    }
+    crate::harness::eventually("health", || {
+        let output = cluster.operator(&["health"]);
+        output.status.success().then_some(()).ok_or(output)
+    });
+}

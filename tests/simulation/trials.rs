@@ -82,3 +82,9 @@ fn a_cluster_grows_and_is_counted() {
     let counted = scale::measure(1, (8, 100), &Trace::new(Echo::Quiet)).unwrap();
     assert!(counted.contains("28 connections"), "{counted}");
 }
+
+/// The entries that name a session's owner, and those of the audit, pass through elections and checkpoints.
+#[test]
+fn clients_have_certificates() {
+    demand_kept(&[Trial::Principals], 2_000, 1..=10);
+}

@@ -10,8 +10,8 @@ struct Confined {
 }
 
 /// Why nobody looks at the wall clock: it is set, and jumps.
-const WALL_CLOCK: &str =
-    "no wall clock decides anything; it names folders of reports, and dates backups";
+const WALL_CLOCK: &str = "no wall clock decides anything of a group; it names folders of reports, \
+                          dates backups and the audit, and ends certificates";
 
 const CONFINED: [Confined; 13] = [
     Confined {
@@ -34,6 +34,8 @@ const CONFINED: [Confined; 13] = [
             "src/runtime/",
             "src/command/",
             "src/config/",
+            "src/tls/files.rs",
+            "src/tls/tests.rs",
             "src/testing/",
             "loadgen/",
             "tests/",
@@ -83,12 +85,16 @@ const CONFINED: [Confined; 13] = [
     },
     Confined {
         word: "UNIX_EPOCH",
-        places: &["loadgen/latency/interval_log.rs"],
+        places: &[
+            "loadgen/latency/interval_log.rs",
+            "src/command/terminal/quantity.rs",
+            "src/tls/certificate.rs",
+        ],
         reason: WALL_CLOCK,
     },
     Confined {
         word: "ClockId::Realtime",
-        places: &["loadgen/reports/directory.rs"],
+        places: &["loadgen/reports/directory.rs", "src/runtime/clock.rs"],
         reason: WALL_CLOCK,
     },
     Confined {
@@ -126,6 +132,7 @@ const CONFINED: [Confined; 13] = [
             "tests/cluster/lock_guards.rs",
             "tests/cluster/own_sessions.rs",
             "tests/cluster/queues.rs",
+            "tests/cluster/security/roles.rs",
             "tests/released/0c491be/",
             "tests/template/",
         ],
@@ -141,6 +148,7 @@ const CONFINED: [Confined; 13] = [
             "src/runtime/sockets/silence.rs",
             "src/runtime/host/allocator.rs",
             "loadgen/host/floor.rs",
+            "tests/fuzz/decoders/allocator.rs",
             "tuning/bare_append/ring.rs",
             "tuning/instructions/allocator.rs",
             "tuning/kept/allocator.rs",

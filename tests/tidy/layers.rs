@@ -27,17 +27,18 @@ const ROOTS: [&str; 4] = ["lib", "main", "server", "service"];
 const LEAVES: [&str; 1] = ["codes"];
 
 /// The architecture's table. `types` holds ids without behaviour, so all may import it; its `lib.rs` says why.
-const LAYERS: [Layer; 19] = [
+const LAYERS: [Layer; 20] = [
     layer("types", &[]),
     layer("raft", &["types"]),
     layer("machine", &["types"]),
     layer("resources", &["machine", "types"]),
     layer("wire", &["raft", "types"]),
+    layer("tls", &[]),
     // Programs call the ready machines by their operations, and shall need one crate for it.
-    layer("client", &["wire", "machine", "resources", "types"]),
+    layer("client", &["tls", "wire", "machine", "resources", "types"]),
     layer("limits", &["types"]),
     layer("codes", &[]),
-    layer("config", &["limits", "types"]),
+    layer("config", &["tls", "limits", "types"]),
     layer("storage", &["raft", "limits", "types"]),
     layer(
         "shard",
@@ -49,11 +50,14 @@ const LAYERS: [Layer; 19] = [
     layer(
         "runtime",
         &[
-            "shard", "storage", "wire", "admin", "machine", "config", "limits", "types",
+            "shard", "storage", "wire", "admin", "machine", "config", "tls", "limits", "types",
         ],
     ),
     // The HTTP port of a node looks at the shards from a thread of its own.
-    layer("monitor", &["runtime", "shard", "wire", "limits", "types"]),
+    layer(
+        "monitor",
+        &["runtime", "shard", "wire", "tls", "limits", "types"],
+    ),
     layer(
         "command",
         &[
@@ -66,6 +70,7 @@ const LAYERS: [Layer; 19] = [
             "admin",
             "runtime",
             "monitor",
+            "tls",
             "limits",
             "types",
         ],
@@ -90,7 +95,7 @@ const LAYERS: [Layer; 19] = [
     ),
     layer(
         "doors",
-        &["client", "wire", "resources", "machine", "types"],
+        &["client", "tls", "wire", "resources", "machine", "types"],
     ),
 ];
 

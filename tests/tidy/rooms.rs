@@ -171,7 +171,7 @@ const ROOMS: [Room; 58] = [
     room("loadgen", "latency", &["plan"]),
     room("loadgen", "plan", &[]),
     room("loadgen", "options", &["plan"]),
-    room("loadgen", "*", &["options", "*"]),
+    room("loadgen", "*", &["plan", "options", "*"]),
 ];
 
 /// Modules in which files import each other in one direction only.

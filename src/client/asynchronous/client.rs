@@ -62,6 +62,28 @@ impl Client {
         })
     }
 
+    /// Like [`Self::connect_with`], with this TLS instead of that of the process.
+    ///
+    /// # Errors
+    /// See [`Self::connect`]. If one side refuses the certificate of the other, the reason of `NotReached` says why.
+    ///
+    /// # Panics
+    /// See [`Self::connect`].
+    #[cfg(feature = "tls")]
+    pub async fn connect_tls(
+        addresses: &str,
+        tls: &crate::tls::Tls,
+        options: Options,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        let (wanted, endpoints) = ((None, Some(tls)), listed(addresses));
+        Ok(Self {
+            driver: tokio::Client::begin(wanted, &endpoints, options, timeout).await?,
+            sessions: Arc::default(),
+            stamps: Arc::default(),
+        })
+    }
+
     /// Like [`Self::connect_with`], but only to a cluster with this name. Addresses of other clusters are passed over.
     ///
     /// # Errors

@@ -92,6 +92,7 @@ impl Driver {
     /// When the kernel cannot create an epoll or an eventfd.
     pub fn new(mut protocol: Protocol) -> io::Result<Self> {
         protocol.on_time(now_ns());
+        protocol.complete_tls(None);
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let bell = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         let data = epoll::EventData::new_u64(BELL);

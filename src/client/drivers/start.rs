@@ -4,6 +4,7 @@ use crate::error::{ClientError, not_reached};
 use crate::input::Endpoint;
 use crate::options::Options;
 use crate::protocol::Protocol;
+use crate::tls::Tls;
 use margay_types::ClientId;
 use rustix::rand::{GetRandomFlags, getrandom};
 
@@ -12,7 +13,7 @@ use rustix::rand::{GetRandomFlags, getrandom};
 /// # Errors
 /// `NotReached` when the list is empty, an address is invalid, or the kernel returns no random bytes.
 pub(crate) fn start(
-    name: Option<&str>,
+    (name, tls): (Option<&str>, Option<&Tls>),
     endpoints: &[String],
     options: Options,
 ) -> Result<Protocol, ClientError> {
@@ -27,6 +28,7 @@ pub(crate) fn start(
     let names = names.collect::<Result<Vec<String>, ClientError>>()?;
     let (client, seed) = drawn().map_err(|error| not_reached(endpoints, &error))?;
     let mut protocol = Protocol::new(options, names, client, seed);
+    protocol.complete_tls(tls);
     if let Some(name) = name {
         protocol.expect_cluster(name);
     }

@@ -201,6 +201,8 @@ fn weight(error: &OperatorError) -> u8 {
         // The node exists, but is busy or stopped.
         OperatorError::TimedOut { .. } => 2,
         OperatorError::Refused { .. } => 1,
+        #[cfg(feature = "tls")]
+        OperatorError::NotReached { reason, .. } if crate::tls::is_refusal(reason) => 1,
         OperatorError::NoAddress
         | OperatorError::NameNotResolved { .. }
         | OperatorError::NotReached { .. }

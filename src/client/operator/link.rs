@@ -6,9 +6,11 @@ use super::deadline::Deadline;
 use super::error::OperatorError;
 use super::name::resolve;
 use super::question::{Effect, Question};
+use super::socket::Socket;
 use margay_types::{ClusterId, Rules};
 use margay_wire::admin::read_answer;
 use margay_wire::client::{Answer, response};
+use margay_wire::code::AnyCode;
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
 use margay_wire::{AnyFrame, AnyKind, Code, Refusal, Splitter};
 use std::fmt::Display;
@@ -23,7 +25,7 @@ const PIECE_BYTES: usize = 64 << 10;
 /// A connection to a node, which exchanges hellos first.
 pub(super) struct Link {
     address: String,
-    stream: TcpStream,
+    stream: Socket,
     deadline: Deadline,
     /// The effect of what was sent. After a change, silence does not say whether it was carried out.
     effect: Effect,
@@ -38,7 +40,8 @@ impl Link {
         for (tried, place) in places.iter().enumerate() {
             let share = deadline.share(places.len() - tried);
             let Some(left) = share.left() else { break };
-            match TcpStream::connect_timeout(place, left) {
+            let connected = TcpStream::connect_timeout(place, left);
+            match connected.and_then(|it| Socket::new(it, address, deadline)) {
                 Ok(stream) => {
                     let mut link = Self {
                         address: address.to_owned(),
@@ -50,6 +53,8 @@ impl Link {
                     link.greet()?;
                     return Ok(link);
                 }
+                // What TLS has to say about one address is more than that nothing listens at the next.
+                Err(_) if last.kind() == ErrorKind::Other => {}
                 Err(error) => last = error,
             }
         }
@@ -85,9 +90,6 @@ impl Link {
     }
 
     fn greet(&mut self) -> Result<(), OperatorError> {
-        self.stream
-            .set_nodelay(true)
-            .map_err(|error| self.lost(&error))?;
         self.send(&Hello::of_client(HelloKind::Admin, ClusterId::ZERO).encode())?;
         let mut bytes = [0; HELLO_BYTES];
         let mut filled = 0;
@@ -103,6 +105,9 @@ impl Link {
             }
         }
         let hello = Hello::decode(&bytes).map_err(|error| self.stranger(error))?;
+        if let Some(code @ AnyCode::TlsRequired) = Hello::exact_refusal(&bytes) {
+            return Err(self.lost(&io::Error::other(code.text())));
+        }
         self.newest_rules = Rules::new(hello.protocol_max);
         self.demand_welcome(&hello)
     }
@@ -171,9 +176,10 @@ impl Link {
         let Some(left) = self.deadline.left() else {
             return Err(self.lost(&ErrorKind::TimedOut.into()));
         };
-        self.stream
+        let stream = self.stream.stream();
+        stream
             .set_read_timeout(Some(left))
-            .and_then(|()| self.stream.set_write_timeout(Some(left)))
+            .and_then(|()| stream.set_write_timeout(Some(left)))
             .map_err(|error| self.lost(&error))
     }
 

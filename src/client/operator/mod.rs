@@ -18,6 +18,7 @@ mod leader;
 mod link;
 pub(crate) mod name;
 mod question;
+mod socket;
 
 pub use asking::{Line, PAUSE, ask, ask_cluster};
 pub use cluster_choice::{ChoiceError, ChosenCluster, Sighting, choose_cluster};
@@ -27,6 +28,7 @@ pub use error::OperatorError;
 pub use leader::ask_leader;
 pub use margay_wire::admin::{Claim, Claimed};
 pub use question::{Effect, Question};
+pub use socket::Socket;
 
 use link::Link;
 use margay_types::{GroupId, Rules};

@@ -1,7 +1,10 @@
 //! The requests of operators, and whether they change anything.
 
 use margay_types::Rules;
+use margay_wire::admin::access::{AccessChange, AccessListRequest};
+use margay_wire::admin::audit::AuditRequest;
 use margay_wire::admin::backup::{BackupStep, KeyspaceRestore, RestoreStep};
+use margay_wire::admin::security::SecurityRequest;
 use margay_wire::admin::{
     AddressesSet, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest, Claim,
     GroupAcknowledge, GroupSkip, GroupTransfer, KeyspaceCreate, KeyspaceCreateSpread,
@@ -184,4 +187,24 @@ impl Question for LogsRequest {
 impl Question for GroupAcknowledge {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for AccessChange {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::ACCESS;
+}
+
+impl Question for AccessListRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::ACCESS;
+}
+
+impl Question for AuditRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::ACCESS;
+}
+
+impl Question for SecurityRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::ACCESS;
 }

@@ -6,7 +6,7 @@
 //! | not ready | wait, then resend from this command on |
 //! | overloaded, no space, window full, stopped | the same, with fewer at a time: see `allowance`, `overload` |
 //! | next is n | resend from n on |
-//! | too large, bad operation | the command completes with this refusal, and its number is skipped |
+//! | too large, bad operation, denied | the command completes with this refusal, and its number is skipped |
 //! | output gone, skipped, output too large | the command completes with this refusal, whatever its epoch |
 //! | unknown attachment | attach again |
 //! | session unknown, expired, replaced, closed | the session is lost |
@@ -338,7 +338,8 @@ impl Protocol {
         let is_final = matches!(
             refusal.code(),
             Code::AttemptTooLow | Code::BadRequest | Code::NotFound
-        ) || (refusal.code() == Code::TooManySessions && !is_open);
+        ) || refusal == Refusal::DENIED
+            || (refusal.code() == Code::TooManySessions && !is_open);
         if is_final {
             if refusal.code() == Code::NotFound {
                 self.router.on_deleted(session.group);

@@ -21,16 +21,20 @@ impl Protocol {
         self.hangups.pop_front()
     }
 
-    /// The next connection with bytes to send. It is returned only once, until it gets new bytes.
+    /// The next connection with bytes to send. It is returned only once, until it gets new bytes. With TLS, this is
+    /// when they are encrypted, so [`Self::unsent`] has them only afterwards.
     pub fn next_unsent(&mut self) -> Option<ConnectionId> {
-        self.unsent.pop_front()
+        let connection = self.unsent.pop_front()?;
+        if let Some(link) = self.link_mut(connection) {
+            link.seal();
+        }
+        Some(connection)
     }
 
     /// The bytes to send on a connection; empty when it is gone.
     #[must_use]
     pub fn unsent(&self, connection: ConnectionId) -> &[u8] {
-        self.link(connection)
-            .map_or(&[], |link| &link.out[link.out_sent..])
+        self.link(connection).map_or(&[], Link::unsent)
     }
 
     /// Reports that this many bytes of [`Self::unsent`] were sent.
@@ -40,6 +44,9 @@ impl Protocol {
     pub fn on_sent(&mut self, connection: ConnectionId, bytes: usize) {
         if let Some(link) = self.link_mut(connection) {
             link.on_sent(bytes);
+            if link.secure.is_some() {
+                self.end_if_alerted(connection);
+            }
         }
     }
 
@@ -56,8 +63,8 @@ impl Protocol {
             let place = self.router.map().and_then(|map| map.node(node));
             hello.receiver = place.map_or(Incarnation::ZERO, |place| place.incarnation);
         }
-        let now_ns = self.now_ns;
-        let Some(link) = self.link_mut(connection) else {
+        let (now_ns, goes_on) = (self.now_ns, self.begin_tls(connection));
+        let Some(link) = self.link_mut(connection).filter(|_| goes_on) else {
             return;
         };
         (link.state, link.greeted_ns) = (LinkState::Greeting, now_ns);
@@ -67,8 +74,10 @@ impl Protocol {
     /// Reports that a dial failed or a connection ended. `reason` is a text for people.
     pub fn on_closed(&mut self, connection: ConnectionId, now_ns: u64, reason: &str) {
         self.now_ns = self.now_ns.max(now_ns);
-        if self.link(connection).is_some() {
-            self.fail_link(connection, reason);
+        if self.may_fall_back(connection) {
+            self.fall_back(connection);
+        } else if let Some(failure) = self.link(connection).map(Link::tls_failure) {
+            self.fail_link(connection, failure.as_deref().unwrap_or(reason));
         }
     }
 
@@ -78,8 +87,19 @@ impl Protocol {
         let Some(link) = self.link_mut(connection) else {
             return;
         };
-        link.asked_at_ns = None;
-        let mut bytes = bytes;
+        if link.secure.is_none() {
+            link.asked_at_ns = None;
+            return self.on_plain(connection, bytes);
+        }
+        // Until the hello has come, the node still owes an answer.
+        link.asked_at_ns = link.asked_at_ns.filter(|_| !link.is_ready());
+        self.on_records(connection, bytes);
+    }
+
+    pub(super) fn on_plain(&mut self, connection: ConnectionId, mut bytes: &[u8]) {
+        let Some(link) = self.link_mut(connection) else {
+            return;
+        };
         if link.state == LinkState::Greeting {
             let Some((hello, behind)) = link.take_hello(bytes) else {
                 return;
@@ -141,7 +161,8 @@ impl Protocol {
         };
         if let Some(code) = hello.refusal {
             let exact = Hello::exact_refusal(bytes).unwrap_or(code.any());
-            self.hang_up_refused(connection, Refusal::without_detail(code), exact.text());
+            let refusal = Refusal::without_detail(code).filter(|_| exact == code.any());
+            self.hang_up_refused(connection, refusal, exact.text());
             return false;
         }
         let now_ns = self.now_ns;

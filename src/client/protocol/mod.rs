@@ -6,13 +6,14 @@
 //!   on_time(now)                            does what is due: retries, keep-alives, deadlines
 //!   next_dial() -> dial it                  then on_connected, or on_closed when it fails
 //!   next_hangup() -> close it               the protocol has forgotten it already
-//!   unsent(connection) -> send; on_sent     bytes out
+//!   next_unsent(), unsent() -> send         then on_sent
 //!   on_received(connection, bytes)          bytes in
 //!   next_completion()                       events for the application
 //!   due_ns()                                the latest time for the next on_time
 //! ```
 //!
-//! Files in this folder: `links` (connections), `binding` (sessions find their leader), `answers` and `reaction` (what
+//! Files in this folder: `links` (connections) and `securing` (their TLS),
+//! `binding` (sessions find their leader), `answers` and `reaction` (what
 //! a response means), `overload`, `events`, `asking`, `queries` and `replies`, `readers` (sessions at followers),
 //! `renewing` (whether a session lives), `positions` (for tokens), `maps`, `contacts` (nodes come and go), `detours`
 //! (forwarded ports) and `timers`. `number` packs into a request number what is needed to find the request of an
@@ -41,6 +42,7 @@ mod reaction;
 mod readers;
 mod renewing;
 mod replies;
+mod securing;
 mod state;
 mod timers;
 
@@ -53,6 +55,7 @@ pub(crate) use state::renewals::suspension_ns;
 use crate::error::SubmitError;
 use crate::options::Options;
 use crate::strategy::{ReadAt, Renewal, Strategy};
+use crate::tls::Tls;
 use completion::Completions;
 use margay_machine::{CommandHeader, Level};
 use margay_types::Overflow;
@@ -84,6 +87,9 @@ pub struct Dial {
 #[derive(Debug)]
 pub struct Protocol {
     options: Options,
+    tls: Option<Tls>,
+    /// A buffer for what records of TLS say.
+    plain: Vec<u8>,
     client: ClientId,
     /// Sessions opened so far. Each session gets its own client id.
     opened_count: u64,
@@ -145,6 +151,8 @@ impl Protocol {
         let start = usize::try_from(random.below(1 << 16)).unwrap_or_default();
         Self {
             options: options.bounded(),
+            tls: None,
+            plain: Vec::new(),
             client,
             opened_count: 0,
             random,

@@ -27,9 +27,10 @@ impl Reaction {
             | Refusal::WindowFull
             | Refusal::StoppedMachine => Self::Wait,
             Refusal::NextIs { sequence } => Self::Repeat(*sequence),
-            Refusal::CommandTooLarge { .. } | Refusal::BadOperation | Refusal::BadRequest => {
-                Self::Skip
-            }
+            Refusal::CommandTooLarge { .. }
+            | Refusal::BadOperation
+            | Refusal::BadRequest
+            | &Refusal::DENIED => Self::Skip,
             Refusal::OutputGone | Refusal::Skipped | Refusal::OutputTooLarge => Self::Complete,
             Refusal::NotLeader { .. }
             | Refusal::LeadershipLost { .. }
@@ -46,7 +47,6 @@ impl Reaction {
             | Refusal::VersionRefused
             | Refusal::OtherCluster
             | Refusal::OtherNode
-            | Refusal::UnknownPeer
             | Refusal::UnknownShard
             | Refusal::TooManyConnections
             | Refusal::FrameTooSmall => Self::Move,

@@ -64,6 +64,28 @@ impl Client {
         })
     }
 
+    /// Like [`Self::connect_with`], with this TLS instead of that of the process.
+    ///
+    /// # Errors
+    /// See [`Self::connect`]. If one side refuses the certificate of the other, the reason of `NotReached` says why.
+    #[cfg(feature = "tls")]
+    pub fn connect_tls(
+        addresses: &str,
+        tls: &crate::tls::Tls,
+        options: Options,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        Ok(Self {
+            driver: blocking::Client::begin(
+                (None, Some(tls)),
+                &listed(addresses),
+                options,
+                timeout,
+            )?,
+            shared: Arc::default(),
+        })
+    }
+
     /// Like [`Self::connect_with`], but only to a cluster with this name. Addresses of other clusters are passed over.
     ///
     /// # Errors

@@ -3,12 +3,12 @@
 use super::Explanation;
 
 pub(super) const DOOR_EXPOSED: Explanation = Explanation {
-    meaning: "The door for the clients of etcd was told to listen on an address that other machines can reach. It has \
-              no authentication and no encryption.",
+    meaning: "The door for the clients of etcd was told to listen on an address that other machines can reach. It does \
+              not ask its clients for certificates.",
     danger: "Whoever reaches the address could read and change all keys of the keyspace.",
     done: "Refused to start. Nothing was changed.",
-    remedy: "Run a door on each machine that has clients, at 127.0.0.1. If only trusted machines can reach the \
-             address, add `--insecure`.",
+    remedy: "Run a door on each machine that has clients, at 127.0.0.1, or give it `--cert-file`, `--key-file` \
+             and `--trusted-ca-file`. If only trusted machines can reach the address, add `--insecure`.",
     avoid: "Do not open a door to a network that you do not control.",
     concerns: &["margay etcd", "--listen", "--insecure"],
 };

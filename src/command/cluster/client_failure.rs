@@ -1,8 +1,9 @@
 //! Converts errors of the client into errors with codes.
 
-use super::operator_failure::refused;
+use super::operator_failure::{refused, tls_failure};
 use crate::codes::{Code, Failure};
 use margay_client::blocking::Client;
+use margay_client::tls::is_refusal;
 use margay_client::{ClientError, SubmitError};
 use margay_wire::Refusal;
 
@@ -31,6 +32,9 @@ fn timed_out(nodes: &str, unreached: &[String]) -> Failure {
 pub(crate) fn client_failure(asked: &[String], error: ClientError) -> Failure {
     let nodes = asked.join(",");
     match error {
+        ClientError::NotReached { addresses, reason } if is_refusal(&reason) => {
+            tls_failure(&addresses, &reason)
+        }
         ClientError::NotReached { addresses, reason } => Failure::new(Code::Unreachable)
             .with("nodes", addresses)
             .with("reason", reason)

@@ -27,6 +27,7 @@ mod restores;
 mod rivals;
 #[cfg(test)]
 pub(crate) mod samples;
+mod security;
 mod survey;
 mod timing;
 mod unanswered;
@@ -47,6 +48,7 @@ pub(crate) use parallel::at_once;
 pub(crate) use reason::{Reason, reasons, rows};
 pub(crate) use replacing::{Patience, ReplicaPlace};
 pub(crate) use restores::{awaits_restore, groups_being_restored};
+pub(crate) use security::{SecurityOverview, older_rules};
 pub(crate) use survey::Survey;
 pub(crate) use timing::TimingOverview;
 pub(crate) use unanswered::Unanswered;

@@ -2,6 +2,7 @@
 
 use crate::codes::{Code, Failure};
 use margay_client::operator::OperatorError;
+use margay_client::tls::is_refusal;
 use margay_wire::Refusal;
 
 /// The option that names the nodes. The remedy mentions it.
@@ -35,6 +36,9 @@ pub(crate) fn operator_failure(error: OperatorError, named: Named) -> Failure {
             .with("node", address)
             .with("reason", reason)
             .remedy("check the spelling, or give the IP address of the node"),
+        OperatorError::NotReached { address, reason } if is_refusal(&reason) => {
+            tls_failure(&address, &reason)
+        }
         OperatorError::NotReached { address, reason } => Failure::new(Code::Unreachable)
             .with("node", address)
             .with("reason", reason)
@@ -75,6 +79,14 @@ pub(crate) fn operator_failure(error: OperatorError, named: Named) -> Failure {
     }
 }
 
+/// The error when one side of a connection refuses the TLS of the other.
+pub(super) fn tls_failure(address: &str, reason: &str) -> Failure {
+    Failure::new(Code::TlsRefused)
+        .with("node", address)
+        .with("reason", reason.replace(margay_tls::PREFIX, ""))
+        .remedy("check --tls, --tls-ca, --tls-cert and --tls-key, or their variables MARGAY_TLS_*")
+}
+
 /// The error when a node refuses a request.
 pub(super) fn refused(address: &str, refusal: &Refusal) -> Failure {
     let reason = |code| {
@@ -86,6 +98,14 @@ pub(super) fn refused(address: &str, refusal: &Refusal) -> Failure {
         reason(Code::NotFormed)
             .remedy("if there is a cluster already, ask one of its nodes: margay health --endpoints NODE")
             .remedy("else form one: margay bootstrap --name NAME --nodes LIST")
+    } else if *refusal == Refusal::DENIED {
+        Failure::new(Code::AccessDenied)
+            .with("node", address)
+            .with(
+                "reason",
+                "the principal of your certificate lacks the role; the log of the node names it",
+            )
+            .remedy("ask an administrator for it: margay access grant PRINCIPAL ROLE KEYSPACE")
     } else if matches!(refusal, Refusal::NoSpace { .. }) {
         reason(Code::LittleSpace)
             .with("changed", "nothing")

@@ -120,9 +120,21 @@ impl Survey {
             detours,
             rivals: Vec::new(),
         };
+        survey.demand_access()?;
         survey.judge_directories();
         survey.judge_detours(deadline);
         Ok(survey)
+    }
+
+    /// Every certificate may read the map. One without a role must not be told that all nodes are down.
+    fn demand_access(&self) -> Result<(), Failure> {
+        let is_up = |it: &Seen| matches!(it, Seen::Up(_));
+        if self.seen.values().any(is_up) {
+            return Ok(());
+        }
+        let mut failures = self.map.nodes.iter().filter_map(|it| self.failure(it.node));
+        let denial = failures.find(|it| it.code() == Code::AccessDenied);
+        denial.cloned().map_or(Ok(()), Err)
     }
 
     /// Two data directories may have one number: after a replacement, or a recovery that did not know the first. Only

@@ -9,6 +9,7 @@ use crate::storage::manifest::{
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::Incarnation;
 use margay_wire::admin::{KeptNodes, NodeEnd};
+use margay_wire::genesis::Genesis;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -33,17 +34,40 @@ pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
     NodeManifest::parse(&chosen.copy.body).map_err(|error| refused(directory, error))
 }
 
+fn kept_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
+    let [first, second] =
+        NODES_FILE_NAMES.map(|name| read_copy(&directory.join(name), ManifestKind::Nodes));
+    let chosen = choose(first?, second?).ok();
+    Ok(chosen.and_then(|chosen| KeptNodes::decode(&chosen.copy.body)))
+}
+
+/// The address by which its cluster knows the node, if the directory is here and says so.
+pub(crate) fn known_address(directory: &Path) -> Option<String> {
+    let node = read(directory).ok()?;
+    let mut kept = kept_nodes(directory).ok()?.unwrap_or_default();
+    for address in &kept.addresses {
+        address.apply_to(&mut kept.table.rows);
+    }
+    let mut rows = kept.table.rows.into_iter();
+    let row = rows.find(|it| it.incarnation == node.incarnation);
+    row.map(|it| it.address).or_else(|| {
+        let genesis = Genesis::decode(&node.genesis).ok()?;
+        let mut founders = genesis.nodes().iter();
+        Some(
+            founders
+                .find(|it| it.incarnation == node.incarnation)?
+                .address
+                .clone(),
+        )
+    })
+}
+
 /// Checks that the node has not written down its end.
 ///
 /// # Errors
 /// `NodeGone` with the cause, or the error of the file system.
 pub(crate) fn demand_member(directory: &Path, node: &NodeManifest) -> Result<(), Failure> {
-    let [first, second] =
-        NODES_FILE_NAMES.map(|name| read_copy(&directory.join(name), ManifestKind::Nodes));
-    let kept = choose(first?, second?)
-        .ok()
-        .and_then(|chosen| KeptNodes::decode(&chosen.copy.body));
-    let Some(end) = kept.and_then(|kept| kept.end_of(node.incarnation)) else {
+    let Some(end) = kept_nodes(directory)?.and_then(|kept| kept.end_of(node.incarnation)) else {
         return Ok(());
     };
     let verb = match end {

@@ -1,5 +1,6 @@
 //! A node on this machine: its settings, its data directory and identity, its cores, and its log.
 
+pub(crate) mod certificates;
 pub(crate) mod data_directory;
 pub(crate) mod identity;
 pub(crate) mod late;

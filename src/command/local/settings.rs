@@ -71,14 +71,24 @@ pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Fail
 }
 
 /// A warning for each line of the file that a variable overrides. Whoever edits the file does not see the variables of
-/// the service.
+/// the service. And one for a certificate that is not used.
 pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> {
-    SETTINGS.iter().filter_map(|setting| {
+    let is = |key, word: &str| {
+        layers
+            .get(key)
+            .is_none_or(|(value, _)| value.trim().eq_ignore_ascii_case(word))
+    };
+    let unused = (is("security.mode", "off") && !is("security.cert", "none")).then(|| {
+        let text = "`security.cert` has no effect: `security.mode` is off";
+        (Code::Unprotected, text.to_owned())
+    });
+    let overridden = SETTINGS.iter().filter_map(|setting| {
         let (variable, place) = layers.overriding_variable(setting.key)?;
         let text = format!(
             "`{}` of {place} has no effect: {variable} overrides it",
             setting.key
         );
         Some((Code::FileOverridden, text))
-    })
+    });
+    overridden.chain(unused)
 }

@@ -1,6 +1,7 @@
 //! The options of all verbs.
 
 use super::argument_value;
+use super::tls::TlsOptions;
 use clap::{Args, ValueEnum};
 use margay_client::input::Endpoint;
 use margay_client::operator::ChosenCluster;
@@ -29,6 +30,9 @@ pub(crate) struct Globals {
     /// Use only nodes of the cluster with this name [env: MARGAY_CLUSTER]
     #[arg(long, global = true, value_name = "NAME", value_parser = argument_value::name)]
     pub(crate) cluster: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) tls: TlsOptions,
 
     /// What the endpoints have said about their cluster.
     #[arg(skip)]

@@ -9,6 +9,7 @@ mod quantity;
 mod rounds;
 pub(crate) mod shell_word;
 mod table;
+mod tls;
 mod version;
 
 use crate::codes::{Exit, Failure};
@@ -17,9 +18,10 @@ pub(crate) use bytes::Writing;
 pub(crate) use console::{Console, print_error_object};
 pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
 pub(crate) use progress::Progress;
-pub(crate) use quantity::{counted, exact_size, rough_size, time};
+pub(crate) use quantity::{counted, date, exact_size, rough_size, time};
 pub(crate) use rounds::{Rounds, has_reader};
 pub(crate) use table::{columns, paragraphs, table};
+pub(crate) use tls::file_failure;
 pub(crate) use version::version;
 
 /// The result of a verb.

@@ -42,6 +42,14 @@ pub(crate) fn rough_size(bytes: u64) -> String {
     }
 }
 
+/// A date, from seconds since 1970: `2027-01-31T08:00:00Z`.
+pub(crate) fn date(seconds: u64) -> String {
+    /// Later ones would have five digits.
+    const SECONDS_MAX: u64 = 253_402_300_799;
+    let since = std::time::Duration::from_secs(seconds.min(SECONDS_MAX));
+    humantime::format_rfc3339_seconds(std::time::UNIX_EPOCH + since).to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,13 +3,16 @@
 //! ```text
 //!   format run dev check config      use this machine: data directory, settings, server
 //!   inspect                          reads the files of a stopped node, and writes nothing
-//!   explain generate                 use only what is in the binary
+//!   explain generate certs           use only what is in the binary
 //!   etcd                             serves the clients of etcd, as a client of a cluster
 //!   all others                       ask the nodes of a cluster over the network, and print the answers
 //! ```
 
+mod access;
+mod audit;
 mod backup;
 mod bootstrap;
+mod certs;
 mod change;
 mod check;
 mod config;
@@ -74,6 +77,9 @@ pub(crate) enum Verb {
     Format(format::Format),
     Run(run::Run),
     Bootstrap(bootstrap::Bootstrap),
+    Certs(certs::Certs),
+    Access(access::Access),
+    Audit(audit::Audit),
     Check(check::Check),
     Config(config::Config),
     Upgrade(upgrade::Upgrade),
@@ -111,6 +117,9 @@ impl Verb {
             Self::Backup(backup) => backup.execute(console, globals, program.machines),
             Self::Restore(restore) => restore.execute(console, globals),
             Self::Recover(recover) => recover.execute(console, globals),
+            Self::Certs(certs) => certs.execute(console, globals),
+            Self::Access(access) => access.execute(console, globals),
+            Self::Audit(audit) => audit.execute(console, globals),
             Self::Config(config) => config.execute(console, globals),
             Self::Check(check) => check.execute(console, globals),
             Self::Generate(generate) => generate.execute(console, globals, definitions),
@@ -144,6 +153,9 @@ impl Verb {
             | Self::Restore(_)
             | Self::Recover(_)
             | Self::Upgrade(_)
+            | Self::Certs(_)
+            | Self::Access(_)
+            | Self::Audit(_)
             | Self::Explain(_) => false,
         }
     }
@@ -155,6 +167,11 @@ impl Verb {
             return true;
         }
         matches!(self, Self::Run(_))
+    }
+
+    /// Whether the verb connects to nodes that it has not started.
+    pub(crate) const fn connects(&self) -> bool {
+        self.asks_cluster() || matches!(self, Self::Node(_) | Self::Bootstrap(_))
     }
 
     /// Whether the verb asks the nodes of `--endpoints`.
@@ -174,6 +191,8 @@ impl Verb {
             | Self::Session(_)
             | Self::Change(_)
             | Self::Restore(_)
+            | Self::Access(_)
+            | Self::Audit(_)
             | Self::Recover(_) => true,
             Self::Backup(backup) => backup.asks_cluster(),
             Self::Config(config) => config.asks_cluster(),
@@ -181,6 +200,7 @@ impl Verb {
             | Self::Run(_)
             | Self::Dev(_)
             | Self::Bootstrap(_)
+            | Self::Certs(_)
             | Self::Check(_)
             | Self::Generate(_)
             | Self::Explain(_)

@@ -15,13 +15,15 @@ use crate::command::local::identity::{self, made_for};
 use crate::command::local::late::Patience;
 use crate::command::local::placement::{crowding, placements};
 use crate::command::local::settings::{self, SettingOptions};
-use crate::command::local::{logging, ownership, runtime_failure};
-use crate::command::terminal::{Console, Globals, Outcome, version};
-use crate::config::Config;
+use crate::command::local::{certificates, logging, ownership, runtime_failure};
+use crate::command::terminal::{Console, Globals, Outcome, file_failure, version};
+use crate::config::{Config, SecurityConfig, SecurityMode};
 use crate::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacement, Signals};
-use crate::runtime::{huge_pages, probe};
+use crate::runtime::{Security, huge_pages, probe};
 use crate::storage::node_manifest::NodeManifest;
 use clap::Args;
+use margay_client::tls::{self, FileError, Tls};
+use std::sync::Arc;
 
 /// Run a node, until it is told to stop
 #[derive(Args, Debug)]
@@ -46,6 +48,8 @@ pub(crate) struct Start {
     pub(crate) signals: Signals,
     /// Keeps other processes from using the directory while it exists.
     pub(crate) lock: DirectoryLock,
+    /// `None` without TLS.
+    pub(crate) security: Option<Arc<Security>>,
 }
 
 impl Run {
@@ -73,6 +77,7 @@ impl Run {
         let crowded = crowding(&start.config.cores, &cores, start.shards.len());
         let warnings = settings::warnings(&layers)
             .chain(ownership::warning(&start.config.data))
+            .chain(certificates::warnings(&start.config))
             .chain(crowded.map(|text| (Code::CoresCrowded, text)));
         for (code, text) in warnings {
             tracing::warn!(%code, "{text}");
@@ -105,6 +110,17 @@ impl Run {
     }
 }
 
+/// Reads the certificates. With them, the page of the node asks the other nodes, too.
+fn secure(config: &SecurityConfig) -> Result<Arc<Security>, FileError> {
+    let security = Security::new(config)?;
+    let own = Tls::of_node(Arc::clone(&security.store));
+    tls::set_default(Some(match config.mode {
+        SecurityMode::Mixed => own.or_plain(),
+        SecurityMode::Required => own,
+    }));
+    Ok(Arc::new(security))
+}
+
 impl Start {
     fn prepare(
         console: &Console,
@@ -113,6 +129,8 @@ impl Start {
         signals: Signals,
     ) -> Result<Self, Failure> {
         let foreign = demand_formatted(&config.data)?;
+        let security = config.security.as_ref().map(secure).transpose();
+        let security = security.map_err(|error| file_failure(&error))?;
         let lock = DirectoryLock::acquire(&config.data).map_err(runtime_failure)?;
         demand_direct_io(&config.data.join(LOCK_FILE))?;
         let node = identity::read(&config.data)?;
@@ -129,6 +147,7 @@ impl Start {
             shards,
             signals,
             lock,
+            security,
         })
     }
 

@@ -6,7 +6,9 @@
 //! To add a new fact, change `shard/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
 use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{NodeOverview, Overview, Survey, TimingOverview, rows};
+use crate::command::cluster::{
+    NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows,
+};
 use crate::command::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
 use clap::Args;
 use margay_client::operator::Deadline;
@@ -32,6 +34,7 @@ struct Report {
     #[serde(flatten)]
     overview: Overview,
     timing: Vec<TimingOverview>,
+    security: Vec<SecurityOverview>,
 }
 
 impl Status {
@@ -76,12 +79,19 @@ fn look(globals: &Globals) -> Result<(Report, Survey), Failure> {
     let report = Report {
         overview: Overview::new(&survey),
         timing: TimingOverview::all(&survey, deadline.share(2)),
+        security: SecurityOverview::all(&survey, deadline.share(2)),
     };
     Ok((report, survey))
 }
 
-/// The table, a line about the groups, one about the timeouts, and one for each problem.
-fn text(Report { overview, timing }: &Report) -> String {
+/// The table, a line about the groups, one about the timeouts, those about TLS, and one for each problem.
+fn text(
+    Report {
+        overview,
+        timing,
+        security,
+    }: &Report,
+) -> String {
     let header = [
         "NODE", "ADDRESS", "STATE", "ROLE", "SHARDS", "REPLICAS", "LEADS", "LAG", "SESSIONS",
         "HOPPED", "SPACE", "VERSION",
@@ -91,6 +101,7 @@ fn text(Report { overview, timing }: &Report) -> String {
         groups_line(overview),
     ];
     lines.extend(TimingOverview::lines(timing));
+    lines.extend(SecurityOverview::lines(security));
     lines.extend(overview.warnings.iter().map(ToString::to_string));
     if !overview.is_healthy() {
         lines.push(columns(rows(&overview.health).into_iter()));

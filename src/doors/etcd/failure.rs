@@ -14,6 +14,7 @@ pub(super) enum Code {
     Unknown = 2,
     InvalidArgument = 3,
     NotFound = 5,
+    PermissionDenied = 7,
     ResourceExhausted = 8,
     FailedPrecondition = 9,
     OutOfRange = 11,
@@ -30,6 +31,7 @@ impl Code {
             Self::Canceled => StatusCode::REQUEST_TIMEOUT,
             Self::Unknown => StatusCode::INTERNAL_SERVER_ERROR,
             Self::NotFound => StatusCode::NOT_FOUND,
+            Self::PermissionDenied => StatusCode::FORBIDDEN,
             Self::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
             Self::Unimplemented => StatusCode::NOT_IMPLEMENTED,
             Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
@@ -67,6 +69,7 @@ known! {
     NO_LEASE: NotFound, "requested lease not found";
     LEASE_EXISTS: FailedPrecondition, "lease already exists";
     NO_AUTHENTICATION: FailedPrecondition, "authentication is not enabled";
+    DENIED: PermissionDenied, "permission denied";
     NO_SPACE: ResourceExhausted, "mvcc: database space exceeded";
     TOO_MANY: ResourceExhausted, "too many requests";
     NO_LEADER: Unavailable, "no leader";
@@ -106,6 +109,8 @@ impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         if error.conclusion() == Conclusion::Unknown {
             TIMED_OUT
+        } else if error == ClientError::Refused(Refusal::DENIED) {
+            DENIED
         } else if let ClientError::Refused(Refusal::NoSpace { .. }) = error {
             NO_SPACE
         } else if let ClientError::Submit(SubmitError::TooLarge { .. })

@@ -54,8 +54,12 @@ pub(super) fn members(store: &Store, own_address: SocketAddr) -> MemberListRespo
         peer_urls: Vec::new(),
         client_urls: vec![url.clone()],
     };
+    let scheme = store.settings.tls.as_ref().map_or("http", |_| "https");
     let members = match store.settings.advertise.as_slice() {
-        [] => vec![member(store.member_id, &format!("http://{own_address}"))],
+        [] => vec![member(
+            store.member_id,
+            &format!("{scheme}://{own_address}"),
+        )],
         urls => urls.iter().map(|url| member(member_id(url), url)).collect(),
     };
     let header = store.header(0);

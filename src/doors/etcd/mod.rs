@@ -22,6 +22,7 @@ mod room;
 mod routes;
 mod server;
 mod store;
+mod tls;
 mod txn;
 mod validation;
 mod watch;

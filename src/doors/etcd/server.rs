@@ -7,17 +7,22 @@ use super::limits::{
 use super::protocol::Lenient;
 use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
+use super::tls::Handshakes;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use margay_client::ClientError;
 use margay_resources::kv::RENEWALS_MAX;
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io, thread};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::runtime::{self, Runtime};
+use tokio::runtime::{self, Handle, Runtime};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
@@ -64,17 +69,24 @@ impl Door {
     ) -> io::Result<()> {
         listener.set_nonblocking(true)?;
         // One change can be due to thousands of watchers. On a thread of their own, they hold up no request or renewal.
-        let (watching, (_serving, ended)) = (new_runtime()?, oneshot::channel::<()>());
-        let handle = watching.handle().clone();
-        let builder = thread::Builder::new().name("watches".to_owned());
-        builder.spawn(move || watching.block_on(ended))?;
+        let (handle, _watching) = new_thread("watches")?;
+        let (handshakes, _shaking) = match self.store.settings.tls.clone() {
+            Some(store) => {
+                let (thread, running) = new_thread("handshakes")?;
+                (
+                    Some(Arc::new(Handshakes::new(store, thread))),
+                    Some(running),
+                )
+            }
+            None => (None, None),
+        };
         let (renewals, waiting) = mpsc::channel(8 * RENEWALS_MAX);
         let routes = Arc::new(Routes::new(self.store, renewals, handle.clone()));
         self.runtime.block_on(async {
             let listener = TcpListener::from_std(listener)?;
             let [a, b, c, d] = [(); 4].map(|()| Arc::clone(&routes));
             let mut tasks = tokio::task::JoinSet::new();
-            tasks.spawn(accept(listener, a));
+            tasks.spawn(accept(listener, handshakes, a));
             tasks.spawn(async move { b.store.observe().await });
             tasks.spawn_on(async move { c.hub.follow(&c.store).await }, &handle);
             tasks.spawn(async move { lease::renew(&d.store, waiting).await });
@@ -98,7 +110,16 @@ fn new_runtime() -> io::Result<Runtime> {
     builder.enable_all().max_blocking_threads(2).build()
 }
 
-async fn accept(listener: TcpListener, routes: Arc<Routes>) {
+/// A thread for tasks. It ends when the sender is dropped.
+fn new_thread(name: &str) -> io::Result<(Handle, oneshot::Sender<()>)> {
+    let (runtime, (running, ended)) = (new_runtime()?, oneshot::channel());
+    let handle = runtime.handle().clone();
+    let builder = thread::Builder::new().name(name.to_owned());
+    builder.spawn(move || runtime.block_on(ended))?;
+    Ok((handle, running))
+}
+
+async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, routes: Arc<Routes>) {
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()
@@ -125,8 +146,9 @@ async fn accept(listener: TcpListener, routes: Arc<Routes>) {
             Ok((socket, _)) => {
                 has_failed = false;
                 let (builder, routes) = (builder.clone(), Arc::clone(&routes));
+                let handshakes = handshakes.clone();
                 tokio::spawn(async move {
-                    converse(&builder, socket, routes).await;
+                    Box::pin(greet(&builder, socket, handshakes, routes)).await;
                     drop(place);
                 });
             }
@@ -140,16 +162,37 @@ async fn accept(listener: TcpListener, routes: Arc<Routes>) {
     }
 }
 
-async fn converse(builder: &Builder<TokioExecutor>, socket: TcpStream, routes: Arc<Routes>) {
+async fn greet(
+    builder: &Builder<TokioExecutor>,
+    socket: TcpStream,
+    handshakes: Option<Arc<Handshakes>>,
+    routes: Arc<Routes>,
+) -> Option<()> {
     let _ = socket.set_nodelay(true);
+    let own_address = socket.local_addr().ok()?;
     // Neither protocol times a connection before it is known which one it speaks.
-    let mut first = [0];
-    if timeout(IDLE, socket.peek(&mut first)).await.is_err() {
-        return;
-    }
-    let Ok(own_address) = socket.local_addr() else {
-        return;
+    let Some(handshakes) = handshakes else {
+        timeout(IDLE, socket.peek(&mut [0])).await.ok()?.ok()?;
+        converse(builder, (socket, own_address), routes).await;
+        return Some(());
     };
+    let (mut stream, epoch) = handshakes.accept(socket).await?;
+    let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
+    timeout(IDLE, first).await.ok()?.ok()?;
+    tokio::select! {
+        () = converse(builder, (stream, own_address), routes) => Some(()),
+        () = handshakes.distrust(epoch) => None,
+    }
+}
+
+async fn converse(
+    builder: &Builder<TokioExecutor>,
+    (socket, own_address): (
+        impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        SocketAddr,
+    ),
+    routes: Arc<Routes>,
+) {
     let connection = Connection {
         own_address,
         hang_up: Arc::default(),

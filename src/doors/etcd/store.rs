@@ -35,6 +35,9 @@ pub struct Settings {
     pub progress_interval: Duration,
     /// How long a request waits for the cluster.
     pub timeout: Duration,
+    /// The certificate for the clients of etcd. If it comes with authorities, they need certificates, too. Towards the
+    /// cluster, a door uses the TLS of its process.
+    pub tls: Option<Arc<margay_tls::Store>>,
 }
 
 impl Settings {
@@ -48,6 +51,7 @@ impl Settings {
             advertise: Vec::new(),
             progress_interval: Duration::from_secs(5),
             timeout: margay_client::options::TIMEOUT,
+            tls: None,
         }
     }
 }

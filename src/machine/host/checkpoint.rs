@@ -264,7 +264,7 @@ fn encode_sessions(sessions: &SessionTable, mut events: Option<KnownEvents>, sin
             }
         }
         if let Some(events) = &mut events {
-            events.write(session, sink);
+            events.write(session, sessions.owners.of(session.id), sink);
         }
     }
 }

@@ -6,7 +6,7 @@
 //!                            ├──> reading               queries, checks of commands, facts about sessions
 //!                            ├──> checkpoint            the state as bytes, with its `supplement`
 //!                            ├──> keeping, handles      kept entries, and the rebuild from them
-//!                            ├──> revoking              sessions that an operator ends
+//!                            ├──> revoking, owning      sessions that an operator ends, and their principals
 //!                            ├──> thawed                the state of bytes
 //!                            ├──> outline, restoring    backups, and groups that go on from one
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
@@ -27,6 +27,7 @@ pub(crate) mod invariants;
 pub(crate) mod keep_alives;
 pub(crate) mod keeping;
 pub(crate) mod outline;
+pub(crate) mod owning;
 pub(crate) mod raising;
 pub(crate) mod reading;
 pub(crate) mod registry;

@@ -137,6 +137,7 @@ pub(crate) struct MachineType {
     versions_without_commands: &'static [u32],
     pub(crate) event_wait_ms_max: u32,
     pub(crate) takes_loose_commands: bool,
+    pub(crate) commands_for_readers: &'static [u16],
     /// Of a version's options.
     pub(crate) new: fn(u32, &[u8]) -> Made,
     /// Reads a version's residual.
@@ -180,6 +181,7 @@ impl MachineType {
             versions_without_commands: M::VERSIONS_WITHOUT_COMMANDS,
             event_wait_ms_max: M::EVENT_WAIT_MS_MAX,
             takes_loose_commands: M::TAKES_LOOSE_COMMANDS,
+            commands_for_readers: M::COMMANDS_FOR_READERS,
             new: |version, bytes| Ok(Box::new(M::new(options::<M>(version, bytes)?))),
             thaw: M::thaw_state,
             restore: |version, bytes, residual| {
@@ -211,6 +213,7 @@ impl MachineType {
             versions_without_commands: &[],
             event_wait_ms_max: 0,
             takes_loose_commands: false,
+            commands_for_readers: &[],
             new: |_, _| Err(DecodeError),
             thaw: |_, _| Err(DecodeError),
             restore: |_, _, _| Err(DecodeError),

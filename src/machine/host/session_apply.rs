@@ -123,6 +123,9 @@ impl Host {
         sessions: &[SessionNumber],
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
+        if self.try_ownership(sessions, answers) {
+            return Ok(Code::Output);
+        }
         if let Some(session) = self.revoked_by(sessions) {
             #[cfg(feature = "mutants")]
             if let Some(slot) = self.sessions.find(session)

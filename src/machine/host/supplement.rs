@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  behind each output     receivers: count u64, and if there are any: time u64, (session u64, number u64)*
-//!  behind each session    overflow u32 | since rules 9: revoked u32
-//!                         | events: count u64, (index u64, ordinal u64, the first time: time u64, bytes)*
+//!  behind each session    overflow u32 | since rules 9: flags u32 (revoked, owned) | events: count u64
+//!                         | if owned: principal u64 | (index u64, ordinal u64, the first time: time u64, bytes)*
 //!  behind all sessions    timers ever set u64 | timers: count u64, (key 16, deadline u64, period u64, creation u64)*
 //!                         | skipped callbacks: count u64, (index u64, number u64)*
 //! ```
@@ -24,10 +24,12 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, LogTime, Overflow, SessionId};
+use margay_types::{Index, LogTime, Overflow, PrincipalId, SessionId};
 
 /// Marks a revoked session, in the upper half of the number of its policy.
 const REVOKED: u64 = 1 << 32;
+/// Marks one that belongs to a principal.
+const OWNED: u64 = 1 << 33;
 
 /// The events that were written or read so far, by index and ordinal.
 #[derive(Default)]
@@ -40,14 +42,18 @@ pub(super) struct KnownEvents {
 type ReadEvent = (LogTime, Arc<[u8]>);
 
 impl KnownEvents {
-    pub(super) fn write(&mut self, session: &Session, sink: &mut dyn Sink) {
-        put(
-            sink,
-            [
-                session.overflow as u64 | if session.is_revoked { REVOKED } else { 0 },
-                session.events_after(0).count() as u64,
-            ],
-        );
+    pub(super) fn write(
+        &mut self,
+        session: &Session,
+        owner: Option<PrincipalId>,
+        sink: &mut dyn Sink,
+    ) {
+        let flags = owner.map_or(0, |_| OWNED) | if session.is_revoked { REVOKED } else { 0 };
+        let count = session.events_after(0).count() as u64;
+        put(sink, [session.overflow as u64 | flags, count]);
+        if let Some(owner) = owner {
+            put(sink, [owner.number()]);
+        }
         for (_, event) in session.events_after(0) {
             put(sink, [event.index.number(), event.ordinal]);
             if self.written.insert((event.index, event.ordinal)) {
@@ -57,14 +63,16 @@ impl KnownEvents {
         }
     }
 
+    /// Returns the owner of the session.
     pub(super) fn read(
         &mut self,
         session: &mut Session,
         bytes: &mut Stream,
-    ) -> Result<(), DecodeError> {
+    ) -> Result<Option<PrincipalId>, DecodeError> {
         let [overflow, count] = take(bytes)?;
+        let owner = (overflow & OWNED != 0).then(|| bytes.u64()).transpose()?;
         session.is_revoked = overflow & REVOKED != 0;
-        let overflow = u32::try_from(overflow & !REVOKED)
+        let overflow = u32::try_from(overflow & !(REVOKED | OWNED))
             .ok()
             .and_then(Overflow::from_number);
         session.overflow = overflow.ok_or(DecodeError)?;
@@ -99,7 +107,7 @@ impl KnownEvents {
             let pending = session.pending.get_or_insert_default();
             pending.push(&event, Some(payload));
         }
-        Ok(())
+        Ok(owner.map(PrincipalId::new))
     }
 }
 

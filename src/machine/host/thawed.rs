@@ -356,13 +356,18 @@ fn decode_sessions(
     }
     let (count, mut last) = (bytes.u32()?, None);
     for _ in 0..count {
-        let session = decode_session(bytes, position, events.as_mut())?;
+        let mut session = decode_session(bytes, position, events.is_some())?;
+        let owner = events.as_mut().map(|it| it.read(&mut session, bytes));
+        let owner = owner.transpose()?.flatten();
         let is_in_order = last.replace(session.id) < Some(session.id);
         let has_ended = table.why_missing(session.id) != Code::UnknownSession;
         if session.id.number() > position.index.number() || !is_in_order || has_ended {
             return Err(DecodeError);
         }
         if !trial::is_under_way() {
+            if let Some(owner) = owner {
+                table.owners.assign(session.id, owner);
+            }
             table.restore_open(session);
         }
     }
@@ -373,7 +378,7 @@ fn decode_sessions(
 fn decode_session(
     bytes: &mut Stream,
     position: Position,
-    events: Option<&mut KnownEvents>,
+    has_events: bool,
 ) -> Result<Session, DecodeError> {
     let id = SessionId::new(bytes.u64()?);
     let client = ClientId::new(bytes.array()?);
@@ -399,13 +404,10 @@ fn decode_session(
         newest = index;
         let code = Code::from_number(bytes.u16()?).ok_or(DecodeError)?;
         let output = CachedOutput::new(index, event_counter, code, bytes.bytes()?);
-        session.keep(match events {
-            Some(_) => supplement::read_awaited(output, bytes)?,
-            None => output,
+        session.keep(match has_events {
+            true => supplement::read_awaited(output, bytes)?,
+            false => output,
         });
-    }
-    if let Some(events) = events {
-        events.read(&mut session, bytes)?;
     }
     Ok(session)
 }

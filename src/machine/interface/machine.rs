@@ -100,6 +100,9 @@ pub trait Machine: Sized + 'static {
     /// Whether clients may send commands of level `None`. Their [`Commit::session`] is `None`, so set this only if no
     /// command relies on a session.
     const TAKES_LOOSE_COMMANDS: bool = false;
+    /// The ids of the commands that a principal with the role `read` may send, such as one that subscribes to events.
+    /// They must change nothing that others see. A change of the list needs no new version.
+    const COMMANDS_FOR_READERS: &'static [u16] = &[];
 
     /// Decodes the options that an older version wrote. Implement it when the type of the options has changed.
     ///

@@ -2,6 +2,7 @@
 
 pub(crate) mod expiry_queue;
 pub(crate) mod floors;
+pub(crate) mod owners;
 pub(crate) mod pending_events;
 pub(crate) mod session;
 pub(crate) mod session_table;

@@ -23,6 +23,7 @@ use crate::entries::payload::{Open, Refresh};
 use crate::results::code::Code;
 use crate::results::event::Event;
 use crate::sessions::floors::Floors;
+use crate::sessions::owners::Owners;
 use crate::sessions::pending_events::Bounds;
 use crate::sessions::session::{CachedOutput, Session};
 use crate::shared;
@@ -106,6 +107,7 @@ pub(crate) struct SessionTable {
     endings_count: u64,
     /// Size of all pending events.
     event_bytes: u64,
+    pub(crate) owners: Owners,
 }
 
 impl SessionTable {
@@ -252,6 +254,7 @@ impl SessionTable {
     pub(crate) fn end(&mut self, slot: Slot, end: End) {
         self.last_heard = None;
         let session = self.open.remove_at(slot);
+        self.owners.on_ended(session.id);
         self.free(session.cached_bytes());
         self.event_bytes -= session.event_bytes();
         self.remember(Ended {
@@ -391,6 +394,9 @@ impl SessionTable {
                 digest.number(output.cached_bytes());
             }
             digest.number(session.overflow as u64 | u64::from(session.is_revoked) << 32);
+            if let Some(owner) = self.owners.of(session.id) {
+                digest.number(owner.number());
+            }
             for (number, event) in session.events_after(0) {
                 digest.number(number);
                 digest.number(event.time.number());

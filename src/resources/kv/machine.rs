@@ -261,6 +261,8 @@ impl Machine for Kv {
     type Options = Limits;
     type Event = Moved;
     const NAME: Option<&'static str> = Some("kv");
+    /// `Remaining` and `Listen`.
+    const COMMANDS_FOR_READERS: &'static [u16] = &[7, 9];
 
     fn new(limits: Limits) -> Self {
         let mut state = State::default();

@@ -404,6 +404,9 @@ impl<C: Core + 'static> CoreLoop<C> {
                 ring, network, io, ..
             } = &mut self.parts;
             network.on_tick(ring, io, &mut Surroundings { core, now_ns });
+            self.parts
+                .facts
+                .set_tls_refusals(self.parts.network.tls_refusals);
             self.parts.facts.set_connections(
                 self.parts.network.connection_count(),
                 self.parts.network.client_count(),

@@ -26,8 +26,10 @@ use crate::runtime::limits::{
     PARTIAL_FRAMES_BYTES_MAX,
 };
 use crate::runtime::mailbox::{Mailbox, MailboxSender};
+use crate::runtime::security::Security;
 use crate::runtime::sockets::network::{Network, NetworkLimits};
 use crate::runtime::sockets::outbox::{BacklogLimits, Outgoing, RingOutbox};
+use crate::runtime::sockets::tls::Securing;
 use crate::shard::Clock;
 use glommio::{
     BuilderErrorKind, ExecutorJoinHandle, GlommioError, LocalExecutorBuilder, Placement,
@@ -65,6 +67,8 @@ pub struct ExecutorConfig {
     pub handshake_timeout: Duration,
     /// The lock of the data directory. The kernel keeps it until the I/O of all shards has completed.
     pub kept: Option<Arc<OwnedFd>>,
+    /// `None` without TLS.
+    pub security: Option<Arc<Security>>,
 }
 
 impl ExecutorConfig {
@@ -85,6 +89,7 @@ impl ExecutorConfig {
             frame_pause: FRAME_PAUSE_MAX,
             handshake_timeout: HANDSHAKE_TIMEOUT,
             kept: None,
+            security: None,
         }
     }
 }
@@ -267,6 +272,21 @@ impl<C: Core + 'static> Start<C> {
             })
     }
 
+    fn network(&self, outgoing: Rc<RefCell<Outgoing>>) -> Network {
+        let limits = NetworkLimits {
+            clients_max: self.config.clients_max,
+            handshake_timeout_ns: nanoseconds(self.config.handshake_timeout),
+            partial_bytes_max: self.config.partial_frames_bytes_max,
+            frame_pause_ns: nanoseconds(self.config.frame_pause),
+        };
+        let mut network = Network::new(self.shard, outgoing, limits, BootClock.now_ns());
+        let sender = self.mailbox.sender();
+        let reply = Arc::new(move |stepped| sender.answer(Letter::Stepped(stepped)));
+        let security = self.config.security.clone();
+        network.securing = security.map(|it| Securing::new(it, reply));
+        network
+    }
+
     async fn run<F, M>(self, shards: Shards<C>, make_core: F) -> Result<Option<Code>, RuntimeError>
     where
         F: FnOnce(CoreSeams) -> M,
@@ -303,19 +323,14 @@ impl<C: Core + 'static> Start<C> {
             let result = core.await;
             *place.borrow_mut() = Some(result);
         }));
-        let limits = NetworkLimits {
-            clients_max: self.config.clients_max,
-            handshake_timeout_ns: nanoseconds(self.config.handshake_timeout),
-            partial_bytes_max: self.config.partial_frames_bytes_max,
-            frame_pause_ns: nanoseconds(self.config.frame_pause),
-        };
+        let network = self.network(outgoing);
         let ring = Ring::new(self.config.receive_buffers, self.config.kept.as_deref())
             .map_err(kernel("make a ring"))?;
         let parts = Parts {
             ring,
             io,
             disk,
-            network: Network::new(self.shard, outgoing, limits, BootClock.now_ns()),
+            network,
             shard: self.shard,
             listener: self.listener.map(Rc::new),
             mailbox: self.mailbox,

@@ -1,6 +1,7 @@
 //! The messages that other threads send to a core.
 
 use crate::runtime::cold::helper::JobAnswer;
+use crate::runtime::security::handshakes::Stepped;
 use crate::runtime::slots::Key;
 use crate::runtime::sockets::handed::HandedSocket;
 use crate::shard::SiblingMessage;
@@ -14,6 +15,8 @@ pub(crate) enum Letter<C> {
     Socket(HandedSocket),
     /// Another core's shard says something to this one's.
     Sibling(ShardId, SiblingMessage),
+    /// A step of a handshake is done.
+    Stepped(Box<Stepped>),
     /// Look at the shard, or ask it something, between two events.
     Visit(Visit<C>),
 }

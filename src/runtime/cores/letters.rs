@@ -35,7 +35,10 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
         outgoing.deliver_to_siblings(|to, message| {
             match shards.send(to, Letter::Sibling(own, message)) {
-                Ok(()) | Err(Letter::Answer(..) | Letter::Socket(_) | Letter::Visit(_)) => Ok(()),
+                Ok(())
+                | Err(
+                    Letter::Answer(..) | Letter::Socket(_) | Letter::Stepped(_) | Letter::Visit(_),
+                ) => Ok(()),
                 Err(Letter::Sibling(_, message)) => Err(message),
             }
         });
@@ -80,6 +83,12 @@ impl<C: Core + 'static> CoreLoop<C> {
         match letter {
             Letter::Answer(key, answer) => self.parts.io.answer(key, answer),
             Letter::Socket(handed) => self.on_handed(handed, now_ns),
+            Letter::Stepped(stepped) => {
+                let Parts { ring, network, .. } = &mut self.parts;
+                if let Some(core) = &mut self.core {
+                    network.on_stepped(ring, *stepped, &mut Surroundings { core, now_ns });
+                }
+            }
             Letter::Sibling(from, message) => match &mut self.core {
                 Some(core) => core.on_sibling_message(from, message),
                 // These are few, because requests hop only to shards that serve.

@@ -4,12 +4,18 @@ use crate::codes::Code;
 use crate::runtime::clock::BootClock;
 use crate::runtime::cold::disk::RingDisk;
 use crate::runtime::driven::{Core, Identity, PeerHello};
+use crate::runtime::limits::SECURITY_TICKS;
+use crate::runtime::security::Security;
 use crate::runtime::sockets::outbox::RingOutbox;
-use crate::shard::{ConnectionId, News, NodeFacts, PeerId, Shard, ShardError, SiblingMessage};
+use crate::shard::{
+    ConnectionId, News, NodeFacts, PeerId, Principal, Shard, ShardError, SiblingMessage,
+};
 use crate::storage::WriteToken;
 use margay_types::{ClusterId, NodeId, ShardId};
+use margay_wire::admin::security::SecurityReport;
 use margay_wire::{AnyFrame, Hello, HelloKind};
 use std::io;
+use std::sync::Arc;
 
 /// The seams of a server: the ring's disk and sockets, and the machine's clock.
 pub struct RingSeams;
@@ -25,6 +31,9 @@ pub struct ShardCore {
     shard: Shard<RingSeams>,
     facts: NodeFacts,
     failure: Option<Code>,
+    /// Only the first shard has it, and tells operators of it.
+    security: Option<Arc<Security>>,
+    ticks: u64,
 }
 
 impl ShardCore {
@@ -35,7 +44,30 @@ impl ShardCore {
             shard,
             facts,
             failure: None,
+            security: None,
+            ticks: 0,
         }
+    }
+
+    /// The same in a node that has this security, or none.
+    pub(crate) fn with_security(mut self, security: Option<Arc<Security>>) -> Self {
+        self.security = security.filter(|_| self.facts.shard == ShardId::FIRST);
+        self.report_security();
+        self
+    }
+
+    fn report_security(&mut self) {
+        let Some(security) = &self.security else {
+            let mut report = SecurityReport::default();
+            "off".clone_into(&mut report.mode);
+            return self.shard.on_security(report, Vec::new());
+        };
+        let address = self.shard.known_address();
+        if let Some(address) = address {
+            security.store.keep_host_of(address);
+        }
+        let problems = security.problems(address);
+        self.shard.on_security(security.report(), problems);
     }
 
     /// The shard, for a visitor who looks at it.
@@ -72,6 +104,10 @@ impl Core for ShardCore {
 
     fn on_tick(&mut self) {
         self.shard.on_tick();
+        self.ticks += 1;
+        if self.security.is_some() && self.ticks.is_multiple_of(SECURITY_TICKS) {
+            self.report_security();
+        }
     }
 
     fn on_client_open(&mut self, connection: ConnectionId, hello: &Hello) {
@@ -83,6 +119,10 @@ impl Core for ShardCore {
 
     fn on_client_origin(&mut self, connection: ConnectionId, address: String) {
         self.shard.on_client_origin(connection, address);
+    }
+
+    fn on_client_principal(&mut self, connection: ConnectionId, principal: Principal) {
+        self.shard.on_client_principal(connection, principal);
     }
 
     fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>) {

@@ -2,6 +2,7 @@
 //! directory. Most of it is checked once, before anything depends on it.
 
 pub(crate) mod allocator;
+pub(crate) mod certificates;
 mod control_group;
 mod devices;
 pub(crate) mod directory_lock;

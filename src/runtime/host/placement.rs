@@ -100,6 +100,18 @@ pub fn parse_core_list(list: &str) -> Option<Vec<usize>> {
     Some(cores)
 }
 
+/// Keeps this thread, and those that it starts, on the cores without a shard.
+pub(crate) fn keep_off(shards: &[ShardPlacement]) {
+    let mut cores = CpuSet::new();
+    for core in allowed_cores() {
+        if core < CpuSet::MAX_CPU && !shards.contains(&ShardPlacement::Core(core)) {
+            cores.set(core);
+        }
+    }
+    // If there is none, the kernel refuses, and the thread runs anywhere.
+    let _ = sched_setaffinity(None, &cores);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

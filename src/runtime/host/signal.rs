@@ -34,8 +34,8 @@ impl Signals {
         Self::of(&[Signal::SIGTERM, Signal::SIGINT])
     }
 
-    /// The same for a node, which also ignores the signals that ask a daemon to reload or to reopen its log. It has
-    /// nothing to do for them, and they would end it without a handover.
+    /// The same for a node, which also ignores the signals that ask a daemon to reload or to reopen its log. They
+    /// would end it without a handover.
     ///
     /// # Errors
     /// As [`Self::block`].
@@ -63,6 +63,11 @@ impl Signals {
             return Self::block();
         }
         Self::of(&[Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP])
+    }
+
+    /// SIGHUP alone, after [`Self::block_for_node`].
+    pub(crate) fn hangup() -> Result<Self, RuntimeError> {
+        Self::of(&[Signal::SIGHUP])
     }
 
     fn of(signals: &[Signal]) -> Result<Self, RuntimeError> {

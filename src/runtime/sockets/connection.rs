@@ -8,7 +8,7 @@
 //!        └── failed ──────────────────────────────────────────────────────┘
 //! ```
 //!
-//! * `Greeting`: the core waits for a hello of 96 bytes and accepts nothing else.
+//! * `Greeting`: the core waits for a hello of 96 bytes, and accepts nothing else but a handshake of TLS before it.
 //! * `HandingOver`: the hello named another core. When the receive has ended, the socket goes there with the bytes that
 //!   followed the hello.
 //! * `Leaving`: the last bytes are being sent. Received bytes are dropped until the other side closes the connection or
@@ -17,8 +17,10 @@
 //! * `Dead`: the socket is shut down. Its place becomes free when the kernel has completed all operations on it.
 
 use super::handed::Handover;
+use super::tls::Tls;
 use crate::runtime::kernel::listener;
 use crate::runtime::kernel::operation::Descriptor;
+use crate::runtime::security::speakers::Speaking;
 use crate::runtime::slots::Key;
 use crate::shard::PeerId;
 use margay_wire::Splitter;
@@ -63,6 +65,11 @@ impl Greeting {
         }
     }
 
+    /// Whether the other side has made the connection, and said nothing yet.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.count == 0 && self.dialed.is_none()
+    }
+
     /// Takes what belongs to the hello from the front of `bytes`; gives the hello when it is whole.
     pub(crate) fn take(&mut self, bytes: &mut &[u8]) -> Option<[u8; HELLO_BYTES]> {
         let missing = HELLO_BYTES - self.count;
@@ -103,6 +110,9 @@ pub(crate) struct Connection {
     pub(crate) farewell_by_ns: Option<u64>,
     /// It was refused, but the other side is a node of this cluster, and may send its table of nodes.
     pub(crate) is_introduced: bool,
+    pub(crate) tls: Option<Box<Tls>>,
+    /// It has no TLS, although the node does.
+    pub(crate) speaking: Option<Box<Speaking>>,
 }
 
 impl Connection {
@@ -122,6 +132,8 @@ impl Connection {
             is_sending: false,
             farewell_by_ns: None,
             is_introduced: false,
+            tls: None,
+            speaking: None,
         }
     }
 

@@ -15,6 +15,7 @@ use crate::runtime::kernel::operation::{Operation, Purpose};
 use crate::runtime::kernel::ring::Ring;
 use crate::runtime::slots::Key;
 use crate::shard::{PeerAddress, PeerId};
+use margay_wire::HelloKind;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -116,6 +117,7 @@ impl Network {
         self.links.on_dialing(peer, key, address);
         let connection = self.connections.find_mut(key).expect("opened above");
         connection.is_sending = true;
+        connection.tls = self.securing.as_mut().and_then(|it| it.for_dial(peer));
         let socket = Rc::clone(&connection.socket);
         ring.start(
             Purpose::Connect(key),
@@ -134,6 +136,29 @@ impl Network {
     fn tell_once(&mut self, notice: Notice, peer: PeerId, text: String, now_ns: u64) {
         if self.links.is_news(peer, &text) && self.notices.tell(notice, now_ns, &text) {
             self.links.on_told(peer, text);
+        }
+    }
+
+    /// Greets a peer that this node has dialed, if its certificate is that of a node.
+    pub(crate) fn say_hello<C: Core>(
+        &mut self,
+        key: Key,
+        peer: PeerId,
+        around: &mut Surroundings<'_, C>,
+    ) {
+        match (
+            self.check_kind(key, HelloKind::Peer),
+            self.links.address_of(peer),
+        ) {
+            (Ok(()), Some(wanted)) => {
+                let hello = handshake::dialing_hello(&around.core.identity(), wanted);
+                self.outgoing.borrow_mut().append(key, &hello.encode());
+            }
+            (Ok(()), None) => self.end(key, around),
+            (Err(code), _) => {
+                self.tell_unwelcome(key, code, around.now_ns);
+                self.end(key, around);
+            }
         }
     }
 
@@ -157,10 +182,13 @@ impl Network {
         let wanted = self.links.address_of(peer).cloned();
         match (result, wanted) {
             (Ok(_), Some(wanted)) => {
-                let hello = handshake::dialing_hello(&around.core.identity(), &wanted);
                 connection.phase = Phase::Greeting(Greeting::new(Some(peer)));
-                self.outgoing.borrow_mut().append(key, &hello.encode());
+                let has_tls = connection.tls.is_some();
                 self.arm_receive(ring, key);
+                match has_tls {
+                    true => self.begin_tls(key, Some(&wanted.address), around),
+                    false => self.say_hello(key, peer, around),
+                }
             }
             (Err(error), Some(_)) => {
                 self.tell_unreachable(peer, &error, around.now_ns);

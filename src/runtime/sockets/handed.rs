@@ -1,5 +1,6 @@
 //! A connection on its way from one core to another, with the bytes received so far.
 
+use super::tls::Tls;
 use crate::runtime::limits::HANDOVER_BYTES_MAX;
 use margay_types::ShardId;
 use margay_wire::Hello;
@@ -29,4 +30,5 @@ pub(crate) struct HandedSocket {
     pub(crate) socket: OwnedFd,
     pub(crate) hello: Hello,
     pub(crate) behind: Vec<u8>,
+    pub(crate) tls: Option<Box<Tls>>,
 }

@@ -63,6 +63,7 @@ impl Network {
             socket,
             hello: handover.hello,
             behind: handover.behind,
+            tls: connection.tls,
         };
         self.handed.push_back((handover.to, handed));
     }
@@ -89,8 +90,12 @@ impl Network {
         }
         let greeting = Phase::Greeting(Greeting::new(None));
         let key = self.open(handed.socket, greeting, around.now_ns);
-        self.greet(key, &handed.hello, around);
+        if let (Some(securing), Some(tls)) = (&mut self.securing, &handed.tls) {
+            securing.on_handed(key, tls);
+        }
+        self.connections.find_mut(key).expect("opened above").tls = handed.tls;
         self.arm_receive(ring, key);
+        self.greet(key, &handed.hello, around);
         if !handed.behind.is_empty() {
             self.take_frames(key, &handed.behind, around);
         }

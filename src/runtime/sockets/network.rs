@@ -15,6 +15,7 @@ use super::handed::HandedSocket;
 use super::notice::{Notice, Notices};
 use super::outbox::{Outgoing, Wish};
 use super::peer_link::PeerLinks;
+use super::tls::Securing;
 use crate::runtime::cold::io::Io;
 use crate::runtime::driven::Core;
 use crate::runtime::kernel::listener;
@@ -70,6 +71,10 @@ pub(crate) struct Network {
     pub(crate) receives: u64,
     pub(crate) limits: NetworkLimits,
     pub(crate) notices: Notices,
+    /// `None` if the node has no TLS.
+    pub(crate) securing: Option<Securing>,
+    /// Connections that failed because of TLS, or for the lack of it.
+    pub(crate) tls_refusals: u64,
 }
 
 /// The shard and the time, which most calls need.
@@ -101,6 +106,8 @@ impl Network {
             receives: 0,
             limits,
             notices: Notices::new(),
+            securing: None,
+            tls_refusals: 0,
         }
     }
 
@@ -169,7 +176,8 @@ impl Network {
         if matches!(connection.phase, Phase::HandingOver(_)) {
             // Its receive was cancelled, or ended by itself; the other core arms its own.
             drop(completion.operation);
-            if matches!(completion.result, Ok(0)) {
+            // A handshake may still be sending, if the other side has hurried.
+            if matches!(completion.result, Ok(0)) || connection.is_sending {
                 self.end(key, around);
             } else {
                 self.hand_over(key);
@@ -178,13 +186,17 @@ impl Network {
         }
         match completion.result {
             // What it asked last is answered when the turn ends.
-            Ok(0) => self.said_all.push(key),
+            Ok(0) => {
+                self.try_fall_back(key, false);
+                self.said_all.push(key);
+            }
             Ok(_) => self.arm_receive(ring, key),
             // All shared buffers were full; they are empty again when this turn ends.
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
                 self.unheard.push_back(key);
             }
             Err(error) => {
+                self.try_fall_back(key, false);
                 self.tell_vanished(key, &error, around.now_ns);
                 self.end(key, around);
             }
@@ -289,6 +301,7 @@ impl Network {
         {
             self.on_deadline(ring, key, around);
         }
+        self.end_distrusted(around);
         self.dial_due(ring, io, &around.core.identity(), around.now_ns);
     }
 
@@ -345,6 +358,10 @@ impl Network {
             return;
         }
         connection.is_sending = true;
+        let parts = match &mut connection.tls {
+            Some(tls) => tls.seal(&parts),
+            None => parts,
+        };
         let send = Operation::Send {
             socket: Rc::clone(&connection.socket),
             parts,

@@ -20,6 +20,8 @@ pub(crate) enum Notice {
     NotOurs,
     /// A hello was refused, by this node or by the other side.
     HelloRefused,
+    /// One side has refused the TLS of the other, or the lack of it.
+    TlsRefused,
     /// No hello came in time.
     SlowHello,
     /// A frame is invalid or too long.
@@ -57,6 +59,7 @@ impl Notice {
                 "connection closed: the other side does not speak Margay's protocol",
             ),
             Self::HelloRefused => (Code::HelloRefused, "connection refused"),
+            Self::TlsRefused => (Code::TlsRefused, "connection refused"),
             Self::SlowHello => (Code::HelloLate, "connection closed: no hello in time"),
             Self::BrokenFrames => (Code::FramesBroken, "connection closed: broken frame"),
             Self::ClientDoesNotRead => (

@@ -1,9 +1,10 @@
 //! What arrives on a socket: its hello first, and then frames, straight out of the receive buffer.
 //!
-//! Nothing of what a stranger sends is kept beyond the 96 bytes of a hello; a frame that is not complete is kept by
-//! the connection's splitter, which for a client grows with what arrived and not with what was announced.
+//! Nothing of what a stranger sends is kept beyond a handshake and the 96 bytes of a hello; a frame that is not
+//! complete is kept by the connection's splitter, which for a client grows with what arrived and not with what was
+//! announced.
 
-use super::connection::Phase;
+use super::connection::{Greeting, Phase};
 use super::handshake::{self, Arrival};
 use super::network::{Network, Surroundings};
 use super::notice::Notice;
@@ -12,7 +13,9 @@ use crate::runtime::driven::{Core, PeerHello};
 use crate::runtime::kernel::listener;
 use crate::runtime::slots::Key;
 use crate::shard::PeerId;
+use margay_tls::begins_handshake;
 use margay_wire::client::{ResponseHead, write_refusal};
+use margay_wire::code::AnyCode;
 use margay_wire::hello::HELLO_BYTES;
 use margay_wire::splitter::{FrameError, Frames};
 use margay_wire::{AnyFrame, AnyKind, Code, Hello, HelloKind, Refusal, WireError};
@@ -22,20 +25,47 @@ impl Network {
     pub(crate) fn take_bytes<C: Core>(
         &mut self,
         key: Key,
-        mut bytes: &[u8],
+        bytes: &[u8],
         around: &mut Surroundings<'_, C>,
     ) {
         let connection = self
             .connections
-            .find_mut(key)
+            .find(key)
             .expect("a socket under way is kept");
-        if let Phase::Greeting(greeting) = &mut connection.phase
+        match &connection.phase {
+            _ if connection.tls.is_some() => self.take_records(key, bytes, around),
+            Phase::Greeting(it) if it.is_blank() && begins_handshake(bytes) => {
+                if self.securing.is_none() {
+                    return self.turn_away(key, (HelloKind::Client, AnyCode::TlsOff), around);
+                }
+                self.begin_tls(key, None, around);
+                self.take_records(key, bytes, around);
+            }
+            Phase::Greeting(_) => self.take_plain(key, bytes, around),
+            Phase::Client
+            | Phase::Peer(_)
+            | Phase::HandingOver(_)
+            | Phase::Dialing(_)
+            | Phase::Leaving
+            | Phase::Dead => self.take_frames(key, bytes, around),
+        }
+    }
+
+    /// Takes bytes that had no TLS, or have none any more. Their connection may have ended.
+    pub(crate) fn take_plain<C: Core>(
+        &mut self,
+        key: Key,
+        mut bytes: &[u8],
+        around: &mut Surroundings<'_, C>,
+    ) {
+        if let Some(connection) = self.connections.find_mut(key)
+            && let Phase::Greeting(greeting) = &mut connection.phase
             && let Some(hello) = greeting.take(&mut bytes)
         {
             let dialed = greeting.dialed;
             self.take_hello(key, dialed, &hello, around);
         }
-        if !bytes.is_empty() {
+        if !bytes.is_empty() && self.connections.find(key).is_some() {
             self.take_frames(key, bytes, around);
         }
     }
@@ -121,13 +151,29 @@ impl Network {
     ) {
         match (Hello::decode(bytes), dialed) {
             (Ok(hello), None) => self.greet(key, &hello, around),
-            (Ok(hello), Some(peer)) => self.take_answer(key, peer, &hello, around),
+            (Ok(hello), Some(peer)) => match Hello::exact_refusal(bytes) {
+                Some(code @ (AnyCode::TlsRequired | AnyCode::NotANode | AnyCode::WrongHost)) => {
+                    let cause = format_args!("it refuses this node: {}", code.text());
+                    self.tell_tls(&self.remote(key), &cause, around.now_ns);
+                    let cluster = around.core.identity().cluster;
+                    match hello.is_introduced(cluster, Code::OtherNode) {
+                        true => self.introduce(key, around),
+                        false => self.end(key, around),
+                    }
+                }
+                Some(_) | None => self.take_answer(key, peer, &hello, around),
+            },
+            (Err(WireError::OtherVersion { .. }), None)
+                if let Err(code) = self.check_kind(key, HelloKind::Client) =>
+            {
+                self.turn_away(key, (HelloKind::Client, code), around);
+            }
             (Err(error @ WireError::OtherVersion { .. }), None) => {
                 let from = self.remote(key);
                 self.notices
                     .tell_calmly(Notice::HelloRefused, around.now_ns, &from, &error);
                 let answer = handshake::unread_answer(&around.core.identity());
-                self.send_away(key, &answer);
+                self.send_away(key, &answer.encode());
             }
             (Err(error), _) => {
                 let from = self.remote(key);
@@ -145,6 +191,9 @@ impl Network {
         hello: &Hello,
         around: &mut Surroundings<'_, C>,
     ) {
+        if let Err(code) = self.check_kind(key, hello.kind) {
+            return self.turn_away(key, (hello.kind, code), around);
+        }
         let me = around.core.identity();
         if let Some(to) = handshake::other_shard(hello, &me) {
             self.begin_handover(key, to, hello);
@@ -159,12 +208,18 @@ impl Network {
         match judged {
             Ok(Arrival::Client) => {
                 self.outgoing.borrow_mut().append(key, &answer.encode());
-                self.clients += 1;
-                self.set_phase(key, Phase::Client);
-                around.core.on_client_open(self.connection_id(key), hello);
-                around
-                    .core
-                    .on_client_origin(self.connection_id(key), self.remote(key));
+                self.become_client(key, hello, around);
+            }
+            Ok(Arrival::Peer(peer, _)) if self.is_of_other_host(key, peer) => {
+                self.tell_unwelcome(key, AnyCode::WrongHost, around.now_ns);
+                let answer = answer.encode_with(Some(AnyCode::WrongHost));
+                // The node may have moved, which its table of nodes would tell.
+                self.refuse_hello(
+                    key,
+                    &answer,
+                    hello.is_introduced(me.cluster, Code::OtherNode),
+                    around,
+                );
             }
             Ok(Arrival::Peer(peer, said)) => {
                 self.outgoing.borrow_mut().append(key, &answer.encode());
@@ -181,14 +236,45 @@ impl Network {
                     self.notices
                         .tell_calmly(Notice::HelloRefused, around.now_ns, &from, &reason);
                 }
-                if hello.is_introduced(me.cluster, code) {
-                    self.outgoing.borrow_mut().append(key, &answer.encode());
-                    self.introduce(key, around);
-                } else {
-                    self.send_away(key, &answer);
-                }
+                self.refuse_hello(
+                    key,
+                    &answer.encode(),
+                    hello.is_introduced(me.cluster, code),
+                    around,
+                );
             }
         }
+    }
+
+    fn become_client<C: Core>(
+        &mut self,
+        key: Key,
+        hello: &Hello,
+        around: &mut Surroundings<'_, C>,
+    ) {
+        let id = self.connection_id(key);
+        self.clients += 1;
+        self.set_phase(key, Phase::Client);
+        self.count_if_plain(key, hello.kind);
+        around.core.on_client_open(id, hello);
+        around.core.on_client_origin(id, self.remote(key));
+        if let Some(principal) = self.principal(key) {
+            around.core.on_client_principal(id, principal);
+        }
+    }
+
+    fn refuse_hello<C: Core>(
+        &mut self,
+        key: Key,
+        answer: &[u8],
+        is_introduced: bool,
+        around: &mut Surroundings<'_, C>,
+    ) {
+        if !is_introduced {
+            return self.send_away(key, answer);
+        }
+        self.outgoing.borrow_mut().append(key, answer);
+        self.introduce(key, around);
     }
 
     /// Ends a connection to a node of this cluster that is no peer, once both have sent their tables of nodes.
@@ -206,10 +292,10 @@ impl Network {
     }
 
     /// Ends a connection that was refused, once the answer has left.
-    fn send_away(&mut self, key: Key, answer: &Hello) {
+    pub(crate) fn send_away(&mut self, key: Key, answer: &[u8]) {
         self.set_phase(key, Phase::Leaving);
         let mut outgoing = self.outgoing.borrow_mut();
-        outgoing.append(key, &answer.encode());
+        outgoing.append(key, answer);
         outgoing.close_after(key);
     }
 
@@ -222,11 +308,13 @@ impl Network {
         around: &mut Surroundings<'_, C>,
     ) {
         let me = around.core.identity();
+        let is_mistake = self.settle_guess(key, peer, hello.protocol_max);
         let Some(wanted) = self.links.address_of(peer) else {
             self.end(key, around);
             return;
         };
         match handshake::judge_answer(hello, &me, wanted) {
+            Ok(_) if is_mistake => self.end(key, around),
             Ok(said) => self.become_peer(key, peer, said, around),
             Err(code) => {
                 let reason = handshake::describe(code, hello, &me);
@@ -257,6 +345,7 @@ impl Network {
         around: &mut Surroundings<'_, C>,
     ) {
         self.set_phase(key, Phase::Peer(peer));
+        self.count_if_plain(key, HelloKind::Peer);
         if let Some(address) = self.links.missed(peer) {
             tracing::info!("peer reached again: {address}");
         }
@@ -279,7 +368,11 @@ impl Network {
         let Some(connection) = self.connections.find(key) else {
             return "gone".to_owned();
         };
-        if let Phase::Peer(peer) | Phase::Dialing(peer) = connection.phase
+        if let Phase::Peer(peer)
+        | Phase::Dialing(peer)
+        | Phase::Greeting(Greeting {
+            dialed: Some(peer), ..
+        }) = connection.phase
             && let Some(wanted) = self.links.address_of(peer)
         {
             return format!("peer {}", wanted.address);

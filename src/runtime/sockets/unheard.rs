@@ -17,6 +17,8 @@ impl Network {
             let phase = self.connections.find(key).map(|found| &found.phase);
             if phase.is_some_and(|phase| !matches!(phase, Phase::Dead)) {
                 self.arm_receive(ring, key);
+                // Its hello may have come back from a handshake meanwhile.
+                self.stop_receiving_for_handover(ring, key);
             }
         }
     }

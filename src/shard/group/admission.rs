@@ -77,7 +77,7 @@ impl Leader<'_> {
 
     /// Is there room for one more entry about sessions, or of the leader's own upkeep? Ordinary commands are refused
     /// earlier, so that these entries have room.
-    pub(super) fn admit_upkeep<S: Seams>(
+    pub(crate) fn admit_upkeep<S: Seams>(
         &self,
         context: &mut ShardContext<S>,
         payload_bytes: usize,

@@ -401,6 +401,10 @@ impl Leader<'_> {
                         respond(context, to, head, &answer);
                         continue;
                     };
+                    if self.is_of_another(context, to, session) {
+                        context.refuse(to, head, &Refusal::DENIED);
+                        continue;
+                    }
                     let attachment = Attachment {
                         group: self.id(),
                         session,

@@ -33,6 +33,13 @@ impl Group {
             self.fetch_commit(context);
         }
         let (attachment, applied) = self.bind(attach)?;
+        let owner = self.check_owner(context, to.connection, attach.client)?;
+        if let (Some(owner), Some(mut leader)) = (owner, self.as_leader()) {
+            // At the leader, such an attachment takes commands, too.
+            leader.append_ownership(context, attach.client, owner)?;
+            let retry_after_ms = NOT_READY_RETRY_MS;
+            return Err(Refusal::NotReady { retry_after_ms });
+        }
         let attached = Attached {
             session: attach.session,
             next: applied.next(),

@@ -58,6 +58,10 @@ impl Group {
         overflow: Overflow,
     ) -> Result<(), Refusal> {
         self.serving()?.check_open(open, overflow)?;
+        let owner = self.check_owner(context, to.connection, open.client)?;
+        if let Some(owner) = owner {
+            self.serving()?.check_share(open.client, owner)?;
+        }
         if self.machine.host.rules() == Rules::FIRST
             && let Some(session) = self.machine.host.session_of(open.client)
         {
@@ -65,8 +69,16 @@ impl Group {
             self.on_heard(context, session);
         }
         let payload = Open::new(open.client, open.attempt, open.timeout_ms).with_overflow(overflow);
-        self.serving()?
-            .append_for_session(context, to, EntryKind::Open, payload.as_bytes())
+        let mut leader = self.serving()?;
+        leader.append_for_session(context, to, EntryKind::Open, payload.as_bytes())?;
+        // A higher attempt replaces the session, and so needs an owner, too.
+        if let Some(principal) = context.origins.principal(to.connection).map(|it| it.id)
+            && leader.machine.host.rules() >= Rules::ACCESS
+        {
+            // Without room for it, the session gets its owner when it is attached again.
+            let _ = leader.append_ownership(context, open.client, principal);
+        }
+        Ok(())
     }
 
     /// A client attaches a session that it has opened before to another connection.
@@ -76,7 +88,7 @@ impl Group {
         to: Requester,
         attach: &Attach,
     ) {
-        match self.try_attach(attach) {
+        match self.try_attach(context, to, attach) {
             Ok((attachment, attached)) => {
                 self.on_heard(context, attachment.session);
                 context.attach(to, self.head(), attachment, attached);
@@ -85,9 +97,21 @@ impl Group {
         }
     }
 
-    fn try_attach(&mut self, attach: &Attach) -> Result<(Attachment, Attached), Refusal> {
+    fn try_attach<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        attach: &Attach,
+    ) -> Result<(Attachment, Attached), Refusal> {
         self.serving()?;
         let (attachment, applied) = self.bind(attach)?;
+        if let Some(owner) = self.check_owner(context, to.connection, attach.client)? {
+            // The log says which principal was the first.
+            self.on_heard(context, attachment.session);
+            self.serving()?
+                .append_ownership(context, attach.client, owner)?;
+            return Err(NOT_READY);
+        }
         let session = attachment.session;
         let attached = Attached {
             session,

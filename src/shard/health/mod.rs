@@ -25,6 +25,7 @@ mod status;
 mod surveys;
 
 use crate::codes::Code;
+use crate::limits::FULL_RATIO;
 use crate::shard::group::Group;
 use crate::shard::journal::Moment;
 use crate::shard::links::seams::Seams;
@@ -32,7 +33,7 @@ use crate::shard::shard::Shard;
 use crate::storage::Room;
 use hung_disk::DiskWatch;
 use laggards::Laggards;
-use margay_types::{GroupId, ReplicaNumber};
+use margay_types::{GroupId, ReplicaNumber, ShardId};
 use margay_wire::admin::HealthReason;
 use reason::{HOLDERS_NAMED_MAX, entries};
 use space_forecast::SpaceForecast;
@@ -106,6 +107,10 @@ impl<S: Seams> Shard<S> {
         reasons.extend(self.laggard_reasons());
         reasons.extend(self.stuck_changes());
         reasons.extend(self.short_groups());
+        reasons.extend(self.groups.values().filter_map(|it| full(own, it)));
+        for (code, text) in self.access.problems(!self.membership.cluster().is_zero()) {
+            reasons.push(reason(own, code, None, text));
+        }
         for (id, group) in self.groups.iter_mut() {
             let text = group.as_leader().and_then(|it| it.replacement_in_words());
             reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));
@@ -152,6 +157,19 @@ impl<S: Seams> Shard<S> {
         let left = left.map(|(group, greatest)| (group, Some(greatest)));
         left.chain(here).collect()
     }
+}
+
+/// That a machine is at its limit. Only the leader says so.
+fn full(shard: ShardId, group: &Group) -> Option<HealthReason> {
+    let is_known = group.is_leading() && !group.is_rebuilding();
+    let ratio = is_known.then(|| group.machine.host.fullness()?.ratio)??;
+    (ratio >= FULL_RATIO).then(|| {
+        let (keyspace, percent) = (group.identity.description().keyspace(), ratio * 100.0);
+        let text = format!(
+            "keyspace {keyspace} uses {percent:.0} % of its limit, and refuses to grow beyond it"
+        );
+        reason(shard, Code::KeyspaceFull, Some(group.id()), text)
+    })
 }
 
 /// The member that is furthest behind. Known only if this replica leads.

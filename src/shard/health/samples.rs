@@ -28,6 +28,10 @@ pub(crate) struct Pulse {
     pub(crate) connections: u64,
     pub(crate) log_bytes: u64,
     pub(crate) written_bytes: u64,
+    /// When the first certificate of the node expires, in seconds since 1970. Only the first shard tells it.
+    pub(crate) expiry_seconds: Option<u64>,
+    /// The address by which the cluster knows this node.
+    pub(crate) address: Option<String>,
 }
 
 /// Sums over the replicas of a shard, or of a node.
@@ -150,6 +154,8 @@ impl<S: Seams> Shard<S> {
             connections: context.attachments.connection_count() as u64,
             log_bytes: context.log.used_bytes(),
             written_bytes: context.log.written_bytes(),
+            expiry_seconds: self.access.report().expiry_seconds,
+            address: self.known_address().map(str::to_owned),
         }
     }
 

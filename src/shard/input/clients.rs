@@ -4,6 +4,7 @@ use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::events::listeners::Way;
 use crate::shard::links::address::ConnectionId;
+use crate::shard::links::principal::{Origin, Principal};
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::askers::Asked;
 use crate::shard::requests::attachments::Attachment;
@@ -32,7 +33,18 @@ impl<S: Seams> Shard<S> {
 
     /// The address from which an open connection comes.
     pub fn on_client_origin(&mut self, connection: ConnectionId, address: String) {
-        self.context.origins.on_open(connection, address);
+        let principal = None;
+        let origin = Origin { address, principal };
+        self.context.origins.on_open(connection, origin);
+    }
+
+    /// The principal of an open connection, after its origin and before its first frame. A connection without one may
+    /// do everything.
+    pub fn on_client_principal(&mut self, connection: ConnectionId, principal: Principal) {
+        let origins = &mut self.context.origins;
+        let address = origins.of(connection).unwrap_or_default().to_owned();
+        let principal = Some(principal);
+        origins.on_open(connection, Origin { address, principal });
     }
 
     /// A client disconnected.
@@ -55,6 +67,7 @@ impl<S: Seams> Shard<S> {
                 request: frame.request,
                 purpose: Purpose::Output,
             };
+            self.note_number((connection, frame.request));
             self.context.refuse(to, ResponseHead::default(), &refusal);
         }
     }
@@ -92,7 +105,7 @@ impl<S: Seams> Shard<S> {
         Ok((group, context))
     }
 
-    /// Handles a frame that belongs to this shard.
+    /// Handles a frame that belongs to this shard, wherever its socket is. No request gets past this.
     pub(crate) fn take_client_frame(
         &mut self,
         connection: ConnectionId,
@@ -112,6 +125,12 @@ impl<S: Seams> Shard<S> {
             request: frame.request,
             purpose,
         };
+        if self.context.origins.has_limited() {
+            self.note_number((connection, frame.request));
+            if let Err(refusal) = self.check_access(connection, &asked) {
+                return self.context.refuse(to, ResponseHead::default(), &refusal);
+            }
+        }
         let taken = match asked {
             Asked::Client(request) => match request {
                 ClientRequest::Command(command) => self.on_command(to, command),
@@ -135,7 +154,10 @@ impl<S: Seams> Shard<S> {
                 // Clippy names a request that has no arm.
                 _ => Err(Refusal::BadRequest),
             },
-            Asked::Operator(request) => self.on_operator_frame(to, *request),
+            Asked::Operator(request) => {
+                let taken = self.on_operator_frame(to, *request);
+                taken.inspect(|()| self.note_handled(to))
+            }
             Asked::Malformed => Err(Refusal::BadRequest),
         };
         if let Err(refusal) = taken {

@@ -93,6 +93,14 @@ impl<S: Seams> Shard<S> {
                 let (group, context) = self.enter(asked.group)?;
                 group.serving()?.expire_session(context, to, &asked)
             }
+            OperatorRequest::AccessChange(asked) => self.change_access(to, &asked),
+            OperatorRequest::AccessList(asked) => {
+                self.answer_with(to, asked, |shard, _| shard.access.table())
+            }
+            OperatorRequest::Audit(asked) => self.answer_with(to, asked, Self::audit_page),
+            OperatorRequest::Security(asked) => {
+                self.answer_with(to, asked, |shard, _| Ok(shard.access.report().clone()))
+            }
             // Clippy names a request that has no arm.
             _ => Err(Refusal::BadRequest),
         }

@@ -85,6 +85,7 @@ impl<S: Seams> Shard<S> {
             PeerFrame::Lineage(body) => self.on_lineage(peer, body),
             PeerFrame::Missing(body) => self.on_missing(peer, body),
             PeerFrame::Kept(body) => self.on_kept_word(peer, body),
+            PeerFrame::Audit(body) => self.on_peer_audit(body),
             // Clippy names a frame that has no arm.
             _ => {}
         }

@@ -79,7 +79,7 @@ impl<S: Seams> Shard<S> {
                 self.siblings.requests.on_taken(from, taken.requests);
                 self.context.outbox.on_answers_taken(from, taken.answers);
             }
-            Word::Origin(connection, address) => self.on_client_origin(connection, address),
+            Word::Origin(connection, origin) => self.context.origins.on_open(connection, *origin),
             Word::Gone(connection) => {
                 self.context.origins.on_closed(connection);
                 self.context.attachments.on_closed(connection);
@@ -92,6 +92,8 @@ impl<S: Seams> Shard<S> {
             Word::Membership { manifest, nodes } => self.on_membership(*manifest, nodes),
             Word::Held { revision, count } => self.on_held(from, revision, count),
             Word::Versions(versions) => self.follow_versions(versions),
+            Word::Access(table) => self.follow_access(table),
+            Word::Audit(record) => self.audit(*record),
             Word::Timing(order) => self.on_timing_order(order),
             Word::TimingChanged(change) => self.context.timing.on_changed(from, change),
             Word::RaiseFormat(wanted) => self.on_format_wanted(wanted),
@@ -212,9 +214,9 @@ impl<S: Seams> Shard<S> {
         }
         let hopped = self.siblings.hopped.entry(connection).or_default();
         if hopped.insert(shard)
-            && let Some(address) = self.context.origins.of(connection)
+            && let Some(origin) = self.context.origins.get(connection)
         {
-            let word = Word::Origin(connection, address.to_owned());
+            let word = Word::Origin(connection, Box::new(origin.clone()));
             self.context.send_sibling(shard, SiblingMessage(word));
         }
         let word = Word::Frame { connection, bytes };

@@ -4,14 +4,18 @@
 //! does nothing for this, and cannot forget it.
 
 use crate::codes::Code;
-use crate::limits::{JOURNAL_COMMANDS_MAX, JOURNAL_PATIENCE_NS, JOURNAL_WINDOW_NS};
+use crate::limits::{
+    JOURNAL_COMMANDS_MAX, JOURNAL_LINES_MAX, JOURNAL_PATIENCE_NS, JOURNAL_WINDOW_NS,
+};
 use crate::shard::journal::Moment;
 use crate::shard::journal::wording::{Wording, wording_of};
+use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
 use crate::shard::links::taps::Tapped;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use margay_wire::admin::OperatorRequest;
+use margay_wire::admin::audit::AuditRecord;
 use margay_wire::refusal::Refusal;
 
 /// A command that has no line yet.
@@ -19,8 +23,12 @@ use margay_wire::refusal::Refusal;
 struct Waiting {
     request: Tapped,
     from: String,
+    principal: Option<String>,
+    date_ms: Option<u64>,
     wording: Wording,
     since_ns: u64,
+    /// Whether it was accepted from a principal with roles. A later refusal may then be that of another request.
+    is_under_way: bool,
 }
 
 /// The commands that wait for their outcomes, the oldest first.
@@ -52,9 +60,51 @@ impl<S: Seams> Shard<S> {
         context.journal.commands.waiting.push(Waiting {
             request,
             from: from.to_owned(),
+            principal: context
+                .origins
+                .principal(to.connection)
+                .map(|it| it.name.clone()),
+            date_ms: context.clock.date_ms(),
             wording,
             since_ns: context.now_ns,
+            is_under_way: false,
         });
+    }
+
+    /// The command that came last has been handled. Nothing of it is left to wait for if it has its answer.
+    pub(crate) fn note_handled(&mut self, to: Requester) {
+        let (context, request) = (&mut self.context, (to.connection, to.request));
+        let is_limited = context
+            .origins
+            .get(to.connection)
+            .and_then(|it| it.limited())
+            .is_some();
+        let last = context.journal.commands.waiting.last_mut();
+        if let Some(last) = last.filter(|it| is_limited && it.request == request) {
+            last.is_under_way = !context.outbox.taps.is_answered(request);
+        }
+    }
+
+    /// A request comes with the number of a command that waits. Its answer must not pass for that of the command.
+    pub(crate) fn note_number(&mut self, request: Tapped) {
+        let waiting = &mut self.context.journal.commands.waiting;
+        if let Some(at) = waiting.iter().position(|it| it.request == request) {
+            let command = waiting.remove(at);
+            self.tell_command(&command);
+        }
+    }
+
+    /// Is there a command with its answer, and without its record?
+    pub(crate) fn has_commands_to_tell(&self) -> bool {
+        let mut waiting = self.context.journal.commands.waiting.iter();
+        waiting.any(|it| it.date_ms.is_some() && self.context.outbox.taps.is_answered(it.request))
+    }
+
+    /// Have commands taken half of the lines that the journal has for them at present?
+    pub(crate) fn has_many_commands(&self) -> bool {
+        let journal = &self.context.journal;
+        let told = journal.lines.told(Code::OperatorCommand);
+        told + journal.commands.waiting.len() >= JOURNAL_LINES_MAX as usize / 2
     }
 
     /// Writes down the commands that are answered, or have waited long enough.
@@ -81,7 +131,7 @@ impl<S: Seams> Shard<S> {
                 | Refusal::NotReady { .. }
                 | Refusal::UnknownGroup
                 | Refusal::NotFormed,
-            )) => return,
+            )) if !command.is_under_way => return,
             Some(Err(Refusal::LeadershipLost { .. })) => {
                 "the leader changed; it may still take effect".to_owned()
             }
@@ -90,7 +140,8 @@ impl<S: Seams> Shard<S> {
         };
         let (from, wording) = (&command.from, &command.wording);
         let host = from.rsplit_once(':').map_or("", |(host, _)| host);
-        let gist = format!("{host} {wording} {outcome}");
+        let who = command.principal.as_deref().unwrap_or("operator");
+        let gist = format!("{who} {host} {wording} {outcome}");
         let (journal, now_ns) = (&mut self.context.journal, self.context.now_ns);
         let last = journal.commands.last.as_ref();
         if last.is_some_and(|(last, at_ns)| *last == gist && now_ns < at_ns + JOURNAL_WINDOW_NS) {
@@ -99,7 +150,14 @@ impl<S: Seams> Shard<S> {
         journal.commands.last = Some((gist, now_ns));
         self.record(
             Code::OperatorCommand,
-            &format!("operator at {from}: {wording}: {outcome}"),
+            &format!("{who} at {from}: {wording}: {outcome}"),
         );
+        if let Some(date_ms) = command.date_ms {
+            let mut record = AuditRecord::default();
+            (record.time_ms, record.principal) = (date_ms, command.principal.clone());
+            (record.address, record.action) = (from.clone(), wording.to_string());
+            record.outcome = outcome;
+            self.audit(record);
+        }
     }
 }

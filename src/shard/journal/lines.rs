@@ -53,6 +53,10 @@ impl Lines {
         news.tell(News { code, group, text });
     }
 
+    pub(super) fn told(&self, code: Code) -> usize {
+        self.counts.get(&code).map_or(0, |it| it.told as usize)
+    }
+
     pub(super) fn leave_out(&mut self, code: Code) {
         self.counts.entry(code).or_default().left_out += 1;
     }

@@ -14,6 +14,7 @@ mod lines;
 mod wording;
 
 use crate::codes::Code;
+use crate::shard::context::ShardContext;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use commands::Commands;
@@ -55,11 +56,14 @@ impl<S: Seams> Shard<S> {
 
     /// Writes a line, unless there were too many of its code.
     pub(crate) fn record(&mut self, code: Code, text: &str) {
-        let context = &mut self.context;
-        context
-            .journal
-            .lines
-            .tell((code, None), text, &mut context.news);
+        self.context.record(code, text);
+    }
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// See [`Shard::record`].
+    pub(crate) fn record(&mut self, code: Code, text: &str) {
+        self.journal.lines.tell((code, None), text, &mut self.news);
     }
 }
 

@@ -68,7 +68,17 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::Kept(_)
         | Asked::Chain(_)
         | Asked::RestoreStep(_)
+        | Asked::AccessList(_)
+        | Asked::Audit(_)
+        | Asked::Security(_)
         | Asked::SessionList(_) => return None,
+        Asked::AccessChange(it) => Wording::of(
+            it,
+            match it.role {
+                Some(role) => format!("grant {role} on {} to {}", it.keyspaces, it.principal),
+                None => format!("revoke the role of {} on {}", it.principal, it.keyspaces),
+            },
+        ),
         Asked::Bootstrap(it) => {
             let genesis = Genesis::decode(&it.genesis);
             let name = genesis.as_ref().map_or("?", Genesis::name);

@@ -10,4 +10,9 @@ pub trait Clock {
     fn waited_ns(&self) -> u64 {
         0
     }
+
+    /// The date, in milliseconds since 1970. It decides nothing. Without one, commands are not audited.
+    fn date_ms(&self) -> Option<u64> {
+        None
+    }
 }

@@ -2,6 +2,7 @@
 
 use crate::limits::HOP_ANSWER_BYTES_TOLD;
 use crate::shard::links::address::ConnectionId;
+use crate::shard::links::principal::Origin;
 use crate::shard::links::question::{Part, Question};
 use crate::shard::membership::{NewReplica, NodeStates};
 use crate::shard::timing::TimingOrder;
@@ -9,6 +10,8 @@ use crate::shard::versions::Versions;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::{GroupId, NodeId, Revision};
 use margay_wire::admin::Census;
+use margay_wire::admin::access::AccessTable;
+use margay_wire::admin::audit::AuditRecord;
 use margay_wire::peer::StepWord;
 use std::sync::Arc;
 
@@ -30,8 +33,8 @@ pub(crate) enum Word {
     },
     /// The sender took these bytes, so more may cross.
     Taken(Taken),
-    /// The address of a client of the sender, before its first frame.
-    Origin(ConnectionId, String),
+    /// The origin of a client of the sender, before its first frame.
+    Origin(ConnectionId, Box<Origin>),
     /// The connection of a client of the sender is gone.
     Gone(ConnectionId),
     /// Frames for a client that is connected to the receiver.
@@ -59,6 +62,10 @@ pub(crate) enum Word {
     },
     /// From shard 0: the versions that groups should have.
     Versions(Versions),
+    /// From shard 0: the grants of the cluster.
+    Access(Arc<AccessTable>),
+    /// To shard 0: a command of an operator.
+    Audit(Box<AuditRecord>),
     /// From shard 0: the timeouts of the node.
     Timing(TimingOrder),
     /// To shard 0: the change of the election timeout with this number has ended here.

@@ -7,6 +7,7 @@ pub(crate) mod exit;
 pub mod message;
 pub mod outbox;
 pub(crate) mod peers;
+pub(crate) mod principal;
 pub(crate) mod question;
 pub(crate) mod seams;
 pub(crate) mod taps;

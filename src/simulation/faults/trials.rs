@@ -7,6 +7,9 @@ use crate::faults::mistaken::Mistake;
 use margay_types::Random;
 use std::fmt;
 
+/// Lower seeds are kept in tests for what happens in them, which [`Trial::Principals`] would change.
+const FIRST_WITH_PRINCIPALS: u64 = 3_500_000;
+
 /// A fault or a checker that can be turned on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trial {
@@ -32,11 +35,13 @@ pub enum Trial {
     Rest,
     /// A checker: a session that a leader heard within its timeout does not expire.
     Heard,
+    /// Clients have certificates, so their sessions have an owner, and the commands of operators are audited.
+    Principals,
 }
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -55,6 +60,7 @@ impl Trial {
         Self::Rest,
         Self::Nodes,
         Self::Recovery,
+        Self::Principals,
     ];
 
     /// Its name on the command line.
@@ -79,6 +85,7 @@ impl Trial {
             Self::OlderDisk => "older-disk",
             Self::Rest => "rest",
             Self::Heard => "heard",
+            Self::Principals => "principals",
         }
     }
 
@@ -92,7 +99,7 @@ impl Trial {
     const fn rarity(self) -> u64 {
         match self {
             Self::Mistake(_) | Self::LargeState | Self::Heard => 1,
-            Self::Replacing | Self::Flips => 4,
+            Self::Replacing | Self::Flips | Self::Principals => 4,
             Self::Moving => 5,
             Self::Deleting => 8,
             Self::Rest | Self::Nodes => 20,
@@ -127,6 +134,7 @@ impl Trials {
         let mut random = Random::new(seed ^ 0x7472_6961_6C73);
         let all = Trial::ALL.into_iter();
         let drawn = all.filter(|trial| random.below(trial.rarity()) == 0);
+        let drawn = drawn.filter(|it| *it != Trial::Principals || seed >= FIRST_WITH_PRINCIPALS);
         drawn.fold(Self(0), Self::with)
     }
 
@@ -177,7 +185,9 @@ mod tests {
     #[test]
     fn a_thousand_seeds_draw_each_trial_and_all_have_the_standing_ones() {
         for trial in Trial::ALL {
-            let seeds = (1..=1_000).filter(|seed| Trials::drawn(*seed).has(trial));
+            let seeds = (FIRST_WITH_PRINCIPALS..)
+                .take(1_000)
+                .filter(|seed| Trials::drawn(*seed).has(trial));
             match Trials::STANDING.contains(&trial) {
                 true => assert_eq!(seeds.count(), 1_000, "{trial:?}"),
                 false => assert!((5..300).contains(&seeds.count()), "{trial:?}"),

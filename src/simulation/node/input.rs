@@ -1,7 +1,7 @@
 //! What arrives at a shard: frames, and news of connections.
 
 use crate::node::seams::VirtualSeams;
-use margay::shard::{ConnectionId, PeerId, Shard};
+use margay::shard::{ConnectionId, PeerId, Principal, Shard};
 use margay_types::ProcessLife;
 use margay_wire::{AnyFrame, AnyKind};
 
@@ -59,9 +59,15 @@ impl WholeFrame {
 }
 
 /// Gives an input to its shard.
-pub(crate) fn tell(shard: &mut Shard<VirtualSeams>, input: Input) {
+pub(crate) fn tell(shard: &mut Shard<VirtualSeams>, input: Input, principal: Option<&Principal>) {
     match input {
-        Input::ClientOpen(connection) => shard.on_client_open(connection),
+        Input::ClientOpen(connection) => {
+            shard.on_client_open(connection);
+            // Some connections are plain, as while a cluster changes its mode.
+            if let Some(principal) = principal.filter(|_| connection.number % 4 != 0) {
+                shard.on_client_principal(connection, principal.clone());
+            }
+        }
         Input::OperatorOpen(connection) => shard.on_operator_open(connection),
         Input::ClientFrame(connection, frame) => {
             shard.on_client_frame(connection, &frame.lend());

@@ -18,7 +18,9 @@ use crate::node::input::{Input, tell};
 use crate::node::mailboxes::Mailboxes;
 use crate::node::seams::{Outgoing, VirtualClock, VirtualOutbox, VirtualSeams};
 use crate::node::sockets::Sockets;
-use margay::shard::{BootError, PeerId, Process, RecoveredShard, ReplicaView, Shard, ShardError};
+use margay::shard::{
+    BootError, PeerId, Principal, Process, RecoveredShard, ReplicaView, Shard, ShardError,
+};
 use margay::storage::{Disk, LogOptions, Room};
 use margay_machine::Registry;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
@@ -101,6 +103,8 @@ pub struct Node {
     pub is_disk_full: bool,
     /// Whether all its replicas are checked after each turn.
     pub is_checked: bool,
+    /// Who all clients are, if they have certificates.
+    principal: Option<Principal>,
     /// Whether its process has not had its first turn yet.
     is_fresh: bool,
     outboxes: Vec<VirtualOutbox>,
@@ -180,6 +184,7 @@ impl Node {
             is_put_back: false,
             is_disk_full: false,
             is_checked: true,
+            principal: None,
             is_fresh: false,
             outboxes: Vec::new(),
             clock: VirtualClock::default(),
@@ -188,6 +193,13 @@ impl Node {
             mailboxes: Mailboxes::new(seed),
             seed,
         }
+    }
+
+    /// Gives all clients one certificate, and the clock a date. Call it before the first start.
+    pub(crate) fn use_principals(&mut self) {
+        let mut principal = Principal::new("client".to_owned(), margay_types::PrincipalId::new(1));
+        principal.is_unlimited = true;
+        (self.principal, self.clock.1) = (Some(principal), true);
     }
 
     /// Identifies the current process in hellos.
@@ -383,7 +395,9 @@ impl Node {
             while let Some((from, message)) = self.mailboxes.take(number, now_ns) {
                 shard.on_sibling_message(from, message);
             }
-            core.inputs.drain(..).for_each(|input| tell(shard, input));
+            core.inputs
+                .drain(..)
+                .for_each(|input| tell(shard, input, self.principal.as_ref()));
             shard.end_turn();
             if self.is_checked {
                 shard.check();

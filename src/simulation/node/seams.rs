@@ -17,9 +17,9 @@ impl Seams for VirtualSeams {
     type Clock = VirtualClock;
 }
 
-/// The clock of a node. It shows the time that the world last set.
+/// The clock of a node. It shows the time that the world last set, and that as a date if it has one.
 #[derive(Clone, Debug, Default)]
-pub struct VirtualClock(Rc<Cell<u64>>);
+pub struct VirtualClock(Rc<Cell<u64>>, pub(crate) bool);
 
 impl VirtualClock {
     /// Sets the time. An earlier time than the current one is ignored.
@@ -31,6 +31,10 @@ impl VirtualClock {
 impl Clock for VirtualClock {
     fn now_ns(&self) -> u64 {
         self.0.get()
+    }
+
+    fn date_ms(&self) -> Option<u64> {
+        self.1.then(|| self.0.get() / 1_000_000)
     }
 }
 

@@ -56,6 +56,9 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
         let nodes = nodes.iter_mut();
         nodes.for_each(|node| node.log_options = small_log_options());
     }
+    if options.trials.has(Trial::Principals) {
+        nodes.iter_mut().for_each(Node::use_principals);
+    }
     if others.wants_checkpoints() {
         workload.filler_bytes_max = LARGE_FILLER_BYTES;
     }

@@ -8,7 +8,9 @@
 //! The encoding is postcard, whose structs have no field names and may not be followed by other bytes. So no field is
 //! added to a request or an answer: a new request takes its place. Only [`ClusterMap`] grows.
 
+pub mod access;
 mod address;
+pub mod audit;
 pub mod backup;
 mod ballots;
 mod census;
@@ -30,6 +32,7 @@ pub mod placement;
 mod places;
 mod recovery;
 mod requests;
+pub mod security;
 mod sessions;
 mod settings;
 mod skip;

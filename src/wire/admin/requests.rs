@@ -3,6 +3,8 @@
 //! A new request is a row here and an arm in the shard's dispatch. Requests may share a kind if no body decodes as two
 //! of them.
 
+use super::access::{AccessChange, AccessChanged, AccessListRequest, AccessTable};
+use super::audit::{AuditPage, AuditRequest};
 use super::backup::{
     BackupAnswer, BackupStep, KeyspaceRestore, KeyspaceRestored, RestoreStage, RestoreStep,
 };
@@ -29,6 +31,7 @@ use super::node_requests::{
 use super::node_table::NodeRefusal;
 use super::places::{NodeReplace, NodeReplaced};
 use super::recovery::{ReplicaRecover, ReplicaRecovered};
+use super::security::{SecurityReport, SecurityRequest};
 use super::sessions::{SessionExpire, SessionListRequest, SessionPage};
 use super::settings::{NodeTiming, SettingsRequest, TimingRequest};
 use super::skip::{GroupSkip, SkipState};
@@ -170,6 +173,10 @@ requests! {
     GroupAcknowledge(GroupAcknowledge) = GroupAcknowledge -> bool, for Group;
     SessionList(SessionListRequest) = SessionList -> SessionPage, for Group;
     SessionExpire(SessionExpire) = SessionExpire -> (), for Group;
+    AccessChange(AccessChange) = AccessChange -> AccessChanged, for Cluster;
+    AccessList(AccessListRequest) = AccessList -> AccessTable, for Cluster;
+    Audit(AuditRequest) = Audit -> AuditPage, for Cluster;
+    Security(SecurityRequest) = Security -> SecurityReport, for Cluster;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;
 }

@@ -24,7 +24,8 @@
 //!             10 NodeChangeCheck     -> Result<Vec<NodeRow>, NodeRefusal>
 //! ```
 //!
-//! Those from 16 on are in [`placement`](super::placement), and command 40 is in [`backup`](super::backup).
+//! Those from 16 on are in [`placement`](super::placement), command 40 is in [`backup`](super::backup), and
+//! those from 50 on are in [`access`](super::access) and [`audit`](super::audit).
 
 use super::census::{Census, CensusRequest};
 use super::keyspace::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted};

@@ -50,6 +50,8 @@ pub enum PeerFrame<'a> {
     Missing(&'a [u8]),
     /// Kept entries that a member lacks.
     Kept(&'a [u8]),
+    /// Records for the audit.
+    Audit(&'a [u8]),
 }
 
 impl<'a> PeerFrame<'a> {
@@ -85,6 +87,7 @@ impl<'a> PeerFrame<'a> {
             AnyKind::PeerLineage => Self::Lineage(body),
             AnyKind::PeerMissing => Self::Missing(body),
             AnyKind::PeerKept => Self::Kept(body),
+            AnyKind::PeerAudit => Self::Audit(body),
             other => return Err(other.unexpected()),
         })
     }
@@ -110,6 +113,7 @@ impl<'a> PeerFrame<'a> {
             | Self::Steps(_)
             | Self::Removals(_)
             | Self::Kept(_)
+            | Self::Audit(_)
             | Self::Missing(_) => None,
         }
     }

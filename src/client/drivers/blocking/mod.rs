@@ -73,7 +73,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin(None, endpoints, options, timeout)
+        Self::begin((None, None), endpoints, options, timeout)
     }
 
     /// Like [`Self::connect`], but only to a cluster with this name. Addresses of other clusters are passed over.
@@ -86,16 +86,16 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin(Some(cluster), endpoints, options, timeout)
+        Self::begin((Some(cluster), None), endpoints, options, timeout)
     }
 
-    fn begin(
-        cluster: Option<&str>,
+    pub(crate) fn begin(
+        wanted: (Option<&str>, Option<&crate::tls::Tls>),
         endpoints: &[String],
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let protocol = start(cluster, endpoints, options)?;
+        let protocol = start(wanted, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
         let line = Line::open(protocol, endpoints.join(","), timeout_ns);
         let line = line.map_err(|error| not_reached(endpoints, &error.to_string()))?;

@@ -58,7 +58,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin(None, endpoints, options, timeout).await
+        Self::begin((None, None), endpoints, options, timeout).await
     }
 
     /// Like [`Self::connect`], but only to a cluster with this name. Addresses of other clusters are passed over.
@@ -74,16 +74,16 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin(Some(cluster), endpoints, options, timeout).await
+        Self::begin((Some(cluster), None), endpoints, options, timeout).await
     }
 
-    async fn begin(
-        cluster: Option<&str>,
+    pub(crate) async fn begin(
+        wanted: (Option<&str>, Option<&crate::tls::Tls>),
         endpoints: &[String],
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let protocol = start(cluster, endpoints, options)?;
+        let protocol = start(wanted, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
         let (requests, queue) = mpsc::channel(QUEUE_PLACES);
         let desk = Desk::new(endpoints.join(","));

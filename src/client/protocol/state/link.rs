@@ -11,6 +11,7 @@
 
 use crate::protocol::keys::SessionKey;
 use crate::protocol::state::backoff::Backoff;
+use crate::tls::Channel;
 use margay_types::{Incarnation, NodeId, ShardId};
 use margay_wire::admin::MapNode;
 use margay_wire::hello::{HELLO_BYTES, Hello};
@@ -51,6 +52,26 @@ pub(crate) enum LinkState {
     Ready,
 }
 
+/// The TLS of a link's connection.
+#[derive(Debug)]
+pub(crate) struct Secure {
+    pub(crate) channel: Channel,
+    /// Bytes for the driver to send, in the place of [`Link::out`].
+    records: Vec<u8>,
+    /// Why the connection ends, once its alert has left.
+    pub(crate) failure: Option<String>,
+}
+
+impl Secure {
+    pub(crate) const fn new(channel: Channel) -> Self {
+        Self {
+            channel,
+            records: Vec::new(),
+            failure: None,
+        }
+    }
+}
+
 /// The state of a link.
 #[derive(Debug)]
 pub(crate) struct Link {
@@ -71,8 +92,11 @@ pub(crate) struct Link {
     pub(crate) unconfirmed_map: u64,
     /// Bytes for the driver to send.
     pub(crate) out: Vec<u8>,
-    /// Number of bytes in `out` that were already sent.
-    pub(crate) out_sent: usize,
+    /// Number of bytes in `out`, or in the records of `secure`, that were already sent.
+    out_sent: usize,
+    pub(crate) secure: Option<Box<Secure>>,
+    /// The life that goes without TLS, because the node has none. Otherwise an earlier one.
+    pub(crate) plain_life: u32,
     /// The part of the server's hello that has arrived.
     pub(crate) hello: Vec<u8>,
     pub(crate) splitter: Splitter,
@@ -117,6 +141,8 @@ impl Link {
             unconfirmed_map: 0,
             out: Vec::new(),
             out_sent: 0,
+            secure: None,
+            plain_life: 0,
             hello: Vec::new(),
             splitter: Splitter::default(),
             backoff: Backoff::default(),
@@ -182,6 +208,7 @@ impl Link {
         self.state = LinkState::Ready;
         self.protocol = hello.common_version().unwrap_or_default();
         self.ready_ns = now_ns;
+        self.asked_at_ns = None;
         self.greeting_ns = now_ns - self.greeted_ns;
         self.answerer = Some(hello.sender);
         self.was_left = false;
@@ -193,6 +220,7 @@ impl Link {
         self.state = LinkState::Idle;
         self.out.clear();
         self.out_sent = 0;
+        self.secure = None;
         self.hello.clear();
         self.splitter = Splitter::default();
         self.asked_at_ns = None;
@@ -214,18 +242,37 @@ impl Link {
         Some((hello, behind))
     }
 
+    /// With TLS, turns the frames that were written into records.
+    pub(crate) fn seal(&mut self) {
+        if let Some(secure) = &mut self.secure {
+            secure.channel.send(&self.out, &mut secure.records);
+            self.out.clear();
+        }
+    }
+
+    pub(crate) fn tls_failure(&self) -> Option<String> {
+        self.secure.as_ref()?.failure.clone()
+    }
+
+    /// The bytes for the driver.
+    pub(crate) fn unsent(&self) -> &[u8] {
+        let out = self.secure.as_ref().map_or(&self.out, |it| &it.records);
+        &out[self.out_sent..]
+    }
+
     /// The driver has sent this many bytes.
     pub(crate) fn on_sent(&mut self, bytes: usize) {
+        let out = self
+            .secure
+            .as_mut()
+            .map_or(&mut self.out, |it| &mut it.records);
         self.out_sent += bytes;
-        assert!(
-            self.out_sent <= self.out.len(),
-            "more was sent than there was"
-        );
-        if self.out_sent == self.out.len() {
-            self.out.clear();
+        assert!(self.out_sent <= out.len(), "more was sent than there was");
+        if self.out_sent == out.len() {
+            out.clear();
             self.out_sent = 0;
-        } else if self.out_sent > COMPACT_BYTES && self.out_sent > self.out.len() / 2 {
-            self.out.drain(..self.out_sent);
+        } else if self.out_sent > COMPACT_BYTES && self.out_sent > out.len() / 2 {
+            out.drain(..self.out_sent);
             self.out_sent = 0;
         }
     }

@@ -5,9 +5,11 @@
 //!
 //! The settings can be checked on another machine than the server's. If this machine has the node's directory, the
 //! check also covers the directory, the cores and the limits of the process, with the code of a start. Only `run` finds
-//! out whether the port is free, and `margay inspect verify` checks the logs.
+//! out whether the port is free, and `margay inspect verify` checks the logs. Certificates are always read.
 
+use super::certificates;
 use crate::codes::{Code, Exit, program};
+use crate::command::local::certificates::warnings;
 use crate::command::local::data_directory::{demand_formatted, has_manifest};
 use crate::command::local::identity::{self, made_for};
 use crate::command::local::ownership;
@@ -62,12 +64,23 @@ impl CheckConfig {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Exit {
         let layers = self.settings.layers(globals);
         let found = Config::new(&layers);
-        let at_home = found.as_ref().ok().and_then(|config| home(config, &layers));
+        let good = found.iter();
+        let at_home = good.flat_map(|it| {
+            home(it, &layers)
+                .into_iter()
+                .chain(certificates::problems(it, &layers))
+        });
+        let at_home: Vec<Problem> = at_home.collect();
         let owner = found
             .as_ref()
             .ok()
             .and_then(|config| ownership::warning(&config.data));
-        for (code, text) in settings::warnings(&layers).chain(owner) {
+        for (code, text) in settings::warnings(&layers).chain(owner).chain(
+            found
+                .iter()
+                .filter(|it| it.security.is_some())
+                .flat_map(warnings),
+        ) {
             console.warn(&format!("{code} {text}"));
         }
         let problems = match &found {

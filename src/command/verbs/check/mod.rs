@@ -3,6 +3,7 @@
 //! All three take the options of `run`. They end with exit code 10 if they find a problem, and with 3 if they cannot
 //! check.
 
+mod certificates;
 mod config;
 mod disk;
 mod host;

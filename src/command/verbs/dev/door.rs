@@ -35,7 +35,7 @@ impl DevDoor {
     /// Begins to serve from these nodes, and returns the URL.
     pub(super) fn open(&mut self, endpoints: &[String]) -> Result<String, Failure> {
         let globals = self.globals.for_own_nodes(endpoints);
-        let door = open(&DoorOptions::at(self.address), &globals)?;
+        let door = open(&DoorOptions::at(self.address), None, &globals)?;
         let listener = self.listener.try_clone().map_err(serve_failure)?;
         let should_stop = Arc::clone(&self.should_stop);
         let serve = move || door.serve(listener, || should_stop.load(Ordering::Relaxed));

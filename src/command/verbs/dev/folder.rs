@@ -5,6 +5,7 @@
 //!   <folder>/lock          locked by the `dev` that uses the folder
 //!   <folder>/n1/ n2/ ...   the data directories of the nodes
 //!   <folder>/n1.log ...    the output of the nodes
+//!   <folder>/certs/        the certificates of `--tls`
 //! ```
 //!
 //! A folder that is not empty and has no `dev.json` is not changed, because it belongs to something else.
@@ -92,6 +93,8 @@ pub(super) struct DevPlace {
     pub(super) http: Option<SocketAddr>,
     pub(super) data: PathBuf,
     pub(super) log: PathBuf,
+    /// Further settings, as `KEY=VALUE`.
+    pub(super) settings: Vec<String>,
 }
 
 impl DevFolder {
@@ -143,6 +146,7 @@ impl DevFolder {
             name: format!("n{number}"),
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, *port)),
             http: None,
+            settings: Vec::new(),
             data: self.path.join(format!("n{number}")),
             log: self.path.join(format!("n{number}.log")),
         };

@@ -34,6 +34,7 @@ mod tests {
             http: None,
             data: "n1".into(),
             log: "n1.log".into(),
+            settings: Vec::new(),
         }];
         assign(&mut places, None);
         assert!(places[0].http.unwrap().port() > taken.port());

@@ -15,6 +15,7 @@ mod door;
 mod folder;
 mod http_ports;
 mod nodes;
+mod tls;
 
 use super::bootstrap::Bootstrap;
 use crate::codes::{Code, Exit, Failure, program};
@@ -31,6 +32,7 @@ use nodes::{DevNode, DevNodes};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
+use tls::DevTls;
 
 /// Name of the cluster.
 const CLUSTER_NAME: &str = "dev";
@@ -51,6 +53,9 @@ const PORT_MAX: i64 = u16::MAX as i64 - NODES_MAX as i64;
 
 /// Start a cluster on this machine, and run it until Ctrl-C
 #[derive(Args, Debug)]
+#[command(
+    after_help = "With --tls, it makes certificates in its folder, and the nodes require them."
+)]
 pub(crate) struct Dev {
     /// Number of nodes [default: 3]
     #[arg(short = 'n', long = "nodes", value_name = "N")]
@@ -94,6 +99,8 @@ struct Report {
     queues: Option<&'static str>,
     /// The URL of the door.
     etcd: Option<String>,
+    /// The files of the administrator, with TLS.
+    tls: Option<DevTls>,
     endpoints: Vec<String>,
     nodes: Vec<ReportNode>,
     elapsed_ms: u128,
@@ -125,6 +132,7 @@ struct Start<'a> {
     nodes: &'a mut DevNodes,
     #[cfg(feature = "etcd")]
     door: Option<&'a mut door::DevDoor>,
+    tls: Option<DevTls>,
     endpoints: Vec<String>,
     deadline: Deadline,
 }
@@ -140,6 +148,7 @@ impl Dev {
     }
 
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let has_tls = tls::is_wanted(globals)?;
         let signals = Signals::block_with_hangup().map_err(runtime_failure)?;
         #[cfg(feature = "etcd")]
         let mut door = self
@@ -161,6 +170,8 @@ impl Dev {
         folder.format_nodes()?;
         let mut places = folder.places();
         http_ports::assign(&mut places, self.http_port);
+        let tls = has_tls.then(|| DevTls::provide((folder.path(), CLUSTER_NAME), &mut places));
+        let tls = tls.transpose()?;
         console.note(&greeting(&folder, &places));
         let endpoints = places.iter().map(|place| place.address.to_string());
         let endpoints: Vec<String> = endpoints.collect();
@@ -171,6 +182,7 @@ impl Dev {
             nodes: &mut nodes,
             #[cfg(feature = "etcd")]
             door: door.as_mut(),
+            tls,
             endpoints,
             deadline: Deadline::after(START_TIME.max(globals.timeout())),
         };
@@ -190,7 +202,10 @@ impl Dev {
         let stopped = nodes.stop(&signals);
         let exit = watched?;
         stopped?;
-        console.note(&farewell(&folder, &self.door_option()));
+        console.note(&farewell(
+            &folder,
+            &(self.door_option() + if has_tls { " --tls" } else { "" }),
+        ));
         Ok(exit)
     }
 }
@@ -225,6 +240,7 @@ impl Start<'_> {
             locks,
             queues,
             etcd,
+            tls: self.tls,
             nodes: self.nodes.iter().map(ReportNode::new).collect(),
             endpoints: self.endpoints,
             elapsed_ms: self.deadline.elapsed().as_millis(),
@@ -428,6 +444,7 @@ fn text(report: &Report, folder: &DevFolder) -> String {
     lines.push("In another terminal:".to_owned());
     let endpoints = report.endpoints.join(",");
     lines.push(format!("  export MARGAY_ENDPOINTS={endpoints}"));
+    lines.extend(report.tls.iter().flat_map(DevTls::lines));
     if let Some(keyspace) = report.keyspace {
         lines.push(format!("  margay kv put {keyspace} greeting hello"));
         lines.push(format!("  margay kv get {keyspace} greeting"));

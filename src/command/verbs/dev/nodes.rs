@@ -208,6 +208,9 @@ fn run_arguments(place: &DevPlace) -> Vec<String> {
     if let Some(http) = place.http {
         arguments.extend(["--set".to_owned(), format!("http.listen={http}")]);
     }
+    for setting in &place.settings {
+        arguments.extend(["--set".to_owned(), setting.clone()]);
+    }
     arguments.extend(SHARED_MACHINE.map(str::to_owned));
     arguments
 }
@@ -258,6 +261,7 @@ mod tests {
             name: "n1".to_owned(),
             address: SocketAddr::from(([127, 0, 0, 1], 7400)),
             http: None,
+            settings: Vec::new(),
             data: folder.join("n1"),
             log: folder.join("n1.log"),
         };

@@ -14,24 +14,27 @@ use crate::command::cluster::{choose, client_failure};
 use crate::command::local::{logging, runtime_failure};
 use crate::command::terminal::{Console, Globals, Outcome, version};
 use crate::runtime::Signals;
-use crate::runtime::host::service_manager;
+use crate::runtime::host::{certificates, service_manager};
 use clap::Args;
 use margay_client::ClientError;
 use margay_client::operator::{Deadline, PAUSE};
 use margay_doors::etcd::{Door, Settings};
+use margay_tls::Store;
 use options::DoorOptions;
 use std::cell::Cell;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Serve the API of etcd from a keyspace, until told to stop
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 This door stores nothing: run several, and give clients the addresses of all.
+It acts as the principal of --tls-cert for all its clients, whatever their certificates say.
 
 Examples:
   margay etcd -e n1,n2,n3
-  margay etcd --listen 10.0.0.1:2379 --insecure --advertise http://10.0.0.1:2379"))]
+  margay etcd --listen 10.0.0.1:2379 --cert-file d.crt --key-file d.key --trusted-ca-file ca.crt"))]
 pub(crate) struct Etcd {
     #[command(flatten)]
     options: DoorOptions,
@@ -43,6 +46,10 @@ impl Etcd {
         let signals = Signals::block_for_node().map_err(runtime_failure)?;
         let (listener, address) = self.options.bind("--listen")?;
         let _lines = logging::start(globals);
+        let tls = self.options.certificates()?;
+        tls.iter()
+            .try_for_each(certificates::follow)
+            .map_err(runtime_failure)?;
         // A signal is taken only once, and the door may ask again.
         let has_come = Cell::new(false);
         let should_stop = || {
@@ -50,7 +57,8 @@ impl Etcd {
             has_come.get()
         };
         let mut globals = globals.clone();
-        let door = choose(console, &mut globals).and_then(|()| open(&self.options, &globals));
+        let door = choose(console, &mut globals)
+            .and_then(|()| open(&self.options, tls.as_ref(), &globals));
         if should_stop() {
             return Ok(Exit::Done);
         }
@@ -67,7 +75,11 @@ impl Etcd {
 ///
 /// # Errors
 /// The cluster does not answer, or has no such keyspace as a door needs.
-pub(super) fn open(options: &DoorOptions, globals: &Globals) -> Result<Door, Failure> {
+pub(super) fn open(
+    options: &DoorOptions,
+    tls: Option<&Arc<Store>>,
+    globals: &Globals,
+) -> Result<Door, Failure> {
     let keyspace = options.keyspace();
     if store::provide(globals, keyspace, !options.no_create)? {
         tracing::info!(keyspace, machine = store::MACHINE, "created the keyspace");
@@ -77,6 +89,7 @@ pub(super) fn open(options: &DoorOptions, globals: &Globals) -> Result<Door, Fai
     loop {
         let mut settings = Settings::new(&endpoints.join(","), keyspace);
         settings.cluster = cluster.map(str::to_owned);
+        settings.tls = tls.cloned();
         settings.advertise.clone_from(&options.advertise);
         settings.progress_interval = options
             .progress_interval

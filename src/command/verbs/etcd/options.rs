@@ -1,9 +1,12 @@
 //! The options of a door, which `etcd`, `dev --etcd` and `generate systemd --etcd` share.
 
 use crate::codes::{Code, Failure};
-use crate::command::terminal::argument_value;
+use crate::command::terminal::{argument_value, file_failure};
 use clap::Args;
+use margay_tls::{Files, Store, Usage};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Where the clients of etcd look unless they are told otherwise.
@@ -33,7 +36,25 @@ pub(crate) struct DoorOptions {
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     pub(super) progress_interval: Option<Duration>,
 
-    /// Listen beyond loopback, though there is no authentication
+    /// Serve TLS with this certificate
+    #[arg(long, value_name = "FILE", requires = "key_file")]
+    cert_file: Option<PathBuf>,
+
+    /// Its key
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    key_file: Option<PathBuf>,
+
+    /// Let in only clients with a certificate of these authorities
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    trusted_ca_file: Option<PathBuf>,
+
+    /// As in etcd, --trusted-ca-file already implies it
+    #[arg(long, value_name = "true", requires = "trusted_ca_file", value_parser = ["true"])]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true)]
+    client_cert_auth: Option<String>,
+
+    /// Listen beyond loopback, though clients need no certificate
     #[arg(long)]
     insecure: bool,
 }
@@ -57,7 +78,10 @@ impl DoorOptions {
     /// Other machines could reach it, and the user has not agreed to that.
     pub(crate) fn address(&self) -> Result<SocketAddr, Failure> {
         let address = self.listen.unwrap_or(LISTEN_DEFAULT);
-        if self.insecure || address.ip().to_canonical().is_loopback() {
+        if self.insecure
+            || self.trusted_ca_file.is_some()
+            || address.ip().to_canonical().is_loopback()
+        {
             return Ok(address);
         }
         Err(Failure::new(Code::DoorExposed)
@@ -66,7 +90,30 @@ impl DoorOptions {
                 "reason",
                 "whoever reaches a door can read and change all its keys",
             )
-            .remedy("listen on 127.0.0.1, or add --insecure if you trust the whole network"))
+            .remedy("listen on 127.0.0.1, or add --cert-file, --key-file and --trusted-ca-file,")
+            .remedy("or add --insecure if you trust the whole network"))
+    }
+
+    /// The certificates for its clients, if it has any.
+    ///
+    /// # Errors
+    /// A file is not fit.
+    pub(crate) fn certificates(&self) -> Result<Option<Arc<Store>>, Failure> {
+        let Some((certificate, key)) = self.cert_file.clone().zip(self.key_file.clone()) else {
+            return Ok(None);
+        };
+        let files = Files::new(self.trusted_ca_file.clone(), certificate, key);
+        let store = Store::open(files, Usage::Server).map_err(|error| file_failure(&error))?;
+        Ok(Some(Arc::new(store)))
+    }
+
+    /// The options that name files, each with its file if it was given.
+    pub(crate) fn files(&self) -> [(&'static str, Option<PathBuf>); 3] {
+        [
+            ("--cert-file", self.cert_file.clone()),
+            ("--key-file", self.key_file.clone()),
+            ("--trusted-ca-file", self.trusted_ca_file.clone()),
+        ]
     }
 
     /// Listens. `option` is the one with which the user can name another address.
@@ -86,7 +133,7 @@ impl DoorOptions {
         Ok((listener, address))
     }
 
-    /// The options that the user has given, as arguments.
+    /// The other options that the user has given, as arguments.
     pub(crate) fn words(&self) -> Vec<String> {
         let interval = self.progress_interval.map(humantime::format_duration);
         let advertise = Some(self.advertise.join(",")).filter(|it| !it.is_empty());
@@ -114,7 +161,7 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| form.to_owned())
 }
 
-/// Reads the URL of a door. It may have `https`, because a proxy may stand before the door.
+/// Reads the URL of a door. Its scheme is not checked, because a proxy may stand before the door.
 fn url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
     let host = url.strip_prefix("http://").or(url.strip_prefix("https://"));

@@ -124,6 +124,9 @@ fn warnings(job: &str) -> Vec<Alert> {
         "KeyspaceFilling", warning, 5, "Keyspace {{ $labels.keyspace }} is above 85 % of its limit",
             "Its machine refuses to grow at the limit. `margay keyspace show {{ $labels.keyspace }}` shows it.",
             format!("max by (job, keyspace) ({}) > 0.85", of(&table::FULL));
+        "CertificateExpiring", warning, 5, "A certificate of {{ $labels.instance }} expires within 14 days",
+            "Replace its files; the node reads them by itself. See `margay explain M271`.",
+            format!("{} - time() < 14 * 86400", of(&table::EXPIRY));
         "SlowDisk", warning, 10, "One in 100 log writes of {{ $labels.instance }} takes over 100 ms",
             "Check the device, and what else writes to it.",
             format!("{} > 0.1", p99(&table::WRITE_TIME));

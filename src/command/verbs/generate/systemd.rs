@@ -6,8 +6,9 @@ use crate::codes::{Code, Failure, program};
 use crate::command::local::settings::{self, SettingOptions};
 use crate::command::terminal::shell_word::quoted;
 use crate::command::terminal::{Console, Globals};
-use crate::config::{Config, Layers, Profile, SETTINGS, Source};
+use crate::config::{Config, Layers, Profile, SETTINGS, SecurityConfig, Source};
 use clap::Args;
+use margay_client::tls::Choice;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -53,6 +54,10 @@ impl Systemd {
         if let Some(unit) = self.door.text(&self.user()?, &self.binary()?, globals)? {
             return Ok(unit);
         }
+        if globals.tls.typed() != Choice::default() {
+            let reason = "the options of TLS are for a door; a node has the settings security.*";
+            return Err(Failure::new(Code::Misused).with("reason", reason));
+        }
         let mut options = self.settings.clone();
         if options.layers(globals).get("data").is_none() {
             options.data = Some(format!("/var/lib/{}", program::name()));
@@ -66,13 +71,16 @@ impl Systemd {
         }
         let layers = options.layers(globals);
         let config = settings::resolve(console, &layers)?;
-        if config.data.is_relative() {
+        let files = config.security.iter().flat_map(SecurityConfig::paths);
+        let mut paths = [("data", &config.data)].into_iter().chain(files);
+        if let Some((setting, path)) = paths.find(|(_, path)| path.is_relative()) {
             return Err(Failure::new(Code::ValueRefused)
-                .with("setting", "data")
-                .with("value", config.data.display())
+                .with("setting", setting)
+                .with("value", path.display())
                 .with("reason", "a service does not run in this folder")
                 .remedy("write the whole path"));
         }
+        drop(paths);
         for (code, text) in settings::warnings(&layers) {
             console.warn(&format!("{code} {text}"));
         }
@@ -141,7 +149,13 @@ impl Service {
             self.file.as_deref(),
             profile,
         ];
-        with_targets(paths.into_iter().flatten())
+        let files = self.config.security.iter().flat_map(SecurityConfig::paths);
+        with_targets(
+            paths
+                .into_iter()
+                .chain(files.map(|(_, it)| it.to_str()))
+                .flatten(),
+        )
     }
 
     fn command(&self) -> Result<String, Failure> {

@@ -4,7 +4,7 @@ use crate::codes::{Code, Failure};
 use crate::command::cluster::node_tables::{fetch_table, newest_table};
 use crate::command::cluster::{Named, NamedNode, at_once, node_at, operator_failure};
 use crate::command::terminal::Globals;
-use margay_client::operator::{Deadline, ask, ask_cluster};
+use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
 use margay_types::{ClusterId, GroupId, Incarnation, NodeId, Revision, Rules};
 use margay_wire::admin::{
     Formation, KnownNodes, Map, MapRequest, NodeInfo, NodeInfoRequest, ReplicaRole, StatusRequest,
@@ -34,11 +34,18 @@ pub(super) struct Nodes {
     pub(super) gone: BTreeSet<NodeId>,
 }
 
+/// A node with an expired certificate or another mode has its data, and may be part of a majority that goes on.
+fn alive_but_refusing(error: OperatorError) -> Option<Failure> {
+    let failure = operator_failure(error, Named::WithEndpoints);
+    let remedy = "a node runs there, so it is not lost: mend its TLS, or stop it";
+    (failure.code() == Code::TlsRefused).then(|| failure.remedy(remedy))
+}
+
 impl Nodes {
     /// Those of `--endpoints`, and all that these know. Whoever answers for another cluster counts as silent.
     ///
     /// # Errors
-    /// If no member answers.
+    /// If no member answers, or the TLS of a node that runs does not fit.
     pub(super) fn of(globals: &Globals) -> Result<Self, Failure> {
         let deadline = Deadline::after(globals.timeout());
         let endpoints = globals.addresses();
@@ -58,12 +65,16 @@ impl Nodes {
             }
             let reach = deadline.share(3);
             let found = at_once(&new, |address| {
-                let info = ask(address, &NodeInfoRequest, reach).ok()?;
+                let info = match ask(address, &NodeInfoRequest, reach) {
+                    Ok(info) => info,
+                    Err(error) => return alive_but_refusing(error).map(Err),
+                };
                 let table = fetch_table(address, reach).ok().flatten();
                 let map = ask(address, &MapRequest, reach).ok();
-                Some((address.clone(), info, map, table))
+                Some(Ok((address.clone(), info, map, table)))
             });
-            for (address, info, map, table) in found.into_iter().flatten() {
+            for found in found.into_iter().flatten() {
+                let (address, info, map, table) = found?;
                 if nodes.admit(&info) {
                     map.into_iter().for_each(|map| nodes.learn(map));
                     table.into_iter().for_each(|table| nodes.learn_table(table));

@@ -8,7 +8,6 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEADERS: u8 = 1;
@@ -26,19 +25,19 @@ const HUFFMAN_X: u8 = 0xfc;
 const KEPT_BYTES_MAX: usize = 8;
 
 /// A connection whose requests have a valid authority.
-pub(in crate::etcd) struct Lenient {
-    socket: TcpStream,
+pub(in crate::etcd) struct Lenient<S> {
+    socket: S,
     frames: Frames,
 }
 
-impl Lenient {
-    pub(in crate::etcd) fn new(socket: TcpStream) -> Self {
+impl<S> Lenient<S> {
+    pub(in crate::etcd) fn new(socket: S) -> Self {
         let frames = Frames::default();
         Self { socket, frames }
     }
 }
 
-impl AsyncRead for Lenient {
+impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -51,7 +50,7 @@ impl AsyncRead for Lenient {
     }
 }
 
-impl AsyncWrite for Lenient {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -5,6 +5,8 @@
     reason = "the helpers of these tests fail as the tests do"
 )]
 
+mod owners;
+
 use margay_machine::{
     Answer, Answers, Apply, ClientId, Code, CommandHeader, Commit, Context, ENDED_SESSIONS_MAX,
     Host, HostError, Index, Input, KeepAlives, Limits, LogTime, Machine, Never, Open, OperationId,

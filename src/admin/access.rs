@@ -1,0 +1,108 @@
+//! The grants of the cluster.
+
+use super::system::System;
+use margay_machine::{Answer, Apply, Commit, Context, View, shared};
+use margay_wire::admin::access::{
+    AccessChange, AccessChanged, AccessRead, AccessRefusal, AccessRevision, AccessTable,
+    GRANTS_MAX, Grant, Role,
+};
+use serde::{Deserialize, Serialize};
+
+/// The roles, by principal and keyspaces.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Grants {
+    revision: AccessRevision,
+    roles: shared::Map<(String, String), Role>,
+}
+
+impl Grants {
+    fn change(&mut self, change: AccessChange, revision: AccessRevision) -> AccessChanged {
+        if !change.is_valid() {
+            return Err(AccessRefusal::BadName);
+        }
+        let key = (change.principal, change.keyspaces);
+        let before = self.roles.get(&key).copied();
+        match change.role {
+            same if same == before => return Ok((before, self.revision)),
+            Some(_) if before.is_none() && self.roles.len() >= GRANTS_MAX => {
+                return Err(AccessRefusal::Full);
+            }
+            Some(role) => self.roles.insert(key, role),
+            None => _ = self.roles.remove(&key),
+        }
+        self.revision = revision;
+        Ok((before, revision))
+    }
+
+    fn table(&self) -> AccessTable {
+        let mut table = AccessTable::default();
+        table.revision = self.revision;
+        for ((principal, keyspaces), role) in self.roles.iter() {
+            let grant = Grant::new(principal.clone(), keyspaces.clone(), *role);
+            table.grants.push(grant);
+        }
+        table
+    }
+}
+
+impl Apply<AccessChange> for System {
+    type Output = AccessChanged;
+    const SINCE: u32 = 10;
+
+    fn apply(&mut self, commit: Commit<AccessChange>, _: &mut Context<Self>) -> AccessChanged {
+        self.grants
+            .change(commit.command, (commit.index, commit.time))
+    }
+}
+
+impl Answer<AccessRead> for System {
+    type Output<'a> = Option<AccessTable>;
+
+    fn answer(&self, query: AccessRead, _: &View) -> Option<AccessTable> {
+        (query.known != Some(self.grants.revision)).then(|| self.grants.table())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_wire::admin::access::{AccessListRequest, GRANT_NAME_BYTES_MAX};
+    use margay_wire::admin::write_answer;
+
+    #[test]
+    fn the_table_of_grants_is_bounded_and_fits_in_a_frame() {
+        let mut grants = Grants::default();
+        let mut change = |number: usize, role| {
+            let name = format!("{number:GRANT_NAME_BYTES_MAX$}");
+            let change = AccessChange::new(name.clone(), name, role);
+            grants.change(change, Default::default()).map(|it| it.0)
+        };
+        for number in 0..GRANTS_MAX {
+            assert_eq!(change(number, Some(Role::Read)), Ok(None));
+        }
+        assert_eq!(
+            change(GRANTS_MAX, Some(Role::Read)),
+            Err(AccessRefusal::Full)
+        );
+        assert_eq!(change(0, Some(Role::Write)), Ok(Some(Role::Read)));
+        assert_eq!(change(0, None), Ok(Some(Role::Write)));
+        assert_eq!(change(GRANTS_MAX, Some(Role::Read)), Ok(None));
+        let (mut frame, table) = (Vec::new(), grants.table());
+        write_answer::<AccessListRequest>(&mut frame, 1, Default::default(), &table).unwrap();
+    }
+
+    #[test]
+    fn a_star_stands_only_at_the_end_and_no_name_is_empty_or_has_a_line_end() {
+        for (principal, keyspaces) in [
+            ("a", "*b"),
+            ("a", "b**"),
+            ("", "b"),
+            ("a", ""),
+            ("a\n", "b"),
+        ] {
+            let change = AccessChange::new(principal.into(), keyspaces.into(), Some(Role::Read));
+            let changed = Grants::default().change(change, Default::default());
+            assert_eq!(changed, Err(AccessRefusal::BadName));
+        }
+    }
+}

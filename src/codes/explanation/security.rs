@@ -1,0 +1,137 @@
+//! M270..M279: certificates and roles.
+
+use super::Explanation;
+
+pub(super) const CERTIFICATE_UNFIT: Explanation = Explanation {
+    meaning: "The file of a certificate, of its key or of the authorities cannot be read, or does not fit the others. \
+              The certificate of a node must also be valid now, name its cluster and a host, serve for clients and \
+              servers, and be signed by one of the node's own authorities.",
+    danger: "None for the data. The node or the command does not start.",
+    done: "Refused the file. Nothing was changed.",
+    remedy: "Read the reason, and replace that file. `margay certs node` and `margay certs client` make fit ones. \
+             `margay check config` checks those of a node without starting it.",
+    avoid: "Do not make a key readable for all users to get past a refused permission: give it to the node's user.",
+    concerns: &[
+        "security.ca",
+        "security.cert",
+        "security.key",
+        "--tls-ca",
+        "--tls-cert",
+        "--tls-key",
+    ],
+};
+
+pub(super) const CERTIFICATE_EXPIRES: Explanation = Explanation {
+    meaning: "The certificate of a node, or one that vouches for it, expires within 14 days or has expired. For one \
+              that lives less than 8 weeks, `margay health` says so only in the last quarter of its life.",
+    danger: "From then on, the node gets no new connection to a peer or a client, and does not start again. If the \
+             certificates of all nodes expire together, the next break of a connection can cost the quorum.",
+    done: "Nothing. Open connections go on.",
+    remedy: "Make a new one with `margay certs node` and `--renew`, and put it in the place of the old files. The node \
+             reads them by itself. For an authority, follow the chapter on security of the manual.",
+    avoid: "Do not restart a node with an expired certificate before it has a new one.",
+    concerns: &[
+        "security.cert",
+        "security.ca",
+        "margay certs node",
+        "margay status",
+    ],
+};
+
+pub(super) const CERTIFICATE_LACKS_HOST: Explanation = Explanation {
+    meaning: "The certificate of a node does not name the host by which the cluster knows the node.",
+    danger: "Peers and clients refuse every new connection to it, so it drops out at the next break.",
+    done: "Uses the certificate all the same, because the node may be about to move. Open connections go on.",
+    remedy: "Make a certificate with that host among its `--hosts`. Before `margay node move`, name both hosts.",
+    avoid: "Do not restart the node to see whether that helps.",
+    concerns: &[
+        "security.cert",
+        "margay certs node",
+        "--hosts",
+        "margay node move",
+    ],
+};
+
+pub(super) const CERTIFICATES_KEPT: Explanation = Explanation {
+    meaning: "The files of the certificates have changed, and the new ones are not fit. The reason names the file.",
+    danger: "The process would not start again with these files, and the old certificate expires at some time.",
+    done: "Goes on with all three files as they were before, also with the old authorities.",
+    remedy: "Correct the file, or put the old one back. It is read within a second.",
+    avoid: "Do not restart the process before that.",
+    concerns: &[
+        "security.ca",
+        "security.cert",
+        "security.key",
+        "margay check config",
+    ],
+};
+
+pub(super) const CERTIFICATES_READ: Explanation = Explanation {
+    meaning: "The process has read its certificate, its key and its authorities again, because a file has changed or \
+              it got SIGHUP.",
+    danger: "None. If an authority is gone, whoever has a certificate of it is locked out.",
+    done: "Uses them for all new connections. If an authority is gone, it also ends the open ones, which come again.",
+    remedy: "Nothing is to be done. `margay status` shows when the first certificate expires.",
+    avoid: "Do not remove an authority while anybody still has a certificate of it.",
+    concerns: &["security.ca", "security.cert", "margay status"],
+};
+
+pub(super) const CERTIFICATE_NOT_MADE: Explanation = Explanation {
+    meaning: "No certificate was made, because a file of that name exists or the folder cannot be written.",
+    danger: "None. No file was replaced by a part of one.",
+    done: "Left the files as they were.",
+    remedy: "Choose another name or folder, or add `--renew` to replace the certificate of a node or a client.",
+    avoid: "Do not delete the key of an authority that is in use: nothing more could be signed.",
+    concerns: &["margay certs init", "--renew"],
+};
+
+pub(super) const UNPROTECTED: Explanation = Explanation {
+    meaning: "A node takes connections without TLS, and other machines can reach its port. Or every user of its \
+              machine may read its key.",
+    danger: "Whoever reaches the port can read, change and delete everything, whatever roles are granted.",
+    done: "Nothing. This is the default, and right for a network that only trusted machines are in.",
+    remedy: "Give the nodes certificates, and set `security.mode` to mixed and then to required, node by node. The \
+             chapter on security of the manual has the steps.",
+    avoid: "Do not stay at mixed: it keeps nobody out.",
+    concerns: &[
+        "security.mode",
+        "listen",
+        "margay certs init",
+        "margay status",
+    ],
+};
+
+pub(super) const ACCESS_DENIED: Explanation = Explanation {
+    meaning: "The certificate was accepted, but its principal lacks the role for this request, or asks for the session \
+              of another one. The log of the node names the principal and the role.",
+    danger: "A session ends when its principal may not even read its keyspace.",
+    done: "Refused the request before anything was written. The refusal is counted and logged.",
+    remedy: "An administrator sees the roles with `margay access list`, and gives one with `margay access grant`. The \
+             principals of `security.admin` need none.",
+    avoid: "Do not give a program the certificate of a node: that may do everything.",
+    concerns: &[
+        "margay access grant",
+        "margay access list",
+        "security.admin",
+        "--tls-cert",
+    ],
+};
+
+pub(super) const TLS_REFUSED: Explanation = Explanation {
+    meaning: "A connection failed because one side does not accept the certificate of the other, or only one side has \
+              TLS. The reason says which, and the log of the node has its side. While a cluster changes from off to \
+              mixed, nodes that are still off log this for each attempt with TLS, and that does no harm.",
+    danger: "A client is not served. If it is a peer, the two nodes do not hear each other.",
+    done: "Closed the connection. Nothing was changed.",
+    remedy: "Give the client `--tls-ca`, `--tls-cert` and `--tls-key` if the node requires TLS, and `--tls` with \
+             prefer if some nodes have none. Otherwise compare the authorities, the hosts in the certificate, and \
+             the clocks.",
+    avoid: "Do not turn `security.mode` off to let one client in.",
+    concerns: &[
+        "security.mode",
+        "security.ca",
+        "--tls",
+        "--tls-ca",
+        "margay check config",
+    ],
+};

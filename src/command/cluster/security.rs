@@ -1,0 +1,119 @@
+//! How the nodes protect their connections, as `status` and `access` show it.
+
+use super::parallel::at_once;
+use super::survey::Survey;
+use crate::codes::{Code, Failure};
+use crate::command::terminal::{counted, date, time};
+use margay_client::operator::{Deadline, OperatorError, ask};
+use margay_types::Rules;
+use margay_wire::Refusal;
+use margay_wire::admin::security::{PlainSpeaker, SecurityReport, SecurityRequest};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+/// The security of a node, for programs.
+#[derive(Debug, Serialize)]
+pub(crate) struct SecurityOverview {
+    pub(crate) node: u16,
+    /// Whether other machines can reach its port.
+    exposed: bool,
+    #[serde(flatten)]
+    pub(crate) report: SecurityReport,
+}
+
+impl SecurityOverview {
+    /// Asks the nodes that are up. One of an older version has no TLS.
+    pub(crate) fn all(survey: &Survey, deadline: Deadline) -> Vec<Self> {
+        let nodes: Vec<_> = survey.up().collect();
+        at_once(&nodes, |(node, status)| {
+            let asked = ask(survey.reach(node), &SecurityRequest::default(), deadline);
+            let report = asked.unwrap_or_else(|error| {
+                let is_older = error.refusal() == Some(&Refusal::BadRequest);
+                let mut report = SecurityReport::default();
+                report.mode = if is_older { "off" } else { "unknown" }.to_owned();
+                report
+            });
+            let listen = status.address.parse::<SocketAddr>();
+            Self {
+                node: node.node.number(),
+                exposed: listen.is_ok_and(|it| !it.ip().to_canonical().is_loopback()),
+                report,
+            }
+        })
+    }
+
+    /// A line for each mode, and one for each who speaks plain text. Nothing for a cluster on one machine without TLS.
+    pub(crate) fn lines(all: &[Self]) -> Vec<String> {
+        if all
+            .iter()
+            .all(|it| it.report.expiry_seconds.is_none() && !it.exposed)
+        {
+            return Vec::new();
+        }
+        let mut modes: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for it in all {
+            modes
+                .entry(&it.report.mode)
+                .or_default()
+                .push(it.node.to_string());
+        }
+        let mode_line = |(mode, nodes): (&&str, &Vec<String>)| {
+            let place = (modes.len() > 1).then(|| format!(" at node {}", nodes.join(" ")));
+            let meaning = match *mode {
+                "off" | "mixed" => format!(
+                    ": whoever reaches the port can do everything ({})",
+                    Code::Unprotected
+                ),
+                _ => String::new(),
+            };
+            format!("TLS {mode}{}{meaning}", place.unwrap_or_default())
+        };
+        let mut lines: Vec<String> = modes.iter().map(mode_line).collect();
+        let expiries = all
+            .iter()
+            .filter_map(|it| Some((it.report.expiry_seconds?, it.node)));
+        lines.extend(expiries.min().map(|(seconds, node)| {
+            format!(
+                "the first certificate expires on {}, at node {node}",
+                date(seconds)
+            )
+        }));
+        let plain = all
+            .iter()
+            .flat_map(|it| it.report.plain.iter().map(|who| plain_line(it.node, who)));
+        let plain: Vec<String> = plain.collect();
+        if plain.is_empty() && modes.contains_key("mixed") && !modes.contains_key("off") {
+            lines.push("nobody has spoken plain text lately".to_owned());
+        }
+        [lines, plain].concat()
+    }
+}
+
+fn plain_line(node: u16, who: &PlainSpeaker) -> String {
+    let when = match who.connections {
+        0 => format!("until {} ago", time(who.closed_ms.next_multiple_of(1_000))),
+        count => counted(count as usize, "connection"),
+    };
+    format!(
+        "plain text at node {node}: {} {}, {when}",
+        who.kind, who.host
+    )
+}
+
+/// The failure of a request for grants or the audit, if the cluster does not know them yet.
+pub(crate) fn older_rules(error: &OperatorError) -> Option<Failure> {
+    (error.refusal() == Some(&Refusal::BadRequest)).then(|| {
+        Failure::new(Code::Refused)
+            .with(
+                "reason",
+                format!(
+                    "this needs rules {}, but older ones are in force",
+                    Rules::ACCESS
+                ),
+            )
+            .remedy(
+                "margay upgrade finalize   puts them in force once all nodes run the new version",
+            )
+    })
+}

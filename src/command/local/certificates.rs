@@ -1,0 +1,158 @@
+//! The files of certificates on this machine: makes them in one folder, and warns of what leaves a node open.
+//!
+//! ```text
+//!   ca.crt  ca.key        the authority: all need the first, and only this folder the second
+//!   NAME.crt  NAME.key    a node, or a client
+//! ```
+
+use crate::codes::{Code, Failure};
+use crate::command::terminal::file_failure;
+use crate::config::Config;
+use margay_tls::issue::{Authority, IssueError, Issued, valid_for};
+use std::fs::{DirBuilder, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tempfile::NamedTempFile;
+
+/// The name of the authority's files.
+pub(crate) const AUTHORITY: &str = "ca";
+
+/// Every node is reached at these, too: commands on its own machine ask 127.0.0.1.
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+/// A folder of certificates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CertificateFolder(pub(crate) PathBuf);
+
+/// Whose certificate is wanted.
+#[derive(Clone, Copy)]
+pub(crate) enum Holder<'a> {
+    /// A node of this cluster, or else of that of the authority.
+    Node(Option<&'a str>),
+    Client,
+}
+
+/// The time of so many days.
+pub(crate) fn days(count: u16) -> Duration {
+    Duration::from_hours(24 * u64::from(count))
+}
+
+/// What lets others in although they have no certificate.
+pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = (Code, String)> + use<> {
+    let mode = config.security.as_ref().map_or("off", |it| it.mode.name());
+    let is_open = mode != "required" && !config.listen.ip().to_canonical().is_loopback();
+    let open = is_open.then(|| {
+        format!(
+            "`security.mode` is {mode}: whoever reaches {} can do everything",
+            config.listen
+        )
+    });
+    let key = config.security.as_ref().map(|it| &it.key);
+    let key = key.filter(|it| {
+        it.metadata()
+            .is_ok_and(|it| it.permissions().mode() & 0o004 != 0)
+    });
+    let key = key.map(|it| format!("every user may read the key {}: chmod o-r it", it.display()));
+    open.into_iter()
+        .chain(key)
+        .map(|text| (Code::Unprotected, text))
+}
+
+impl CertificateFolder {
+    /// The files of a certificate and of its key.
+    pub(crate) fn files(&self, name: &str) -> [PathBuf; 2] {
+        ["crt", "key"].map(|end| self.0.join(format!("{name}.{end}")))
+    }
+
+    /// The file of these that exists, if one does.
+    pub(crate) fn taken(&self, name: &str) -> Option<PathBuf> {
+        let mut files = self.files(name).into_iter();
+        files.find(|it| it.symlink_metadata().is_ok())
+    }
+
+    /// Makes the folder if it is missing, and an authority in it.
+    pub(crate) fn init(&self, cluster: &str, time: Duration) -> Result<Issued, Failure> {
+        let made = DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.0);
+        made.map_err(|error| not_written(&self.0, &error))?;
+        let (_, issued) = Authority::create(cluster, valid_for(time)).map_err(not_issued)?;
+        self.save(AUTHORITY, &issued)?;
+        Ok(issued)
+    }
+
+    /// Makes a certificate, in the place of one of this name. It ends with its authority at the latest.
+    pub(crate) fn issue(
+        &self,
+        (holder, name): (Holder<'_>, &str),
+        hosts: &[String],
+        time: Duration,
+    ) -> Result<Issued, Failure> {
+        let [certificate, key] = self.files(AUTHORITY);
+        let authority = Authority::read(&certificate, &key).map_err(|error| {
+            file_failure(&error).remedy("margay certs init DIR --cluster NAME   makes an authority")
+        })?;
+        let (from, until) = valid_for(time).into_inner();
+        let valid = from..=until.min(authority.certificate().expiry_seconds());
+        let issued = match holder {
+            Holder::Node(cluster) => {
+                let cluster = cluster_of(&authority, cluster, &certificate)?;
+                let more = LOOPBACK.map(str::to_owned).into_iter();
+                let more = more.filter(|it| !hosts.contains(it));
+                let hosts: Vec<String> = hosts.iter().cloned().chain(more).collect();
+                authority.node((cluster, name), &hosts, valid)
+            }
+            Holder::Client => authority.client(name, hosts, valid),
+        };
+        let issued = issued.map_err(not_issued)?;
+        self.save(name, &issued)?;
+        Ok(issued)
+    }
+
+    /// Both files are whole before either gets its name, and the key is never readable by others.
+    fn save(&self, name: &str, issued: &Issued) -> Result<(), Failure> {
+        let write = |text: &str, mode: u32| -> io::Result<NamedTempFile> {
+            let mut file = NamedTempFile::new_in(&self.0)?;
+            file.write_all(text.as_bytes())?;
+            file.as_file()
+                .set_permissions(Permissions::from_mode(mode))?;
+            file.as_file().sync_all().map(|()| file)
+        };
+        let save = || -> io::Result<()> {
+            let files = [
+                write(&issued.certificate_pem, 0o644)?,
+                write(&issued.key_pem, 0o600)?,
+            ];
+            for (file, path) in files.into_iter().zip(self.files(name)) {
+                file.persist(path)?;
+            }
+            std::fs::File::open(&self.0)?.sync_all()
+        };
+        save().map_err(|error| not_written(&self.0, &error))
+    }
+}
+
+fn cluster_of<'a>(
+    authority: &'a Authority,
+    named: Option<&'a str>,
+    path: &Path,
+) -> Result<&'a str, Failure> {
+    named.or(authority.cluster()).ok_or_else(|| {
+        Failure::new(Code::Misused)
+            .with("reason", format!("{} names no cluster", path.display()))
+            .remedy("add --cluster NAME")
+    })
+}
+
+fn not_issued(error: IssueError) -> Failure {
+    Failure::new(Code::CertificateNotMade).with("reason", error)
+}
+
+fn not_written(folder: &Path, error: &io::Error) -> Failure {
+    Failure::new(Code::CertificateNotMade)
+        .with("folder", folder.display())
+        .with("reason", error)
+}

@@ -1,0 +1,61 @@
+//! The options with which a verb proves who it is.
+
+use crate::codes::{Code, Failure};
+use clap::Args;
+use margay_client::tls::{self, Choice, ChoiceError, FileError, Mode};
+use std::path::PathBuf;
+
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct TlsOptions {
+    /// require, prefer (if the node has TLS), or off [env: MARGAY_TLS]
+    #[arg(long, global = true, value_name = "MODE", num_args = 0..=1, default_missing_value = "require")]
+    tls: Option<Mode>,
+
+    /// Authorities of the nodes' certificates [env: MARGAY_TLS_CA]
+    #[arg(long, global = true, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+
+    /// Your certificate; with it, TLS is required [env: MARGAY_TLS_CERT]
+    #[arg(long, global = true, value_name = "FILE")]
+    tls_cert: Option<PathBuf>,
+
+    /// Its key [env: MARGAY_TLS_KEY]
+    #[arg(long, global = true, value_name = "FILE")]
+    tls_key: Option<PathBuf>,
+}
+
+impl TlsOptions {
+    /// What was typed, without the environment.
+    pub(crate) fn typed(&self) -> Choice {
+        let mut choice = Choice::default();
+        (choice.mode, choice.authorities) = (self.tls, self.tls_ca.clone());
+        (choice.certificate, choice.key) = (self.tls_cert.clone(), self.tls_key.clone());
+        choice
+    }
+
+    /// Makes them hold for all connections of this process, and returns them with the environment.
+    ///
+    /// # Errors
+    /// A file is not named, or not fit.
+    pub(crate) fn apply(&self) -> Result<Choice, Failure> {
+        let choice = self.typed().or_environment().map_err(choice_failure)?;
+        tls::set_default(choice.resolve().map_err(choice_failure)?);
+        Ok(choice)
+    }
+}
+
+fn choice_failure(error: ChoiceError) -> Failure {
+    if let ChoiceError::File(error) = &error {
+        return file_failure(error);
+    }
+    Failure::new(Code::Misused)
+        .with("reason", error)
+        .remedy("name all of --tls-ca, --tls-cert and --tls-key, or turn TLS off with --tls off")
+}
+
+/// The failure for a certificate, a key or authorities.
+pub(crate) fn file_failure(error: &FileError) -> Failure {
+    Failure::new(Code::CertificateUnfit)
+        .with("file", error.path.display())
+        .with("reason", &error.reason)
+}

@@ -1,0 +1,291 @@
+//! `margay access`: grants roles to principals, revokes them, and lists them.
+//!
+//! Each node goes by its own copy of the grants. So a change waits until all nodes have it, and names those that do
+//! not.
+
+use crate::codes::{Code, Exit, Failure, program};
+use crate::command::cluster::{
+    Named, SecurityOverview, Survey, at_once, node_names, older_rules, operator_failure,
+};
+use crate::command::terminal::{Console, Globals, Outcome, argument_value, table};
+use clap::{Args, Subcommand};
+use margay_client::operator::{Deadline, OperatorError, PAUSE, ask, ask_cluster};
+use margay_types::NodeId;
+use margay_wire::Refusal;
+use margay_wire::admin::access::{
+    ALL_KEYSPACES, AccessChange, AccessListRequest, AccessRevision, AccessTable, GRANTS_MAX, Grant,
+    Role,
+};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Say what the holders of certificates may do
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+Roles: read (queries and watches), write (commands, too), admin (create, change and delete, too).
+Whoever is admin of '*' administers the cluster.
+
+Examples:
+  margay access grant billing write orders
+  margay access grant team-a admin 'team-a-*'
+  margay access revoke billing"))]
+pub(crate) struct Access {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Give a principal a role, in the place of the one that it has for the same keyspaces
+    Grant {
+        /// The common name in its certificate
+        #[arg(value_parser = principal)]
+        principal: String,
+        /// read, write or admin
+        #[arg(value_parser = role)]
+        role: Role,
+        /// A keyspace, 'PREFIX*' or '*'
+        #[arg(value_parser = keyspaces)]
+        keyspaces: String,
+    },
+    /// Take roles away, also from open connections
+    Revoke {
+        /// The common name in its certificate
+        #[arg(value_parser = principal)]
+        principal: String,
+        /// The keyspaces as they were granted [default: all its grants]
+        #[arg(value_parser = keyspaces)]
+        keyspaces: Option<String>,
+    },
+    /// List the grants, and the administrators of the settings
+    List {
+        /// Only this principal
+        principal: Option<String>,
+    },
+}
+
+/// What principals may do, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    grants: Vec<Grant>,
+    /// The principals of `security.admin`, each with the nodes that name it.
+    administrators: BTreeMap<String, Vec<u16>>,
+    /// The nodes that are not known to go by these grants.
+    unconfirmed_nodes: Vec<NodeId>,
+    /// The nodes that take connections without TLS, which need no roles.
+    unprotected_nodes: Vec<NodeId>,
+}
+
+impl Access {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
+        let (mut table, mut behind) = newest(&survey, globals, AccessRevision::default())?;
+        let security = SecurityOverview::all(&survey, Deadline::after(globals.timeout()));
+        let (principal, changes) = self.action.changes(&table)?;
+        for change in &changes {
+            table.revision = make(globals, change)?;
+        }
+        if !changes.is_empty() {
+            match newest(&survey, globals, table.revision) {
+                Ok(read) => (table, behind) = read,
+                Err(failure) if failure.code() == Code::AccessDenied => {
+                    console.note("done; you administer the cluster no more");
+                    return Ok(Exit::Done);
+                }
+                Err(failure) => return Err(failure.with("changed", "the grants, as you asked")),
+            }
+        }
+        let report = Report::new(principal, table, behind, &security);
+        console.result(&report, |it| it.text(principal));
+        report.warn(console, &survey);
+        Ok(Exit::Done)
+    }
+}
+
+impl Action {
+    /// The principal that it is about, and what to change.
+    fn changes(&self, table: &AccessTable) -> Result<(Option<&str>, Vec<AccessChange>), Failure> {
+        match self {
+            Self::List { principal } => Ok((principal.as_deref(), Vec::new())),
+            Self::Grant {
+                principal,
+                role,
+                keyspaces,
+            } => {
+                let change = AccessChange::new(principal.clone(), keyspaces.clone(), Some(*role));
+                Ok((Some(principal), vec![change]))
+            }
+            Self::Revoke {
+                principal,
+                keyspaces,
+            } => {
+                let held = table.of(principal).map(|it| &it.keyspaces);
+                let held = held.filter(|it| keyspaces.as_ref().is_none_or(|named| named == *it));
+                let changes = held.map(|it| AccessChange::new(principal.clone(), it.clone(), None));
+                match changes.collect::<Vec<_>>() {
+                    none if none.is_empty() => Err(Failure::new(Code::Refused)
+                        .with("reason", format!("{principal} has no such grant"))
+                        .with("changed", "nothing")
+                        .remedy("margay access list   shows the grants, and who needs none")),
+                    changes => Ok((Some(principal), changes)),
+                }
+            }
+        }
+    }
+}
+
+fn failure(error: OperatorError) -> Failure {
+    older_rules(&error).unwrap_or_else(|| operator_failure(error, Named::WithEndpoints))
+}
+
+fn make(globals: &Globals, change: &AccessChange) -> Result<AccessRevision, Failure> {
+    let deadline = Deadline::after(globals.timeout());
+    match ask_cluster(&globals.addresses(), change, deadline).map_err(failure)? {
+        Ok((_, revision)) => Ok(revision),
+        Err(_) => Err(Failure::new(Code::Refused)
+            .with(
+                "reason",
+                format!("the cluster has {GRANTS_MAX} grants, which is the limit"),
+            )
+            .remedy("revoke some, or grant prefixes instead of names")),
+    }
+}
+
+/// The newest grants of any node, and the nodes that lack them. Waits until the nodes that are up have `wanted`.
+fn newest(
+    survey: &Survey,
+    globals: &Globals,
+    wanted: AccessRevision,
+) -> Result<(AccessTable, Vec<NodeId>), Failure> {
+    let (nodes, deadline): (Vec<_>, _) =
+        (survey.up().collect(), Deadline::after(globals.timeout()));
+    let answers = at_once(&nodes, |(node, _)| {
+        loop {
+            let answer = ask(survey.reach(node), &AccessListRequest::default(), deadline);
+            let is_final = match &answer {
+                Ok(table) => table.revision >= wanted,
+                Err(error) => !error.refusal().is_some_and(Refusal::is_transient),
+            };
+            if is_final || !deadline.pause(PAUSE) {
+                return (node.node, answer);
+            }
+        }
+    });
+    let tables = answers.iter().filter_map(|(_, it)| it.as_ref().ok());
+    let tables = tables.filter(|it| it.revision >= wanted);
+    let Some(table) = tables.max_by_key(|it| it.revision).cloned() else {
+        let error = answers.into_iter().find_map(|(_, it)| it.err());
+        return Err(error.map_or_else(|| Failure::new(Code::TimedOut), failure));
+    };
+    let has_it = |node: &NodeId| {
+        let mut answers = answers.iter();
+        answers
+            .any(|(of, it)| of == node && it.as_ref().is_ok_and(|it| it.revision == table.revision))
+    };
+    let all = survey.map.nodes.iter().map(|it| it.node);
+    let behind = all.filter(|it| !has_it(it)).collect();
+    Ok((table, behind))
+}
+
+impl Report {
+    fn new(
+        principal: Option<&str>,
+        mut table: AccessTable,
+        unconfirmed_nodes: Vec<NodeId>,
+        security: &[SecurityOverview],
+    ) -> Self {
+        let is_meant = |name: &str| principal.is_none_or(|it| it == name);
+        table.grants.retain(|it| is_meant(&it.principal));
+        let mut administrators: BTreeMap<String, Vec<u16>> = BTreeMap::new();
+        for it in security {
+            for name in it
+                .report
+                .administrators
+                .iter()
+                .filter(|name| is_meant(name))
+            {
+                administrators
+                    .entry(name.clone())
+                    .or_default()
+                    .push(it.node);
+            }
+        }
+        let open = security.iter().filter(|it| it.report.mode != "required");
+        Self {
+            schema: 1,
+            grants: table.grants,
+            administrators,
+            unconfirmed_nodes,
+            unprotected_nodes: open.map(|it| NodeId::new(it.node)).collect(),
+        }
+    }
+
+    fn text(&self, principal: Option<&str>) -> String {
+        if self.grants.is_empty() && self.administrators.is_empty() {
+            return principal.map_or("no grants".to_owned(), |it| format!("{it} has no role"));
+        }
+        let row = |principal: &str, role: Role, keyspaces: &str, source: String| {
+            vec![
+                principal.to_owned(),
+                role.to_string(),
+                keyspaces.to_owned(),
+                source,
+            ]
+        };
+        let named = self.administrators.iter().map(|(name, nodes)| {
+            let nodes: Vec<String> = nodes.iter().map(u16::to_string).collect();
+            let source = format!("security.admin of node {}", nodes.join(" "));
+            row(name, Role::Admin, ALL_KEYSPACES, source)
+        });
+        let granted = self.grants.iter();
+        let granted =
+            granted.map(|it| row(&it.principal, it.role, &it.keyspaces, "grant".to_owned()));
+        table(
+            &["PRINCIPAL", "ROLE", "KEYSPACES", "FROM"],
+            named.chain(granted),
+        )
+    }
+
+    fn warn(&self, console: &Console, survey: &Survey) {
+        for (nodes, text) in [
+            (
+                &self.unconfirmed_nodes,
+                "these may go by older grants until they hear from group 0",
+            ),
+            (
+                &self.unprotected_nodes,
+                "without TLS, anybody can still do everything at",
+            ),
+        ] {
+            if !nodes.is_empty() {
+                console.warn(&format!(
+                    "{text}: {}",
+                    node_names(&survey.map, nodes.iter().copied())
+                ));
+            }
+        }
+    }
+}
+
+fn principal(text: &str) -> Result<String, String> {
+    let change = AccessChange::new(text.to_owned(), ALL_KEYSPACES.to_owned(), None);
+    match change.is_valid() && text != ALL_KEYSPACES && text == text.trim() {
+        true => Ok(change.principal),
+        false => Err("write the common name of one certificate".to_owned()),
+    }
+}
+
+fn role(text: &str) -> Result<Role, String> {
+    let mut roles = [Role::Read, Role::Write, Role::Admin].into_iter();
+    let role = roles.find(|it| it.to_string() == text);
+    role.ok_or_else(|| "it must be read, write or admin".to_owned())
+}
+
+fn keyspaces(text: &str) -> Result<String, String> {
+    if text != ALL_KEYSPACES {
+        argument_value::name(text.strip_suffix('*').unwrap_or(text))
+            .map_err(|reason| format!("{reason}; a `*` may stand at the end, in quotes"))?;
+    }
+    Ok(text.to_owned())
+}

@@ -1,0 +1,135 @@
+//! `margay audit`: shows who has done which operator's action, when and from where.
+
+use crate::codes::Exit;
+use crate::command::cluster::{Named, older_rules, operator_failure};
+use crate::command::terminal::{Console, Globals, Outcome, date, table};
+use clap::Args;
+use margay_client::operator::{Deadline, ask_cluster};
+use margay_wire::admin::audit::{AuditRecord, AuditRequest};
+use serde::Serialize;
+
+/// Show what operators have done: who, when and from where
+#[derive(Args, Debug)]
+#[command(
+    after_help = "The cluster keeps the last 4096 actions. Each is there a moment after its answer."
+)]
+pub(crate) struct Audit {
+    /// Show the last so many
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 50)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    count: u32,
+
+    /// Only those of this principal
+    #[arg(long, value_name = "NAME")]
+    principal: Option<String>,
+}
+
+/// The actions, the oldest first, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    actions: Vec<Row>,
+    /// Whether older ones are kept than those that were looked at.
+    has_more: bool,
+}
+
+#[derive(Serialize)]
+struct Row {
+    number: u64,
+    time: String,
+    time_ms: u64,
+    /// Null without TLS.
+    principal: Option<String>,
+    from: String,
+    node: u16,
+    action: String,
+    outcome: String,
+}
+
+impl Audit {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let (mut asked, mut actions) = (AuditRequest::default(), Vec::new());
+        let count = self.count as usize;
+        while actions.len() <= count {
+            let page = ask_cluster(
+                &globals.addresses(),
+                &asked,
+                Deadline::after(globals.timeout()),
+            );
+            let page = page.map_err(|error| {
+                older_rules(&error).unwrap_or_else(|| operator_failure(error, Named::WithEndpoints))
+            })?;
+            let Some((oldest, _)) = page.last() else {
+                break;
+            };
+            asked.below = Some(*oldest);
+            let is_meant = |it: &Row| self.principal.is_none() || it.principal == self.principal;
+            actions.extend(page.into_iter().map(Row::new).filter(is_meant));
+        }
+        let has_more = actions.len() > count;
+        actions.truncate(count);
+        actions.reverse();
+        let schema = 1;
+        console.result(
+            &Report {
+                schema,
+                actions,
+                has_more,
+            },
+            text,
+        );
+        if has_more {
+            console.note("there are older ones: raise --count");
+        }
+        Ok(Exit::Done)
+    }
+}
+
+impl Row {
+    fn new((number, record): (u64, AuditRecord)) -> Self {
+        Self {
+            number,
+            time: date(record.time_ms / 1_000),
+            time_ms: record.time_ms,
+            principal: record.principal,
+            from: record.address,
+            node: record.node.number(),
+            action: record.action,
+            outcome: record.outcome,
+        }
+    }
+}
+
+fn text(report: &Report) -> String {
+    if report.actions.is_empty() {
+        return "no actions".to_owned();
+    }
+    let rows = report.actions.iter().map(|it| {
+        // The record that counts others has no address.
+        let nobody = if it.from.is_empty() { "-" } else { "(no TLS)" };
+        let who = it.principal.as_deref().unwrap_or(nobody);
+        let (number, node) = (it.number.to_string(), it.node.to_string());
+        let cells = [
+            &*number,
+            &it.time,
+            who,
+            &it.from,
+            &node,
+            &it.action,
+            &it.outcome,
+        ];
+        cells.map(str::to_owned).to_vec()
+    });
+    table(
+        &[
+            "NUMBER",
+            "TIME",
+            "PRINCIPAL",
+            "FROM",
+            "NODE",
+            "ACTION",
+            "OUTCOME",
+        ],
+        rows,
+    )
+}

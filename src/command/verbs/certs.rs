@@ -1,0 +1,236 @@
+//! `margay certs`: makes an authority, and the certificates of nodes and clients.
+
+use crate::codes::{Code, Exit, Failure, program};
+use crate::command::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
+use crate::command::terminal::shell_word::quoted;
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::{Args, Subcommand, value_parser};
+use margay_tls::issue::Issued;
+use margay_tls::{Credentials, Files, Usage};
+use serde::Serialize;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf, absolute};
+
+/// The longest name that X.509 allows for a subject.
+const NAME_BYTES_MAX: usize = 64;
+
+/// Make the certificates that a cluster with TLS needs
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+Examples:
+  margay certs init certs --cluster prod
+  margay certs node certs n1 --hosts n1.example.com,10.0.0.1
+  margay certs client certs alice"))]
+pub(crate) struct Certs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Make an authority for the cluster of --cluster
+    Init {
+        /// Folder for its files; created if it is missing
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
+
+        /// How long it is valid
+        #[arg(long, value_name = "N", default_value_t = 3_650)]
+        #[arg(value_parser = value_parser!(u16).range(1..))]
+        days: u16,
+    },
+    /// Make the certificate of a node; it may do everything in its cluster
+    #[command(mut_arg("hosts", |it| it.required(true)))]
+    Node(Wanted),
+    /// Make the certificate of a program, a person or a door; NAME is its principal
+    Client(Wanted),
+}
+
+#[derive(Args, Debug)]
+struct Wanted {
+    /// Folder of the authority
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+
+    /// Its name, and that of its files
+    #[arg(value_name = "NAME", value_parser = name)]
+    name: String,
+
+    /// Names and IP addresses at which it is reached, without ports
+    #[arg(long, value_name = "HOST,..", value_delimiter = ',', value_parser = host)]
+    hosts: Vec<String>,
+
+    /// How long it is valid
+    #[arg(long, value_name = "N", default_value_t = 730, value_parser = value_parser!(u16).range(1..))]
+    days: u16,
+
+    /// Replace files of this name
+    #[arg(long)]
+    renew: bool,
+}
+
+/// What was made, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    name: Option<String>,
+    hosts: Vec<String>,
+    expires: String,
+    ca: String,
+    cert: String,
+    key: String,
+}
+
+impl Certs {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let cluster = globals.cluster.as_deref();
+        match &self.action {
+            Action::Init { folder, days } => init(console, (folder, *days), cluster),
+            Action::Node(wanted) => wanted.make(console, Holder::Node(cluster)),
+            Action::Client(wanted) => wanted.make(console, Holder::Client),
+        }
+    }
+}
+
+fn init(console: &Console, (path, count): (&Path, u16), cluster: Option<&str>) -> Outcome {
+    let unnamed = || Failure::new(Code::Misused).with("reason", "it needs --cluster NAME");
+    let (cluster, folder) = (cluster.ok_or_else(unnamed)?, CertificateFolder(path.into()));
+    let remedy = "name another folder: without its key, an authority can sign nothing more";
+    demand_free(&folder, AUTHORITY, remedy)?;
+    let report = Report::new(&folder, AUTHORITY, &folder.init(cluster, days(count))?);
+    console.result(&report, |it| {
+        let path = quoted(&path.to_string_lossy());
+        let next = program::commands(&format!(
+            "  margay certs node {path} NAME --hosts HOST,..   for each node\n  \
+             margay certs client {path} NAME                 for each program and person"
+        ));
+        format!(
+            "made an authority for cluster {cluster}, valid until {}\n  {}   for all nodes and clients\n  \
+             {}   signs certificates: keep it off the nodes\nNext:\n{next}",
+            it.expires, it.cert, it.key
+        )
+    });
+    Ok(Exit::Done)
+}
+
+impl Wanted {
+    /// A slip in a renewal must not turn a node into a client, or take its hosts from a door.
+    fn demand_same_kind(
+        &self,
+        folder: &CertificateFolder,
+        holder: Holder<'_>,
+    ) -> Result<(), Failure> {
+        let ([certificate, key], [authority, _]) =
+            (folder.files(&self.name), folder.files(AUTHORITY));
+        let files = Files::new(Some(authority), certificate.clone(), key);
+        let Ok(old) = Credentials::read(&files, Usage::Client) else {
+            return Ok(());
+        };
+        let (old, is_node) = (old.certificate(), matches!(holder, Holder::Node(_)));
+        let reason = match (old.cluster().is_some(), is_node) {
+            (true, false) => "it is that of a node".to_owned(),
+            (false, true) => "it is that of a client".to_owned(),
+            _ if self.hosts.is_empty() && !old.hosts().is_empty() => {
+                format!("it has --hosts {}", old.hosts().join(","))
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::new(Code::CertificateNotMade)
+            .with("file", certificate.display())
+            .with("reason", reason)
+            .remedy("renew it as what it is, or delete its two files first"))
+    }
+
+    fn make(&self, console: &Console, holder: Holder<'_>) -> Outcome {
+        let (folder, name) = (CertificateFolder(self.folder.clone()), &self.name);
+        if !self.renew {
+            demand_free(&folder, name, "add --renew to replace it")?;
+        }
+        self.demand_same_kind(&folder, holder)?;
+        let issued = folder.issue((holder, name), &self.hosts, days(self.days))?;
+        console.result(&Report::new(&folder, name, &issued), |it| {
+            let [ca, cert, key] = [&it.ca, &it.cert, &it.key].map(|it| quoted(it));
+            let usage = match holder {
+                Holder::Node(_) => format!(
+                    "Copy the files to the node, and run it with:\n  --set security.mode=required \
+                     --set security.admin=PRINCIPAL \\\n  --set security.ca={ca} \\\n  \
+                     --set security.cert={cert} \\\n  --set security.key={key}"
+                ),
+                Holder::Client => format!(
+                    "To act as {name}:\n  export MARGAY_TLS_CA={ca}\n  export MARGAY_TLS_CERT={cert}\n  \
+                     export MARGAY_TLS_KEY={key}\nUnless security.admin names it, it needs a role:\n  {}",
+                    program::commands(&format!("margay access grant {name} write KEYSPACE"))
+                ),
+            };
+            let hosts = (!it.hosts.is_empty()).then(|| format!(" at {}", it.hosts.join(", ")));
+            let hosts = hosts.unwrap_or_default();
+            format!("made a certificate for {name}{hosts}, valid until {}\n{usage}", it.expires)
+        });
+        Ok(Exit::Done)
+    }
+}
+
+impl Report {
+    fn new(folder: &CertificateFolder, name: &str, issued: &Issued) -> Self {
+        let whole = |path: PathBuf| absolute(&path).unwrap_or(path).display().to_string();
+        let ([cert, key], [ca, _]) = (
+            folder.files(name).map(whole),
+            folder.files(AUTHORITY).map(whole),
+        );
+        Self {
+            schema: 1,
+            name: issued.certificate.name().map(str::to_owned),
+            hosts: issued.certificate.hosts().to_vec(),
+            expires: issued.certificate.expiry(),
+            ca,
+            cert,
+            key,
+        }
+    }
+}
+
+fn demand_free(folder: &CertificateFolder, name: &str, remedy: &str) -> Result<(), Failure> {
+    folder.taken(name).map_or(Ok(()), |path| {
+        Err(Failure::new(Code::CertificateNotMade)
+            .with("file", path.display())
+            .with("reason", "it exists")
+            .remedy(remedy))
+    })
+}
+
+fn name(text: &str) -> Result<String, String> {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-@".contains(it);
+    let begins_well = text.starts_with(|it: char| it.is_ascii_alphanumeric());
+    if text == AUTHORITY {
+        Err("that is the name of the authority".to_owned())
+    } else if begins_well && text.len() <= NAME_BYTES_MAX && text.chars().all(is_plain) {
+        Ok(text.to_owned())
+    } else {
+        Err(format!(
+            "write up to {NAME_BYTES_MAX} letters, digits and `._-@`, beginning with a letter or digit"
+        ))
+    }
+}
+
+fn host(text: &str) -> Result<String, String> {
+    let text = text.trim().trim_start_matches('[').trim_end_matches(']');
+    let is_label = |it: &str| {
+        !it.is_empty()
+            && it
+                .chars()
+                .all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
+    };
+    let name = text.strip_prefix("*.").unwrap_or(text);
+    let ends_in_number = name
+        .rsplit('.')
+        .next()
+        .is_some_and(|it| it.parse::<u64>().is_ok());
+    match text.parse::<IpAddr>() {
+        Ok(address) if address.is_unspecified() => {
+            Err("write an address that others reach".to_owned())
+        }
+        Ok(address) => Ok(address.to_string()),
+        Err(_) if name.split('.').all(is_label) && !ends_in_number => Ok(text.to_owned()),
+        Err(_) => Err("write a host name or an IP address, without a port".to_owned()),
+    }
+}

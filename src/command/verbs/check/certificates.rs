@@ -1,0 +1,55 @@
+//! What `check config` finds in the certificates of a node.
+
+use crate::codes::Code;
+use crate::command::local::identity;
+use crate::config::{Config, Layers, Problem, Subject};
+use crate::runtime::limits::EXPIRY_NOTICE;
+use crate::runtime::security::{expiry_in_words, missing_host_in_words};
+use margay_tls::{Credentials, Usage};
+
+/// A file that a start would refuse; or else a missing host, and an expiry that is near.
+pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
+    let Some(security) = &config.security else {
+        return Vec::new();
+    };
+    let problem = |key: &str, code: Code, reason: String| Problem {
+        code,
+        subject: Subject::Setting(key.to_owned()),
+        value: layers.get(key).map(|(value, _)| value.to_owned()),
+        source: layers.get(key).map(|(_, source)| source.clone()),
+        reason: Some(reason),
+        nearest: None,
+        remedy: None,
+    };
+    let paths @ [(own, _), ..] = security.paths();
+    let credentials = match Credentials::read(&security.files(), Usage::Node) {
+        Ok(credentials) => credentials,
+        Err(error) => {
+            let key = paths.iter().find(|(_, path)| **path == error.path);
+            return vec![problem(
+                key.map_or(own, |it| it.0),
+                Code::CertificateUnfit,
+                error.reason,
+            )];
+        }
+    };
+    let listen = Some(config.listen).filter(|it| !it.ip().is_unspecified());
+    let known = identity::known_address(&config.data);
+    // Until a cluster knows the node, it may still get a name for the address that it listens on.
+    let has_names = credentials
+        .certificate()
+        .hosts()
+        .iter()
+        .any(|it| it != "localhost" && it.parse::<std::net::IpAddr>().is_err());
+    let address = known.or(listen.filter(|_| !has_names).map(|it| it.to_string()));
+    let host = address.and_then(|it| missing_host_in_words(credentials.certificate(), &it));
+    let expiry = expiry_in_words(&credentials, EXPIRY_NOTICE.as_secs());
+    let found = [
+        (Code::CertificateLacksHost, host),
+        (Code::CertificateExpires, expiry),
+    ];
+    let found = found.into_iter();
+    found
+        .filter_map(|(code, text)| Some(problem(own, code, text?)))
+        .collect()
+}

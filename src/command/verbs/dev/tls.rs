@@ -1,0 +1,99 @@
+//! The certificates of `dev --tls`. Those that its folder has are kept, so clients go on working after a new start.
+
+use super::folder::DevPlace;
+use crate::codes::{Code, Failure};
+use crate::command::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
+use crate::command::terminal::shell_word::quoted;
+use crate::command::terminal::{Globals, file_failure};
+use margay_client::tls::{self, Choice, Mode, Tls};
+use serde::Serialize;
+use std::path::{Path, absolute};
+
+/// The principal of `dev` itself, and of its user.
+const ADMINISTRATOR: &str = "admin";
+
+/// How long all its certificates are valid.
+const DAYS: u16 = 3_650;
+
+/// The files of the administrator, for programs.
+#[derive(Serialize)]
+pub(super) struct DevTls {
+    ca: String,
+    cert: String,
+    key: String,
+    #[serde(skip)]
+    folder: String,
+}
+
+/// Whether the user wants TLS.
+///
+/// # Errors
+/// If files are named, which `dev` would not use.
+pub(super) fn is_wanted(globals: &Globals) -> Result<bool, Failure> {
+    let mut typed = globals.tls.typed();
+    let mode = typed.mode.take();
+    if typed != Choice::default() || mode == Some(Mode::Prefer) {
+        let reason = "`dev` makes its own certificates, and requires them: give it --tls alone";
+        return Err(Failure::new(Code::Misused).with("reason", reason));
+    }
+    Ok(mode == Some(Mode::Require))
+}
+
+impl DevTls {
+    /// Makes what is missing, gives the nodes their settings, and lets this process be the administrator.
+    pub(super) fn provide(
+        (path, cluster): (&Path, &str),
+        places: &mut [DevPlace],
+    ) -> Result<Self, Failure> {
+        let folder = CertificateFolder(absolute(path).unwrap_or(path.into()).join("certs"));
+        if folder.taken(AUTHORITY).is_none() {
+            folder.init(cluster, days(DAYS))?;
+        }
+        let files = |name: &str| folder.files(name).map(|it| it.display().to_string());
+        let provide = |holder, name: &str| {
+            if folder.taken(name).is_none() {
+                folder.issue((holder, name), &[], days(DAYS))?;
+            }
+            Ok::<_, Failure>(files(name))
+        };
+        let [ca, _] = files(AUTHORITY);
+        for place in places {
+            let [cert, key] = provide(Holder::Node(None), &place.name)?;
+            place.settings = vec![
+                "security.mode=required".to_owned(),
+                format!("security.admin={ADMINISTRATOR}"),
+                format!("security.ca={ca}"),
+                format!("security.cert={cert}"),
+                format!("security.key={key}"),
+                // A browser knows no such authority.
+                "http.tls=off".to_owned(),
+            ];
+        }
+        let [cert, key] = provide(Holder::Client, ADMINISTRATOR)?;
+        let own = Tls::new(&ca, &cert, &key).map_err(|error| file_failure(&error))?;
+        tls::set_default(Some(own));
+        let folder = folder.0.display().to_string();
+        Ok(Self {
+            ca,
+            cert,
+            key,
+            folder,
+        })
+    }
+
+    /// What a user types to be the administrator, and to let in somebody else.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let files = Choice::VARIABLES[1..]
+            .iter()
+            .zip([&self.ca, &self.cert, &self.key]);
+        let exports = files.map(|(name, path)| format!("  export {name}={}", quoted(path)));
+        let more = [
+            format!(
+                "  margay certs client {} alice --renew",
+                quoted(&self.folder)
+            ),
+            "  margay access grant alice read kv".to_owned(),
+        ];
+        exports.chain(more).collect()
+    }
+}

@@ -1,0 +1,40 @@
+//! The principals to which open sessions belong. A session that was opened without TLS has none.
+
+use crate::shared;
+use margay_types::{PrincipalId, SessionId};
+
+/// It lies beside the sessions, so that they stay small.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Owners {
+    by_session: shared::Map<SessionId, PrincipalId>,
+    counts: shared::Map<PrincipalId, u32>,
+}
+
+impl Owners {
+    pub(crate) fn of(&self, session: SessionId) -> Option<PrincipalId> {
+        self.by_session.get(&session).copied()
+    }
+
+    pub(crate) fn count(&self, owner: PrincipalId) -> u32 {
+        self.counts.get(&owner).copied().unwrap_or(0)
+    }
+
+    /// Gives a session to a principal, unless it has one.
+    pub(crate) fn assign(&mut self, session: SessionId, owner: PrincipalId) {
+        if self.of(session).is_none() {
+            self.by_session.insert(session, owner);
+            *self.counts.get_or_insert_with(&owner, || 0) += 1;
+        }
+    }
+
+    pub(crate) fn on_ended(&mut self, session: SessionId) {
+        let Some(owner) = self.of(session) else {
+            return;
+        };
+        self.by_session.remove(&session);
+        match self.count(owner) - 1 {
+            0 => _ = self.counts.remove(&owner),
+            left => self.counts.insert(owner, left),
+        }
+    }
+}

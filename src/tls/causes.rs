@@ -1,0 +1,78 @@
+//! Why a connection was refused, in words that say which side must change something.
+
+use crate::certificate::{Certificate, date};
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+
+/// How the text of every failure of TLS begins.
+pub const PREFIX: &str = "TLS: ";
+
+/// Why a connection with TLS cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{PREFIX}{0}")]
+pub struct Failure(pub(crate) String);
+
+impl Failure {
+    /// The failure for an error of the library. `own` is the certificate that this side shows.
+    #[must_use]
+    pub fn of(error: &Error, own: &Certificate) -> Self {
+        Self(if let Error::InvalidCertificate(fault) = error {
+            format!("the certificate of the other side {}", fault_of(fault))
+        } else if let Error::AlertReceived(alert) = error {
+            objection(*alert, own)
+        } else if *error == Error::NoCertificatesPresented {
+            "the other side has shown no certificate".to_owned()
+        } else if *error == Error::InvalidMessage(InvalidMessage::InvalidContentType) {
+            "the other side speaks plain text".to_owned()
+        } else if let Error::PeerIncompatible(_) = error {
+            format!("the other side needs TLS 1.3 with a usual cipher ({error})")
+        } else {
+            error.to_string()
+        })
+    }
+}
+
+/// The rest of a sentence about a certificate.
+pub(crate) fn fault_of(fault: &CertificateError) -> String {
+    use CertificateError as Fault;
+    if let Fault::ExpiredContext { not_after, .. } = fault {
+        format!("has expired on {}", date(not_after.as_secs()))
+    } else if let Fault::NotValidYetContext { not_before, .. } = fault {
+        let from = date(not_before.as_secs());
+        format!("is not valid before {from}; check the clocks")
+    } else if let Fault::NotValidForNameContext { expected, .. } = fault {
+        format!("does not name the host {}", expected.to_str())
+    } else if matches!(fault, Fault::UnknownIssuer | Fault::BadSignature) {
+        "is not signed by an authority that this side trusts".to_owned()
+    } else if let Fault::InvalidPurposeContext { required, .. } = fault {
+        format!("lacks the extended key usage for {required}")
+    } else if fault.to_string().contains("UnsupportedCertVersion") {
+        "is of X.509 version 1: sign it with extensions".to_owned()
+    } else if fault.to_string().contains("CaUsedAsEndEntity") {
+        "is that of an authority: have it sign one".to_owned()
+    } else {
+        format!("is not valid: {fault}")
+    }
+}
+
+/// An alert has no details, so this side adds what it knows.
+fn objection(alert: AlertDescription, own: &Certificate) -> String {
+    use AlertDescription as Alert;
+    let refuses = "the other side refuses the certificate of this one";
+    if alert == Alert::CertificateExpired {
+        match own.lapse() {
+            Some(lapse) => format!("{refuses}, which {lapse}"),
+            None => {
+                format!("{refuses} as expired or not yet valid; check its chain and the clocks")
+            }
+        }
+    } else if alert == Alert::UnknownCA || alert == Alert::DecryptError {
+        format!("{refuses}: it does not trust its authority")
+    } else if alert == Alert::BadCertificate {
+        let hosts = own.hosts().join(", ");
+        format!("{refuses}; perhaps it expects another name than [{hosts}]")
+    } else if alert == Alert::UnsupportedCertificate || alert == Alert::CertificateUnknown {
+        format!("{refuses}: it is not made for this purpose")
+    } else {
+        format!("the other side has ended the connection with the alert {alert:?}")
+    }
+}

@@ -1,0 +1,173 @@
+//! What a certificate says: who has it, for which hosts, and how long.
+
+use core::net::IpAddr;
+use rustls::client::verify_server_name;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use std::time::{Duration, UNIX_EPOCH};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+/// How the organisational unit of a node's certificate begins. The name of its cluster follows.
+pub const NODE_UNIT: &str = "margay-node:";
+
+/// The same for an authority that `issue` has made.
+pub(crate) const AUTHORITY_UNIT: &str = "margay-authority:";
+
+/// The longest name of a principal.
+const NAME_BYTES_MAX: usize = 128;
+
+/// The last second that has a date of four digits.
+const SECONDS_MAX: u64 = 253_402_300_799;
+
+/// The time that certificates are checked against, in seconds since 1970.
+#[must_use]
+pub fn unix_seconds() -> u64 {
+    UnixTime::now().as_secs()
+}
+
+pub(crate) fn date(seconds: u64) -> String {
+    let time = UNIX_EPOCH + Duration::from_secs(seconds.min(SECONDS_MAX));
+    humantime::format_rfc3339_seconds(time).to_string()
+}
+
+/// The host of `host:port`, as a certificate must name it.
+pub(crate) fn host_of(address: &str) -> Option<ServerName<'static>> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    // A zone, as in `fe80::1%eth0`, means nothing to other machines.
+    let host = host.split('%').next().unwrap_or(host);
+    ServerName::try_from(host.to_owned()).ok()
+}
+
+/// A certificate that was read. It says nothing about who has signed it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Certificate {
+    der: CertificateDer<'static>,
+    name: Option<String>,
+    units: Vec<String>,
+    hosts: Vec<String>,
+    subject: Vec<u8>,
+    issuer: Vec<u8>,
+    /// The first and the last second in which it is valid.
+    valid: (u64, u64),
+}
+
+impl Certificate {
+    pub(crate) fn read(der: CertificateDer<'static>) -> Option<Self> {
+        let (_, parsed) = X509Certificate::from_der(&der).ok()?;
+        let alternatives = parsed.subject_alternative_name().ok().flatten();
+        let alternatives = alternatives.iter().flat_map(|it| &it.value.general_names);
+        let hosts: Vec<String> = alternatives.filter_map(alternative_name).collect();
+        let subject = parsed.subject();
+        let common: Vec<_> = subject.iter_common_name().collect();
+        // With several names, the authority may have looked at another one than we would.
+        let name = match common[..] {
+            [] => hosts.first().map(String::as_str),
+            [only] => only.as_str().ok(),
+            _ => None,
+        };
+        let is_fit = |name: &&str| {
+            (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
+        };
+        let units = subject.iter_organizational_unit();
+        let units = units.filter_map(|it| it.as_str().ok().map(str::to_owned));
+        let validity = parsed.validity();
+        let [from, until] = [validity.not_before, validity.not_after]
+            .map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
+        Some(Self {
+            name: name.filter(is_fit).map(str::to_owned),
+            units: units.collect(),
+            subject: subject.as_raw().to_vec(),
+            issuer: parsed.issuer().as_raw().to_vec(),
+            valid: (from, until),
+            hosts,
+            der: der.clone(),
+        })
+    }
+
+    /// The name of its principal: its common name, or else its first alternative name.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    /// A number for that name, for which nobody can find another name.
+    #[must_use]
+    pub fn name_hash(&self) -> u64 {
+        let name = self.name().unwrap_or_default();
+        let digest = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
+        u64::from_le_bytes(*digest.as_ref().first_chunk().expect("it has 32 bytes"))
+    }
+
+    /// The name of its cluster, if it is the certificate of a node.
+    #[must_use]
+    pub fn cluster(&self) -> Option<&str> {
+        self.unit(NODE_UNIT)
+    }
+
+    pub(crate) fn unit(&self, prefix: &str) -> Option<&str> {
+        self.units.iter().find_map(|it| it.strip_prefix(prefix))
+    }
+
+    /// Its alternative names.
+    #[must_use]
+    pub fn hosts(&self) -> &[String] {
+        &self.hosts
+    }
+
+    /// Whether it names the host of this `host:port`.
+    #[must_use]
+    pub fn is_for(&self, address: &str) -> bool {
+        let known = ParsedCertificate::try_from(&self.der).ok();
+        let both = known.zip(host_of(address));
+        both.is_some_and(|(parsed, host)| verify_server_name(&parsed, &host).is_ok())
+    }
+
+    /// The last second in which it is valid, since 1970.
+    #[must_use]
+    pub const fn expiry_seconds(&self) -> u64 {
+        self.valid.1
+    }
+
+    /// The same as a date.
+    #[must_use]
+    pub fn expiry(&self) -> String {
+        date(self.valid.1)
+    }
+
+    /// For how many seconds it was issued.
+    #[must_use]
+    pub const fn lifetime_seconds(&self) -> u64 {
+        self.valid.1.saturating_sub(self.valid.0)
+    }
+
+    /// What is wrong with its dates at present, if anything.
+    pub(crate) fn lapse(&self) -> Option<String> {
+        let (now, (from, until)) = (unix_seconds(), self.valid);
+        if now < from {
+            Some(format!("is not valid before {}", date(from)))
+        } else {
+            (now > until).then(|| format!("has expired on {}", date(until)))
+        }
+    }
+
+    pub(crate) fn is_issuer_of(&self, other: &Self) -> bool {
+        self.subject == other.issuer
+    }
+
+    pub(crate) const fn der(&self) -> &CertificateDer<'static> {
+        &self.der
+    }
+}
+
+fn alternative_name(name: &GeneralName<'_>) -> Option<String> {
+    if let GeneralName::DNSName(text) | GeneralName::URI(text) = name {
+        return Some(text.escape_debug().to_string());
+    }
+    let GeneralName::IPAddress(bytes) = name else {
+        return None;
+    };
+    let short = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+    let address = short.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+    Some(address.ok()?.to_string())
+}

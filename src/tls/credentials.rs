@@ -1,0 +1,263 @@
+//! A certificate with its key, and the authorities that one side trusts: read, checked, and ready for connections.
+
+use crate::causes::fault_of;
+use crate::certificate::{Certificate, NODE_UNIT};
+use crate::files::{self, Contents, FileError, Files};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::TLS13;
+use rustls::{ClientConfig, Error, RootCertStore, ServerConfig};
+use std::path::Path;
+use std::sync::Arc;
+
+/// What credentials are for. It says how much is checked when they are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Usage {
+    /// Only servers can say whether they accept it.
+    Client,
+    /// It must be valid at present.
+    Server,
+    /// It must also name a cluster, and pass as a client and as a server with its own authorities.
+    Node,
+}
+
+/// Whether a server asks its clients for certificates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClientCertificates {
+    /// Each needs one that the authorities have signed. Without authorities, none is asked.
+    Required,
+    /// None is asked.
+    Ignored,
+}
+
+/// What one side needs for its connections. It never changes.
+#[derive(Debug)]
+pub struct Credentials {
+    /// Its own certificate first.
+    chain: Vec<Certificate>,
+    authorities: Vec<Certificate>,
+    pub(crate) client: Arc<ClientConfig>,
+    pub(crate) server: Arc<ServerConfig>,
+    open_server: Arc<ServerConfig>,
+    pub(crate) epoch: u64,
+}
+
+/// The authorities, in the forms in which they check servers and clients.
+struct Trust {
+    roots: Arc<RootCertStore>,
+    verifier: Arc<dyn ClientCertVerifier>,
+}
+
+impl Credentials {
+    /// Reads and checks the files.
+    ///
+    /// # Errors
+    /// The first file that is not fit for this usage.
+    pub fn read(files: &Files, usage: Usage) -> Result<Self, FileError> {
+        Self::new(files, &files.read()?, usage)
+    }
+
+    pub(crate) fn new(files: &Files, contents: &Contents, usage: Usage) -> Result<Self, FileError> {
+        let provider = Arc::new(provider());
+        let authorities = match &files.authorities {
+            Some(path) => read_certificates(path, &contents.authorities)?,
+            None => Vec::new(),
+        };
+        let trust = Trust::new(files, &authorities, &provider)?;
+        let (chain, key) = read_chain(files, contents, &provider)?;
+        check(&chain, &trust, usage).map_err(|fault| {
+            FileError::new(&files.certificate, format!("the certificate {fault}"))
+        })?;
+        let own = Arc::new(SingleCertAndKey::from(key));
+        let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&[&TLS13])
+            .expect("the provider has TLS 1.3")
+            .with_root_certificates(trust.roots)
+            .with_client_cert_resolver(Arc::clone(&own) as _);
+        // A resumed session would outlive the trust in its authority.
+        client.resumption = Resumption::disabled();
+        let server = |verifier| {
+            let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+                .with_protocol_versions(&[&TLS13])
+                .expect("the provider has TLS 1.3")
+                .with_client_cert_verifier(verifier)
+                .with_cert_resolver(Arc::clone(&own) as _);
+            server.session_storage = Arc::new(NoServerSessionStorage {});
+            server.send_tls13_tickets = 0;
+            Arc::new(server)
+        };
+        Ok(Self {
+            chain,
+            authorities,
+            client: Arc::new(client),
+            server: server(trust.verifier),
+            open_server: server(WebPkiClientVerifier::no_client_auth()),
+            epoch: 0,
+        })
+    }
+
+    /// Its own certificate.
+    #[must_use]
+    pub fn certificate(&self) -> &Certificate {
+        &self.chain[0]
+    }
+
+    /// The authorities that it trusts.
+    #[must_use]
+    pub fn authorities(&self) -> &[Certificate] {
+        &self.authorities
+    }
+
+    /// The certificate that expires first, of its own and those that vouch for it.
+    #[must_use]
+    pub fn first_to_expire(&self) -> &Certificate {
+        let mut link = self.certificate();
+        let mut first = link;
+        // An authority that was renewed may still be there in its old form.
+        for _ in 0..self.chain.len() {
+            let all = self.authorities.iter().chain(&self.chain);
+            let issuers = all.filter(|it| it.is_issuer_of(link));
+            link = issuers.max_by_key(|it| it.expiry_seconds()).unwrap_or(link);
+            if link.expiry_seconds() < first.expiry_seconds() {
+                first = link;
+            }
+        }
+        first
+    }
+
+    /// How often a [`Store`](crate::Store) had lost an authority when it read these. A connection of an earlier epoch
+    /// may rest on one that is trusted no more.
+    #[must_use]
+    pub const fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// The configuration of a server that speaks one of these protocols inside of TLS.
+    #[must_use]
+    pub fn server(&self, clients: ClientCertificates, protocols: &[&str]) -> Arc<ServerConfig> {
+        let mut server = ServerConfig::clone(match clients {
+            ClientCertificates::Required => &self.server,
+            ClientCertificates::Ignored => &self.open_server,
+        });
+        server.alpn_protocols = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
+        Arc::new(server)
+    }
+}
+
+/// AES-128 comes first, because it is the fastest.
+#[allow(
+    deprecated,
+    reason = "`ring` has no post-quantum key exchange; the manual says so"
+)]
+fn provider() -> CryptoProvider {
+    let mut provider = ring::default_provider();
+    let fastest = ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
+    provider.cipher_suites.sort_by_key(|it| *it != fastest);
+    provider
+}
+
+pub(crate) fn read_certificates(path: &Path, bytes: &[u8]) -> Result<Vec<Certificate>, FileError> {
+    let all = files::certificates(path, bytes)?.into_iter();
+    let all: Option<Vec<Certificate>> = all.map(Certificate::read).collect();
+    all.ok_or_else(|| FileError::new(path, "a certificate in it is damaged"))
+}
+
+/// The certificates with that of the key in front: some tools write the authority first.
+fn read_chain(
+    files: &Files,
+    contents: &Contents,
+    provider: &CryptoProvider,
+) -> Result<(Vec<Certificate>, CertifiedKey), FileError> {
+    let mut chain = read_certificates(&files.certificate, &contents.certificate)?;
+    let key = provider
+        .key_provider
+        .load_private_key(files::key(&files.key, &contents.key)?);
+    let kinds = "the key must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519";
+    let key = key.map_err(|_| FileError::new(&files.key, kinds))?;
+    let certified = |chain: &[Certificate]| CertifiedKey::new(ders(chain), Arc::clone(&key));
+    let Some(own) = (0..chain.len()).find(|at| certified(&chain[*at..]).keys_match().is_ok())
+    else {
+        if let Err(Error::InvalidCertificate(fault)) = certified(&chain).keys_match() {
+            let reason = format!("the certificate {}", fault_of(&fault));
+            return Err(FileError::new(&files.certificate, reason));
+        }
+        let reason = format!("the key does not match {}", files.certificate.display());
+        return Err(FileError::new(&files.key, reason));
+    };
+    chain[..=own].reverse();
+    let certified = certified(&chain);
+    Ok((chain, certified))
+}
+
+fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
+    certificates.iter().map(|it| it.der().clone()).collect()
+}
+
+/// Finds what the others would refuse. The error is the rest of a sentence about the certificate.
+fn check(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result<(), String> {
+    let own = &chain[0];
+    if own.name().is_none() {
+        return Err("needs one common name, of at most 128 bytes".to_owned());
+    }
+    if usage == Usage::Client {
+        return Ok(());
+    }
+    own.lapse().map_or(Ok(()), Err)?;
+    if usage == Usage::Server {
+        return Ok(());
+    }
+    if own.cluster().is_none() {
+        return Err(format!(
+            "is not that of a node: its subject lacks OU={NODE_UNIT}CLUSTER"
+        ));
+    }
+    if own.hosts().is_empty() {
+        return Err("names no host: it needs subject alternative names".to_owned());
+    }
+    trust.verify(own, &ders(&chain[1..])).map_err(|error| {
+        if let Error::InvalidCertificate(fault) = &error {
+            fault_of(fault)
+        } else {
+            format!("is not valid: {error}")
+        }
+    })
+}
+
+impl Trust {
+    fn new(
+        files: &Files,
+        authorities: &[Certificate],
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Self, FileError> {
+        let mut roots = RootCertStore::empty();
+        let Some(path) = &files.authorities else {
+            let (roots, verifier) = (Arc::new(roots), WebPkiClientVerifier::no_client_auth());
+            return Ok(Self { roots, verifier });
+        };
+        for der in ders(authorities) {
+            roots.add(der).map_err(|it| FileError::new(path, it))?;
+        }
+        let roots = Arc::new(roots);
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
+        let verifier = verifier.clear_root_hint_subjects().build();
+        let verifier = verifier.map_err(|error| FileError::new(path, error))?;
+        Ok(Self { roots, verifier })
+    }
+
+    fn verify(&self, own: &Certificate, between: &[CertificateDer<'_>]) -> Result<(), Error> {
+        let (now, algorithms) = (
+            UnixTime::now(),
+            provider().signature_verification_algorithms,
+        );
+        self.verifier.verify_client_cert(own.der(), between, now)?;
+        let own = ParsedCertificate::try_from(own.der())?;
+        verify_server_cert_signed_by_trust_anchor(&own, &self.roots, between, now, algorithms.all)
+    }
+}

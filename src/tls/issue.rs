@@ -1,0 +1,175 @@
+//! Makes an authority, and the certificates of nodes and clients. All keys are P-256.
+
+use crate::certificate::{AUTHORITY_UNIT, Certificate, NODE_UNIT, date, unix_seconds};
+use crate::credentials::read_certificates;
+use crate::files::{self, FileError};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
+};
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::time::Duration;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// A certificate is valid a little before it is made, because clocks differ.
+const EARLY_SECONDS: u64 = 600;
+
+/// Why no certificate was made.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct IssueError(#[from] rcgen::Error);
+
+/// A new certificate.
+#[non_exhaustive]
+pub struct Issued {
+    /// What it says.
+    pub certificate: Certificate,
+    /// The text of its file.
+    pub certificate_pem: String,
+    /// The text of the file of its key.
+    pub key_pem: String,
+}
+
+/// The seconds since 1970 in which a certificate is valid that is made now.
+#[must_use]
+pub fn valid_for(time: Duration) -> RangeInclusive<u64> {
+    let now = unix_seconds();
+    now.saturating_sub(EARLY_SECONDS)..=now.saturating_add(time.as_secs())
+}
+
+/// An authority with its key.
+pub struct Authority {
+    certificate: Certificate,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+impl Authority {
+    /// Makes a new authority for a cluster.
+    ///
+    /// # Errors
+    /// If the kernel has no random bytes.
+    pub fn create(cluster: &str, valid: RangeInclusive<u64>) -> Result<(Self, Issued), IssueError> {
+        // The time tells it from the one that it replaces.
+        let name = format!("Margay authority of {}", date(unix_seconds()));
+        let unit = format!("{AUTHORITY_UNIT}{cluster}");
+        let mut wanted = subject(CertificateParams::default(), (&name, &unit), &valid);
+        wanted.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        wanted.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let key = KeyPair::generate()?;
+        let issued = issued(&wanted.self_signed(&key)?, &key);
+        let authority = Self {
+            certificate: issued.certificate.clone(),
+            issuer: Issuer::new(wanted, key),
+        };
+        Ok((authority, issued))
+    }
+
+    /// Reads an authority. The file of its certificate may have others, too.
+    ///
+    /// # Errors
+    /// The file that is not fit.
+    pub fn read(certificate: &Path, key: &Path) -> Result<Self, FileError> {
+        let all = read_certificates(certificate, &files::read(certificate)?)?;
+        let pair = KeyPair::try_from(&files::key(key, &files::read(key)?)?);
+        let kinds = "the key must be in PKCS#8, as `openssl pkey` writes it";
+        let pair = pair.map_err(|_| FileError::new(key, kinds))?;
+        let has_key = |it: &Certificate| {
+            let parsed = X509Certificate::from_der(it.der());
+            parsed.is_ok_and(|(_, it)| it.public_key().raw == pair.subject_public_key_info())
+        };
+        let other = format!("the key does not match {}", certificate.display());
+        let own = all.into_iter().find(has_key);
+        let own = own.ok_or_else(|| FileError::new(key, other))?;
+        if let Some(lapse) = own.lapse() {
+            return Err(FileError::new(
+                certificate,
+                format!("the authority {lapse}"),
+            ));
+        }
+        let issuer = Issuer::from_ca_cert_der(own.der(), pair);
+        Ok(Self {
+            issuer: issuer.map_err(|error| FileError::new(certificate, error))?,
+            certificate: own,
+        })
+    }
+
+    /// Its certificate.
+    #[must_use]
+    pub const fn certificate(&self) -> &Certificate {
+        &self.certificate
+    }
+
+    /// The cluster for which [`Self::create`] has made it.
+    #[must_use]
+    pub fn cluster(&self) -> Option<&str> {
+        self.certificate.unit(AUTHORITY_UNIT)
+    }
+
+    /// Makes the certificate of a node that is reached at these hosts.
+    ///
+    /// # Errors
+    /// If a host is not ASCII.
+    pub fn node(
+        &self,
+        (cluster, name): (&str, &str),
+        hosts: &[String],
+        valid: RangeInclusive<u64>,
+    ) -> Result<Issued, IssueError> {
+        let unit = format!("{NODE_UNIT}{cluster}");
+        self.sign(subject(
+            CertificateParams::new(hosts)?,
+            (name, &unit),
+            &valid,
+        ))
+    }
+
+    /// Makes the certificate of a principal. With hosts, it can also be a server there, as a door is.
+    ///
+    /// # Errors
+    /// If a host is not ASCII.
+    pub fn client(
+        &self,
+        name: &str,
+        hosts: &[String],
+        valid: RangeInclusive<u64>,
+    ) -> Result<Issued, IssueError> {
+        let wanted = CertificateParams::new(hosts)?;
+        self.sign(subject(wanted, (name, "margay-client"), &valid))
+    }
+
+    fn sign(&self, mut wanted: CertificateParams) -> Result<Issued, IssueError> {
+        wanted.is_ca = IsCa::ExplicitNoCa;
+        wanted.use_authority_key_identifier_extension = true;
+        wanted.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        wanted.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        if !wanted.subject_alt_names.is_empty() {
+            let usage = ExtendedKeyUsagePurpose::ServerAuth;
+            wanted.extended_key_usages.push(usage);
+        }
+        let key = KeyPair::generate()?;
+        Ok(issued(&wanted.signed_by(&key, &self.issuer)?, &key))
+    }
+}
+
+fn subject(
+    mut wanted: CertificateParams,
+    (name, unit): (&str, &str),
+    valid: &RangeInclusive<u64>,
+) -> CertificateParams {
+    let time = |seconds: u64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
+    (wanted.not_before, wanted.not_after) = (time(*valid.start()), time(*valid.end()));
+    let mut names = DistinguishedName::new();
+    names.push(DnType::OrganizationalUnitName, unit);
+    names.push(DnType::CommonName, name);
+    wanted.distinguished_name = names;
+    wanted
+}
+
+fn issued(certificate: &rcgen::Certificate, key: &KeyPair) -> Issued {
+    Issued {
+        certificate: Certificate::read(certificate.der().clone()).expect("it was just made"),
+        certificate_pem: certificate.pem(),
+        key_pem: key.serialize_pem(),
+    }
+}

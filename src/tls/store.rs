@@ -1,0 +1,135 @@
+//! The credentials in use, which follow their files. Files that are not fit leave the old ones in use.
+
+use crate::credentials::{Credentials, Usage};
+use crate::files::{Contents, FileError, Files};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// What came of a look at the files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reload {
+    /// Nothing is new.
+    Unchanged,
+    /// New credentials are in use.
+    Changed,
+    /// The old ones stay in use. It is said once for each reason.
+    Refused(FileError),
+}
+
+/// Credentials that several threads use.
+pub struct Store {
+    files: Files,
+    usage: Usage,
+    /// Held while files are read, so nobody who needs the credentials waits for it.
+    reading: Mutex<Reading>,
+    state: Mutex<(Arc<Credentials>, Option<FileError>)>,
+    /// Where others reach this side.
+    address: Mutex<Option<String>>,
+}
+
+struct Reading {
+    in_use: Contents,
+    last: Result<Contents, FileError>,
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.files.fmt(formatter)
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("nobody panics with credentials")
+}
+
+impl Store {
+    /// Reads the files for the first time.
+    ///
+    /// # Errors
+    /// The first file that is not fit for this usage.
+    pub fn open(files: Files, usage: Usage) -> Result<Self, FileError> {
+        let in_use = files.read()?;
+        let credentials = Credentials::new(&files, &in_use, usage)?;
+        let last = Ok(in_use.clone());
+        Ok(Self {
+            files,
+            usage,
+            reading: Mutex::new(Reading { in_use, last }),
+            state: Mutex::new((Arc::new(credentials), None)),
+            address: Mutex::default(),
+        })
+    }
+
+    /// The credentials for a new connection.
+    #[must_use]
+    pub fn current(&self) -> Arc<Credentials> {
+        Arc::clone(&lock(&self.state).0)
+    }
+
+    /// From now on, a certificate that names the host of this `host:port` is not replaced by one that does not.
+    pub fn keep_host_of(&self, address: &str) {
+        *lock(&self.address) = Some(address.to_owned());
+    }
+
+    /// Why the files are not in use, as long as they are not.
+    #[must_use]
+    pub fn refusal(&self) -> Option<FileError> {
+        lock(&self.state).1.clone()
+    }
+
+    /// Reads the files, and uses them if they are fit.
+    pub fn reload(&self) -> Reload {
+        let mut reading = lock(&self.reading);
+        reading.last = self.files.read();
+        self.take(&mut reading)
+    }
+
+    /// The same, if they are as at the last look. Otherwise somebody may be writing them.
+    pub fn reload_if_settled(&self) -> Reload {
+        let mut reading = lock(&self.reading);
+        let before = std::mem::replace(&mut reading.last, self.files.read());
+        if before != reading.last {
+            return Reload::Unchanged;
+        }
+        self.take(&mut reading)
+    }
+
+    fn take(&self, reading: &mut Reading) -> Reload {
+        if reading.last.as_ref() == Ok(&reading.in_use) {
+            lock(&self.state).1 = None;
+            return Reload::Unchanged;
+        }
+        let read = reading.last.clone();
+        match read.and_then(|contents| Ok((self.successor(&contents)?, contents))) {
+            Ok((credentials, contents)) => {
+                reading.in_use = contents;
+                *lock(&self.state) = (Arc::new(credentials), None);
+                Reload::Changed
+            }
+            Err(error) => match lock(&self.state).1.replace(error.clone()) {
+                Some(known) if known == error => Reload::Unchanged,
+                Some(_) | None => Reload::Refused(error),
+            },
+        }
+    }
+
+    fn successor(&self, contents: &Contents) -> Result<Credentials, FileError> {
+        let old = self.current();
+        let mut new = Credentials::new(&self.files, contents, self.usage)?;
+        let [own, other] = [&*old, &new].map(|it| it.certificate().cluster().unwrap_or_default());
+        if self.usage == Usage::Node && own != other {
+            let reason = format!("the certificate is for cluster {other}, not for {own}");
+            return Err(FileError::new(&self.files.certificate, reason));
+        }
+        let address = lock(&self.address).clone();
+        let is_lost = |it: &String| old.certificate().is_for(it) && !new.certificate().is_for(it);
+        if let Some(address) = address.filter(is_lost) {
+            let reason = format!("the certificate does not name the host of {address}");
+            return Err(FileError::new(&self.files.certificate, reason));
+        }
+        let mut before = old.authorities().iter();
+        new.epoch = old.epoch + u64::from(before.any(|it| !new.authorities().contains(it)));
+        Ok(new)
+    }
+}

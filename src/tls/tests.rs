@@ -1,0 +1,307 @@
+//! Handshakes in memory, between sides whose files are in a temporary folder.
+
+use crate::issue::{Authority, Issued, valid_for};
+use crate::*;
+use proptest::prelude::*;
+use std::fs;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+
+fn year() -> RangeInclusive<u64> {
+    valid_for(Duration::from_hours(365 * 24))
+}
+
+struct Office {
+    authority: Authority,
+    pem: String,
+    folder: TempDir,
+}
+
+impl Office {
+    fn new(cluster: &str) -> Self {
+        let (authority, issued) = Authority::create(cluster, year()).unwrap();
+        Self {
+            authority,
+            pem: issued.certificate_pem,
+            folder: TempDir::new().unwrap(),
+        }
+    }
+
+    fn save(&self, name: &str, issued: &Issued) -> Files {
+        let [ca, certificate, key] =
+            ["ca", "crt", "key"].map(|end| self.folder.path().join(format!("{name}.{end}")));
+        fs::write(&ca, &self.pem).unwrap();
+        fs::write(&certificate, &issued.certificate_pem).unwrap();
+        fs::write(&key, &issued.key_pem).unwrap();
+        Files::new(Some(ca), certificate, key)
+    }
+
+    fn node(&self, cluster: &str) -> Issued {
+        let hosts = ["n1".to_owned(), "::1".to_owned()];
+        self.authority
+            .node((cluster, "n1"), &hosts, year())
+            .unwrap()
+    }
+
+    fn side(&self, issued: &Issued) -> Arc<Credentials> {
+        Arc::new(Credentials::read(&self.save("side", issued), Usage::Client).unwrap())
+    }
+}
+
+/// Lets both sides talk, a few bytes at a time. Returns what each has to complain of.
+fn talk(sides: &mut [Stream; 2]) -> [Option<String>; 2] {
+    let mut failures = [None, None];
+    for from in [0, 1, 0, 1] {
+        let mut records = Vec::new();
+        sides[from].send(&[], &mut records);
+        for piece in records.chunks(7) {
+            if let Err(failure) = sides[1 - from].receive(piece, &mut Vec::new()) {
+                failures[1 - from].get_or_insert(failure.to_string());
+            }
+        }
+    }
+    failures
+}
+
+fn sides(client: Arc<Credentials>, server: Arc<Credentials>, address: &str) -> [Stream; 2] {
+    [Stream::connect(client, address), Stream::accept(server)].map(Result::unwrap)
+}
+
+#[test]
+fn both_sides_learn_who_the_other_is_and_any_amount_arrives() {
+    let office = Office::new("prod");
+    let alice = office.side(&office.authority.client("alice", &[], year()).unwrap());
+    let mut both = sides(alice, office.side(&office.node("prod")), "[::1]:7400");
+    assert!(both[1].remote().is_err());
+    assert_eq!(talk(&mut both), [None, None]);
+    let [node, alice] = [0, 1].map(|side| both[side].remote().unwrap());
+    assert_eq!((alice.name(), alice.cluster()), (Some("alice"), None));
+    assert_eq!((node.name(), node.cluster()), (Some("n1"), Some("prod")));
+    assert!(node.is_for("n1:7400") && !node.is_for("n2:7400") && !alice.is_for("alice:1"));
+    let said = b"secret".repeat(500_000);
+    let (mut records, mut heard) = (Vec::new(), Vec::new());
+    both[0].send(&said, &mut records);
+    assert!(!records.windows(6).any(|it| it == b"secret"));
+    both[1].receive(&records, &mut heard).unwrap();
+    assert!(heard == said);
+}
+
+#[test]
+fn each_side_hears_the_cause_of_a_refusal() {
+    let (office, other, now) = (Office::new("prod"), Office::new("other"), unix_seconds());
+    let client = |office: &Office, valid| office.authority.client("alice", &[], valid).unwrap();
+    let node = || office.node("prod");
+    let cases = [
+        (
+            client(&other, year()),
+            node(),
+            "n1:1",
+            ["does not trust its authority", "not signed by an authority"],
+        ),
+        (
+            client(&office, year()),
+            other.node("prod"),
+            "n1:1",
+            ["not signed by an authority", "does not trust"],
+        ),
+        (
+            client(&office, 5..=now - 9),
+            node(),
+            "n1:1",
+            ["which has expired on", "side has expired on"],
+        ),
+        (
+            client(&office, now + 99..=now + 999),
+            node(),
+            "n1:1",
+            ["which is not valid before", "not valid before"],
+        ),
+        (
+            client(&office, year()),
+            node(),
+            "n2:1",
+            ["does not name the host n2", "another name than [n1, ::1]"],
+        ),
+        (
+            client(&office, year()),
+            client(&office, year()),
+            "n1:1",
+            ["lacks the extended key", "not made for this"],
+        ),
+    ];
+    for (client, server, address, causes) in cases {
+        let told = talk(&mut sides(
+            office.side(&client),
+            office.side(&server),
+            address,
+        ));
+        for (told, cause) in told.iter().zip(causes) {
+            let told = told.as_deref().unwrap_or_default();
+            assert!(
+                told.starts_with(PREFIX) && told.contains(cause),
+                "{cause}: {told}"
+            );
+        }
+    }
+}
+
+#[test]
+fn files_are_read_as_people_save_them() {
+    let office = Office::new("prod");
+    let issued = office.node("prod");
+    let files = office.save("n1", &issued);
+    let utf16 = |text: &str| {
+        let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+    };
+    type Form<'a> = &'a dyn Fn(&str) -> Vec<u8>;
+    let forms: [Form<'_>; 6] = [
+        &|text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into(),
+        &utf16,
+        &|text| format!("Bag Attributes\n    friendlyName: Zoë\n{text}\n\n").into(),
+        &|text| text.replace('\n', " \n    ").into(),
+        &|text| format!("{}{text}", office.pem.trim()).into(),
+        &|_| {
+            [&issued.key_pem[..], &issued.certificate_pem]
+                .concat()
+                .into()
+        },
+    ];
+    for (number, form) in forms.iter().enumerate() {
+        fs::write(&files.certificate, form(&issued.certificate_pem)).unwrap();
+        fs::write(&files.key, form(&issued.key_pem)).unwrap();
+        let read = Credentials::read(&files, Usage::Node);
+        assert_eq!(read.unwrap().certificate().name(), Some("n1"), "{number}");
+    }
+}
+
+#[test]
+fn a_file_that_is_not_fit_leaves_the_old_credentials_in_use_and_says_why_once() {
+    let (office, other) = (Office::new("prod"), Office::new("other"));
+    let good = office.node("prod");
+    let files = office.save("n1", &good);
+    let store = Store::open(files.clone(), Usage::Node).unwrap();
+    let is_refused = |cause: &str| {
+        let Reload::Refused(error) = store.reload() else {
+            panic!("{cause}");
+        };
+        assert!(error.reason.contains(cause), "{cause}: {error}");
+        assert_eq!(
+            (store.reload(), store.refusal()),
+            (Reload::Unchanged, Some(error))
+        );
+        assert_eq!(*store.current().certificate(), good.certificate);
+        office.save("n1", &good);
+        assert_eq!((store.reload(), store.refusal()), (Reload::Unchanged, None));
+    };
+    let hosts = ["n1".to_owned()];
+    for (issued, cause) in [
+        (other.node("prod"), "not signed by an authority"),
+        (office.node("test"), "for cluster test, not for prod"),
+        (
+            office.authority.client("n1", &hosts, year()).unwrap(),
+            "not that of a node",
+        ),
+        (
+            office
+                .authority
+                .node(("prod", "n1"), &hosts, 1..=2)
+                .unwrap(),
+            "has expired",
+        ),
+        (
+            office.authority.node(("prod", "n1"), &[], year()).unwrap(),
+            "names no host",
+        ),
+    ] {
+        office.save("n1", &issued);
+        is_refused(cause);
+    }
+    let locked = good.key_pem.replace("PRIVATE", "ENCRYPTED PRIVATE");
+    for (path, bytes, cause) in [
+        (
+            &files.key,
+            office.node("prod").key_pem.as_bytes(),
+            "does not match",
+        ),
+        (&files.key, good.certificate_pem.as_bytes(), "and no key"),
+        (&files.key, locked.as_bytes(), "has a password"),
+        (
+            &files.certificate,
+            &good.certificate_pem.as_bytes()[..200],
+            "cut off",
+        ),
+        (&files.certificate, good.certificate.der(), "binary"),
+        (
+            &files.certificate,
+            &vec![b' '; (1 << 20) + 1],
+            "larger than",
+        ),
+        (files.authorities.as_ref().unwrap(), b"", "has no line"),
+    ] {
+        fs::write(path, bytes).unwrap();
+        is_refused(cause);
+    }
+    fs::remove_file(&files.key).unwrap();
+    is_refused("No such file");
+}
+
+#[test]
+fn two_authorities_work_side_by_side_and_losing_one_begins_an_epoch() {
+    let (old, new) = (Office::new("prod"), Office::new("next"));
+    let files = old.save("n1", &old.node("prod"));
+    let store = Store::open(files.clone(), Usage::Node).unwrap();
+    let is_welcome = |office: &Office| {
+        let alice = old.side(&office.authority.client("alice", &[], year()).unwrap());
+        talk(&mut sides(alice, store.current(), "n1:1")) == [None, None]
+    };
+    assert!(is_welcome(&old) && !is_welcome(&new));
+    let trust = |text: &str| fs::write(files.authorities.as_ref().unwrap(), text).unwrap();
+    trust(&[&old.pem[..], &new.pem].concat());
+    let looks = [(); 3].map(|()| store.reload_if_settled());
+    assert_eq!(
+        looks,
+        [Reload::Unchanged, Reload::Changed, Reload::Unchanged]
+    );
+    assert!(is_welcome(&old) && is_welcome(&new));
+    assert_eq!(store.current().epoch(), 0);
+    old.save("n1", &new.node("prod"));
+    trust(&new.pem);
+    assert_eq!(
+        (store.reload(), store.current().epoch()),
+        (Reload::Changed, 1)
+    );
+}
+
+#[test]
+fn an_authority_that_ends_before_a_certificate_is_the_first_to_expire() {
+    let office = Office::new("prod");
+    for (days, is_own) in [(10, true), (1_000, false)] {
+        let valid = valid_for(Duration::from_hours(days * 24));
+        let side = office.side(&office.authority.client("alice", &[], valid).unwrap());
+        assert_eq!(side.first_to_expire() == side.certificate(), is_own);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 64,
+        rng_seed: prop::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn a_record_that_was_changed_says_nothing(at in 3_usize..80, flip in 1_u8..) {
+        let office = Office::new("prod");
+        let node = office.side(&office.node("prod"));
+        let mut both = sides(Arc::clone(&node), node, "n1:1");
+        talk(&mut both);
+        let (mut records, mut heard) = (Vec::new(), Vec::new());
+        both[0].send(&[7; 64], &mut records);
+        records[at] ^= flip;
+        let _ = both[1].receive(&records, &mut heard);
+        prop_assert!(heard.is_empty());
+    }
+}

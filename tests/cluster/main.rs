@@ -37,6 +37,7 @@
 //! * `open_loop` — the load generator at a given rate.
 //! * `studies` — its faults, threads, sweeps and pages.
 //! * `hosts` — offline cores, quotas, disks that are not durable, and root.
+//! * `security` — TLS, roles and the audit.
 //! * `service` — the generated unit, what a node tells systemd, and what it waits for.
 //! * `shards` — nodes with several cores each.
 //! * `space` — much data, small segments, checkpoints.
@@ -107,6 +108,7 @@ mod refusals;
 mod replacing;
 mod rivals;
 mod sandbox;
+mod security;
 mod service;
 mod shards;
 mod space;

@@ -18,6 +18,7 @@ pub(crate) struct Caller {
     /// The numbers of the events that the program has got.
     pub(crate) events: Vec<u64>,
     pub(crate) completed: u64,
+    pub(crate) may_be_denied: bool,
     pub(crate) lost: Option<Refusal>,
     answers: BTreeMap<QueryKey, (Index, Result<Vec<u8>, Refusal>)>,
 }
@@ -45,6 +46,7 @@ impl Caller {
             program,
             events: Vec::new(),
             completed: 0,
+            may_be_denied: false,
             lost: None,
             answers: BTreeMap::new(),
         }
@@ -69,6 +71,12 @@ impl Caller {
         while let Some(completion) = self.program.protocol.next_completion() {
             match completion {
                 Completion::Event { number, .. } => self.events.push(number),
+                Completion::Command {
+                    outcome: Outcome::Refused(Refusal::DENIED),
+                    ..
+                } if self.may_be_denied => {
+                    self.completed += 1;
+                }
                 Completion::Command { outcome, .. } => {
                     assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
                     self.completed += 1;

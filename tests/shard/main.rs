@@ -8,6 +8,7 @@
     reason = "a test that meets what it does not expect shall fail there"
 )]
 
+mod access;
 mod askers;
 mod backups;
 mod births;

@@ -2,7 +2,7 @@
 
 use crate::client::GROUP;
 use crate::world::World;
-use margay::shard::ConnectionId;
+use margay::shard::{ConnectionId, Principal};
 use margay_client::{Completion, Options, Protocol, ReadFrom, SessionKey, Strategy};
 use margay_types::{ClientId, Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello};
@@ -25,6 +25,8 @@ pub(crate) struct Program {
     pub(crate) unheard: BTreeSet<usize>,
     /// The nodes claim to have no newer protocol than this.
     pub(crate) rules: Rules,
+    /// Who it is, if it has a certificate.
+    pub(crate) principal: Option<Principal>,
 }
 
 impl Program {
@@ -46,6 +48,7 @@ impl Program {
             is_cut: false,
             unheard: BTreeSet::new(),
             rules: Rules::NEWEST,
+            principal: None,
         }
     }
 
@@ -76,6 +79,11 @@ impl Program {
                 number: self.dialed,
             };
             world.shard(place).on_client_open(there);
+            if let Some(principal) = self.principal.clone() {
+                let shard = world.shard(place);
+                shard.on_client_origin(there, "10.0.0.9:1".to_owned());
+                shard.on_client_principal(there, principal);
+            }
             self.protocol.on_connected(dial.connection, now_ns);
             let hello = self.protocol.unsent(dial.connection).to_vec();
             self.protocol.on_sent(dial.connection, hello.len());

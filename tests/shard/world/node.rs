@@ -284,6 +284,11 @@ impl Node {
         }
     }
 
+    /// With a date, the commands of operators are audited.
+    pub(crate) fn set_date_ms(&self, date_ms: u64) {
+        self.clock.1.set(Some(date_ms));
+    }
+
     /// Limits how many bytes are sent to each client per tick.
     pub(crate) fn slow_lines(&self, line_bytes: usize) {
         self.outbox.0.borrow_mut().line_bytes = Some(line_bytes);

@@ -16,12 +16,17 @@ impl Seams for TestSeams {
     type Clock = TestClock;
 }
 
+/// The time, and the date if the test has set one.
 #[derive(Clone, Default)]
-pub(crate) struct TestClock(pub(super) Rc<Cell<u64>>);
+pub(crate) struct TestClock(pub(super) Rc<Cell<u64>>, pub(super) Rc<Cell<Option<u64>>>);
 
 impl Clock for TestClock {
     fn now_ns(&self) -> u64 {
         self.0.get() + crate::machine::spent_ns()
+    }
+
+    fn date_ms(&self) -> Option<u64> {
+        self.1.get()
     }
 
     fn waited_ns(&self) -> u64 {

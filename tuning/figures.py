@@ -83,6 +83,11 @@ def spread(it):
               [it["tail"] <= 4])
 
 
+def tls(it):
+    yield Row("loads", "throughput with TLS and 1,024 outstanding, relative to plain text", [f"{it['share']:.2f}"],
+              "0.75", [it["share"] >= 0.75])
+
+
 def peers(it):
     def row(name, what, wanted):
         load = it[name]
@@ -223,8 +228,8 @@ def benches(it):
 
 
 ROWS = {rows.__name__: rows
-        for rows in (speed, spread, peers, idle, endurance, followers, overload, crowd, disk, growth, state, events,
-                     healing, profiles, shares, benches)}
+        for rows in (speed, spread, tls, peers, idle, endurance, followers, overload, crowd, disk, growth, state,
+                     events, healing, profiles, shares, benches)}
 
 
 def machine(host):

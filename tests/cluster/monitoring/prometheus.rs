@@ -2,6 +2,7 @@
 
 use super::has;
 use crate::harness::{Cluster, Http, Load, Shape, Verb, eventually, margay};
+use crate::security::Certs;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::process::Command;
@@ -99,6 +100,11 @@ fn prometheus_scrapes_a_cluster_fills_the_dashboard_and_fires_when_a_node_is_kil
         return;
     }
     let mut cluster = Cluster::blank(3);
+    // Only a node with certificates tells when they expire.
+    let certs = Certs::new(&cluster, "certs");
+    for node in &mut cluster.nodes {
+        certs.start(node, "mixed", "node");
+    }
     let nodes: Vec<Http> = cluster.nodes.iter_mut().map(Http::of).collect();
     let prometheus = Http::draw();
     let _process = start(&cluster, &nodes, &prometheus);

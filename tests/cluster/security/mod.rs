@@ -15,11 +15,11 @@ use std::process::{Command, Output};
 const ADMIN: &str = "boss";
 
 /// A folder of `margay certs`.
-struct Certs(PathBuf);
+pub(crate) struct Certs(PathBuf);
 
 impl Certs {
     /// An authority, and certificates for `node`, the administrator and `app`.
-    fn new(cluster: &Cluster, name: &str) -> Self {
+    pub(crate) fn new(cluster: &Cluster, name: &str) -> Self {
         let certs = Self(cluster.directory().join(name));
         certs.make("init --cluster prod");
         certs.make("node node --hosts 127.0.0.1");
@@ -67,7 +67,7 @@ impl Certs {
     }
 
     /// Starts a node, or starts it again, with this mode and certificate.
-    fn start(&self, node: &mut Node, mode: &str, name: &str) {
+    pub(crate) fn start(&self, node: &mut Node, mode: &str, name: &str) {
         if node.is_running() {
             assert!(node.stop().success());
         }

@@ -27,7 +27,15 @@ fn build_generator() -> PathBuf {
         Some("debug") | None => "test",
         Some(other) => other,
     };
-    let built = Command::new(env!("CARGO"))
+    let mut cargo = Command::new(env!("CARGO"));
+    // `ring` is built again if it sees these, and with it the server that other tests are running.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&name);
+        }
+    }
+    let built = cargo
         .args(["test", "--no-run", "--locked"])
         .args(["--workspace", "--test", "loadgen_usage"])
         .args(["--profile", profile_name, "--target-dir", text(target)])

@@ -73,6 +73,7 @@ pub use interface::operations::{
 };
 pub use interface::surroundings::{PublishError, TimerError};
 pub use interface::timers::TimerKey;
+pub use interface::upcoming::{NextCommand, Upcoming};
 pub use kept::entry::{KeepingEntry, Live};
 pub use kept::handle::{Keep, Kept};
 pub use kept::live_set::{LiveEntry, LiveOperation, LiveSet};

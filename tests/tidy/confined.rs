@@ -34,6 +34,7 @@ const CONFINED: [Confined; 13] = [
             "src/runtime/",
             "src/command/",
             "src/config/",
+            "src/build.rs",
             "src/tls/files.rs",
             "src/tls/tests.rs",
             "src/testing/",
@@ -70,6 +71,7 @@ const CONFINED: [Confined; 13] = [
             "src/machine/tests/mistakes.rs",
             "src/client/examples/",
             "tests/cluster/",
+            "tests/gateway/",
             "tuning/bare_append/",
         ],
         reason: "time is an input",
@@ -141,6 +143,7 @@ const CONFINED: [Confined; 13] = [
     Confined {
         word: "unsafe",
         places: &[
+            "src/machine/shared/prefetch.rs",
             "src/storage/device/block.rs",
             "src/runtime/kernel/ring.rs",
             "src/runtime/kernel/buffers.rs",
@@ -153,7 +156,7 @@ const CONFINED: [Confined; 13] = [
             "tuning/instructions/allocator.rs",
             "tuning/kept/allocator.rs",
         ],
-        reason: "aligned memory, what the kernel reads and writes behind the compiler's back, and the allocator",
+        reason: "aligned memory, what the kernel does behind the compiler's back, the allocator, and prefetching",
     },
 ];
 

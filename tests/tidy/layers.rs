@@ -20,18 +20,19 @@ struct Layer {
 }
 
 /// Where everything may be named: the table of contents, the binary, and what makes a node of all parts.
-const ROOTS: [&str; 4] = ["lib", "main", "server", "service"];
+const ROOTS: [&str; 5] = ["build", "lib", "main", "server", "service"];
 
 /// What every module of the library may import: a code and an exit code stand in one place, so whoever notices a
 /// situation names it there instead of copying its number. The module imports nothing, so no arrow can turn round.
 const LEAVES: [&str; 1] = ["codes"];
 
 /// The architecture's table. `types` holds ids without behaviour, so all may import it; its `lib.rs` says why.
-const LAYERS: [Layer; 20] = [
+const LAYERS: [Layer; 21] = [
     layer("types", &[]),
     layer("raft", &["types"]),
     layer("machine", &["types"]),
-    layer("resources", &["machine", "types"]),
+    layer("json", &["machine"]),
+    layer("resources", &["json", "machine", "types"]),
     layer("wire", &["raft", "types"]),
     layer("tls", &[]),
     // Programs call the ready machines by their operations, and shall need one crate for it.
@@ -63,6 +64,7 @@ const LAYERS: [Layer; 20] = [
         &[
             "client",
             "doors",
+            "json",
             "wire",
             "resources",
             "machine",
@@ -95,7 +97,15 @@ const LAYERS: [Layer; 20] = [
     ),
     layer(
         "doors",
-        &["client", "tls", "wire", "resources", "machine", "types"],
+        &[
+            "client",
+            "json",
+            "tls",
+            "wire",
+            "resources",
+            "machine",
+            "types",
+        ],
     ),
 ];
 
@@ -212,7 +222,8 @@ fn imports(source: &Source) -> Vec<(usize, String)> {
 
 /// Is the file a module of the root package, so that `crate::` means the library?
 fn row_is_module(path: &str) -> bool {
-    const CRATES: [&str; 9] = [
+    const CRATES: [&str; 10] = [
+        "json",
         "types",
         "raft",
         "machine",

@@ -7,7 +7,9 @@ const LANDING: [&str; 4] = ["src/admin/", "src/runtime/", "src/shard/", "src/sto
 
 /// Files that a manifest names or that Cargo finds by itself.
 fn roots(manifests: &[Source]) -> Vec<String> {
-    let mut roots = vec!["src/lib.rs".to_owned(), "src/main.rs".to_owned()];
+    let mut roots = ["src/lib.rs", "src/main.rs", "src/build.rs"]
+        .map(str::to_owned)
+        .to_vec();
     for manifest in manifests {
         let folder = manifest.path.trim_end_matches("Cargo.toml");
         roots.push(format!("{folder}tests/"));

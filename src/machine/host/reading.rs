@@ -8,6 +8,7 @@ use crate::host::host::{Host, Stopped};
 use crate::interface::context::View;
 use crate::interface::fullness::Fullness;
 use crate::interface::operations::{SKIP, Unfit};
+use crate::interface::upcoming::NextCommand;
 use crate::results::code::Code;
 use crate::results::event::{Awaited, Event};
 use crate::sessions::pending_events::Newest;
@@ -382,6 +383,14 @@ impl Host {
         let (machine, mut fullness) = (self.machine.as_ref()?, None);
         (self.guard)(&mut || fullness = machine.fullness()).ok()?;
         fullness
+    }
+
+    /// Shows the machine the commands that come next: see [`Machine::look_ahead`](crate::Machine::look_ahead).
+    pub fn look_ahead(&self, next: NextCommand<'_>) {
+        if let Some(machine) = &self.machine {
+            // Other replicas may see other commands, so a panic must not stop this one.
+            let _ = (self.guard)(&mut || machine.look_ahead(next));
+        }
     }
 
     /// The machine's name, and the version that is in force.

@@ -12,6 +12,7 @@ use crate::interface::machine::Machine;
 use crate::interface::operations::{Call, Frozen, Operations, Thawed, Unfit};
 use crate::interface::surroundings::Surroundings;
 use crate::interface::timers::TimerKey;
+use crate::interface::upcoming::{NextCommand, Upcoming};
 use crate::kept::entry::Live;
 use crate::kept::handle::Keep;
 use alloc::boxed::Box;
@@ -51,6 +52,7 @@ pub(crate) trait AnyMachine: core::any::Any {
     fn freeze(&self, version: u32) -> Box<dyn Frozen>;
     fn digest(&self, digest: &mut Digest);
     fn fullness(&self) -> Option<Fullness>;
+    fn look_ahead(&self, next: NextCommand<'_>);
     fn raise(self: Box<Self>, version: u32, options: &[u8]) -> Made;
 }
 
@@ -106,6 +108,10 @@ impl<M: Operations> AnyMachine for M {
 
     fn digest(&self, digest: &mut Digest) {
         Machine::digest(self, digest);
+    }
+
+    fn look_ahead(&self, next: NextCommand<'_>) {
+        Machine::look_ahead(self, &Upcoming::new(next));
     }
 
     fn fullness(&self) -> Option<Fullness> {

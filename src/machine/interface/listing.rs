@@ -9,6 +9,7 @@
 ///
 /// ```text
 /// operations! { Counter {
+///     described by margay_json;    // optional: the shell and the gateway can call it with JSON
 ///     command 1 Add;               // Apply<Add>
 ///     command 2 Put<'_>;           // operations may borrow from the frame
 ///     kept 3 Store;                // ApplyKept<Store>; it shares the numbers of commands
@@ -19,32 +20,35 @@
 /// ```
 #[macro_export]
 macro_rules! operations {
-    (@collect [$machine:ty] [$($listed:tt)*] residual) => {
-        $crate::operations!(@emit residual [$machine] [$($listed)*]);
+    (@collect [] $machine:tt $listed:tt described by $($by:ident)::+; $($rest:tt)*) => {
+        $crate::operations!(@collect [$($by)::+] $machine $listed $($rest)*);
     };
-    (@collect [$machine:ty] [$($listed:tt)*] stateless) => {
-        $crate::operations!(@emit stateless [$machine] [$($listed)*]);
+    (@collect $by:tt [$machine:ty] [$($listed:tt)*] residual) => {
+        $crate::operations!(@emit residual $by [$machine] [$($listed)*]);
     };
-    (@collect [$machine:ty] [$($listed:tt)*]) => {
-        $crate::operations!(@emit stateless [$machine] [$($listed)*]);
+    (@collect $by:tt [$machine:ty] [$($listed:tt)*] stateless) => {
+        $crate::operations!(@emit stateless $by [$machine] [$($listed)*]);
+    };
+    (@collect $by:tt [$machine:ty] [$($listed:tt)*]) => {
+        $crate::operations!(@emit stateless $by [$machine] [$($listed)*]);
         const _: () = assert!(
             <$machine as $crate::Operations>::HAS_KEPT_COMMANDS,
             "a machine is `residual`, has `kept` commands, or says that it is `stateless`"
         );
     };
-    (@collect [$machine:ty] [$($listed:tt)*]
+    (@collect $by:tt [$machine:ty] [$($listed:tt)*]
         $kind:ident $id:literal $operation:ty; $($rest:tt)*) => {
         $crate::operations!(
-            @collect [$machine] [$($listed)* $kind $id [$operation] []] $($rest)*
+            @collect $by [$machine] [$($listed)* $kind $id [$operation] []] $($rest)*
         );
     };
-    (@collect [$machine:ty] [$($listed:tt)*]
+    (@collect $by:tt [$machine:ty] [$($listed:tt)*]
         query $id:literal $operation:ty => $read:ty; $($rest:tt)*) => {
         $crate::operations!(
-            @collect [$machine] [$($listed)* query $id [$operation] [$read]] $($rest)*
+            @collect $by [$machine] [$($listed)* query $id [$operation] [$read]] $($rest)*
         );
     };
-    (@emit $retention:ident [$machine:ty]
+    (@emit $retention:ident $by:tt [$machine:ty]
         [$($kind:ident $id:literal [$operation:ty] [$($read:ty)?])*]) => {
         $( $crate::operations!(@marker $kind $id $machine, $operation $(, $read)?); )*
 
@@ -149,11 +153,18 @@ macro_rules! operations {
             }
 
             $crate::operations!(@retention $retention);
+            $crate::operations!(@describe $by [$machine] $($kind $id [$operation])*);
         }
 
         const _: () = $crate::macros::expansion::demand_own_numbers(&[
             $( ($crate::operations!(@letter $kind), $id) ),*
         ]);
+    };
+    (@describe [] $($all:tt)*) => {};
+    (@describe [$($by:tt)+] $($all:tt)*) => {
+        fn description() -> ::core::option::Option<$crate::macros::Box<dyn ::core::any::Any>> {
+            $($by)+::describe!($($all)*)
+        }
     };
     (@letter query) => { b'q' };
     (@letter $command:ident) => { b'c' };
@@ -351,6 +362,6 @@ macro_rules! operations {
         }
     };
     ($machine:ty { $($list:tt)* }) => {
-        $crate::operations!(@collect [$machine] [] $($list)*);
+        $crate::operations!(@collect [] [$machine] [] $($list)*);
     };
 }

@@ -7,6 +7,7 @@ use crate::interface::context::{Commit, Context, SessionChange, View};
 use crate::interface::fullness::Fullness;
 use crate::interface::surroundings::PublishError;
 use crate::interface::timers::TimerKey;
+use crate::interface::upcoming::Upcoming;
 use crate::kept::entry::Live;
 use crate::kept::handle::Keep;
 use margay_types::SessionId;
@@ -144,6 +145,15 @@ pub trait Machine: Sized + 'static {
     /// this for state that is restored but not part of the residual.
     fn digest(&self, digest: &mut Digest) {
         let _ = digest;
+    }
+
+    /// Shows the machine some commands before it applies them. A command on a large state spends most of its time
+    /// waiting for memory, and [`Map::prefetch`](crate::shared::Map::prefetch) lets all of these wait at once.
+    ///
+    /// It is only a hint: replicas see different commands here, and some are never applied. So it must have no effect,
+    /// and a change needs no new version. A panic in it stops nothing.
+    fn look_ahead(&self, upcoming: &Upcoming<'_, Self>) {
+        let _ = upcoming;
     }
 
     /// How large the state is, and how near to its limits, for the metrics of the keyspace. Any replica may be asked

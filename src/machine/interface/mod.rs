@@ -11,3 +11,4 @@ pub(crate) mod machine;
 pub(crate) mod operations;
 pub(crate) mod surroundings;
 pub(crate) mod timers;
+pub(crate) mod upcoming;

@@ -4,6 +4,7 @@ use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::interface::context::{Context, Place, View};
 use crate::interface::machine::Machine;
+use crate::interface::upcoming::Upcoming;
 use crate::kept::entry::Live;
 use crate::kept::handle::Keep;
 use alloc::boxed::Box;
@@ -24,6 +25,13 @@ pub trait Command<M: Machine>: Encode {
     const OPERATION: OperationId;
     /// The result of the call.
     type Output: DecodeOwned;
+}
+
+impl<'a, M: Machine> Upcoming<'a, M> {
+    /// The commands of one type, in their order.
+    pub fn of<C: Command<M> + Decode<'a>>(&self) -> impl Iterator<Item = C> + use<'a, M, C> {
+        self.decoded(C::OPERATION)
+    }
 }
 
 /// A query of machine `M`, as a client calls it.
@@ -75,6 +83,13 @@ pub type Thawed = Box<dyn Any + Send>;
 pub trait Operations: Machine {
     /// Whether any command may keep its entry.
     const HAS_KEPT_COMMANDS: bool = false;
+
+    /// What the crate in the line `described by` makes of the machine. Its type is that crate's, so machines without
+    /// the line depend on no JSON.
+    #[must_use]
+    fn description() -> Option<Box<dyn Any>> {
+        None
+    }
 
     /// Whether this command may keep its entry.
     fn keeps_operation(operation: OperationId) -> bool {

@@ -4,10 +4,14 @@
 //! neighbours, so large values belong in an `Arc`. If there is no copy, changes happen in place. Reference counts are
 //! atomic, so that another thread can write a frozen copy. `tree.rs` has the nodes.
 
+use crate::shared::together::TOGETHER_MAX;
 use crate::shared::tree::Tree;
 use alloc::borrow::ToOwned;
 use core::borrow::Borrow;
 use core::ops::{Bound, RangeBounds};
+
+/// A map with fewer keys stays in the cache, and searching twice would only cost time.
+const PREFETCHED_KEYS_MIN: usize = 32_768;
 
 /// A persistent map, ordered by key.
 ///
@@ -52,6 +56,20 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         Q: Ord + ?Sized,
     {
         self.tree.get(key)
+    }
+
+    /// Brings the places of up to 16 keys into the processor's cache, all at once: see
+    /// [`Machine::look_ahead`](crate::Machine::look_ahead). A small map does not even ask for the keys.
+    ///
+    /// Returns the values that it came by, so that you can [`prefetch`](super::prefetch()) what they point to.
+    pub fn prefetch<'k, Q>(&self, keys: impl IntoIterator<Item = &'k Q>) -> impl Iterator<Item = &V>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized + 'k,
+    {
+        let values: Option<[_; TOGETHER_MAX]> =
+            (self.len() >= PREFETCHED_KEYS_MIN).then(|| self.tree.get_together(keys.into_iter()));
+        values.into_iter().flatten().flatten()
     }
 
     /// The value of `key`, to be changed.
@@ -125,6 +143,17 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
     /// All keys and values, in the order of the keys.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.tree.iter()
+    }
+
+    /// All keys and values, from the greatest key to the least.
+    pub fn iter_rev(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.tree.iter_rev()
+    }
+
+    /// Removes the least key, and returns it with its value.
+    pub fn pop_first(&mut self) -> Option<(K, V)> {
+        let key = self.tree.first()?.0.clone();
+        self.tree.take(&key).map(|value| (key, value))
     }
 
     /// The keys in `range` and their values, in the order of the keys.
@@ -234,11 +263,28 @@ mod tests {
     }
 
     #[test]
+    fn only_a_large_map_looks_at_the_keys_to_prefetch() {
+        let mut map: Map<usize, usize> = (1..PREFETCHED_KEYS_MIN).map(|it| (it, it)).collect();
+        let never = core::iter::from_fn(|| -> Option<&usize> { panic!("it is small") });
+        assert_eq!(map.prefetch(never).count(), 0);
+        map.insert(0, 0);
+        assert!(map.prefetch(&[9, usize::MAX, 7]).eq(&[9, 7]));
+    }
+
+    #[test]
     fn a_missing_value_is_inserted_once() {
         let mut map: Map<alloc::string::String, u64> = Map::new();
         *map.get_or_insert_with("a", || 1) += 1;
         *map.get_or_insert_with("a", || 1) += 1;
         assert_eq!(map.get("a"), Some(&3));
         assert_eq!(map.len(), 1);
+    }
+
+    #[test]
+    fn it_is_emptied_from_the_front_and_read_from_the_back() {
+        let mut map: Map<u8, u8> = [(2, 20), (1, 10), (3, 30)].into_iter().collect();
+        assert_eq!(map.pop_first(), Some((1, 10)));
+        assert!(map.iter_rev().eq([(&3, &30), (&2, &20)]));
+        assert_eq!(Map::<u8, u8>::new().pop_first(), None);
     }
 }

@@ -2,7 +2,11 @@
 //! change.
 
 mod map;
+mod prefetch;
 pub(crate) mod session_map;
+mod together;
 mod tree;
 
 pub use map::Map;
+pub use prefetch::prefetch;
+pub(crate) use together::TOGETHER_MAX;

@@ -27,20 +27,20 @@ const NODE_MIN: usize = NODE_MAX / 4;
 /// A tree with its size.
 #[derive(Clone, Debug)]
 pub(crate) struct Tree<K, V> {
-    root: Arc<Node<K, V>>,
+    pub(super) root: Arc<Node<K, V>>,
     len: usize,
 }
 
 #[derive(Debug)]
-enum Node<K, V> {
+pub(super) enum Node<K, V> {
     Leaf(Vec<(K, V)>),
     Inner(Vec<Child<K, V>>),
 }
 
 #[derive(Clone, Debug)]
-struct Child<K, V> {
-    from: K,
-    node: Arc<Node<K, V>>,
+pub(super) struct Child<K, V> {
+    pub(super) from: K,
+    pub(super) node: Arc<Node<K, V>>,
 }
 
 /// The result of an insertion.
@@ -154,6 +154,22 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
                 Node::Leaf(entries) => return entries.last().map(|(key, value)| (key, value)),
             }
         }
+    }
+
+    pub(crate) fn iter_rev(&self) -> impl Iterator<Item = (&K, &V)> {
+        let (mut nodes, mut entries) = (Vec::from([&*self.root]), slice::Iter::default());
+        core::iter::from_fn(move || {
+            loop {
+                let last: Option<&(K, V)> = entries.next_back();
+                if let Some((key, value)) = last {
+                    return Some((key, value));
+                }
+                match nodes.pop()? {
+                    Node::Leaf(leaf) => entries = leaf.iter(),
+                    Node::Inner(children) => nodes.extend(children.iter().map(|it| &*it.node)),
+                }
+            }
+        })
     }
 
     #[inline]
@@ -538,8 +554,14 @@ mod tests {
             for (tree, plain) in &copies {
                 tree.check();
                 prop_assert!(tree.iter().eq(plain.iter()));
+                prop_assert!(tree.iter_rev().eq(plain.iter().rev()));
                 prop_assert_eq!(tree.first(), plain.first_key_value());
                 prop_assert_eq!(tree.last(), plain.last_key_value());
+                for keys in Vec::from_iter(0..4_100).chunks(15) {
+                    let expected = keys.iter().map(|key| plain.get(key));
+                    let found = tree.get_together(keys.iter());
+                    prop_assert!(expected.eq(found[..keys.len()].iter().copied()));
+                }
                 for key in (0..4_100).step_by(37) {
                     prop_assert_eq!(tree.get(&key), plain.get(&key));
                     for start in [Bound::Included(&key), Bound::Excluded(&key)] {

@@ -1,6 +1,6 @@
 //! A host that tests call directly.
 
-use crate::encoding::codec::Decode;
+use crate::encoding::codec::{Decode, Encode};
 use crate::entries::command_header::CommandHeader;
 use crate::entries::input::Input;
 use crate::entries::limits::Limits;
@@ -58,6 +58,17 @@ impl<M: Operations> Host<M> {
     #[must_use]
     pub fn new() -> Self {
         Self::with_options(&[])
+    }
+
+    /// A new group with these options.
+    #[must_use]
+    pub fn of(options: &M::Options) -> Self
+    where
+        M::Options: Encode,
+    {
+        let mut bytes = Vec::new();
+        options.encode(&mut bytes);
+        Self::with_options(&bytes)
     }
 
     /// A new group with encoded options.

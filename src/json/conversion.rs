@@ -1,0 +1,113 @@
+//! Converts the values of one Rust type between JSON and the bytes of the machine's codec.
+
+use crate::mistake::Mistake;
+use crate::tree::Tree;
+use crate::writing::{self, Written};
+use margay_machine::{Decode, Encode, Never};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
+
+/// A type that has a JSON form. Those that derive `Serialize`, `Deserialize` and `JsonSchema` are their own form.
+///
+/// Implement `Json<'a, ByHand>` for a type that has a codec of its own instead of serde's.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no JSON form",
+    note = "the types of a described machine need `#[derive(Serialize, Deserialize, JsonSchema)]`"
+)]
+pub trait Json<'a, By>: Sized {
+    /// The type that stands for this one in JSON.
+    type Form: Serialize + Deserialize<'a> + JsonSchema;
+
+    /// The value that the form stands for.
+    fn from_form(form: Self::Form) -> Self;
+
+    /// The form of this value.
+    fn into_form(self) -> Self::Form;
+}
+
+/// Marks the implementation of [`Json`] that types get from their derives.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct BySerde;
+
+/// Marks all other implementations of [`Json`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ByHand;
+
+impl<'a, T: Serialize + Deserialize<'a> + JsonSchema> Json<'a, BySerde> for T {
+    type Form = Self;
+
+    fn from_form(form: Self) -> Self {
+        form
+    }
+
+    fn into_form(self) -> Self {
+        self
+    }
+}
+
+/// The form of [`Never`].
+#[derive(Debug, Serialize, Deserialize)]
+pub enum NoValue {}
+
+impl JsonSchema for NoValue {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        "Never".into()
+    }
+
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        false.into()
+    }
+}
+
+impl Json<'_, ByHand> for Never {
+    type Form = NoValue;
+
+    fn from_form(form: NoValue) -> Self {
+        match form {}
+    }
+
+    fn into_form(self) -> NoValue {
+        match self {}
+    }
+}
+
+/// The functions of this file for one type. A macro makes them, because the type may borrow from its input.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Conversion {
+    pub name: fn() -> String,
+    pub schema: fn(&mut SchemaGenerator) -> Schema,
+    pub encode: for<'a> fn(&'a Tree<'a>) -> Result<Vec<u8>, Mistake>,
+    pub decode: fn(&[u8]) -> Result<Written, Mistake>,
+}
+
+#[doc(hidden)]
+pub fn name<'a, T: Json<'a, By>, By>() -> String {
+    T::Form::schema_name().into_owned()
+}
+
+#[doc(hidden)]
+pub fn schema<'a, T: Json<'a, By>, By>(generator: &mut SchemaGenerator) -> Schema {
+    generator.subschema_for::<T::Form>()
+}
+
+#[doc(hidden)]
+pub fn encode<'a, T: Json<'a, By> + Encode, By>(tree: &'a Tree<'a>) -> Result<Vec<u8>, Mistake> {
+    let mut bytes = Vec::new();
+    T::from_form(T::Form::deserialize(tree)?).encode(&mut bytes);
+    Ok(bytes)
+}
+
+#[doc(hidden)]
+pub fn decode<'a, T: Json<'a, By> + Decode<'a>, By>(bytes: &'a [u8]) -> Result<Written, Mistake> {
+    let reason = "the bytes do not decode: this binary and the nodes have different types, or the type has an \
+                  attribute of serde that only JSON can carry";
+    let value = T::decode(bytes).map_err(|_| Mistake::new(reason))?;
+    writing::write(&value.into_form())
+}

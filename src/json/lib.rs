@@ -1,0 +1,112 @@
+//! Lets a machine describe itself, so that the shell and programs in other languages can call it with JSON.
+//!
+//! Add the line `described by margay_json;` to the machine's operations, and derive `JsonSchema` for its commands,
+//! queries, outputs, events and options. Their documentation becomes part of the description.
+//!
+//! ```
+//! use margay_machine::{Apply, Commit, Context, Machine, Never, operations};
+//! use schemars::JsonSchema;
+//! use serde::{Deserialize, Serialize};
+//!
+//! /// Doubles a number.
+//! #[derive(Serialize, Deserialize, JsonSchema)]
+//! pub struct Double {
+//!     pub number: u32,
+//! }
+//!
+//! pub struct Calculator;
+//! operations! { Calculator { described by margay_json; command 1 Double; stateless } }
+//! # impl Machine for Calculator {
+//! #     type Options = ();
+//! #     type Event = Never;
+//! #     fn new((): ()) -> Self {
+//! #         Self
+//! #     }
+//! # }
+//! # impl Apply<Double> for Calculator {
+//! #     type Output = u64;
+//! #     fn apply(&mut self, commit: Commit<Double>, _: &mut Context<Self>) -> u64 {
+//! #         2 * u64::from(commit.command.number)
+//! #     }
+//! # }
+//!
+//! let description = margay_json::Description::of::<Calculator>().unwrap();
+//! let double = description.operation(margay_json::Kind::Command, "Double").unwrap();
+//! let mistake = description.encode(double, &serde_json::json!({"numbr": 21})).unwrap_err();
+//! assert_eq!(mistake.to_string(), "numbr: no such field; did you mean `number`?");
+//! ```
+//!
+//! The JSON of a type is serde's, except for what JavaScript would damage:
+//!
+//! | type | JSON |
+//! | --- | --- |
+//! | an integer beyond ±(2^53 - 1) | a string of its digits; any integer of 64 bits or more may be sent so |
+//! | `Vec<u8>`, `&[u8]` | a string if the bytes are UTF-8, and otherwise `{"base64": ".."}`; either may be sent |
+//!
+//! JSON is converted in the client. The log and the machine see the same bytes as from a program in Rust.
+//!
+//! ```text
+//!   JSON ── reading: checked against the schema ──> tree ── serde ──> command ── Encode ──> bytes
+//!   JSON <── writing ─────────────────────────────────────── serde ── output <── Decode ─── bytes
+//! ```
+
+mod catalog;
+mod conversion;
+mod description;
+mod mistake;
+mod outline;
+mod reading;
+mod schema;
+mod tree;
+mod writing;
+
+pub use catalog::Catalog;
+pub use conversion::{ByHand, BySerde, Json};
+pub use description::{Description, Kind, Operation};
+pub use mistake::Mistake;
+pub use outline::outline;
+pub use reading::parse;
+
+/// Names that the macro of this crate uses. Do not use them directly.
+#[doc(hidden)]
+pub mod macros {
+    pub use crate::conversion::{Conversion, decode, encode, name, schema};
+    pub use crate::description::Builder;
+    pub use margay_machine::{Command, Machine, Query};
+}
+
+/// Called by `operations!`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! describe {
+    (@type $type:ty) => {
+        $crate::macros::Conversion {
+            name: || $crate::macros::name::<$type, _>(),
+            schema: |generator| $crate::macros::schema::<$type, _>(generator),
+            encode: |tree| $crate::macros::encode::<$type, _>(tree),
+            decode: |bytes| $crate::macros::decode::<$type, _>(bytes),
+        }
+    };
+    (@add $builder:ident $machine:ty, query $id:literal $query:ty) => {
+        $builder.add(
+            ($crate::Kind::Query, $id),
+            $crate::describe!(@type $query),
+            $crate::describe!(@type <$query as $crate::macros::Query<$machine>>::Output<'_>),
+        )
+    };
+    (@add $builder:ident $machine:ty, $kind:ident $id:literal $command:ty) => {
+        $builder.add(
+            ($crate::Kind::Command, $id),
+            $crate::describe!(@type $command),
+            $crate::describe!(@type <$command as $crate::macros::Command<$machine>>::Output),
+        )
+    };
+    ([$machine:ty] $($kind:ident $id:literal [$operation:ty])*) => {{
+        let builder = $crate::macros::Builder::default();
+        $( let builder = $crate::describe!(@add builder $machine, $kind $id $operation); )*
+        builder.finish::<$machine>(
+            $crate::describe!(@type <$machine as $crate::macros::Machine>::Event),
+            $crate::describe!(@type <$machine as $crate::macros::Machine>::Options),
+        )
+    }};
+}

@@ -1,0 +1,114 @@
+//! Schemas for people: a type in one line, and an input to begin with.
+
+use crate::schema::{self, BYTES, Definitions, has_type, names};
+use serde_json::{Map, Value};
+
+/// A type may contain itself. Deeper than this, an example has `null`.
+const EXAMPLE_DEPTH_MAX: usize = 8;
+
+/// A type in one line, in the style of TypeScript: `{name: string, wait?: Duration | null}`. Named types are not
+/// expanded.
+#[must_use]
+pub fn outline(schema: &Value) -> String {
+    if let Some(name) = schema::referred(schema) {
+        return name.to_owned();
+    }
+    if let Some(some) = schema::optional(schema) {
+        return format!("{} | null", outline(some));
+    }
+    let kind = schema::types(schema).next();
+    let text = match (kind, schema["format"].as_str()) {
+        _ if schema::is_enum(schema) => {
+            let variants = schema::variants(schema).into_iter();
+            let variants = variants.map(|(name, data)| match data {
+                Some(data) => format!("{{{name}: {}}}", outline(data)),
+                None => format!("{name:?}"),
+            });
+            Vec::from_iter(variants).join(" | ")
+        }
+        (_, Some(BYTES)) => BYTES.to_owned(),
+        (Some("integer" | "number"), Some(format)) => format.to_owned(),
+        (Some("array"), _) => match schema["prefixItems"].as_array() {
+            Some(items) => format!("[{}]", Vec::from_iter(items.iter().map(outline)).join(", ")),
+            None => format!("[{}, ..]", outline(&schema["items"])),
+        },
+        (Some("object"), _) => object(schema),
+        (Some(kind), _) => kind.to_owned(),
+        (None, _) if *schema == false => "never".to_owned(),
+        (None, _) => "any".to_owned(),
+    };
+    match kind != Some("null") && has_type(schema, "null") {
+        true => text + " | null",
+        false => text,
+    }
+}
+
+fn object(schema: &Value) -> String {
+    if let Some(values) = schema::values(schema) {
+        return format!("{{KEY: {}, ..}}", outline(values));
+    }
+    let required: Vec<&str> = names(&schema["required"]).collect();
+    let all = schema["properties"].as_object().into_iter().flatten();
+    let optional = all.filter(|(name, _)| !required.contains(&name.as_str()));
+    let optional = optional.map(|(name, inner)| format!("{name}?: {}", outline(inner)));
+    let required = required.iter();
+    let required = required.map(|name| format!("{name}: {}", outline(&schema["properties"][name])));
+    format!(
+        "{{{}}}",
+        Vec::from_iter(required.chain(optional)).join(", ")
+    )
+}
+
+pub(crate) fn example(definitions: &Definitions, schema: &Value, depth: usize) -> Value {
+    let schema = schema::resolve(definitions, schema);
+    let inner = |schema| example(definitions, schema, depth + 1);
+    if depth > EXAMPLE_DEPTH_MAX || has_type(schema, "null") {
+        return Value::Null;
+    }
+    match schema::variants(schema).first() {
+        Some((name, None)) => return (*name).into(),
+        Some((name, Some(data))) => return Map::from_iter([((*name).into(), inner(data))]).into(),
+        None => {}
+    }
+    match schema::types(schema).next().unwrap_or_default() {
+        "boolean" => false.into(),
+        "integer" | "number" => {
+            let least = schema["minimum"].as_i64().unwrap_or(1).max(1);
+            least
+                .min(schema["maximum"].as_i64().unwrap_or(least))
+                .into()
+        }
+        "string" if schema["maxLength"] == 1 => "a".into(),
+        "string" => "text".into(),
+        "array" => (0..)
+            .take_while(|index| schema["minItems"].as_u64() > Some(*index as u64))
+            .map(|index| inner(schema::item(schema, index)))
+            .collect(),
+        "object" => names(&schema["required"])
+            .map(|name| (name, inner(&schema["properties"][name])))
+            .collect(),
+        _ => Value::Null,
+    }
+}
+
+/// The names of the fields or variants that have a description, each with that.
+pub(crate) fn parts(schema: &Value) -> Vec<(String, String)> {
+    let about = |name: &str, it: &Value| {
+        Some((
+            name.to_owned(),
+            it["description"].as_str()?.replace('\n', " "),
+        ))
+    };
+    let fields = schema["properties"].as_object().into_iter().flatten();
+    let mut all = Vec::from_iter(fields.filter_map(|(name, it)| about(name, it)));
+    for variant in schema::items(&schema["oneOf"]) {
+        let name = variant["const"]
+            .as_str()
+            .or(variant["required"][0].as_str());
+        let name = name.unwrap_or_default();
+        all.extend(about(name, variant));
+        let inner = parts(&variant["properties"][name]).into_iter();
+        all.extend(inner.map(|(field, text)| (format!("{name}.{field}"), text)));
+    }
+    all
+}

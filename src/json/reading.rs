@@ -1,0 +1,246 @@
+//! Checks an input against its schema, so that a mistake is told with its field and its cause.
+
+use crate::mistake::{Mistake, cut};
+use crate::schema::{self, BASE64, BYTES, Definitions, SAFE_MAX, has_type, names};
+use crate::tree::Tree;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::{Map, Value};
+
+type Read<'a> = Result<Tree<'a>, Mistake>;
+
+/// Parses JSON that is nested at most 127 deep. An empty text is `null`.
+///
+/// # Errors
+/// Where the text is not such JSON.
+pub fn parse(text: &[u8]) -> Result<Value, Mistake> {
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+    if text.trim_ascii().is_empty() {
+        return Ok(Value::Null);
+    }
+    serde_json::from_slice(text).map_err(|error| {
+        let reason = error.to_string();
+        match reason.strip_prefix("recursion limit exceeded") {
+            Some(place) => Mistake::new(format!("the JSON is nested more than 127 deep{place}")),
+            None => Mistake::new(format!("not JSON: {reason}")),
+        }
+    })
+}
+
+pub(crate) fn read<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> Read<'a> {
+    let schema = schema::resolve(definitions, schema);
+    let some = schema::optional(schema);
+    if value.is_null() && (some.is_some() || has_type(schema, "null")) {
+        return Ok(Tree::Null);
+    }
+    if let Some(some) = some {
+        return read(definitions, some, value);
+    }
+    if schema["format"] == BYTES {
+        return bytes(schema, value);
+    }
+    if has_type(schema, "integer") {
+        return integer(schema, value);
+    }
+    if schema::is_enum(schema) {
+        return variant(definitions, schema, value);
+    }
+    let takes = |name| schema.get("type").is_none() || has_type(schema, name);
+    match value {
+        Value::Null if takes("null") => Ok(Tree::Null),
+        Value::Bool(value) if takes("boolean") => Ok(Tree::Bool(*value)),
+        Value::Number(_) if takes("number") => float(schema, value),
+        Value::String(text) if takes("string") => {
+            let bounds = (&schema["minLength"], &schema["maxLength"]);
+            demand_count(bounds, "characters", text.chars().count())?;
+            Ok(Tree::Text(text))
+        }
+        Value::Array(items) if takes("array") => list(definitions, schema, items),
+        Value::Object(fields) if takes("object") => object(definitions, schema, fields),
+        _ if schema.get("properties").is_some() => {
+            let fields = schema["properties"]
+                .as_object()
+                .into_iter()
+                .flat_map(Map::keys);
+            let fields = Vec::from_iter(fields.map(String::as_str)).join(", ");
+            Err(expected(&format!("an object {{{fields}}}"), value))
+        }
+        Value::Null
+        | Value::Bool(_)
+        | Value::Number(_)
+        | Value::String(_)
+        | Value::Array(_)
+        | Value::Object(_) => Err(expected(
+            match schema::types(schema).next().unwrap_or_default() {
+                "boolean" => "true or false",
+                "number" => "a number",
+                "string" => "a string",
+                "array" => "a list",
+                "object" => "an object",
+                _ => "nothing",
+            },
+            value,
+        )),
+    }
+}
+
+fn expected(what: &str, value: &Value) -> Mistake {
+    let found = match value {
+        Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string(),
+        Value::String(text) => format!("the string {:?}", cut(text)),
+        Value::Array(_) => "a list".to_owned(),
+        Value::Object(_) => "an object".to_owned(),
+    };
+    Mistake::new(format!("expected {what}, found {found}"))
+}
+
+fn demand_count((least, most): (&Value, &Value), unit: &str, count: usize) -> Result<(), Mistake> {
+    let (least, most) = (least.as_u64(), most.as_u64());
+    let wanted = match (least, most) {
+        (Some(least), _) if Some(least) == most && least != count as u64 => least.to_string(),
+        (Some(least), _) if least > count as u64 => format!("at least {least}"),
+        (_, Some(most)) if most < count as u64 => format!("at most {most}"),
+        _ => return Ok(()),
+    };
+    Err(Mistake::new(format!(
+        "expected {wanted} {unit}, found {count}"
+    )))
+}
+
+fn integer<'a>(schema: &Value, value: &Value) -> Read<'a> {
+    let (least, most) = schema::range(schema);
+    let out_of_range = || {
+        let value = cut(&value.to_string());
+        Mistake::new(format!("{value} is out of the range {least} to {most}"))
+    };
+    let number = value.as_f64().filter(|it| it.fract() == 0.0);
+    let tree = match (number, value.as_str()) {
+        #[expect(clippy::cast_possible_truncation, reason = "it is whole and small")]
+        (Some(number), _) if number.abs() <= SAFE_MAX as f64 => signed(number as i128),
+        (Some(number), _) if (least as f64..=most as f64).contains(&number) => {
+            let reason = "JavaScript may have rounded a number this large: write it as a string";
+            return Err(Mistake::new(reason));
+        }
+        (Some(_), _) => return Err(out_of_range()),
+        (_, Some(text)) if has_type(schema, "string") && is_integer(text) => {
+            digits(text).ok_or_else(out_of_range)?
+        }
+        _ => return Err(expected("a whole number", value)),
+    };
+    let is_in_range = if let Tree::Natural(number) = tree {
+        number <= most && i128::try_from(number).map_or(true, |it| it >= least)
+    } else {
+        matches!(tree, Tree::Negative(number) if number >= least)
+    };
+    is_in_range.then_some(tree).ok_or_else(out_of_range)
+}
+
+fn is_integer(text: &str) -> bool {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit())
+}
+
+fn digits<'a>(text: &str) -> Option<Tree<'a>> {
+    let natural = text.parse().map(Tree::Natural);
+    natural.or_else(|_| text.parse().map(signed)).ok()
+}
+
+fn signed<'a>(number: i128) -> Tree<'a> {
+    u128::try_from(number).map_or(Tree::Negative(number), Tree::Natural)
+}
+
+fn float<'a>(schema: &Value, value: &Value) -> Read<'a> {
+    let widest = match schema["format"] == "float" {
+        true => f32::MAX.into(),
+        false => f64::MAX,
+    };
+    let least = schema["minimum"].as_f64().unwrap_or(-widest);
+    let most = schema["maximum"].as_f64().unwrap_or(widest);
+    let number = value.as_f64().filter(|it| (least..=most).contains(it));
+    let reason = || format!("{value} is out of the range {least:?} to {most:?}");
+    number
+        .map(Tree::Float)
+        .ok_or_else(|| Mistake::new(reason()))
+}
+
+fn bytes<'a>(schema: &Value, value: &'a Value) -> Read<'a> {
+    let only = value.as_object().filter(|fields| fields.len() == 1);
+    let encoded = only.and_then(|fields| fields.get(BASE64)?.as_str());
+    let bytes: std::borrow::Cow<'a, [u8]> = match (value.as_str(), encoded) {
+        (Some(text), _) => text.as_bytes().into(),
+        (_, Some(encoded)) => BASE64_STANDARD
+            .decode(encoded)
+            .map_err(|error| Mistake::new(error).in_field(BASE64))?
+            .into(),
+        _ => return Err(expected(r#"bytes: a string, or {"base64": ".."}"#, value)),
+    };
+    let bounds = (&schema["x-minBytes"], &schema["x-maxBytes"]);
+    demand_count(bounds, "bytes", bytes.len())?;
+    Ok(Tree::Bytes(bytes))
+}
+
+fn variant<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> Read<'a> {
+    let variants = schema::variants(schema);
+    let names = || variants.iter().map(|(name, _)| *name);
+    let only = value.as_object().filter(|fields| fields.len() == 1);
+    let (name, data) = match (value.as_str(), only.and_then(|it| it.iter().next())) {
+        (Some(name), _) => (name, None),
+        (_, Some((name, data))) => (name.as_str(), Some(data)),
+        _ => {
+            let names = Vec::from_iter(names()).join(", ");
+            return Err(expected(&format!("one of the variants {names}"), value));
+        }
+    };
+    let Some((_, inner)) = variants.iter().find(|(known, _)| *known == name) else {
+        return Err(Mistake::unknown("variant", name, names()).in_field(name));
+    };
+    match (inner, data) {
+        (None, None) => Ok(Tree::Text(name)),
+        (Some(inner), Some(data)) => {
+            let data = read(definitions, inner, data).map_err(|it| it.in_field(name))?;
+            Ok(Tree::Pairs(vec![(Tree::Text(name), data)]))
+        }
+        (None, Some(_)) => Err(expected(&format!("the string {name:?}"), value)),
+        (Some(_), None) => Err(expected(&format!("{{{name:?}: ..}}"), value)),
+    }
+}
+
+fn list<'a>(definitions: &Definitions, schema: &Value, items: &'a [Value]) -> Read<'a> {
+    let bounds = (&schema["minItems"], &schema["maxItems"]);
+    demand_count(bounds, "items", items.len())?;
+    let read = |(index, item)| {
+        read(definitions, schema::item(schema, index), item).map_err(|it| it.in_item(index))
+    };
+    let items: Result<_, _> = items.iter().enumerate().map(read).collect();
+    items.map(Tree::List)
+}
+
+fn object<'a>(
+    definitions: &Definitions,
+    schema: &Value,
+    fields: &'a Map<String, Value>,
+) -> Read<'a> {
+    let known = &schema["properties"];
+    let pair = |name: &'a str, value: &'a Value| {
+        let Some(inner) = known.get(name).or_else(|| schema::values(schema)) else {
+            let known = known.as_object().into_iter().flat_map(Map::keys);
+            return Err(Mistake::unknown("field", name, known.map(String::as_str)));
+        };
+        // The keys of JSON are strings, even where those of the map are numbers.
+        let key = match schema.get("patternProperties") {
+            Some(_) => {
+                digits(name).ok_or_else(|| Mistake::new("expected a whole number as key"))?
+            }
+            None => Tree::Text(name),
+        };
+        Ok((key, read(definitions, inner, value)?))
+    };
+    let pairs = fields
+        .iter()
+        .map(|(name, value)| pair(name, value).map_err(|it| it.in_field(name)))
+        .collect::<Result<_, _>>()?;
+    match names(&schema["required"]).find(|name| !fields.contains_key(*name)) {
+        Some(name) => Err(Mistake::new("this field is missing").in_field(name)),
+        None => Ok(Tree::Pairs(pairs)),
+    }
+}

@@ -13,6 +13,9 @@
 //! All layouts are fixed, so that the machine costs almost nothing. The state of a session is dropped when the session
 //! ends.
 
+#[cfg(feature = "json")]
+mod forms;
+
 use alloc::vec::Vec;
 use margay_machine::{
     Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Machine, Never, Residual,
@@ -119,6 +122,7 @@ pub struct Bench {
 }
 
 operations! { Bench {
+    described by crate::json;
     command 1 Append<'_>;
     query 1 Mine;
     query 2 Total;

@@ -9,6 +9,8 @@
 //! `options` has the settings that users can choose when they create a keyspace with one of these machines.
 
 #![no_std]
+// `cargo test --lib` would otherwise run all tests a second time, in the crate with the descriptions.
+#![cfg(not(all(test, feature = "json")))]
 
 extern crate alloc;
 
@@ -21,7 +23,20 @@ pub mod options;
 pub mod queue;
 mod shared_bytes;
 
+#[cfg(feature = "json")]
+use margay_json as json;
 use margay_machine::Registry;
+
+/// Without the feature, the machines have no descriptions.
+#[cfg(not(feature = "json"))]
+mod json {
+    macro_rules! describe {
+        ($($all:tt)*) => {
+            None
+        };
+    }
+    pub(crate) use describe;
+}
 
 /// Adds these machines to a registry, under the names that keyspaces use.
 #[must_use]
@@ -32,6 +47,18 @@ pub fn ready_machines(registry: Registry) -> Registry {
         .machine_by_default::<lock::Locks>("lock")
         .machine_by_default::<queue::Queues>("queue")
         .machine_by_default::<kv::Kv>("kv")
+}
+
+/// Adds their descriptions to a catalog.
+#[cfg(feature = "json")]
+#[must_use]
+pub fn ready_descriptions(catalog: json::Catalog) -> json::Catalog {
+    catalog
+        .ready::<bench::Bench>("bench")
+        .ready::<map::Map>("map")
+        .ready::<lock::Locks>("lock")
+        .ready::<queue::Queues>("queue")
+        .ready::<kv::Kv>("kv")
 }
 
 /// The names under which [`ready_machines`] registers them.

@@ -57,6 +57,7 @@ const COUNTED_MAX: usize = 16;
 
 /// Asks for a lock. An event tells the outcome, whether that is known at once or later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Acquire<'a> {
     /// The name of the lock.
     pub name: &'a str,
@@ -66,6 +67,7 @@ pub struct Acquire<'a> {
 
 /// The output of an [`Acquire`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum Acquired {
     /// The session holds the lock.
     Granted {
@@ -83,6 +85,7 @@ pub enum Acquired {
 
 /// Why a session neither gets a lock nor waits for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum Refused {
     /// It is held, perhaps by this session, and the request does not wait.
     Taken,
@@ -96,6 +99,7 @@ pub enum Refused {
 
 /// Releases a lock, or stops waiting for it. Returns whether the session had this request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Release {
     /// The fence of the request.
     pub fence: u64,
@@ -104,6 +108,7 @@ pub struct Release {
 /// Returns whether the session holds the lock with this fence. If so, it does not expire for one timeout from the
 /// moment at which this command was submitted. A query could not promise that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Confirm {
     /// The fence of the grant.
     pub fence: u64,
@@ -111,6 +116,7 @@ pub struct Confirm {
 
 /// Asks for the fence of the present holder; `None` if the lock is free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Holder<'a> {
     /// The name of the lock.
     pub name: &'a str,
@@ -118,6 +124,7 @@ pub struct Holder<'a> {
 
 /// The outcome of an [`Acquire`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Outcome {
     /// The name of the lock.
     pub name: String,
@@ -142,6 +149,7 @@ pub struct Locks {
 }
 
 operations! { Locks {
+    described by crate::json;
     command 1 Acquire<'_>;
     command 2 Release;
     command 3 Confirm;

@@ -34,7 +34,7 @@ use core::fmt;
 use core::time::Duration;
 use margay_machine::{
     Answer, Apply, Commit, Context, Fullness, Machine, Residual, SessionChange, SessionId,
-    TimerKey, View, operations, shared,
+    TimerKey, Upcoming, View, operations, shared,
 };
 use serde::{Deserialize, Serialize};
 use state::entry_bytes;
@@ -50,6 +50,7 @@ pub const STATE_BYTES_MAX: u64 = 2 << 30;
 
 /// The options of a map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Limits {
     /// Size limit of the state, in bytes: keys, values, and [`ENTRY_OVERHEAD_BYTES`] for each key.
     pub state_bytes_max: u64,
@@ -66,6 +67,7 @@ impl Default for Limits {
 /// Nothing was changed, because the state would have grown past its limit. Delete something, or use a keyspace with
 /// more groups or a larger limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Full {
     /// Present size of the state, in bytes.
     pub state_bytes: u64,
@@ -84,6 +86,7 @@ impl Error for Full {}
 
 /// Sets a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Put<'a> {
     /// The key, which may be any bytes.
     #[serde(serialize_with = "whole")]
@@ -95,6 +98,7 @@ pub struct Put<'a> {
 
 /// The output of a `Put`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Written {
     /// The version of the new value.
     pub version: u64,
@@ -104,6 +108,7 @@ pub struct Written {
 
 /// Removes a key, and returns the version that it had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Delete<'a> {
     /// The key to remove.
     #[serde(serialize_with = "whole")]
@@ -112,6 +117,7 @@ pub struct Delete<'a> {
 
 /// Sets a key's value if the key has the expected version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct CompareAndSet<'a> {
     /// The key, which may be any bytes.
     #[serde(serialize_with = "whole")]
@@ -125,6 +131,7 @@ pub struct CompareAndSet<'a> {
 
 /// The output of a `CompareAndSet`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum Compared {
     /// The value was set.
     Set {
@@ -142,6 +149,7 @@ pub enum Compared {
 
 /// Removes a key if it has the expected version. Since version 2 of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct CompareAndDelete<'a> {
     /// The key to remove.
     #[serde(serialize_with = "whole")]
@@ -152,6 +160,7 @@ pub struct CompareAndDelete<'a> {
 
 /// The output of a `CompareAndDelete`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum ComparedDelete {
     /// The key had the expected version, and was removed.
     Deleted,
@@ -164,6 +173,7 @@ pub enum ComparedDelete {
 
 /// Asks for a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Get<'a> {
     /// The key to look up.
     #[serde(serialize_with = "whole")]
@@ -172,6 +182,7 @@ pub struct Get<'a> {
 
 /// A value and its version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Found<'a> {
     /// The serial number of the entry that wrote it.
     pub version: u64,
@@ -201,6 +212,7 @@ struct Spare {
 }
 
 operations! { Map {
+    described by crate::json;
     command 1 Put<'_>;
     command 2 Delete<'_>;
     command 3 CompareAndSet<'_>;
@@ -245,13 +257,13 @@ impl Map {
             });
         }
         self.state_bytes = state_bytes;
-        let versioned = Versioned {
-            version,
-            value: value.into(),
-        };
-        match known {
-            Some(known) => *known = versioned,
-            None => self.entries.insert(key.into(), versioned),
+        if let Some(known) = known {
+            known.version = version;
+            known.value.replace(value);
+        } else {
+            let value = value.into();
+            self.entries
+                .insert(key.into(), Versioned { version, value });
         }
         self.tell(key, Some(value), context);
         Ok(replaced)
@@ -330,6 +342,13 @@ impl Machine for Map {
 
     fn on_timer(&mut self, (_, session): TimerKey, context: &mut Context<Self>) {
         self.clear(session, context);
+    }
+
+    fn look_ahead(&self, upcoming: &Upcoming<'_, Self>) {
+        let keys = upcoming.of::<Put<'_>>().map(|put| Key::of(put.key));
+        for known in self.entries.prefetch(keys) {
+            shared::prefetch::<[u8]>(known.value.borrow());
+        }
     }
 
     fn fullness(&self) -> Option<Fullness> {

@@ -28,6 +28,17 @@ enum Place {
 const _: () = assert!(size_of::<SharedBytes>() == 24);
 
 impl SharedBytes {
+    /// Uses the same memory again if it has the right size, and no frozen state shares it.
+    pub(crate) fn replace(&mut self, new: &[u8]) {
+        if let Place::Elsewhere(shared) = &mut self.0
+            && shared.len() == new.len()
+            && let Some(own) = Arc::get_mut(shared)
+        {
+            return own.copy_from_slice(new);
+        }
+        *self = new.into();
+    }
+
     fn bytes(&self) -> &[u8] {
         match &self.0 {
             Place::Here { len, bytes } => &bytes[..usize::from(*len)],
@@ -142,6 +153,16 @@ impl<'de> Deserialize<'de> for SharedBytes {
 mod tests {
     use super::*;
     use alloc::vec::Vec;
+
+    #[test]
+    fn a_copy_keeps_its_bytes_when_they_are_replaced() {
+        let mut bytes = SharedBytes::from(&[1; 40][..]);
+        let frozen = bytes.clone();
+        for new in [&[2; 40][..], &[3; 40], &[4; 41], &[5]] {
+            bytes.replace(new);
+            assert_eq!((bytes.bytes(), frozen.bytes()), (new, &[1; 40][..]));
+        }
+    }
 
     #[test]
     fn bytes_come_back_and_are_in_order_wherever_they_stand() {

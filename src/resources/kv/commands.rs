@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// Why an operation changed nothing, or has no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Refused {
     /// The history before this revision is gone.
@@ -59,6 +60,7 @@ impl Error for Refused {}
 ///
 /// Branches are not nested but follow their [`Step::If`], so that no input can make a decoder recurse.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Txn<'a> {
     /// What it does, in order.
@@ -107,6 +109,7 @@ impl<'a> From<Step<'a>> for Txn<'a> {
 
 /// A part of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Step<'a> {
     /// Sets a key.
@@ -129,6 +132,7 @@ pub enum Step<'a> {
 
 /// The new value and lease of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Put<'a> {
     /// The key.
@@ -155,6 +159,7 @@ impl<'a> Put<'a> {
 
 /// A condition on each of some keys. If there is none, its numbers are taken to be 0, and no value matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Compare<'a> {
     /// The keys to look at.
@@ -181,6 +186,7 @@ impl<'a> Compare<'a> {
 
 /// A field of a [`Pair`](super::Pair), with what it is compared to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Field<'a> {
     /// The number of puts since the key was created.
@@ -197,6 +203,7 @@ pub enum Field<'a> {
 
 /// How a key's field stands to a given one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Relation {
     /// They are the same.
@@ -211,6 +218,7 @@ pub enum Relation {
 
 /// The output of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Committed {
     /// The revision of the store after it.
@@ -232,10 +240,12 @@ impl Committed {
 /// Keeps the first piece of an encoded [`Txn`] that is too large for one command. A session has one such piece, until
 /// its next `Stage` or [`Staged`], or its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Stage<'a>(#[serde(serialize_with = "whole")] pub &'a [u8]);
 
 /// Runs the transaction whose first piece was staged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Staged<'a>(
     /// The output of the [`Stage`].
     pub u64,
@@ -246,6 +256,7 @@ pub struct Staged<'a>(
 
 /// Creates a lease. It belongs to no session, and ends unless it is renewed in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Grant {
     /// Its id; 0 lets the machine draw one.
@@ -264,6 +275,7 @@ impl Grant {
 
 /// A lease, as [`Grant`] and [`Remaining`] tell of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Lease {
     /// The revision of the store.
@@ -278,14 +290,17 @@ pub struct Lease {
 
 /// Ends the lease with this id, and deletes its keys. Returns the revision of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Revoke(pub i64);
 
 /// Gives each of these leases its whole time again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Renew(pub Vec<i64>);
 
 /// The output of a [`Renew`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Renewed {
     /// The revision of the store.
@@ -296,16 +311,20 @@ pub struct Renewed {
 
 /// Tells how long the lease with this id has left. It is a command, because the time of a query can be old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Remaining(pub i64);
 
 /// Gives up the history before this revision. Returns the revision of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Compact(pub u64);
 
 /// Whether this session gets [`Moved`] from now on. Returns the revision of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Listen(pub bool);
 
 /// The store has reached this revision. [`Changes`](super::Changes) tells how, so a lost event does no harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Moved(pub u64);

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// Keys that follow each other in the order of their bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Keys<'a> {
     /// This key alone.
@@ -46,6 +47,7 @@ impl<'a> Keys<'a> {
 
 /// The place of a change in the history of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Position {
     /// The revision that made the change.

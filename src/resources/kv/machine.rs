@@ -6,7 +6,7 @@ use super::bounds::{
 };
 use super::commands::{
     Committed, Compact, Grant, Lease, Listen, Moved, Refused, Remaining, Renew, Renewed, Revoke,
-    Stage, Staged, Txn,
+    Stage, Staged, Step, Txn,
 };
 use super::history::{GRACE, History};
 use super::keys::Position;
@@ -17,7 +17,7 @@ use core::borrow::Borrow;
 use core::time::Duration;
 use margay_machine::{
     Apply, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
-    TimerKey, era_of, serial_at, shared,
+    TimerKey, Upcoming, era_of, serial_at, shared,
 };
 use serde::{Deserialize, Deserializer, Serialize, de};
 
@@ -40,6 +40,7 @@ const OUTPUT_BYTES: usize = 48;
 
 /// The options of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Limits {
     /// Size limit of keys, history and leases. A full store refuses puts and grants, and nothing else.
@@ -270,6 +271,16 @@ impl Machine for Kv {
             state.history.bump(limits.first_revision);
         }
         Self::restore(limits, state)
+    }
+
+    fn look_ahead(&self, upcoming: &Upcoming<'_, Self>) {
+        let steps = upcoming.of::<Txn<'_>>().flat_map(|txn| txn.steps);
+        self.state
+            .versions
+            .prefetch(steps.filter_map(|step| match step {
+                Step::Put(put) => Some(put.key),
+                Step::Delete(_) | Step::Read(_) | Step::If { .. } => None,
+            }));
     }
 
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {

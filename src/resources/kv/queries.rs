@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Which state a query reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum At {
     /// The newest.
@@ -20,6 +21,7 @@ pub enum At {
 
 /// Asks for keys and their values, in the order of the keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Range<'a> {
     /// The keys.
@@ -52,6 +54,7 @@ impl<'a> Range<'a> {
 
 /// The answer to a [`Range`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Page<'a> {
     /// The revision of the store, whichever was read.
@@ -70,6 +73,7 @@ pub struct Page<'a> {
 
 /// A key as a change has left it. After a deletion its version is 0, and it has only its key and position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Pair<'a> {
     /// The key.
@@ -92,6 +96,7 @@ pub struct Pair<'a> {
 
 /// Asks for the next piece of a long value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Value<'a> {
     /// The key.
@@ -118,6 +123,7 @@ impl<'a> Value<'a> {
 /// Asks for the changes of some keys, in the order in which they were made. Like [`At::Before`], it works for ten more
 /// seconds after a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Changes<'a> {
     /// The keys.
@@ -149,6 +155,7 @@ impl<'a> Changes<'a> {
 
 /// The answer to [`Changes`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ChangePage<'a> {
     /// The revision of the store.
@@ -162,6 +169,7 @@ pub struct ChangePage<'a> {
 
 /// A put or a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Change<'a> {
     /// The key after it.
@@ -174,14 +182,17 @@ pub struct Change<'a> {
 
 /// Asks which way a transaction would take now. It makes no change, and counts none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Check<'a>(#[serde(borrow)] pub Txn<'a>);
 
 /// Asks for the ids of leases, in ascending order from this one on. There are no more when the answer has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Leases(pub i64);
 
 /// Asks for the keys of a lease, in their order. There are no more when the answer has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Attached<'a>(
     /// The id of the lease.
     pub i64,
@@ -192,10 +203,12 @@ pub struct Attached<'a>(
 
 /// Asks how the store stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Status;
 
 /// The answer to [`Status`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Standing {
     /// Drawn when the store was first used. A restored store keeps it.

@@ -16,6 +16,7 @@ use core::borrow::Borrow;
 use margay_machine::{Answer, View, operations};
 
 operations! { Kv {
+    described by crate::json;
     command 1 Txn<'_>;
     command 2 Stage<'_>;
     command 3 Staged<'_>;

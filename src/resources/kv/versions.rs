@@ -103,6 +103,10 @@ impl Versions {
         self.live.get(Key::of(key))
     }
 
+    pub(super) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        let _ = self.live.prefetch(keys.map(Key::of));
+    }
+
     /// The living keys of a set, from `from` on.
     pub(super) fn living<'a: 'k, 'k>(
         &'a self,

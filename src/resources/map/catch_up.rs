@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 /// Asks for the keys with a prefix whose values were written after a version, in the order of their bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct ChangedAfter<'a> {
     /// The prefix. If it is empty, all keys match.
     #[serde(serialize_with = "whole")]
@@ -26,6 +27,7 @@ pub struct ChangedAfter<'a> {
 
 /// One page of changed keys. It looks at a bounded number of keys, so it may be empty although more follow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct ChangedPage<'a> {
     /// The entries, with their whole values.
     #[serde(borrow)]
@@ -47,10 +49,12 @@ impl<'a> ChangedPage<'a> {
 
 /// Like [`DeletedAfter`], but also reports the deletions of which the map remembers only the beginning of the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct DeletionsAfter<'a>(#[serde(borrow)] pub DeletedAfter<'a>);
 
 /// A deletion that a map remembers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Deletion<'a> {
     /// The version of the deletion.

@@ -14,6 +14,7 @@ pub(super) const TOLD_BYTES_MAX: usize = EVENT_BYTES_MAX - OVERHEAD_BYTES;
 
 /// A change of a key that a session watches. A session gets each change once, however many of its watches cover it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum Change {
     /// The key has a new value.
     Put {

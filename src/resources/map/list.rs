@@ -23,6 +23,7 @@ pub(super) const LISTED_OVERHEAD_BYTES: usize = 24;
 ///
 /// It changes nothing, so it did not need a new version of the machine. Nodes with an older binary refuse it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct List<'a> {
     /// The prefix. If it is empty, all keys match.
     #[serde(serialize_with = "whole")]
@@ -38,6 +39,7 @@ pub struct List<'a> {
 
 /// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Page<'a> {
     /// The entries, in the order of their keys.
     #[serde(borrow)]
@@ -48,6 +50,7 @@ pub struct Page<'a> {
 
 /// A key, with its version and its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Listed<'a> {
     /// The whole key, including the prefix.
     #[serde(serialize_with = "whole")]

@@ -32,6 +32,7 @@ pub const KEY_WATCHES_MAX: usize = 16_384;
 ///
 /// A session has a watch only once: one [`Unwatch`] ends it for all who share the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Watch<'a> {
     /// The key, or the prefix.
     #[serde(serialize_with = "whole")]
@@ -42,10 +43,12 @@ pub struct Watch<'a> {
 
 /// Ends a watch. Returns whether the session had it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Unwatch<'a>(#[serde(borrow)] pub Watch<'a>);
 
 /// Why a [`Watch`] was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum NotWatched {
     /// The key has more than [`WATCHED_BYTES_MAX`] bytes.
     TooLong,
@@ -78,6 +81,7 @@ impl core::error::Error for NotWatched {}
 /// The memory of a map begins with its first change or watch, not at version 0. It covers each version that the map has
 /// given out, until [`super::DELETED_BYTES_MAX`] is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct DeletedAfter<'a> {
     /// The keys.
     #[serde(borrow)]

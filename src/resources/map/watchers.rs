@@ -27,6 +27,7 @@ const CLEARED_AT_ONCE: usize = 16;
 
 /// Which keys a watch is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum Reach {
     /// This key alone.
     Key,

@@ -25,6 +25,7 @@ const FRAMING_BYTES: usize = 20;
 const ROOM_BYTES: usize = OUTPUT_BYTES_CEILING - FRAMING_BYTES;
 
 operations! { Queues {
+    described by crate::json;
     kept 1 Push<'_>;
     command 2 Take<'_>;
     command 3 Acknowledge;

@@ -31,6 +31,7 @@ const fn scaled(limit: usize) -> usize {
 
 /// The options of a keyspace with queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Limits {
     /// The largest item. Whatever this says, a push must fit into a command.
@@ -56,6 +57,7 @@ impl Default for Limits {
 
 /// Why a command has changed nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Refused {
     /// The name is empty, or has more than [`NAME_BYTES_MAX`] bytes.
@@ -109,6 +111,7 @@ impl core::error::Error for Refused {}
 /// Adds all of these items to a queue, or none. The first push creates the queue. Returns the id of the first item;
 /// the others have the next numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Push<'a> {
     /// The name of the queue.
@@ -134,6 +137,7 @@ impl<'a> Push<'a> {
 
 /// Leases the next items of a queue to the session: as many as are ready, are asked for, and fit into the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Take<'a> {
     /// The name of the queue.
@@ -164,6 +168,7 @@ impl<'a> Take<'a> {
 
 /// The output of a [`Take`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Taken {
     /// Names the lease. It is greater than the fences of all earlier takes of these items.
@@ -181,6 +186,7 @@ impl Taken {
 
 /// An item that was taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Item {
     /// Its number, the same at each take.
@@ -196,6 +202,7 @@ pub struct Item {
 
 /// Names an item under one lease. It is worthless when that lease has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Receipt {
     /// [`Taken::fence`].
@@ -214,6 +221,7 @@ impl Receipt {
 
 /// Removes leased items for good. Returns for each receipt whether its item was still under that lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Acknowledge {
     /// The items, of any leases.
@@ -231,6 +239,7 @@ impl Acknowledge {
 
 /// Returns leased items to their queue. The output is that of [`Acknowledge`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct GiveBack {
     /// The items, of any leases.
@@ -255,6 +264,7 @@ impl GiveBack {
 
 /// Gives a lease a new end. Returns whether it still had items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Extend {
     /// [`Taken::fence`].
@@ -273,6 +283,7 @@ impl Extend {
 
 /// Returns the items that have been dead longest to their queue, with no tries. `None` if there is no such queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Retry<'a> {
     /// The name of the queue.
@@ -291,6 +302,7 @@ impl<'a> Retry<'a> {
 
 /// The output of a [`Retry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Retried {
     /// The items that wait again.
@@ -302,6 +314,7 @@ pub struct Retried {
 /// Removes the waiting or the dead items of a queue. Leased ones stay. Returns their number; `None` if there is no such
 /// queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Purge<'a> {
     /// The name of the queue.
@@ -326,6 +339,7 @@ impl<'a> Purge<'a> {
 
 /// Removes a queue with all its items, and ends their leases. Returns their number; `None` if there is no such queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Delete<'a> {
     /// The name of the queue.
@@ -342,6 +356,7 @@ impl<'a> Delete<'a> {
 
 /// Asks for the bytes of a leased item; `None` if its lease has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Read {
     /// The item.
@@ -358,6 +373,7 @@ impl Read {
 
 /// The answer to a [`Read`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Content<'a> {
     /// What was pushed.
@@ -367,6 +383,7 @@ pub struct Content<'a> {
 
 /// Asks for the queues of a group, in the order of their names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct List<'a> {
     /// The least name.
@@ -385,6 +402,7 @@ impl<'a> List<'a> {
 
 /// How a queue stands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Summary {
     /// Its name.
@@ -403,6 +421,7 @@ pub struct Summary {
 
 /// The event for a session whose [`Take`] got nothing and waits. Another taker may still be faster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Ready {
     /// The name of the queue.

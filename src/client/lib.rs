@@ -44,7 +44,7 @@
 //! | a session that says how it stands, many commands at once, cancelling one | [`Session::open`], [`OwnSession`] |
 //! | reading at followers, and what another process has written | [`ReadAt`], [`Token`] |
 //! | following the keys of a `map` through outages | [`Keyspace::watch`], [`watch`] |
-//! | calls with plain bytes | [`tokio`], [`blocking`] |
+//! | calls with plain bytes | [`encoded`]; with sessions that you manage yourself, [`tokio`] and [`blocking`] |
 //! | thousands of sessions on one thread | [`Driver`] |
 //!
 //! # How it works
@@ -77,6 +77,7 @@ mod asynchronous;
 mod calls;
 pub mod clock;
 mod drivers;
+pub mod encoded;
 pub mod error;
 pub mod input;
 mod lock_state;

@@ -12,6 +12,7 @@ use crate::error::ClientError;
 use crate::error::{EventError, SubmitError};
 use core::time::Duration;
 use margay_machine::{Command, Machine, Query};
+use margay_types::OperationId;
 use margay_wire::client::{QueryLevel, Token};
 
 impl<M: Machine> Session<M> {
@@ -122,23 +123,35 @@ impl<M: Machine> Session<M> {
     async fn fate_with<C: Command<M>>(
         &self,
         command: &C,
-        mut wish: impl FnMut() -> Wish,
+        wish: impl FnMut() -> Wish,
     ) -> Fate<C::Output> {
+        let encoded = || {
+            let mut bytes = Vec::new();
+            command.encode(&mut bytes);
+            bytes
+        };
+        self.fate_of(C::OPERATION, encoded, wish).await.decoded()
+    }
+
+    pub(super) async fn fate_of(
+        &self,
+        operation: OperationId,
+        bytes: impl Fn() -> Vec<u8>,
+        mut wish: impl FnMut() -> Wish,
+    ) -> Fate {
         let until_ns = self.client.driver().deadline_ns();
         loop {
             let session = match self.open_until(until_ns).await {
                 Ok(session) => session,
                 Err(error) => return Fate::NotSent(error),
             };
-            let mut bytes = Vec::new();
-            command.encode(&mut bytes);
             let fate = session
                 .untyped()
-                .fate_in_turn(C::OPERATION, bytes, wish())
+                .fate_in_turn(operation, bytes(), wish())
                 .await;
             // The command was not sent, so another session may take it.
             if !fate.has_no_session() || until_ns <= now_ns() {
-                return fate.decoded();
+                return fate;
             }
             if let Err(error) = self.forget(&session).await {
                 return Fate::NotSent(error);

@@ -8,6 +8,7 @@
 
 mod calls;
 mod client;
+mod encoded;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/keyspace.rs"]
 mod keyspace;

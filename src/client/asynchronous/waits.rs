@@ -40,7 +40,7 @@ pub(super) async fn next_event<E: DecodeOwned>(
     events: &mut Events<E>,
     timeout: Duration,
 ) -> Result<E, EventError> {
-    events.until(timeout, |_| true).await
+    events.next_within(timeout).await
 }
 
 pub(super) async fn close<M: Machine>(session: OwnSession<M>) -> Result<(), ClientError> {

@@ -2,7 +2,7 @@
 
 use crate::calls::mailbox::{Mailbox, Reader, mailbox};
 use crate::calls::standing::Standing;
-use margay_types::SessionId;
+use margay_types::{Index, SessionId};
 use margay_wire::Refusal;
 use std::sync::Arc;
 
@@ -49,13 +49,13 @@ impl Audience {
         })
     }
 
-    pub(super) fn on_event(&mut self, number: u64, payload: &[u8]) {
+    pub(super) fn on_event(&mut self, (number, index): (u64, Index), payload: &[u8]) {
         self.last = number;
         self.mailboxes.retain(Mailbox::has_reader);
         let mut shared = None;
         for mailbox in &self.mailboxes {
             mailbox.put(
-                number,
+                (number, index),
                 Arc::clone(shared.get_or_insert_with(|| Arc::from(payload))),
             );
             if self.first.is_some() {

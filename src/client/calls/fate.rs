@@ -96,11 +96,16 @@ impl Fate {
 
     /// Decodes the output. If that fails, the output is gone.
     pub(crate) fn decoded<O: DecodeOwned>(self) -> Fate<O> {
+        self.then(|reply| match O::decode(&reply.bytes) {
+            Ok(output) => Fate::Done(output),
+            Err(error) => Fate::OutputGone(ClientError::BadAnswer(error.to_string())),
+        })
+    }
+
+    /// The same fate, unless there is a reply: then what `next` makes of that.
+    pub(crate) fn then<O>(self, next: impl FnOnce(Reply) -> Fate<O>) -> Fate<O> {
         match self {
-            Self::Done(reply) => match O::decode(&reply.bytes) {
-                Ok(output) => Fate::Done(output),
-                Err(error) => Fate::OutputGone(ClientError::BadAnswer(error.to_string())),
-            },
+            Self::Done(reply) => next(reply),
             Self::NotSent(error) => Fate::NotSent(error),
             Self::Refused(error) => Fate::Refused(error),
             Self::OutputGone(error) => Fate::OutputGone(error),

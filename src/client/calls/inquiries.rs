@@ -4,6 +4,7 @@
 use crate::calls::answer::{Answer, Awaited, pair};
 use crate::calls::fate::{Fate, Reply};
 use crate::calls::request::{Request, Result};
+use crate::encoded::MachineNames;
 use crate::error::{ClientError, TokenError, other_machine};
 use crate::strategy::ReadAt;
 use margay_machine::Machine;
@@ -123,6 +124,25 @@ pub(crate) async fn slots_of<M: Machine>(
         true => Err(other_machine(name, &keyspace.machine)),
         false => Ok(slots),
     }
+}
+
+/// The slots of a keyspace, and which machine it runs.
+pub(crate) async fn machine_of(
+    post: &impl Post,
+    known: &SlotMap,
+    name: &str,
+) -> Result<(Slots, MachineNames)> {
+    let missing = || ClientError::NoKeyspace(name.to_owned());
+    let keyspace = known.map.keyspace(name).ok_or_else(missing)?;
+    let slots = known.slots_of(name).ok_or_else(missing)?;
+    let group = *keyspace.groups.first().ok_or_else(missing)?;
+    let registered = keyspace.machine.clone();
+    let own = match identify(post, &[(group, Index::ZERO)]).await?.remove(0) {
+        // The nodes are too old to tell, so the name is all there is.
+        Err(ClientError::Refused(Refusal::VersionRefused)) => Some(registered.clone()),
+        reply => identity_of(&reply?)?.machine.map(str::to_owned),
+    };
+    Ok((slots, MachineNames { registered, own }))
 }
 
 impl Stamps {

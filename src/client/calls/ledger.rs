@@ -353,11 +353,11 @@ impl Ledger {
             Completion::Event {
                 session,
                 number,
+                index,
                 payload,
-                ..
             } => {
                 if let Some(audience) = self.audience(session) {
-                    audience.on_event(number, payload);
+                    audience.on_event((number, index), payload);
                 }
             }
         }

@@ -5,7 +5,7 @@ use crate::calls::standing::{SessionState, Standing};
 use crate::error::{EventError, EventsLost};
 use core::task::{Context, Poll, Waker};
 use margay_machine::DecodeOwned;
-use margay_types::SessionId;
+use margay_types::{Index, SessionId};
 use margay_wire::Refusal;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,8 +19,8 @@ const EVENTS_PER_POLL: usize = 32;
 /// The state that both sides share.
 #[derive(Debug, Default)]
 struct Unread {
-    /// With their numbers.
-    events: VecDeque<(u64, Arc<[u8]>)>,
+    /// With their numbers, and the indexes of their entries.
+    events: VecDeque<(u64, Index, Arc<[u8]>)>,
     bytes: usize,
     /// Why no more events come.
     end: Option<Refusal>,
@@ -78,7 +78,7 @@ impl Unread {
     }
 
     fn pop(&mut self) -> Arc<[u8]> {
-        let (_, payload) = self.events.pop_front().unwrap_or_default();
+        let (_, _, payload) = self.events.pop_front().unwrap_or_default();
         self.bytes -= OVERHEAD_BYTES + payload.len();
         payload
     }
@@ -89,10 +89,10 @@ impl Mailbox {
         Arc::strong_count(&self.0) > 1
     }
 
-    pub(crate) fn put(&self, number: u64, payload: Arc<[u8]>) {
+    pub(crate) fn put(&self, (number, index): (u64, Index), payload: Arc<[u8]>) {
         self.change(|unread| {
             unread.bytes += OVERHEAD_BYTES + payload.len();
-            unread.events.push_back((number, payload));
+            unread.events.push_back((number, index, payload));
             unread.trim(UNREAD_EVENT_BYTES_MAX);
         });
     }
@@ -127,6 +127,11 @@ impl Drop for Mailbox {
 }
 
 impl Reader {
+    #[cfg(feature = "tokio")]
+    pub(crate) fn unread_index(&self) -> Option<Index> {
+        look(&self.unread).events.front().map(|it| it.1)
+    }
+
     /// The next event. The end of the session is reported once, and then there is `None`.
     pub(crate) fn poll_next<E: DecodeOwned>(
         &mut self,
@@ -147,7 +152,7 @@ impl Reader {
                 false => EventError::Resumed,
             })));
         }
-        let Some(&(number, _)) = unread.events.front() else {
+        let Some(&(number, ..)) = unread.events.front() else {
             let Some(why) = unread.end else {
                 unread.waker = Some(context.waker().clone());
                 return Poll::Pending;
@@ -199,7 +204,7 @@ mod tests {
         let (mailbox, mut reader) = mailbox(SessionId::new(1), 10, None);
         let mut payload = Vec::new();
         "x".repeat((1 << 20) - 100).encode(&mut payload);
-        (11..=30).for_each(|number| mailbox.put(number, payload[..].into()));
+        (11..=30).for_each(|number| mailbox.put((number, Index::ZERO), payload[..].into()));
         mailbox.end(Refusal::SessionExpired);
         drop(mailbox);
         let mut next = || reader.poll_next::<String>(&Context::from_waker(Waker::noop()));

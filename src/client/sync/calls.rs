@@ -4,7 +4,7 @@ use super::session::Session;
 use crate::calls::answer::wait;
 use crate::calls::answered::Answered;
 use crate::calls::fate::Fate;
-use crate::calls::fate::{Delivered, loose_output};
+use crate::calls::fate::{Delivered, Reply, loose_output};
 use crate::calls::request::Request;
 use crate::calls::request::Wish;
 use crate::clock::now_ns;
@@ -14,6 +14,7 @@ use crate::error::{EventError, SubmitError};
 use crate::protocol::SessionKey;
 use core::time::Duration;
 use margay_machine::{Command, Machine, Query};
+use margay_types::OperationId;
 use margay_wire::client::{QueryLevel, Token};
 
 impl<M: Machine> Session<M> {
@@ -115,13 +116,18 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    fn fate_with<C: Command<M>>(
-        &self,
-        command: &C,
-        mut wish: impl FnMut() -> Wish,
-    ) -> Fate<C::Output> {
+    fn fate_with<C: Command<M>>(&self, command: &C, wish: impl FnMut() -> Wish) -> Fate<C::Output> {
         let mut bytes = Vec::new();
         command.encode(&mut bytes);
+        self.fate_of(C::OPERATION, &bytes, wish).decoded()
+    }
+
+    pub(super) fn fate_of(
+        &self,
+        operation: OperationId,
+        bytes: &[u8],
+        mut wish: impl FnMut() -> Wish,
+    ) -> Fate {
         let until_ns = self.client.driver().deadline_ns();
         let Some(_turn) = self.client.shared().turns.wait(bytes.len(), until_ns) else {
             return Fate::NotSent(ClientError::TimedOut);
@@ -132,13 +138,14 @@ impl<M: Machine> Session<M> {
                 Err(error) => return Fate::NotSent(error),
             };
             let driver = self.client.driver().until(until_ns);
-            let call = driver.post_command((C::OPERATION, &bytes), wish(), |command| {
-                Request::Submit { session, command }
+            let call = driver.post_command((operation, bytes), wish(), |command| Request::Submit {
+                session,
+                command,
             });
             let fate = call.map_or_else(Fate::NotSent, |mut call| call.wait(Duration::MAX));
             // The command was not sent, so another session may take it.
             if !fate.has_no_session() || until_ns <= now_ns() {
-                return fate.decoded();
+                return fate;
             }
             if let Err(error) = self.forget(session) {
                 return Fate::NotSent(error);
@@ -185,12 +192,22 @@ impl<M: Machine> Session<M> {
     ) -> Result<Answered<M, Q>, ClientError> {
         let mut bytes = Vec::new();
         query.encode(&mut bytes);
+        self.reply_in(None, (Q::OPERATION, level), &bytes)
+            .map(Answered::new)
+    }
+
+    pub(super) fn reply_in(
+        &self,
+        session: Option<SessionKey>,
+        (operation, level): (OperationId, QueryLevel),
+        bytes: &[u8],
+    ) -> Result<Reply, ClientError> {
         let until_ns = self.client.driver().deadline_ns();
         let turn = self.client.shared().turns.wait(bytes.len(), until_ns);
         let _turn = turn.ok_or(ClientError::TimedOut)?;
         let driver = self.client.driver().until(until_ns);
-        let fate = driver.query_fate((self.group, None), Q::OPERATION, level, &bytes);
-        fate.into_result().map(Answered::new)
+        let fate = driver.query_fate((self.group, session), operation, level, bytes);
+        fate.into_result()
     }
 
     /// A token of all that this client has seen of the group, including the commands that have completed. Give it to

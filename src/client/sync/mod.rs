@@ -21,6 +21,7 @@
 
 mod calls;
 mod client;
+mod encoded;
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
 mod lock;

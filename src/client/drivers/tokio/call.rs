@@ -32,7 +32,7 @@ impl Call {
     }
 
     /// A call that was refused before it reached the task.
-    pub(super) fn refused(error: ClientError) -> Self {
+    pub(crate) fn refused(error: ClientError) -> Self {
         let (_, call) = Self::new(error);
         call
     }

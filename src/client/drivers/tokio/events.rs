@@ -9,7 +9,7 @@ use core::task::{Context, Poll};
 use core::time::Duration;
 use futures_core::Stream;
 use margay_machine::DecodeOwned;
-use margay_types::SessionId;
+use margay_types::{Index, SessionId};
 
 /// The events of one session, each once and in order, whatever connections break and leaders change. It is a
 /// [`Stream`].
@@ -39,6 +39,13 @@ impl<E: DecodeOwned> Events<E> {
         self.reader.session
     }
 
+    /// The index of the entry that published the oldest unread event, if there is one. An answer with this index or a
+    /// greater one reflects that event.
+    #[must_use]
+    pub fn unread_index(&self) -> Option<Index> {
+        self.reader.unread_index()
+    }
+
     /// Passes over events until `is_wanted` accepts one, for at most `timeout`.
     ///
     /// # Errors
@@ -51,6 +58,14 @@ impl<E: DecodeOwned> Events<E> {
         let event = poll_fn(|context| self.reader.poll_until(context, &mut is_wanted));
         let event = ::tokio::time::timeout(timeout, event).await;
         event.map_err(|_| EventError::TimedOut)?
+    }
+
+    /// Waits for the next event, for at most `timeout`.
+    ///
+    /// # Errors
+    /// See [`EventError`].
+    pub async fn next_within(&mut self, timeout: Duration) -> Result<E, EventError> {
+        self.until(timeout, |_| true).await
     }
 
     /// Waits for the next event. Dropping the future loses none.

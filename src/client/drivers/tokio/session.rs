@@ -109,14 +109,23 @@ impl Session {
         let Some(_turn) = self.turns.wait(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
-        let (request, call) = match self.command(deadline_ns, operation, bytes, wish) {
-            Ok(command) => command,
-            Err(error) => return Fate::NotSent(error),
-        };
-        match self.client.post_in_turn(request).await {
-            Ok(()) => call.fate().await,
+        match self.post_in_turn(deadline_ns, operation, bytes, wish).await {
+            Ok(call) => call.fate().await,
             Err(error) => Fate::NotSent(error),
         }
+    }
+
+    /// Submits a command as soon as there is room in the queue.
+    pub(crate) async fn post_in_turn(
+        &self,
+        deadline_ns: u64,
+        operation: OperationId,
+        bytes: Vec<u8>,
+        wish: Wish,
+    ) -> Result<Call, ClientError> {
+        let (request, call) = self.command(deadline_ns, operation, bytes, wish)?;
+        self.client.post_in_turn(request).await?;
+        Ok(call)
     }
 
     /// How the session stands, if the program has it as its own.

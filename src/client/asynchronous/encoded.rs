@@ -1,0 +1,89 @@
+//! The asynchronous calls with encoded operations: see [`crate::encoded`].
+
+use super::client::Client;
+use super::keyspace::Keyspace;
+use super::own_session::OwnSession;
+use super::session::Session;
+use crate::calls::fate::{Delivered, Fate, Reply};
+use crate::calls::inquiries::machine_of;
+use crate::calls::standing::SessionState;
+use crate::drivers::tokio::Call;
+use crate::encoded::{AnyMachine, MachineNames, Until, delivered};
+use crate::error::ClientError;
+use margay_types::OperationId;
+use margay_wire::client::QueryLevel;
+
+impl Client {
+    /// Finds a keyspace, whichever machine it runs.
+    ///
+    /// # Errors
+    /// See [`Self::keyspace`].
+    pub async fn any_keyspace(
+        &self,
+        name: &str,
+    ) -> Result<(Keyspace<AnyMachine>, MachineNames), ClientError> {
+        let known = self.driver().slot_map(name).await?;
+        let (slots, names) = machine_of(self.driver(), &known, name).await?;
+        Ok((Keyspace::new(self.clone(), slots), names))
+    }
+}
+
+impl Session<AnyMachine> {
+    /// Runs a command, like [`Self::fate`].
+    pub async fn call_encoded(
+        &self,
+        operation: OperationId,
+        bytes: &[u8],
+        until: Until,
+    ) -> Fate<Delivered<Reply>> {
+        let mut receipt = None;
+        let fate = self.fate_of(operation, || bytes.to_vec(), || until.wish(&mut receipt));
+        let fate = fate.await;
+        delivered(fate, receipt)
+    }
+
+    /// Asks a query: like [`Self::ask`] in an [`OwnSession`], and otherwise like [`Self::read`].
+    ///
+    /// # Errors
+    /// See those.
+    pub async fn read_encoded(
+        &self,
+        operation: OperationId,
+        bytes: Vec<u8>,
+        level: QueryLevel,
+    ) -> Result<Reply, ClientError> {
+        let place = (self.group, self.own.as_ref().map(|it| it.session.key()));
+        let driver = self.client.driver();
+        let fate = driver.query_in_turn(place, (operation, level), bytes).await;
+        fate.into_result()
+    }
+}
+
+impl OwnSession<AnyMachine> {
+    /// Gives a command its place in the order, like [`Self::submit`], but waits for room in the client's queue. The
+    /// future that it returns has the last word on the command, which is never `UnderWay`.
+    pub async fn submit_encoded(
+        &self,
+        operation: OperationId,
+        bytes: Vec<u8>,
+        until: Until,
+    ) -> impl Future<Output = Fate<Delivered<Reply>>> + Send + use<> {
+        let (mut receipt, deadline_ns) = (None, self.client.driver().deadline_ns());
+        let mut call = match self.state() {
+            SessionState::Ended(why) => Call::refused(ClientError::Refused(why)),
+            SessionState::Open | SessionState::Suspended => {
+                let (session, wish) = (&self.own.session, until.wish(&mut receipt));
+                let posted = session.post_in_turn(deadline_ns, operation, bytes, wish);
+                posted.await.unwrap_or_else(Call::refused)
+            }
+        };
+        async move {
+            loop {
+                let fate = call.next_fate().await;
+                if !matches!(fate, Fate::UnderWay(_)) {
+                    return delivered(fate, receipt);
+                }
+            }
+        }
+    }
+}

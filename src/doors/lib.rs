@@ -1,3 +1,7 @@
-//! Doors serve the protocol of another system. Each is a client of Margay, and stores nothing.
+//! Doors serve other protocols than Margay's own. Each is a client of Margay, and stores nothing.
 
+#[cfg(feature = "etcd")]
 pub mod etcd;
+pub mod gateway;
+mod listening;
+mod tls;

@@ -63,10 +63,3 @@ pub(super) const CATCH_UPS_MAX: usize = 2;
 
 /// A store that has not answered for this long counts as having no leader.
 pub(super) const LEADERLESS: Duration = Duration::from_secs(3);
-
-/// The time for a handshake of TLS. Then its connection is closed, and its place is free.
-pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
-
-/// After a refused handshake is logged, others are only counted for this time. Connections look as often whether their
-/// authority is still trusted.
-pub(super) const REFUSALS_PAUSE: Duration = Duration::from_secs(2);

@@ -22,7 +22,6 @@ mod room;
 mod routes;
 mod server;
 mod store;
-mod tls;
 mod txn;
 mod validation;
 mod watch;

@@ -7,7 +7,8 @@ use super::limits::{
 use super::protocol::Lenient;
 use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
-use super::tls::Handshakes;
+use crate::listening::{self, PAUSE, new_runtime, new_thread};
+use crate::tls::Handshakes;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -18,16 +19,12 @@ use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
-use std::{fmt, io, thread};
+use std::{fmt, io};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::runtime::{self, Handle, Runtime};
-use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::{sleep, timeout};
-
-/// The pause between two looks at whether to stop, and after an accept that failed.
-const PAUSE: Duration = Duration::from_millis(100);
+use tokio::runtime::Runtime;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
 
 /// A door that has found its keyspace.
 pub struct Door {
@@ -70,16 +67,7 @@ impl Door {
         listener.set_nonblocking(true)?;
         // One change can be due to thousands of watchers. On a thread of their own, they hold up no request or renewal.
         let (handle, _watching) = new_thread("watches")?;
-        let (handshakes, _shaking) = match self.store.settings.tls.clone() {
-            Some(store) => {
-                let (thread, running) = new_thread("handshakes")?;
-                (
-                    Some(Arc::new(Handshakes::new(store, thread))),
-                    Some(running),
-                )
-            }
-            None => (None, None),
-        };
+        let handshakes = Handshakes::start(self.store.settings.tls.clone(), &["h2", "http/1.1"])?;
         let (renewals, waiting) = mpsc::channel(8 * RENEWALS_MAX);
         let routes = Arc::new(Routes::new(self.store, renewals, handle.clone()));
         self.runtime.block_on(async {
@@ -105,20 +93,6 @@ impl Door {
     }
 }
 
-fn new_runtime() -> io::Result<Runtime> {
-    let mut builder = runtime::Builder::new_current_thread();
-    builder.enable_all().max_blocking_threads(2).build()
-}
-
-/// A thread for tasks. It ends when the sender is dropped.
-fn new_thread(name: &str) -> io::Result<(Handle, oneshot::Sender<()>)> {
-    let (runtime, (running, ended)) = (new_runtime()?, oneshot::channel());
-    let handle = runtime.handle().clone();
-    let builder = thread::Builder::new().name(name.to_owned());
-    builder.spawn(move || runtime.block_on(ended))?;
-    Ok((handle, running))
-}
-
 async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, routes: Arc<Routes>) {
     let mut builder = Builder::new(TokioExecutor::new());
     builder
@@ -140,47 +114,35 @@ async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, rout
         .initial_connection_window_size(window_bytes)
         .auto_date_header(false);
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut has_failed = false;
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
-        match listener.accept().await {
-            Ok((socket, _)) => {
-                has_failed = false;
-                let (builder, routes) = (builder.clone(), Arc::clone(&routes));
-                let handshakes = handshakes.clone();
-                tokio::spawn(async move {
-                    Box::pin(greet(&builder, socket, handshakes, routes)).await;
-                    drop(place);
-                });
-            }
-            Err(error) => {
-                if !std::mem::replace(&mut has_failed, true) {
-                    tracing::warn!(%error, "cannot accept a connection");
-                }
-                sleep(PAUSE).await;
-            }
-        }
-    }
+    let greet = |socket| {
+        greet(
+            builder.clone(),
+            socket,
+            handshakes.clone(),
+            Arc::clone(&routes),
+        )
+    };
+    listening::accept(listener, places, greet).await;
 }
 
 async fn greet(
-    builder: &Builder<TokioExecutor>,
+    builder: Builder<TokioExecutor>,
     socket: TcpStream,
     handshakes: Option<Arc<Handshakes>>,
     routes: Arc<Routes>,
 ) -> Option<()> {
-    let _ = socket.set_nodelay(true);
     let own_address = socket.local_addr().ok()?;
     // Neither protocol times a connection before it is known which one it speaks.
     let Some(handshakes) = handshakes else {
         timeout(IDLE, socket.peek(&mut [0])).await.ok()?.ok()?;
-        converse(builder, (socket, own_address), routes).await;
+        converse(&builder, (socket, own_address), routes).await;
         return Some(());
     };
     let (mut stream, epoch) = handshakes.accept(socket).await?;
     let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
     timeout(IDLE, first).await.ok()?.ok()?;
     tokio::select! {
-        () = converse(builder, (stream, own_address), routes) => Some(()),
+        () = converse(&builder, (stream, own_address), routes) => Some(()),
         () = handshakes.distrust(epoch) => None,
     }
 }

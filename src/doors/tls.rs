@@ -1,36 +1,57 @@
-//! TLS towards the clients of etcd.
+//! TLS towards the clients of a door.
 
-use super::limits::{HANDSHAKE_TIME, REFUSALS_PAUSE};
+use crate::listening::new_thread;
 use margay_tls::{ClientCertificates, Failure, Store};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+/// The time for a handshake of TLS. Then its connection is closed, and its place is free.
+const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+
+/// After a refused handshake is logged, others are only counted for this time. Connections look as often whether their
+/// authority is still trusted.
+const REFUSALS_PAUSE: Duration = Duration::from_secs(2);
+
 /// Does handshakes on a thread of their own, so that they hold up no request or renewal.
-pub(super) struct Handshakes {
+pub(crate) struct Handshakes {
     store: Arc<Store>,
+    protocols: &'static [&'static str],
     thread: Handle,
+    _running: oneshot::Sender<()>,
     /// The number of refusals since the pause after a line of the log began.
     refused: Arc<AtomicU64>,
 }
 
 impl Handshakes {
-    pub(super) fn new(store: Arc<Store>, thread: Handle) -> Self {
-        Self {
+    /// Starts the thread, if there are certificates.
+    pub(crate) fn start(
+        store: Option<Arc<Store>>,
+        protocols: &'static [&'static str],
+    ) -> std::io::Result<Option<Arc<Self>>> {
+        let Some(store) = store else {
+            return Ok(None);
+        };
+        let (thread, running) = new_thread("handshakes")?;
+        Ok(Some(Arc::new(Self {
             store,
+            protocols,
             thread,
+            _running: running,
             refused: Arc::default(),
-        }
+        })))
     }
 
     /// Returns the connection with the epoch of its credentials. Clients need certificates if there are authorities.
-    pub(super) async fn accept(&self, socket: TcpStream) -> Option<(TlsStream<TcpStream>, u64)> {
+    pub(crate) async fn accept(&self, socket: TcpStream) -> Option<(TlsStream<TcpStream>, u64)> {
         let (credentials, client) = (self.store.current(), socket.peer_addr().ok()?);
-        let server = credentials.server(ClientCertificates::Required, &["h2", "http/1.1"]);
+        let server = credentials.server(ClientCertificates::Required, self.protocols);
         let accept = TlsAcceptor::from(server).accept(socket);
         let task = self.thread.spawn(timeout(HANDSHAKE_TIME, accept));
         let error = match task.await.ok()?.ok()? {
@@ -53,7 +74,7 @@ impl Handshakes {
     }
 
     /// Ends when an authority of this epoch is trusted no more.
-    pub(super) async fn distrust(&self, epoch: u64) {
+    pub(crate) async fn distrust(&self, epoch: u64) {
         while self.store.current().epoch() == epoch {
             sleep(REFUSALS_PAUSE).await;
         }

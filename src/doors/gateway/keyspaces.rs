@@ -1,0 +1,138 @@
+//! Finds the keyspaces that requests name, each with the description of its machine.
+
+use super::outcome::{Cause, Failure};
+use super::request::Parameters;
+use margay_client::encoded::{AnyMachine, MachineNames};
+use margay_client::{Client, ClientError, Keyspace, Refusal, Session};
+use margay_json::{Catalog, Description, Mistake};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub(super) struct Keyspaces {
+    pub(super) client: Client,
+    catalog: Catalog,
+    known: Mutex<BTreeMap<String, Arc<Found>>>,
+    /// Making one takes longer than a request.
+    descriptions: Mutex<BTreeMap<MachineNames, Arc<Description>>>,
+}
+
+/// A keyspace that the gateway can serve.
+pub(super) struct Found {
+    pub(super) machine: String,
+    pub(super) description: Arc<Description>,
+    pub(super) is_spread: bool,
+    keyspace: Keyspace<AnyMachine>,
+}
+
+fn look<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Keyspaces {
+    pub(super) fn new(client: Client, catalog: Catalog) -> Self {
+        Self {
+            client,
+            catalog,
+            known: Mutex::default(),
+            descriptions: Mutex::default(),
+        }
+    }
+
+    /// Runs `work` for a keyspace. Its name may belong to a new keyspace by now, even one of another machine. So after
+    /// a refusal that may come from that, the keyspace is looked up anew, and `work` runs again if it has changed.
+    pub(super) async fn with<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        name: &str,
+        work: impl Fn(Arc<Found>) -> F,
+    ) -> Result<T, Failure> {
+        let known = look(&self.known).get(name).cloned();
+        let Some(known) = known else {
+            return work(Box::pin(self.find(name)).await?).await;
+        };
+        let failure = match work(Arc::clone(&known)).await {
+            Err(failure) if matches!(failure.cause, Cause::NotFound | Cause::BadInput) => failure,
+            outcome => return outcome,
+        };
+        match Box::pin(self.find(name)).await {
+            Ok(found) if !found.is(&known) => Box::pin(work(found)).await,
+            Err(gone) if gone.cause == Cause::NotFound => Err(gone),
+            Ok(_) | Err(_) => Err(failure),
+        }
+    }
+
+    /// Asks the cluster for a keyspace.
+    pub(super) async fn find(&self, name: &str) -> Result<Arc<Found>, Failure> {
+        let found = self.ask(name).await;
+        match &found {
+            Ok(found) => _ = look(&self.known).insert(name.to_owned(), Arc::clone(found)),
+            Err(failure) if failure.cause == Cause::NotFound => _ = look(&self.known).remove(name),
+            Err(_) => {}
+        }
+        found
+    }
+
+    async fn ask(&self, name: &str) -> Result<Arc<Found>, Failure> {
+        let found = match self.client.any_keyspace(name).await {
+            // The client's map was older than a deletion. Now it knows better.
+            Err(ClientError::Refused(Refusal::NotFound)) => self.client.any_keyspace(name).await,
+            found => found,
+        };
+        let (keyspace, names) = found?;
+        let machine = names.registered.clone();
+        let known = look(&self.descriptions).get(&names).cloned();
+        let find = || {
+            self.catalog
+                .find(&machine, names.own.as_deref())
+                .map(Arc::new)
+        };
+        let description = known.map_or_else(find, Ok);
+        let description = description.map_err(|reason| Cause::NotFound.because(reason))?;
+        look(&self.descriptions).insert(names, Arc::clone(&description));
+        let is_spread = keyspace.sessions().count() > 1;
+        Ok(Arc::new(Found {
+            machine,
+            description,
+            is_spread,
+            keyspace,
+        }))
+    }
+}
+
+impl Found {
+    /// The shared session of the group that the request names, or that has its key.
+    pub(super) fn session(&self, request: &Parameters) -> Result<Session<AnyMachine>, Mistake> {
+        let groups = || self.groups().join(", ");
+        match (request.key.as_deref(), &request.group) {
+            (None, None) if self.is_spread => {
+                let reason = format!(
+                    "the keyspace is spread, so the URL needs ?key=, or ?group= with one of {}",
+                    groups()
+                );
+                Err(Mistake::new(reason).in_field("key"))
+            }
+            (key, None) => Ok(self.keyspace.of(key.unwrap_or_default())),
+            (None, Some(group)) => {
+                let found = self
+                    .keyspace
+                    .sessions()
+                    .find(|it| it.group().to_string() == *group);
+                let reason = || format!("the groups with keys are {}", groups());
+                found.ok_or_else(|| Mistake::new(reason()).in_field("group"))
+            }
+            (Some(_), Some(_)) => Err(Mistake::new("give either this or `key`").in_field("group")),
+        }
+    }
+
+    /// The numbers of the groups that have keys.
+    pub(super) fn groups(&self) -> Vec<String> {
+        self.keyspace
+            .sessions()
+            .map(|it| it.group().to_string())
+            .collect()
+    }
+
+    /// The numbers of groups are never used again.
+    fn is(&self, other: &Self) -> bool {
+        self.keyspace.of([]).group() == other.keyspace.of([]).group()
+    }
+}

@@ -1,0 +1,23 @@
+//! Described machines as JSON over HTTP and WebSockets, for programs in any language.
+//!
+//! ```text
+//!   server ── routes ──┬── POST ───────────┬── request ── keyspaces ── one client
+//!                      ├── socket: a session ┘      │
+//!                      └── openapi               outcome: applied, refused or unknown
+//! ```
+//!
+//! One thread does everything but the handshakes of TLS. Several gateways can serve one cluster.
+
+mod keyspaces;
+mod limits;
+mod openapi;
+mod outcome;
+mod request;
+mod routes;
+mod server;
+mod settings;
+mod socket;
+mod unanswered;
+
+pub use server::Gateway;
+pub use settings::Settings;

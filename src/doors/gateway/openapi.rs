@@ -1,0 +1,239 @@
+//! `/openapi.json`: each operation of each keyspace that the gateway can serve now.
+
+use super::keyspaces::{Found, Keyspaces};
+use super::outcome::{Cause, Failure, status_of};
+use super::request::{COMMAND_LEVELS, QUERY_LEVELS};
+use futures_util::future::join_all;
+use margay_json::{Kind, Operation};
+use serde_json::{Map, Value, json};
+
+/// Keyspaces that are looked up at the same time.
+const AT_ONCE: usize = 64;
+
+const SESSION: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
+                       messages that come back are in `x-messages`.";
+
+pub(super) async fn document(keyspaces: &Keyspaces) -> Result<Value, Failure> {
+    let map = keyspaces.client.driver().refresh_map().await?;
+    let (mut paths, mut schemas) = (Map::new(), Map::new());
+    let mut unavailable = Vec::new();
+    for some in map.keyspaces.chunks(AT_ONCE) {
+        let all = join_all(some.iter().map(|it| keyspaces.find(&it.name))).await;
+        for (keyspace, found) in some.iter().zip(all) {
+            let found = match found {
+                Err(it) if matches!(it.cause, Cause::NotFound | Cause::Forbidden) => continue,
+                Err(_) => {
+                    unavailable.push(&keyspace.name);
+                    continue;
+                }
+                Ok(found) => found,
+            };
+            paths.extend(paths_of(&keyspace.name, &found));
+            for (name, schema) in found.description.definitions() {
+                let (name, mut schema) =
+                    (format!("{}.{name}", found.machine), moved(schema, &found));
+                name_variants(&name, &mut schema, &mut schemas);
+                schemas.insert(name, schema);
+            }
+        }
+    }
+    let connected = json!({"type": "object", "properties": {"status": {"const": "connected"}}});
+    let mut health = refusals(|cause| matches!(cause, Cause::Forbidden | Cause::Unavailable));
+    health["200"] = response("The gateway is connected to a node.", &connected);
+    paths.insert(
+        "/health".to_owned(),
+        json!({"get": {"operationId": "health", "responses": health}}),
+    );
+    let responses = Cause::ALL.map(|it| (it.facts().1, response(it.facts().2, &failure(it))));
+    Ok(json!({
+        "openapi": "3.1.0",
+        "info": {"title": "Margay gateway", "version": "1"},
+        "paths": paths,
+        "x-unavailable-keyspaces": unavailable,
+        "components": {"schemas": schemas, "responses": Value::from_iter(responses)},
+    }))
+}
+
+fn paths_of(keyspace: &str, found: &Found) -> Vec<(String, Value)> {
+    let operations = found.description.operations().iter();
+    let calls = operations.map(|operation| {
+        let kinds = match operation.kind() == Kind::Command {
+            true => "commands",
+            false => "queries",
+        };
+        let path = format!("/v1/{keyspace}/{kinds}/{}", operation.name());
+        (path, json!({"post": call(keyspace, found, operation)}))
+    });
+    let session = (
+        format!("/v1/{keyspace}/session"),
+        json!({"get": session(keyspace, found)}),
+    );
+    calls.chain([session]).collect()
+}
+
+fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
+    let (kind, input) = (
+        operation.kind(),
+        found.description.resolve(operation.input()),
+    );
+    let is_command = kind == Kind::Command;
+    let levels = match is_command {
+        true => COMMAND_LEVELS.map(|it| it.0).to_vec(),
+        false => QUERY_LEVELS.map(|it| it.0).to_vec(),
+    };
+    let level = json!({"type": "string", "enum": levels, "default": levels[0]});
+    let mut parameters = places(found);
+    parameters.push(json!({"name": "level", "in": "query", "schema": level}));
+    if !is_command {
+        let about = "The token of an earlier answer, which this answer must reflect.";
+        let schema = json!({"type": "string"});
+        parameters
+            .push(json!({"name": "token", "in": "query", "description": about, "schema": schema}));
+    }
+    let mut responses = refusals(|it| is_command || it.status() == "refused");
+    let done = json!({
+        "type": "object",
+        "required": ["status", "output"],
+        "properties": {
+            "status": {"const": status_of(kind)},
+            "output": moved(operation.output(), found),
+            "token": {"type": "string"},
+            "received": {"type": "boolean", "description": "Whether all sessions have its events."},
+        },
+    });
+    responses["200"] = response("The output of the machine.", &done);
+    let schema = match input["type"] == "null" {
+        true => json!({"type": ["object", "null"], "additionalProperties": false}),
+        false => moved(operation.input(), found),
+    };
+    let is_required = found.description.encode(operation, &Value::Null).is_err();
+    json!({
+        "operationId": format!("{keyspace}.{}.{}", kind.word(), operation.name()),
+        "tags": [keyspace],
+        "description": found.description.about(operation.input()),
+        "parameters": parameters,
+        "requestBody": {"required": is_required, "content": {"application/json": {"schema": schema}}},
+        "responses": responses,
+    })
+}
+
+fn session(keyspace: &str, found: &Found) -> Value {
+    let mut responses = refusals(|it| it.status() == "refused");
+    responses["101"] = json!({"description": "The session is open."});
+    let message = |kind: &str, mut fields: Value| {
+        fields["type"] = json!({"const": kind});
+        json!({"type": "object", "properties": fields, "required": ["type"]})
+    };
+    let reason = || json!({"reason": {"type": "string"}});
+    let answer = json!({"id": true, "status": true, "output": true, "error": true, "token": true});
+    json!({
+        "operationId": format!("{keyspace}.session"),
+        "tags": [keyspace],
+        "description": SESSION,
+        "parameters": places(found),
+        "responses": responses,
+        "x-messages": {"oneOf": [
+            message("opened", json!({"session": {"type": "integer"}})),
+            message("answer", answer),
+            message("event", json!({"event": moved(found.description.event(), found)})),
+            message("lost", reason()),
+            message("suspended", json!({})),
+            message("resumed", json!({})),
+            message("ended", reason()),
+        ]},
+    })
+}
+
+/// The parameters of which a spread keyspace needs one.
+fn places(found: &Found) -> Vec<Value> {
+    fn place(name: &str, about: &str, schema: Value) -> Value {
+        json!({"name": name, "in": "query", "description": about, "schema": schema})
+    }
+    let groups = json!({"type": "string", "enum": found.groups()});
+    let key = place(
+        "key",
+        "Chooses the group that has this key. It or `group` is needed.",
+        json!({"type": "string"}),
+    );
+    match found.is_spread {
+        true => vec![
+            key,
+            place("group", "Chooses a group by its number.", groups),
+        ],
+        false => Vec::new(),
+    }
+}
+
+/// Gives the fields of each variant of an enum a name of their own. Generators of clients fail without one.
+fn name_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value>) {
+    let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut);
+    let fields = variants
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.get_mut("properties")?.as_object_mut());
+    for (variant, data) in fields
+        .flatten()
+        .filter(|(_, data)| data.get("properties").is_some())
+    {
+        let name = format!("{name}.{variant}");
+        let reference = json!({"$ref": format!("#/components/schemas/{name}")});
+        schemas.insert(name, std::mem::replace(data, reference));
+    }
+}
+
+fn refusals(is_possible: impl Fn(Cause) -> bool) -> Value {
+    let possible = Cause::ALL.into_iter().filter(|it| is_possible(*it));
+    let reference = |(number, code, _): (u16, &str, &str)| {
+        let path = format!("#/components/responses/{code}");
+        (number.to_string(), json!({"$ref": path}))
+    };
+    possible.map(Cause::facts).map(reference).collect()
+}
+
+fn response(description: &str, schema: &Value) -> Value {
+    json!({"description": description, "content": {"application/json": {"schema": schema}}})
+}
+
+fn failure(cause: Cause) -> Value {
+    let error = json!({
+        "type": "object",
+        "required": ["code", "message"],
+        "properties": {
+            "code": {"const": cause.facts().1},
+            "message": {"type": "string"},
+            "field": {"type": "string"},
+        },
+    });
+    json!({
+        "type": "object",
+        "required": ["status", "error"],
+        "properties": {"status": {"const": cause.status()}, "error": error},
+    })
+}
+
+/// A schema whose references lead to where this document has the types of its machine.
+fn moved(schema: &Value, found: &Found) -> Value {
+    let field = |(key, value): (&String, &Value)| {
+        let name = value.as_str().and_then(|it| it.strip_prefix("#/$defs/"));
+        let value = match name.filter(|_| key == "$ref") {
+            Some(name) => format!("#/components/schemas/{}.{name}", found.machine).into(),
+            None => moved(value, found),
+        };
+        (key.clone(), value)
+    };
+    match schema {
+        Value::Object(fields) => with_plain_items(fields.iter().map(field).collect()),
+        Value::Array(items) => items.iter().map(|it| moved(it, found)).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => schema.clone(),
+    }
+}
+
+/// Tools for OpenAPI fail on the `prefixItems` of a tuple, so they get a list of any of its types.
+fn with_plain_items(mut schema: Map<String, Value>) -> Value {
+    if schema.get("prefixItems").is_some_and(Value::is_array) {
+        let types = schema.remove("prefixItems").unwrap_or_default();
+        schema.insert("items".to_owned(), json!({"anyOf": types}));
+        schema.insert("x-prefixItems".to_owned(), types);
+    }
+    schema.into()
+}

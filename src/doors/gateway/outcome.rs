@@ -1,0 +1,217 @@
+//! What the gateway says about a request. Its status is what is known: applied or answered, refused, or unknown.
+
+use hyper::StatusCode;
+use margay_client::{
+    ClientError, Conclusion, Delivered, Fate, Refusal, Reply, SubmitError, Token, TokenError,
+};
+use margay_json::{Description, Kind, Mistake, Operation};
+use serde_json::json;
+use std::fmt::{Display, Write};
+
+pub(super) type Outcome = Result<Done, Failure>;
+
+/// A request with its output.
+pub(super) struct Done {
+    pub(super) kind: Kind,
+    /// Of its entry, or of the state on which it ran.
+    pub(super) index: u64,
+    json: String,
+    /// Only for commands of the level `linearizable`.
+    is_received: Option<bool>,
+    pub(super) token: Option<Token>,
+}
+
+/// A request without an output.
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) cause: Cause,
+    mistake: Mistake,
+}
+
+/// Why there is no output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    NoOutput,
+    BadInput,
+    Forbidden,
+    NotFound,
+    BadMethod,
+    TooSlow,
+    Refused,
+    TooLarge,
+    Unavailable,
+    Unknown,
+}
+
+impl Cause {
+    pub(super) const ALL: [Self; 10] = [
+        Self::NoOutput,
+        Self::BadInput,
+        Self::Forbidden,
+        Self::NotFound,
+        Self::BadMethod,
+        Self::TooSlow,
+        Self::Refused,
+        Self::TooLarge,
+        Self::Unavailable,
+        Self::Unknown,
+    ];
+
+    /// The status of HTTP, the code in the JSON, and what it means.
+    pub(super) const fn facts(self) -> (u16, &'static str, &'static str) {
+        match self {
+            Self::NoOutput => (202, "no_output", "Applied, but its output is lost."),
+            Self::BadInput => (400, "bad_input", "Not applied: the request has a mistake."),
+            Self::Forbidden => (403, "forbidden", "Not applied: origin or role is lacking."),
+            Self::NotFound => (404, "not_found", "No such keyspace or operation."),
+            Self::BadMethod => (405, "bad_method", "The path has another method."),
+            Self::TooSlow => (408, "too_slow", "Not applied: the body came too slowly."),
+            Self::Refused => (409, "refused", "Not applied: the cluster refuses it."),
+            Self::TooLarge => (413, "too_large", "Not applied: it is too large."),
+            Self::Unavailable => (503, "unavailable", "Not applied, and safe to repeat."),
+            Self::Unknown => (504, "unknown", "Applied once, now or later, or never."),
+        }
+    }
+
+    pub(super) fn status(self) -> &'static str {
+        if self == Self::NoOutput {
+            "applied"
+        } else if self == Self::Unknown {
+            "unknown"
+        } else {
+            "refused"
+        }
+    }
+
+    pub(super) fn because(self, reason: impl Display) -> Failure {
+        self.of(Mistake::new(reason))
+    }
+
+    pub(super) const fn of(self, mistake: Mistake) -> Failure {
+        Failure {
+            cause: self,
+            mistake,
+        }
+    }
+}
+
+impl From<Mistake> for Failure {
+    fn from(mistake: Mistake) -> Self {
+        Cause::BadInput.of(mistake)
+    }
+}
+
+/// For a request that is known to have changed nothing.
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        match &error {
+            ClientError::Refused(Refusal::DENIED) => {
+                Cause::Forbidden.because("the gateway's principal lacks the role for this")
+            }
+            ClientError::Refused(Refusal::NotFound) => {
+                Cause::NotFound.because("the keyspace was deleted")
+            }
+            ClientError::NoKeyspace(_) | ClientError::NoGroup(_) => Cause::NotFound.because(error),
+            ClientError::Refused(Refusal::CommandTooLarge { .. })
+            | ClientError::Submit(SubmitError::TooLarge { .. }) => Cause::TooLarge.because(error),
+            ClientError::Refused(why) if why.ends_session() || *why == Refusal::TooManySessions => {
+                Cause::Unavailable.because(error)
+            }
+            ClientError::Refused(_) if error.conclusion() == Conclusion::Refused => {
+                Cause::Refused.because(error)
+            }
+            ClientError::NoOutput(why) => Cause::Refused.because(why),
+            ClientError::BadAnswer(_) => Cause::Refused.because(error),
+            ClientError::Refused(_)
+            | ClientError::Submit(_)
+            | ClientError::NotReached { .. }
+            | ClientError::TimedOut
+            | ClientError::OutcomeUnknown(_) => Cause::Unavailable.because(error),
+        }
+    }
+}
+
+impl From<TokenError> for Failure {
+    fn from(error: TokenError) -> Self {
+        if let TokenError::Call(error) = error {
+            return error.into();
+        }
+        Mistake::new(error).in_field("token").into()
+    }
+}
+
+pub(super) fn of_command(
+    (description, operation): (&Description, &Operation),
+    fate: Fate<Delivered<Reply>>,
+    wants_receipt: bool,
+) -> Outcome {
+    let delivered = match fate {
+        Fate::Done(delivered) => delivered,
+        Fate::NotSent(error) | Fate::Refused(error) => return Err(error.into()),
+        Fate::OutputGone(error) => return Err(Cause::NoOutput.because(error)),
+        Fate::UnderWay(error) | Fate::Unknown(error) => return Err(Cause::Unknown.because(error)),
+    };
+    let json = description.output_json(operation, &delivered.output.bytes);
+    Ok(Done {
+        kind: Kind::Command,
+        index: delivered.output.index.number(),
+        json: json.map_err(|it| Cause::NoOutput.of(it))?,
+        is_received: wants_receipt.then_some(delivered.is_received_by_all),
+        token: None,
+    })
+}
+
+pub(super) fn of_query(
+    (description, operation): (&Description, &Operation),
+    reply: &Reply,
+) -> Outcome {
+    let json = description.output_json(operation, &reply.bytes);
+    Ok(Done {
+        kind: Kind::Query,
+        index: reply.index.number(),
+        json: json.map_err(|it| Cause::Refused.of(it))?,
+        is_received: None,
+        token: None,
+    })
+}
+
+/// The status of a request that has its output.
+pub(super) fn status_of(kind: Kind) -> &'static str {
+    match kind == Kind::Command {
+        true => "applied",
+        false => "answered",
+    }
+}
+
+pub(super) fn status_code(outcome: &Outcome) -> StatusCode {
+    let number = outcome
+        .as_ref()
+        .map_or_else(|it| it.cause.facts().0, |_| 200);
+    StatusCode::from_u16(number).expect("the table has only such numbers")
+}
+
+/// The outcome as an object of JSON. `before` has fields to begin with, each followed by a comma.
+pub(super) fn text(before: &str, outcome: &Outcome) -> String {
+    let done = match outcome {
+        Ok(done) => done,
+        Err(Failure { cause, mistake }) => {
+            let mut error = json!({"code": cause.facts().1, "message": mistake.to_string()});
+            if !mistake.field.is_empty() {
+                error["field"] = mistake.field.as_str().into();
+            }
+            let status = cause.status();
+            return format!(r#"{{{before}"status":"{status}","error":{error}}}"#);
+        }
+    };
+    let mut text = String::with_capacity(done.json.len() + 256);
+    let (status, output) = (status_of(done.kind), &done.json);
+    // A string takes every write.
+    let _ = write!(text, r#"{{{before}"status":"{status}","output":{output}"#);
+    if let Some(is_received) = done.is_received {
+        let _ = write!(text, r#","received":{is_received}"#);
+    }
+    if let Some(token) = &done.token {
+        let _ = write!(text, r#","token":"{token}""#);
+    }
+    text + "}"
+}

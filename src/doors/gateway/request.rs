@@ -1,0 +1,98 @@
+//! What a request asks for besides its input: the parameters of a URL, or the fields of a message.
+
+use super::outcome::{self, Outcome};
+use margay_client::encoded::{AnyMachine, Until};
+use margay_client::{Client, QueryLevel, Session, Token};
+use margay_json::{Description, Mistake, Operation};
+use percent_encoding::percent_decode_str;
+
+/// The first is the default.
+pub(super) const COMMAND_LEVELS: [(&str, Until); 2] = [
+    ("sequential", Until::Applied),
+    ("linearizable", Until::Received),
+];
+
+/// The first is the default.
+pub(super) const QUERY_LEVELS: [(&str, QueryLevel); 4] = [
+    ("linearizable", QueryLevel::Linearizable),
+    ("bounded", QueryLevel::BoundedLinearizable),
+    ("sequential", QueryLevel::Sequential),
+    ("causal", QueryLevel::Causal),
+];
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Parameters {
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) group: Option<String>,
+    pub(super) level: Option<String>,
+    pub(super) token: Option<String>,
+}
+
+impl Parameters {
+    /// Reads the query of a URL, which may have the `known` parameters.
+    pub(super) fn of_url(query: Option<&str>, known: &[&str]) -> Result<Self, Mistake> {
+        let mut parameters = Self::default();
+        let pairs = query.unwrap_or_default().split('&');
+        for pair in pairs.filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let value: Vec<u8> = percent_decode_str(&value.replace('+', " ")).collect();
+            let text = String::from_utf8_lossy(&value).into_owned();
+            let is_repeated = match name {
+                _ if !known.contains(&name) => {
+                    let known = known.iter().copied();
+                    return Err(Mistake::unknown("parameter", name, known).in_field(name));
+                }
+                "key" => parameters.key.replace(value).is_some(),
+                "group" => parameters.group.replace(text).is_some(),
+                "level" => parameters.level.replace(text).is_some(),
+                _ => parameters.token.replace(text).is_some(),
+            };
+            if is_repeated {
+                return Err(Mistake::new("it is given twice").in_field(name));
+            }
+        }
+        Ok(parameters)
+    }
+
+    pub(super) fn level<T: Copy>(&self, levels: &[(&str, T)]) -> Result<T, Mistake> {
+        let name = self.level.as_deref().unwrap_or(levels[0].0);
+        let level = levels.iter().find(|it| it.0 == name).map(|it| it.1);
+        let names = levels.iter().map(|it| it.0);
+        level.ok_or_else(|| Mistake::unknown("level", name, names).in_field("level"))
+    }
+
+    /// Asks a query at this level, and not before the token.
+    pub(super) async fn ask(
+        &self,
+        (client, session): (&Client, &Session<AnyMachine>),
+        described @ (_, operation): (&Description, &Operation),
+        bytes: Vec<u8>,
+    ) -> Outcome {
+        let level = self.level(&QUERY_LEVELS)?;
+        if let Some(token) = &self.token {
+            let token = token.parse::<Token>();
+            let token = token.map_err(|error| Mistake::new(error).in_field("token"))?;
+            Box::pin(client.at_least(&token)).await?;
+        }
+        let reply = session.read_encoded(operation.id(), bytes, level).await?;
+        outcome::of_query(described, &reply)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_may_be_any_bytes_and_no_parameter_is_passed_over() {
+        let read = |query| Parameters::of_url(Some(query), &["key", "level"]);
+        assert_eq!(read("key=a+%FF%2B").unwrap().key.unwrap(), b"a \xff+");
+        for (query, told) in [
+            ("levle=x", "levle: no such parameter; did you mean `level`?"),
+            ("token=x", "token: no such parameter; there are: key, level"),
+            ("key=a&key=b", "key: it is given twice"),
+        ] {
+            assert_eq!(read(query).unwrap_err().to_string(), told);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Accepts the connections of a gateway, and ends them when it stops.
+
+use super::limits::{CONNECTIONS_MAX, IDLE, LINGER, SMALL_BYTES_MAX, STALL};
+use super::routes::{Routes, Upgrade};
+use super::settings::Settings;
+use crate::listening::{PAUSE, accept, new_runtime};
+use crate::tls::Handshakes;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use margay_client::{Client, ClientError, ClientState, Options};
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::{Arc, PoisonError};
+use std::{fmt, io};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Runtime;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+
+/// A gateway that is connected to its cluster.
+pub struct Gateway {
+    routes: Arc<Routes>,
+    runtime: Runtime,
+}
+
+impl fmt::Debug for Gateway {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let settings = &self.routes.settings;
+        formatter.debug_tuple("Gateway").field(settings).finish()
+    }
+}
+
+impl Gateway {
+    /// Connects to the cluster. It blocks, so it must not be called in a task of Tokio.
+    ///
+    /// # Errors
+    /// As the client's `connect`.
+    pub fn connect(settings: Settings) -> Result<Self, ClientError> {
+        let (addresses, limit) = (&settings.addresses, settings.timeout);
+        let runtime = new_runtime().map_err(|error| ClientError::NotReached {
+            addresses: addresses.clone(),
+            reason: error.to_string(),
+        })?;
+        let options = Options::default();
+        let client = match &settings.cluster {
+            Some(name) => runtime.block_on(Client::connect_to(name, addresses, options, limit)),
+            None => runtime.block_on(Client::connect_with(addresses, options, limit)),
+        };
+        let routes = Arc::new(Routes::new(client?, settings));
+        Ok(Self { routes, runtime })
+    }
+
+    /// Serves on this thread until `should_stop` says so. Then it answers the requests that are under way, and closes
+    /// all sessions.
+    ///
+    /// # Errors
+    /// If the listener cannot be used.
+    pub fn serve(
+        self,
+        listener: std::net::TcpListener,
+        should_stop: impl Fn() -> bool,
+    ) -> io::Result<()> {
+        listener.set_nonblocking(true)?;
+        // The system ends a connection whose client takes nothing of an answer. Accepted sockets inherit this.
+        let stall_ms = u32::try_from(STALL.as_millis()).expect("it is short");
+        rustix::net::sockopt::set_tcp_user_timeout(&listener, stall_ms)?;
+        let Self { routes, runtime } = self;
+        let handshakes = Handshakes::start(routes.settings.tls.clone(), &["http/1.1"])?;
+        let (stop, stopping) = watch::channel(false);
+        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
+        let served = Arc::clone(&routes);
+        let greet = move |socket| {
+            greet(
+                socket,
+                handshakes.clone(),
+                Arc::clone(&served),
+                stopping.clone(),
+            )
+        };
+        runtime.block_on(async {
+            let listener = TcpListener::from_std(listener)?;
+            let accepting = tokio::spawn(accept(listener, Arc::clone(&places), greet));
+            let mut known = ClientState::Connected;
+            while !should_stop() {
+                sleep(PAUSE).await;
+                let state = routes.keyspaces.client.state();
+                match (
+                    std::mem::replace(&mut known, state) != state,
+                    state == ClientState::Connected,
+                ) {
+                    (true, true) => tracing::info!("a node is reached again"),
+                    (true, false) => tracing::warn!("no node can be reached"),
+                    (false, _) => {}
+                }
+            }
+            accepting.abort();
+            stop.send_replace(true);
+            let patience = routes.settings.timeout + 2 * LINGER;
+            let _ = timeout(patience, places.acquire_many(CONNECTIONS_MAX)).await;
+            // Sessions whose end is not confirmed end by their timeout.
+            let _ = routes.keyspaces.client.within(LINGER).close().await;
+            Ok(())
+        })
+    }
+}
+
+async fn greet(
+    socket: TcpStream,
+    handshakes: Option<Arc<Handshakes>>,
+    routes: Arc<Routes>,
+    stopping: watch::Receiver<bool>,
+) -> Option<()> {
+    let Some(handshakes) = handshakes else {
+        return Box::pin(converse(socket, &routes, stopping)).await;
+    };
+    let (stream, epoch) = handshakes.accept(socket).await?;
+    tokio::select! {
+        ended = Box::pin(converse(stream, &routes, stopping)) => ended,
+        () = handshakes.distrust(epoch) => None,
+    }
+}
+
+async fn converse(
+    socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    routes: &Routes,
+    stopping: watch::Receiver<bool>,
+) -> Option<()> {
+    let upgrade = Upgrade::default();
+    {
+        let service = service_fn(|request| async {
+            Ok::<_, Infallible>(routes.respond(request, &upgrade).await)
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(IDLE)
+            .max_buf_size(SMALL_BYTES_MAX)
+            .serve_connection(TokioIo::new(socket), service);
+        let (mut connection, mut stopping) = (pin!(connection.with_upgrades()), stopping.clone());
+        tokio::select! {
+            biased;
+            ended = &mut connection => ended.ok()?,
+            _ = stopping.changed() => {
+                connection.as_mut().graceful_shutdown();
+                connection.await.ok()?;
+            }
+        }
+    }
+    let upgrade = upgrade.into_inner();
+    let (connection, socket) = upgrade.unwrap_or_else(PoisonError::into_inner)?;
+    let settings = (routes.keyspaces.client.clone(), routes.settings.silence_max);
+    Box::pin(socket.serve(connection.await.ok()?, settings, stopping)).await;
+    Some(())
+}

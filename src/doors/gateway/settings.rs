@@ -1,0 +1,42 @@
+//! What a gateway serves, and how.
+
+use margay_json::Catalog;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The settings of a gateway.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The addresses of nodes, with commas between them.
+    pub addresses: String,
+    /// The name of the cluster, if nodes of another one are to be passed over.
+    pub cluster: Option<String>,
+    /// The machines that it can call.
+    pub catalog: Catalog,
+    /// How long a request waits for the cluster. The commands of a WebSocket wait for as long as their session lives.
+    pub timeout: Duration,
+    /// A WebSocket whose client neither answers pings nor reads for this long is closed, and its session with it.
+    pub silence_max: Duration,
+    /// The origins whose pages may call from a browser, such as `https://example.com`.
+    pub origins: Vec<String>,
+    /// The certificate for its clients. If it comes with authorities, they need certificates, too. Towards the cluster,
+    /// a gateway uses the TLS of its process.
+    pub tls: Option<Arc<margay_tls::Store>>,
+}
+
+impl Settings {
+    /// The default settings.
+    #[must_use]
+    pub fn new(addresses: &str, catalog: Catalog) -> Self {
+        Self {
+            addresses: addresses.to_owned(),
+            cluster: None,
+            catalog,
+            timeout: margay_client::options::TIMEOUT,
+            silence_max: Duration::from_secs(10),
+            origins: Vec::new(),
+            tls: None,
+        }
+    }
+}

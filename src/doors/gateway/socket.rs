@@ -1,0 +1,358 @@
+//! A WebSocket, which is one session.
+//!
+//! Its commands get their places in the order of their messages, and have no deadline: one that timed out would leave a
+//! gap in that order. Answers and events leave in the order of the log. The session is closed when the socket ends,
+//! and the socket when the session does.
+
+use super::keyspaces::Found;
+use super::limits::{
+    BODY_BYTES_MAX, LINGER, SMALL_BYTES_MAX, UNANSWERED_BYTES_MAX, UNANSWERED_MAX,
+};
+use super::outcome::{self, Cause, Failure};
+use super::request::{COMMAND_LEVELS, Parameters};
+use super::unanswered::{Answer, Place, Unanswered};
+use futures_util::{SinkExt, StreamExt};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use margay_client::encoded::{AnyMachine, Event, Until};
+use margay_client::{Client, EventError, Events, OwnSession};
+use margay_json::{Kind, Mistake};
+use serde_json::{Map, Value, json};
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error, Message};
+
+/// The pings that a client gets within the time that it may be silent.
+const PINGS: u32 = 4;
+
+/// A client that works off a backlog reaches the timed pings only at its end. So it meets one this often on its way.
+const MESSAGES_PER_PING: u64 = 8;
+
+/// Stands for no deadline.
+const FOR_EVER: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
+
+/// A session that waits for its connection.
+pub(super) struct Socket {
+    found: Arc<Found>,
+    session: OwnSession<AnyMachine>,
+    events: Events<Event>,
+    _place: Arc<OwnedSemaphorePermit>,
+}
+
+/// Why a conversation is over: the code for the client, and the reason.
+type End = (CloseCode, String);
+
+struct Conversation {
+    socket: Socket,
+    client: Client,
+    stream: WebSocketStream<TokioIo<Upgraded>>,
+    silence_max: Duration,
+    unanswered: Unanswered,
+    unanswered_bytes: usize,
+    is_flushed: bool,
+    sent_count: u64,
+}
+
+impl Socket {
+    pub(super) async fn open(
+        found: Arc<Found>,
+        parameters: &Parameters,
+        place: Arc<OwnedSemaphorePermit>,
+    ) -> Result<Self, Failure> {
+        let session = found.session(parameters)?.open().await?;
+        let events = session.events().await?;
+        // Only the first token asks a replica. Later it would hold up answers and events.
+        let _ = session.token().await;
+        Ok(Self {
+            found,
+            session,
+            events,
+            _place: place,
+        })
+    }
+
+    pub(super) async fn serve(
+        self,
+        connection: Upgraded,
+        (client, silence_max): (Client, Duration),
+        stopping: watch::Receiver<bool>,
+    ) {
+        let sizes = WebSocketConfig::default()
+            .read_buffer_size(SMALL_BYTES_MAX / 4)
+            .write_buffer_size(SMALL_BYTES_MAX)
+            .max_frame_size(Some(BODY_BYTES_MAX))
+            .max_message_size(Some(BODY_BYTES_MAX));
+        let connection = TokioIo::new(connection);
+        let mut conversation = Conversation {
+            socket: self,
+            client,
+            stream: WebSocketStream::from_raw_socket(connection, Role::Server, Some(sizes)).await,
+            silence_max,
+            unanswered: Unanswered::default(),
+            unanswered_bytes: 0,
+            is_flushed: true,
+            sent_count: 0,
+        };
+        let Err(end) = conversation.run(stopping).await;
+        conversation.end(end).await;
+    }
+}
+
+impl Conversation {
+    async fn run(
+        &mut self,
+        mut stopping: watch::Receiver<bool>,
+    ) -> Result<std::convert::Infallible, End> {
+        let session = self.socket.session.id().number();
+        self.tell(json!({"type": "opened", "session": session}))
+            .await?;
+        let (mut ticks, mut silent_ticks) = (interval(self.silence_max / PINGS), 0);
+        // A pause of the gateway is not a silence of the client.
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let has_room = self.unanswered.len() < UNANSWERED_MAX
+                && self.unanswered_bytes < UNANSWERED_BYTES_MAX;
+            tokio::select! {
+                biased;
+                answers = self.unanswered.ready() => self.answer_in_order(answers).await?,
+                _ = stopping.changed() => {
+                    self.answer_all().await?;
+                    return Err((CloseCode::Away, "the gateway stops".to_owned()));
+                }
+                _ = ticks.tick() => {
+                    silent_ticks += u32::from(has_room);
+                    if silent_ticks > PINGS {
+                        return Err(self.silence());
+                    }
+                    self.feed(Message::Ping(bytes::Bytes::new())).await?;
+                }
+                message = self.stream.next(), if has_room => {
+                    silent_ticks = 0;
+                    self.on_message(message).await?;
+                }
+                event = self.socket.events.next() => self.on_event(event).await?,
+                () = ready(()), if !self.is_flushed => {
+                    let flushed = timeout(self.silence_max, self.stream.flush()).await;
+                    flushed.map_err(|_| self.silence())?.map_err(broken)?;
+                    self.is_flushed = true;
+                }
+            }
+            // Events do not count against Tokio's budget, so a flood of them would keep the thread.
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    async fn on_message(&mut self, message: Option<Result<Message, Error>>) -> Result<(), End> {
+        let bytes = match message.transpose().map_err(broken)? {
+            None | Some(Message::Close(_)) => return Err((CloseCode::Normal, "closed".to_owned())),
+            Some(Message::Ping(_) | Message::Pong(_) | Message::Frame(_)) => return Ok(()),
+            Some(message @ (Message::Text(_) | Message::Binary(_))) => message.into_data(),
+        };
+        let (id, begun) = match margay_json::parse(&bytes) {
+            Ok(Value::Object(mut fields)) => {
+                let id = fields.remove("id").unwrap_or_default();
+                (id.clone(), self.begin(id, bytes.len(), fields).await)
+            }
+            Ok(_) => (
+                Value::Null,
+                Err(Cause::BadInput.because("expected an object")),
+            ),
+            Err(mistake) => (Value::Null, Err(mistake.into())),
+        };
+        self.unanswered_bytes += bytes.len();
+        match begun {
+            Ok(()) => Ok(()),
+            Err(failure) => self.answer((id, bytes.len(), Err(failure))).await,
+        }
+    }
+
+    async fn begin(
+        &mut self,
+        id: Value,
+        size: usize,
+        fields: Map<String, Value>,
+    ) -> Result<(), Failure> {
+        let (kind, name, input, parameters) = read(fields)?;
+        let description = Arc::clone(&self.socket.found.description);
+        let operation = description.operation(kind, &name);
+        let operation = operation.map_err(|it| Cause::NotFound.of(it))?;
+        let (operation_id, bytes) = (operation.id(), description.encode(operation, &input)?);
+        if kind == Kind::Query {
+            let (client, session) = (self.client.clone(), self.socket.session.clone());
+            self.unanswered.add_query(Box::pin(async move {
+                let operation = description.operation(kind, &name).expect("it was found");
+                let asked = parameters.ask((&client, &session), (&description, operation), bytes);
+                (id, size, asked.await)
+            }));
+            return Ok(());
+        }
+        let until = parameters.level(&COMMAND_LEVELS)?;
+        let session = self.socket.session.within(FOR_EVER);
+        let fate = session.submit_encoded(operation_id, bytes, until).await;
+        self.unanswered.add_command(Box::pin(async move {
+            let fate = fate.await;
+            let operation = description.operation(kind, &name).expect("it was found");
+            let wants_receipt = until == Until::Received;
+            (
+                id,
+                size,
+                outcome::of_command((&description, operation), fate, wants_receipt),
+            )
+        }));
+        Ok(())
+    }
+
+    async fn on_event(&mut self, event: Option<Result<Event, EventError>>) -> Result<(), End> {
+        let reason = match event {
+            Some(Err(EventError::SessionEnded(why))) => why.to_string(),
+            Some(event) => return self.tell_event(event).await,
+            None => "the session has ended".to_owned(),
+        };
+        self.answer_all().await?;
+        Err((CloseCode::Error, reason))
+    }
+
+    async fn tell_event(&mut self, event: Result<Event, EventError>) -> Result<(), End> {
+        let lost = |reason: String| json!({"type": "lost", "reason": reason});
+        let news = match event {
+            Ok(event) => match self.socket.found.description.event_json(&event.0) {
+                Ok(json) => {
+                    let text = format!(r#"{{"type":"event","event":{json}}}"#);
+                    return self.feed(Message::text(text)).await;
+                }
+                Err(mistake) => lost(mistake.to_string()),
+            },
+            Err(EventError::Suspended) => json!({"type": "suspended"}),
+            Err(EventError::Resumed) => json!({"type": "resumed"}),
+            Err(error) => lost(error.to_string()),
+        };
+        self.tell(news).await
+    }
+
+    /// Tells what becomes known of the requests that are under way, within a short time. The others stay unknown.
+    async fn answer_all(&mut self) -> Result<(), End> {
+        while self.unanswered.has_commands()
+            && let Ok(answers) = timeout(LINGER, self.unanswered.ready()).await
+        {
+            self.answer_in_order(answers).await?;
+        }
+        Ok(())
+    }
+
+    /// Each answer follows the events that it reflects.
+    async fn answer_in_order(&mut self, answers: Vec<(Place, Answer)>) -> Result<(), End> {
+        let token = self.socket.session.token().await.ok();
+        for (place, (id, size, mut outcome)) in answers {
+            while (self.socket.events.unread_index()).is_some_and(|it| place.reflects(it.number()))
+                && let Some(event) = self.socket.events.next().await
+            {
+                self.tell_event(event).await?;
+            }
+            if let Ok(done) = &mut outcome {
+                done.token.clone_from(&token);
+            }
+            self.answer((id, size, outcome)).await?;
+        }
+        Ok(())
+    }
+
+    async fn answer(&mut self, (id, size, outcome): Answer) -> Result<(), End> {
+        self.unanswered_bytes -= size;
+        let before = format!(r#""type":"answer","id":{id},"#);
+        self.feed(Message::text(outcome::text(&before, &outcome)))
+            .await
+    }
+
+    async fn tell(&mut self, news: Value) -> Result<(), End> {
+        self.feed(Message::text(news.to_string())).await
+    }
+
+    async fn feed(&mut self, message: Message) -> Result<(), End> {
+        self.is_flushed = false;
+        self.sent_count += 1;
+        let fed = timeout(self.silence_max, async {
+            if self.sent_count.is_multiple_of(MESSAGES_PER_PING) {
+                self.stream.feed(Message::Ping(bytes::Bytes::new())).await?;
+            }
+            self.stream.feed(message).await
+        });
+        let fed = fed.await;
+        fed.map_err(|_| self.silence())?.map_err(broken)
+    }
+
+    fn silence(&self) -> End {
+        let reason = format!("the client has not read for {:?}", self.silence_max);
+        (CloseCode::Policy, reason)
+    }
+
+    /// Tells the client first, as far as it listens, because the end of the session gives its locks to others.
+    async fn end(self, (code, reason): End) {
+        let (mut stream, session) = (self.stream, self.socket.session.id());
+        if !matches!(
+            code,
+            CloseCode::Normal | CloseCode::Away | CloseCode::Protocol
+        ) {
+            tracing::warn!(%session, machine = self.socket.found.machine, "a WebSocket is ended: {reason}");
+        }
+        let farewell = async {
+            let news = json!({"type": "ended", "reason": reason});
+            // After the client's own close these fail, and the flush answers that.
+            let _ = stream.feed(Message::text(news.to_string())).await;
+            let reason = "".into();
+            let _ = stream.close(Some(CloseFrame { code, reason })).await;
+            stream.flush().await
+        };
+        let _ = timeout(LINGER, farewell).await;
+        drop((self.socket, self.unanswered));
+        let rest = async {
+            tokio::io::AsyncWriteExt::shutdown(stream.get_mut()).await?;
+            tokio::io::copy(stream.get_mut(), &mut tokio::io::sink()).await
+        };
+        let _ = timeout(LINGER, rest).await;
+    }
+}
+
+fn broken(error: Error) -> End {
+    if matches!(error, Error::Capacity(_)) {
+        let reason = format!("a message has at most {BODY_BYTES_MAX} bytes");
+        return (CloseCode::Size, reason);
+    }
+    (CloseCode::Protocol, error.to_string())
+}
+
+/// The kind, name, input and parameters of a request.
+fn read(mut fields: Map<String, Value>) -> Result<(Kind, String, Value, Parameters), Mistake> {
+    let kind = match (fields.get("command"), fields.get("query")) {
+        (None, Some(_)) => Kind::Query,
+        _ => Kind::Command,
+    };
+    let known = ["id", kind.word(), "input", "level", "token"];
+    let known = &known[..4 + usize::from(kind == Kind::Query)];
+    if let Some(name) = fields.keys().find(|it| !known.contains(&it.as_str())) {
+        return Err(Mistake::unknown("field", name, known.iter().copied()).in_field(name));
+    }
+    let mut text = |name| match fields.remove(name) {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text)),
+        Some(_) => Err(Mistake::new("expected a string").in_field(name)),
+    };
+    let name = text(kind.word())?;
+    let name = name.ok_or_else(|| Mistake::new("a message needs `command` or `query`"))?;
+    let parameters = Parameters {
+        level: text("level")?,
+        token: text("token")?,
+        ..Parameters::default()
+    };
+    Ok((
+        kind,
+        name,
+        fields.remove("input").unwrap_or_default(),
+        parameters,
+    ))
+}

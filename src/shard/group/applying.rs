@@ -19,11 +19,14 @@ use crate::shard::requests::requester::Purpose;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
 use crate::storage::record::{self, RecordKind, RecordView};
 use crate::storage::{Disk, Lent, Loaded, StorageError};
-use margay_machine::{Answers, Host, Input, InputError, KeepingEntry, Recipient, Stopped};
+use margay_machine::{
+    Answers, CommandView, Host, Input, InputError, KeepingEntry, Recipient, Stopped,
+};
 use margay_raft::{Configuration, EntryKind, Position};
 use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
+use std::cell::Cell;
 
 /// Whether a read of committed entries from disk is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -188,6 +191,7 @@ impl Group {
             context.budget.take_waited_ns(&context.clock);
             since_ns = context.budget.measured_ns;
         }
+        let mut shown_bytes = 0;
         for entry in record::lent_records(bytes) {
             if entry.index() > self.replica.commit_index()
                 || self.machine.stopped.is_some()
@@ -196,6 +200,9 @@ impl Group {
                 break;
             }
             if entry.index() > self.machine.host.applied_index() {
+                if applied_bytes >= shown_bytes && entry.index() < self.replica.commit_index() {
+                    shown_bytes = look_ahead(&self.machine.host, bytes, applied_bytes);
+                }
                 answers.clear();
                 self.apply_one(context, &entry, &mut answers);
                 let now_ns = context.clock.now_ns();
@@ -306,6 +313,22 @@ impl Group {
             }
         }
     }
+}
+
+/// Shows the machine the commands in these records, from the offset `from` on. Returns the offset up to which it has
+/// looked; the end, if it does not care.
+#[inline(never)]
+fn look_ahead(host: &Host, records: &[u8], from: usize) -> usize {
+    let (ahead, seen_bytes) = (&records[from..], Cell::new(None));
+    host.look_ahead(&|offset| {
+        record::lent_records(&ahead[*offset..]).find_map(|record| {
+            *offset += record.bytes().len();
+            seen_bytes.set(seen_bytes.get().max(Some(*offset)));
+            let is_command = record.kind() == RecordKind::Entry(EntryKind::CommandPlain);
+            is_command.then(|| CommandView::decode(record.payload()).ok())?
+        })
+    });
+    from + seen_bytes.get().unwrap_or(ahead.len())
 }
 
 /// Applies an entry that is no [`Input`]: one that may be kept, or one of a later version.

@@ -31,6 +31,8 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 const SUBMISSIONS: u32 = 512;
 /// Entries of the completion queue: what a turn of thousands of connections completes without overflow.
 const COMPLETIONS: u32 = 4096;
+/// Calls for more completions in one turn. What is left then waits for the next turn.
+const FURTHER_ENTERS_MAX: usize = 60;
 /// Parts of one send; the kernel's own limit is 1,024.
 pub(crate) const SEND_PARTS_MAX: usize = 256;
 
@@ -103,6 +105,7 @@ impl Ring {
         let kernel = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
+            .setup_taskrun_flag()
             .setup_cqsize(COMPLETIONS)
             .build(SUBMISSIONS)?;
         if let Some(kept) = kept {
@@ -209,7 +212,7 @@ impl Ring {
             self.fill_submissions();
             let last = self.unsent.is_empty();
             let want = usize::from(wait == Wait::Block && last);
-            match self.enter_once(want) {
+            match self.enter_once(want).and_then(|()| self.finish_deferred()) {
                 Ok(()) if last => return Ok(()),
                 Ok(()) => {}
                 // Interrupted, or the completion queue is full: the core takes what is there and comes back.
@@ -217,6 +220,18 @@ impl Ring {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Since Linux 6.13, one call makes at most 20 completions. With many connections, each turn would then send and
+    /// write a small batch of its own.
+    fn finish_deferred(&mut self) -> io::Result<()> {
+        for _ in 0..FURTHER_ENTERS_MAX {
+            if !self.kernel.submission().taskrun() {
+                break;
+            }
+            self.enter_once(0)?;
+        }
+        Ok(())
     }
 
     /// Takes the next completion that is there.

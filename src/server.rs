@@ -18,6 +18,7 @@ use crate::command::Program;
 use crate::runtime::host::allocator;
 use crate::shard::trial_of;
 use crate::{command, service};
+use margay_json::Catalog;
 use margay_machine::{Operations, Registry};
 use margay_resources::ready_machines;
 use margay_wire::admin::system;
@@ -28,6 +29,8 @@ use std::process::ExitCode;
 #[derive(Clone, Default)]
 pub struct Server {
     machines: Registry,
+    catalog: Catalog,
+    version: Option<&'static str>,
 }
 
 impl Server {
@@ -37,7 +40,8 @@ impl Server {
         Self::default()
     }
 
-    /// Adds a machine. Keyspaces refer to it by this name.
+    /// Adds a machine. Keyspaces refer to it by this name. If it is described, as the crate `margay-json` explains, the
+    /// command line and the gateway can call it.
     ///
     /// # Panics
     /// If the name is already taken.
@@ -45,6 +49,8 @@ impl Server {
     pub fn machine<M: Operations>(self, name: &'static str) -> Self {
         Self {
             machines: self.machines.machine::<M>(name),
+            catalog: self.catalog.own::<M>(name),
+            ..self
         }
     }
 
@@ -53,7 +59,16 @@ impl Server {
     pub fn ready_machines(self) -> Self {
         Self {
             machines: ready_machines(self.machines),
+            catalog: margay_described::ready_descriptions(self.catalog),
+            ..self
         }
+    }
+
+    /// Sets the version of the application, which `--version` prints before Margay's.
+    #[must_use]
+    pub fn version(self, version: &'static str) -> Self {
+        let version = Some(version);
+        Self { version, ..self }
     }
 
     /// Runs the command in the arguments of the process, and returns its exit code.
@@ -70,6 +85,8 @@ impl Server {
             serve: &|start| service::run(&machines, start),
             judge: &|group, created, stream| trial_of(&machines, group, created, stream),
             machines: &machines,
+            catalog: &self.catalog,
+            version: self.version,
         };
         command::main(arguments, program)
     }

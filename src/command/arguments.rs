@@ -4,7 +4,7 @@ use super::terminal::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, version};
 use super::verbs::Verb;
 use crate::codes::program;
 use clap::error::ErrorKind;
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches, Parser};
 use margay_client::tls::Choice;
 use std::ffi::OsString;
 
@@ -26,8 +26,15 @@ impl Arguments {
     ///
     /// # Errors
     /// The help or the version, if the user asked for it. Otherwise, what is wrong.
-    pub(super) fn read(words: &[OsString]) -> Result<Self, clap::Error> {
-        let mut arguments = Self::try_parse_from(words)?;
+    pub(super) fn read(words: &[OsString], own_version: Option<&str>) -> Result<Self, clap::Error> {
+        let mut command = Self::command();
+        if let Some(own) = own_version {
+            let both: &str = format!("{own}, margay {}", version()).leak();
+            command = command.display_name(program::name()).version(both);
+        }
+        let mut matches = command.try_get_matches_from_mut(words)?;
+        let arguments = Self::from_arg_matches_mut(&mut matches);
+        let mut arguments = arguments.map_err(|error| error.format(&mut command))?;
         arguments.globals.has_separator = words.iter().any(|word| word == "--");
         arguments.demand_no_file()?;
         arguments.demand_no_tls()?;

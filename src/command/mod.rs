@@ -40,7 +40,7 @@ pub(crate) fn main(arguments: impl IntoIterator<Item = OsString>, program: Progr
     if let Some(name) = words.first() {
         program::remember(name);
     }
-    let arguments = match Arguments::read(&words) {
+    let arguments = match Arguments::read(&words, program.version) {
         Ok(arguments) => arguments,
         Err(refusal) => return refuse(&refusal, &words),
     };

@@ -57,16 +57,19 @@ impl Cluster {
     /// Creates a keyspace of this many groups with this machine, and waits until they can be used.
     #[track_caller]
     pub fn create_keyspace(&self, name: &str, machine: &str, groups: u32) {
-        let groups = groups.to_string();
-        self.margay(&[
-            "keyspace",
-            "create",
-            name,
-            "--machine",
-            machine,
-            "--groups",
-            &groups,
-        ]);
+        self.create_keyspace_with(name, machine, &["--groups", &groups.to_string()]);
+    }
+
+    /// The same with any arguments of `keyspace create`, such as `["--options", "length_max=100"]`.
+    #[track_caller]
+    pub fn create_keyspace_with(&self, name: &str, machine: &str, arguments: &[&str]) {
+        self.margay(
+            &[
+                &["keyspace", "create", name, "--machine", machine],
+                arguments,
+            ]
+            .concat(),
+        );
         self.wait_until_healthy();
     }
 

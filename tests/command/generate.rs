@@ -138,3 +138,32 @@ fn bash_completes_the_verbs_of_a_server_of_any_name() {
         assert!(generated("visits", &["completion", shell]).contains("visits"));
     }
 }
+
+#[test]
+fn a_project_gets_its_name_and_its_repository_and_overwrites_nothing() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let git = "https://git.example/m.git";
+    let generate = |name, git| {
+        margay(&[
+            "generate",
+            "project",
+            name,
+            "--to",
+            text(folder.path()),
+            "--git",
+            git,
+        ])
+    };
+    generate("Front Desk", git).fails_with(2, &["a-z"]);
+    generate("serde", git).fails_with(2, &["already has a use"]);
+    generate("front-desk", "git.example").fails_with(2, &["write a URL"]);
+    generate("front-desk", git).succeeds();
+    generate("other", git).fails_with(3, &["--to"]);
+    let manifest =
+        std::fs::read_to_string(folder.path().join("Cargo.toml")).expect("it is written");
+    let dependency = format!("margay = {{ git = \"{git}\" }}");
+    demand_lines(
+        &manifest,
+        &["name = \"front-desk\"", &dependency, "lto = \"fat\""],
+    );
+}

@@ -53,6 +53,32 @@ pub(crate) fn connect_to_any<'a>(
     options: Options,
     deadline: Deadline,
 ) -> Result<(Client, Slots, &'a str), Failure> {
+    let (client, known) = reach(console, globals, name, options, deadline)?;
+    let keyspace = named(&known.map.keyspaces, name)?;
+    let machine = machines.iter().find(|it| keyspace.machine == **it);
+    if let Some((slots, machine)) = known.slots_of(name).zip(machine) {
+        return Ok((client, slots, machine));
+    }
+    Err(Failure::new(Code::Refused)
+        .with("keyspace", name)
+        .with("reason", format!("its machine is `{}`", keyspace.machine))
+        .remedy(format!(
+            "name a keyspace with the machine `{}`: margay keyspace list",
+            machines.join("` or `")
+        )))
+}
+
+/// Connects a client, and finds a map that has this keyspace.
+///
+/// # Errors
+/// When no node answers, or the keyspace does not exist.
+pub(crate) fn reach(
+    console: &Console,
+    globals: &Globals,
+    name: &str,
+    options: Options,
+    deadline: Deadline,
+) -> Result<(Client, SlotMap), Failure> {
     let mut known = find(&globals.addresses(), name, deadline)?;
     let (cluster, endpoints) = globals.addresses_for_client();
     let failed = |error| client_failure(&endpoints, error);
@@ -66,28 +92,15 @@ pub(crate) fn connect_to_any<'a>(
     if client.driver().map().version > known.map.version {
         known = client.driver().slot_map(name).map_err(failed)?;
     }
-    let keyspace = named(&known.map.keyspaces, name)?;
-    let machine = machines.iter().find(|it| keyspace.machine == **it);
-    if let Some((slots, machine)) = known.slots_of(name).zip(machine) {
-        if client
-            .driver()
-            .contact()
-            .is_ok_and(|it| it.is_map_unconfirmed)
-        {
-            console.note(&format!(
-                "group 0 has no quorum that can be reached from here: if keyspace {name} was deleted meanwhile, \
-                 this uses what is left of it"
-            ));
-        }
-        return Ok((client.within(globals.timeout()), slots, machine));
+    named(&known.map.keyspaces, name)?;
+    let contact = client.driver().contact();
+    if contact.is_ok_and(|it| it.is_map_unconfirmed) {
+        console.note(&format!(
+            "group 0 has no quorum that can be reached from here: if keyspace {name} was deleted meanwhile, \
+             this uses what is left of it"
+        ));
     }
-    Err(Failure::new(Code::Refused)
-        .with("keyspace", name)
-        .with("reason", format!("its machine is `{}`", keyspace.machine))
-        .remedy(format!(
-            "name a keyspace with the machine `{}`: margay keyspace list",
-            machines.join("` or `")
-        )))
+    Ok((client.within(globals.timeout()), known))
 }
 
 /// The handle of a keyspace that [`connect`] has found.
@@ -100,8 +113,23 @@ pub(crate) fn typed<M: Machine>(
     name: &str,
     deadline: Deadline,
 ) -> Result<sync::Keyspace<M>, Failure> {
+    patiently(client, endpoints, (name, deadline), || {
+        client.keyspace(name)
+    })
+}
+
+/// Repeats a search of the client for a keyspace that is known to exist.
+///
+/// # Errors
+/// Those of the search.
+pub(crate) fn patiently<T>(
+    client: &Client,
+    endpoints: &[String],
+    (name, deadline): (&str, Deadline),
+    find: impl Fn() -> Result<T, ClientError>,
+) -> Result<T, Failure> {
     loop {
-        match client.keyspace(name) {
+        match find() {
             // The node of the client may learn of a new keyspace later than the one that has named it.
             Err(ClientError::NoKeyspace(missing)) if missing == name && deadline.pause(PAUSE) => {}
             found => return found.map_err(|error| call_failure(client.driver(), endpoints, error)),

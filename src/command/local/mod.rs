@@ -2,6 +2,7 @@
 
 pub(crate) mod certificates;
 pub(crate) mod data_directory;
+pub(crate) mod door;
 pub(crate) mod identity;
 pub(crate) mod late;
 pub(crate) mod logging;

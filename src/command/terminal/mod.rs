@@ -9,6 +9,7 @@ mod quantity;
 mod rounds;
 pub(crate) mod shell_word;
 mod table;
+mod text;
 mod tls;
 mod version;
 
@@ -21,6 +22,7 @@ pub(crate) use progress::Progress;
 pub(crate) use quantity::{counted, date, exact_size, rough_size, time};
 pub(crate) use rounds::{Rounds, has_reader};
 pub(crate) use table::{columns, paragraphs, table};
+pub(crate) use text::text_of;
 pub(crate) use tls::file_failure;
 pub(crate) use version::version;
 

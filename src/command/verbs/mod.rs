@@ -3,8 +3,8 @@
 //! ```text
 //!   format run dev check config      use this machine: data directory, settings, server
 //!   inspect                          reads the files of a stopped node, and writes nothing
-//!   explain generate certs           use only what is in the binary
-//!   etcd                             serves the clients of etcd, as a client of a cluster
+//!   explain generate certs machine   use only what is in the binary
+//!   gateway etcd                     serve other protocols, as clients of a cluster
 //!   all others                       ask the nodes of a cluster over the network, and print the answers
 //! ```
 
@@ -12,6 +12,7 @@ mod access;
 mod audit;
 mod backup;
 mod bootstrap;
+mod call;
 mod certs;
 mod change;
 mod check;
@@ -21,6 +22,7 @@ mod dev;
 mod etcd;
 mod explain;
 mod format;
+mod gateway;
 mod generate;
 mod group;
 mod health;
@@ -28,6 +30,7 @@ mod inspect;
 mod keyspace;
 mod kv;
 mod lock;
+mod machine;
 mod node;
 mod queue;
 mod recover;
@@ -52,6 +55,10 @@ pub(crate) struct Program<'a> {
     pub(crate) judge: &'a Judge<'a>,
     /// The machines themselves, for the backup of a stopped node.
     pub(crate) machines: &'a margay_machine::Registry,
+    /// Their descriptions.
+    pub(crate) catalog: &'a margay_json::Catalog,
+    /// The version of the application, if it has one.
+    pub(crate) version: Option<&'static str>,
 }
 
 /// What to do.
@@ -62,6 +69,11 @@ pub(crate) enum Verb {
     Kv(kv::Kv),
     Lock(lock::Lock),
     Queue(queue::Queue),
+    Call(call::Call),
+    Query(call::Query),
+    Listen(call::Listen),
+    Machine(machine::Machine),
+    Gateway(gateway::Gateway),
     #[cfg(feature = "etcd")]
     Etcd(etcd::Etcd),
     Keyspace(keyspace::Keyspace),
@@ -96,15 +108,21 @@ impl Verb {
         program: Program<'_>,
         definitions: fn() -> clap::Command,
     ) -> Outcome {
+        let catalog = program.catalog;
         match self {
             Self::Format(format) => format.execute(console, globals),
             Self::Run(run) => run.execute(console, globals, program.serve),
-            Self::Dev(dev) => dev.execute(console, globals),
+            Self::Dev(dev) => dev.execute(console, globals, catalog),
             Self::Bootstrap(bootstrap) => bootstrap.execute(console, globals),
-            Self::Keyspace(keyspace) => keyspace.execute(console, globals),
+            Self::Keyspace(keyspace) => keyspace.execute(console, globals, catalog),
             Self::Kv(kv) => kv.execute(console, globals),
             Self::Lock(lock) => lock.execute(console, globals),
             Self::Queue(queue) => queue.execute(console, globals),
+            Self::Call(call) => call.execute(console, globals, catalog),
+            Self::Query(query) => query.execute(console, globals, catalog),
+            Self::Listen(listen) => listen.execute(console, globals, catalog),
+            Self::Machine(machine) => machine.execute(console, catalog, program.machines),
+            Self::Gateway(gateway) => gateway.execute(console, globals, catalog),
             #[cfg(feature = "etcd")]
             Self::Etcd(etcd) => etcd.execute(console, globals),
             Self::Status(status) => status.execute(console, globals),
@@ -142,6 +160,10 @@ impl Verb {
             | Self::Keyspace(_)
             | Self::Kv(_)
             | Self::Queue(_)
+            | Self::Call(_)
+            | Self::Query(_)
+            | Self::Listen(_)
+            | Self::Gateway(_)
             | Self::Lock(_)
             | Self::Status(_)
             | Self::Health(_)
@@ -156,6 +178,7 @@ impl Verb {
             | Self::Certs(_)
             | Self::Access(_)
             | Self::Audit(_)
+            | Self::Machine(_)
             | Self::Explain(_) => false,
         }
     }
@@ -166,7 +189,7 @@ impl Verb {
         if matches!(self, Self::Etcd(_)) {
             return true;
         }
-        matches!(self, Self::Run(_))
+        matches!(self, Self::Run(_) | Self::Gateway(_))
     }
 
     /// Whether the verb connects to nodes that it has not started.
@@ -184,6 +207,10 @@ impl Verb {
             Self::Keyspace(_)
             | Self::Kv(_)
             | Self::Queue(_)
+            | Self::Call(_)
+            | Self::Query(_)
+            | Self::Listen(_)
+            | Self::Gateway(_)
             | Self::Status(_)
             | Self::Health(_)
             | Self::Upgrade(_)
@@ -203,6 +230,7 @@ impl Verb {
             | Self::Certs(_)
             | Self::Check(_)
             | Self::Generate(_)
+            | Self::Machine(_)
             | Self::Explain(_)
             | Self::Inspect(_) => false,
         }

@@ -1,20 +1,26 @@
 //! A machine that counts visits.
 
 use margay_machine::{Answer, Apply, Commit, Context, Machine, Never, Residual, View, operations};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Counts one visit; its output is the number of visits so far. Once published, change neither: add a new command.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Visit;
 
 /// Asks for the number of visits.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Count;
 
 /// The machine: the number of visits.
 pub struct Visits(u64);
 
-operations! { Visits { command 1 Visit; query 1 Count; residual } }
+operations! { Visits {
+    described by margay_json;
+    command 1 Visit;
+    query 1 Count;
+    residual
+} }
 
 impl Machine for Visits {
     type Options = ();

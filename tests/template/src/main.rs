@@ -5,6 +5,7 @@ static ALLOCATOR: margay::Allocator = margay::Allocator;
 
 fn main() -> std::process::ExitCode {
     margay::Server::new()
+        .version(env!("CARGO_PKG_VERSION"))
         .ready_machines()
         .machine::<visits::Visits>("visits")
         .main()

@@ -22,3 +22,11 @@ fn no_visit_is_lost_with_the_leader() {
     cluster.kill_node(cluster.leader("visits"));
     assert_eq!(run(env!("CARGO_BIN_EXE_visit-async"), &cluster), "2 3\n");
 }
+
+#[test]
+fn the_shell_calls_the_machine_by_its_description() {
+    let cluster = Cluster::of(env!("CARGO_BIN_EXE_visits"), 1);
+    cluster.create_keyspace("visits", "visits", 1);
+    assert_eq!(cluster.margay(&["call", "visits", "Visit"]), "1\n");
+    assert_eq!(cluster.margay(&["query", "visits", "Count"]), "1\n");
+}

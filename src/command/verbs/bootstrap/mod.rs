@@ -106,6 +106,13 @@ impl Bootstrap {
         };
         let formed = self.form(console, deadline)?;
         report(console, &formed, deadline);
+        let shards = || formed.genesis.members().map(|it| it.genesis.shards);
+        if let Some((least, most)) = shards().min().zip(shards().max()).filter(|it| it.0 < it.1) {
+            console.note(&format!(
+                "warning: nodes have {least} to {most} shards. The smallest sets the pace and leaves cores of the \
+                 others idle, and unequal numbers need many more connections"
+            ));
+        }
         if self.nodes.len() == 2 {
             console.note("warning: a cluster of two nodes stops when either fails; three survive the loss of one");
         }

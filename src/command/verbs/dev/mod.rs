@@ -15,6 +15,7 @@ mod door;
 mod folder;
 mod http_ports;
 mod nodes;
+mod own;
 mod tls;
 
 use super::bootstrap::Bootstrap;
@@ -26,6 +27,7 @@ use crate::runtime::Signals;
 use clap::Args;
 use folder::{DevFolder, DevPlace, Temporary, Wish};
 use margay_client::operator::{Deadline, PAUSE, ask, keyspace_create, try_version_of_all};
+use margay_json::Catalog;
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, NodeInfoRequest};
 use margay_wire::genesis::NODES_MAX;
 use nodes::{DevNode, DevNodes};
@@ -97,6 +99,8 @@ struct Report {
     keyspace: Option<&'static str>,
     locks: Option<&'static str>,
     queues: Option<&'static str>,
+    /// The keyspaces of the author's machines, each named like its machine.
+    own: Vec<&'static str>,
     /// The URL of the door.
     etcd: Option<String>,
     /// The files of the administrator, with TLS.
@@ -147,7 +151,12 @@ impl Dev {
         String::new()
     }
 
-    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
         let has_tls = tls::is_wanted(globals)?;
         let signals = Signals::block_with_hangup().map_err(runtime_failure)?;
         #[cfg(feature = "etcd")]
@@ -187,9 +196,9 @@ impl Dev {
             deadline: Deadline::after(START_TIME.max(globals.timeout())),
         };
         let watched =
-            match start.all_stages(&folder) {
+            match start.all_stages(&folder, catalog) {
                 Ok(report) => {
-                    console.result(&report, |report| text(report, &folder));
+                    console.result(&report, |report| text(report, &folder, catalog));
                     watch(console, &signals, &mut nodes)
                 }
                 Err(Halt::Asked) => Ok(Exit::Done),
@@ -211,7 +220,7 @@ impl Dev {
 }
 
 impl Start<'_> {
-    fn all_stages(mut self, folder: &DevFolder) -> Result<Report, Halt> {
+    fn all_stages(mut self, folder: &DevFolder, catalog: &Catalog) -> Result<Report, Halt> {
         for endpoint in self.endpoints.clone() {
             self.insist(|_, attempt| {
                 ask(&endpoint, &NodeInfoRequest, attempt)
@@ -229,6 +238,10 @@ impl Start<'_> {
         let (keyspace, locks) = (self.create(KEYS)?, self.create(LOCKS)?);
         let queues = self.create(QUEUES)?;
         let etcd = self.open_door()?;
+        let mut own = Vec::new();
+        for name in own::machines(catalog) {
+            own.extend(self.create((name, name, 1))?);
+        }
         self.insist(|start, attempt| demand_health(&start.endpoints, attempt))?;
         self.stage("all is well");
         Ok(Report {
@@ -239,6 +252,7 @@ impl Start<'_> {
             keyspace,
             locks,
             queues,
+            own,
             etcd,
             tls: self.tls,
             nodes: self.nodes.iter().map(ReportNode::new).collect(),
@@ -425,7 +439,7 @@ fn farewell(folder: &DevFolder, more: &str) -> String {
 }
 
 /// The nodes and their addresses, and the commands to try next.
-fn text(report: &Report, folder: &DevFolder) -> String {
+fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> String {
     let rows = report.nodes.iter().map(|node| {
         vec![
             node.name.clone(),
@@ -445,6 +459,8 @@ fn text(report: &Report, folder: &DevFolder) -> String {
     let endpoints = report.endpoints.join(",");
     lines.push(format!("  export MARGAY_ENDPOINTS={endpoints}"));
     lines.extend(report.tls.iter().flat_map(DevTls::lines));
+    lines.extend(report.own.iter().flat_map(|it| own::calls(catalog, it)));
+    lines.extend(own::creations(catalog));
     if let Some(keyspace) = report.keyspace {
         lines.push(format!("  margay kv put {keyspace} greeting hello"));
         lines.push(format!("  margay kv get {keyspace} greeting"));

@@ -11,20 +11,17 @@ mod store;
 
 use crate::codes::{Code, Exit, Failure, program};
 use crate::command::cluster::{choose, client_failure};
-use crate::command::local::{logging, runtime_failure};
+use crate::command::local::{door, logging};
 use crate::command::terminal::{Console, Globals, Outcome, version};
-use crate::runtime::Signals;
-use crate::runtime::host::{certificates, service_manager};
+use crate::runtime::host::service_manager;
 use clap::Args;
 use margay_client::ClientError;
 use margay_client::operator::{Deadline, PAUSE};
 use margay_doors::etcd::{Door, Settings};
 use margay_tls::Store;
 use options::DoorOptions;
-use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Serve the API of etcd from a keyspace, until told to stop
 #[derive(Args, Debug)]
@@ -42,20 +39,10 @@ pub(crate) struct Etcd {
 
 impl Etcd {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        // Before any thread starts, because threads inherit the mask.
-        let signals = Signals::block_for_node().map_err(runtime_failure)?;
+        let should_stop = door::stop_signal()?;
         let (listener, address) = self.options.bind("--listen")?;
         let _lines = logging::start(globals);
-        let tls = self.options.certificates()?;
-        tls.iter()
-            .try_for_each(certificates::follow)
-            .map_err(runtime_failure)?;
-        // A signal is taken only once, and the door may ask again.
-        let has_come = Cell::new(false);
-        let should_stop = || {
-            has_come.set(has_come.get() || signals.came_within(Duration::ZERO).unwrap_or(true));
-            has_come.get()
-        };
+        let tls = self.options.admission.followed_certificates()?;
         let mut globals = globals.clone();
         let door = choose(console, &mut globals)
             .and_then(|()| open(&self.options, tls.as_ref(), &globals));

@@ -1,12 +1,10 @@
 //! The options of a door, which `etcd`, `dev --etcd` and `generate systemd --etcd` share.
 
-use crate::codes::{Code, Failure};
-use crate::command::terminal::{argument_value, file_failure};
+use crate::codes::Failure;
+use crate::command::local::door::{self, Admission};
+use crate::command::terminal::argument_value;
 use clap::Args;
-use margay_tls::{Files, Store, Usage};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Where the clients of etcd look unless they are told otherwise.
@@ -36,27 +34,14 @@ pub(crate) struct DoorOptions {
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     pub(super) progress_interval: Option<Duration>,
 
-    /// Serve TLS with this certificate
-    #[arg(long, value_name = "FILE", requires = "key_file")]
-    cert_file: Option<PathBuf>,
-
-    /// Its key
-    #[arg(long, value_name = "FILE", requires = "cert_file")]
-    key_file: Option<PathBuf>,
-
-    /// Let in only clients with a certificate of these authorities
-    #[arg(long, value_name = "FILE", requires = "cert_file")]
-    trusted_ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) admission: Admission,
 
     /// As in etcd, --trusted-ca-file already implies it
     #[arg(long, value_name = "true", requires = "trusted_ca_file", value_parser = ["true"])]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]
     client_cert_auth: Option<String>,
-
-    /// Listen beyond loopback, though clients need no certificate
-    #[arg(long)]
-    insecure: bool,
 }
 
 impl DoorOptions {
@@ -77,43 +62,7 @@ impl DoorOptions {
     /// # Errors
     /// Other machines could reach it, and the user has not agreed to that.
     pub(crate) fn address(&self) -> Result<SocketAddr, Failure> {
-        let address = self.listen.unwrap_or(LISTEN_DEFAULT);
-        if self.insecure
-            || self.trusted_ca_file.is_some()
-            || address.ip().to_canonical().is_loopback()
-        {
-            return Ok(address);
-        }
-        Err(Failure::new(Code::DoorExposed)
-            .with("address", address)
-            .with(
-                "reason",
-                "whoever reaches a door can read and change all its keys",
-            )
-            .remedy("listen on 127.0.0.1, or add --cert-file, --key-file and --trusted-ca-file,")
-            .remedy("or add --insecure if you trust the whole network"))
-    }
-
-    /// The certificates for its clients, if it has any.
-    ///
-    /// # Errors
-    /// A file is not fit.
-    pub(crate) fn certificates(&self) -> Result<Option<Arc<Store>>, Failure> {
-        let Some((certificate, key)) = self.cert_file.clone().zip(self.key_file.clone()) else {
-            return Ok(None);
-        };
-        let files = Files::new(self.trusted_ca_file.clone(), certificate, key);
-        let store = Store::open(files, Usage::Server).map_err(|error| file_failure(&error))?;
-        Ok(Some(Arc::new(store)))
-    }
-
-    /// The options that name files, each with its file if it was given.
-    pub(crate) fn files(&self) -> [(&'static str, Option<PathBuf>); 3] {
-        [
-            ("--cert-file", self.cert_file.clone()),
-            ("--key-file", self.key_file.clone()),
-            ("--trusted-ca-file", self.trusted_ca_file.clone()),
-        ]
+        self.admission.allow(self.listen.unwrap_or(LISTEN_DEFAULT))
     }
 
     /// Listens. `option` is the one with which the user can name another address.
@@ -121,16 +70,7 @@ impl DoorOptions {
     /// # Errors
     /// As [`Self::address`], or the kernel refuses it.
     pub(crate) fn bind(&self, option: &str) -> Result<(TcpListener, SocketAddr), Failure> {
-        let address = self.address()?;
-        let bound = TcpListener::bind(address).and_then(|it| Ok((it.local_addr()?, it)));
-        let (address, listener) = bound.map_err(|error| {
-            Failure::new(Code::DoorNotListening)
-                .with("address", address)
-                .with("reason", error)
-                .remedy("ss -ltnp   shows who has the port, perhaps an etcd")
-                .remedy(format!("stop that, or name another address with {option}"))
-        })?;
-        Ok((listener, address))
+        door::bind(self.address()?, option, "an etcd")
     }
 
     /// The other options that the user has given, as arguments.
@@ -147,7 +87,7 @@ impl DoorOptions {
         let words = given.filter_map(|(flag, value)| Some(format!("{flag}={}", value?)));
         words
             .chain(self.no_create.then(|| "--no-create".to_owned()))
-            .chain(self.insecure.then(|| "--insecure".to_owned()))
+            .chain(self.admission.insecure.then(|| "--insecure".to_owned()))
             .collect()
     }
 }

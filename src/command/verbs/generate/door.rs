@@ -30,7 +30,7 @@ impl DoorUnit {
         globals: &Globals,
     ) -> Result<Option<String>, Failure> {
         let mut words = self.options.words();
-        let mut files = self.options.files().to_vec();
+        let mut files = self.options.admission.files().to_vec();
         if !self.etcd {
             words.extend(
                 files

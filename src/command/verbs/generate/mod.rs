@@ -7,6 +7,7 @@ mod dashboard;
 #[cfg(feature = "etcd")]
 mod door;
 mod man;
+mod project;
 mod systemd;
 mod unit;
 mod unit_word;
@@ -16,7 +17,7 @@ use crate::command::terminal::{Console, Globals, Outcome};
 use clap::{Args, Command, Subcommand};
 use serde::Serialize;
 
-/// Print a file for another program, such as a unit for systemd
+/// Print a file for another program, such as a unit for systemd, or write a new project
 #[derive(Args, Debug)]
 pub(crate) struct Generate {
     #[command(subcommand)]
@@ -31,6 +32,7 @@ enum GenerateVerb {
     Dashboard(dashboard::Dashboard),
     Completion(completion::Completion),
     Man(man::Man),
+    Project(project::Project),
 }
 
 /// A file, for programs.
@@ -56,6 +58,7 @@ impl Generate {
             GenerateVerb::Dashboard(dashboard) => return dashboard.execute(console),
             GenerateVerb::Completion(completion) => completion.text(named()),
             GenerateVerb::Man(man) => man.text(named())?,
+            GenerateVerb::Project(project) => project.text()?,
         };
         console.result(&Report { schema: 1, text }, |it| {
             it.text.trim_end().to_owned()

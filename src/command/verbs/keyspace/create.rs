@@ -8,6 +8,7 @@ use crate::command::terminal::{Console, Globals, Outcome, argument_value, counte
 use crate::limits::GROUPS_PER_KEYSPACE_MAX;
 use clap::Args;
 use margay_client::operator;
+use margay_json::Catalog;
 use margay_types::Rules;
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, SpreadCreated};
 use serde::Serialize;
@@ -16,8 +17,8 @@ use std::ffi::OsString;
 /// Create a keyspace; safe to repeat
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
---options can be repeated. For a machine of your own, name a file with all of its options, as the
-machine's own codec encodes them.
+--options can be repeated, or name one file of TOML or JSON. `margay machine show MACHINE` lists the
+options. A machine that is not described takes only a file that its own codec has encoded.
 
 Examples:
   margay keyspace create users --machine map
@@ -64,7 +65,12 @@ struct CreateReport {
 }
 
 impl Create {
-    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
         if self.machine == "kv" && self.groups > 1 {
             return Err(Failure::new(Code::Refused)
                 .with("keyspace", &self.name)
@@ -74,7 +80,7 @@ impl Create {
                 )
                 .remedy("leave out --groups, or spread the keys with --machine map"));
         }
-        let options = options::bytes(&self.machine, &self.options)?;
+        let options = options::read(catalog, &self.machine, &self.options)?;
         let map = read_map(globals)?;
         let offers = MachineOffers::ask(&map, &globals.addresses(), globals.timeout());
         let request = KeyspaceCreate {
@@ -84,11 +90,12 @@ impl Create {
                 1 => offers.first_version(&self.machine),
                 named => named,
             },
-            options,
+            options: options.bytes.clone(),
             groups: self.groups,
             // 0 stands for the default, which depends on the number of nodes. Only the cluster knows that.
             replicas: self.replicas.unwrap_or(0),
         };
+        options.check(console, request.machine_version)?;
         let answer = self.ask(&request, globals)?;
         let (keyspace, existed) = match answer {
             KeyspaceCreated::Created(keyspace) => (keyspace, false),
@@ -109,6 +116,11 @@ impl Create {
         }
         if !existed && self.replicas.map_or(map.nodes.len(), usize::from) == 2 {
             console.note("warning: a group of two replicas stops when either fails; three survive the loss of one");
+        }
+        if !existed && self.machine != "kv" && map.nodes.iter().any(|it| it.shards > 1) {
+            let map = read_map(globals).ok();
+            let note = map.and_then(|map| super::cores::idle_note(&map, &keyspace.groups));
+            note.iter().for_each(|it| console.note(it));
         }
         let report = CreateReport {
             schema: 1,

@@ -1,8 +1,10 @@
 //! `margay keyspace`: keyspaces, which are named sets of groups.
 
 mod alter;
+mod cores;
 mod create;
 mod delete;
+mod described;
 mod list;
 mod options;
 mod report;
@@ -10,6 +12,7 @@ mod show;
 
 use crate::command::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
+use margay_json::Catalog;
 
 /// Create, list, show, alter and delete keyspaces, where programs keep their data
 #[derive(Args, Debug)]
@@ -28,11 +31,16 @@ enum Verb {
 }
 
 impl Keyspace {
-    pub(crate) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+    pub(crate) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
         match &self.verb {
-            Verb::Create(create) => create.execute(console, globals),
+            Verb::Create(create) => create.execute(console, globals, catalog),
             Verb::List(list) => list.execute(console, globals),
-            Verb::Show(show) => show.execute(console, globals),
+            Verb::Show(show) => show.execute(console, globals, catalog),
             Verb::Alter(alter) => alter.execute(console, globals),
             Verb::Delete(delete) => delete.execute(console, globals),
         }

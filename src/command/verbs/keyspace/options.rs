@@ -1,26 +1,65 @@
-//! The options of a machine on the command line: by name for the machines that come with Margay, and as a file for
-//! others.
+//! The options of a machine on the command line: by name, or as a file.
 
+use super::described;
 use crate::codes::{Code, Failure};
-use crate::command::terminal::exact_size;
+use crate::command::terminal::{Console, exact_size, text_of};
 use margay_client::input::size;
+use margay_json::Catalog;
 use margay_resources::options::{NamedOption, Unit, named_options, options_bytes};
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::path::Path;
 
-/// Encodes the options that the user typed. Without options, the result is empty.
+/// The options that the user has given, as their machine encodes them.
+#[derive(Debug, Default)]
+pub(super) struct Encoded {
+    /// Empty without options.
+    pub(super) bytes: Vec<u8>,
+    /// The version of the author's machine for which this binary has encoded them, if it has.
+    version: Option<u32>,
+    warning: Option<String>,
+}
+
+impl Encoded {
+    /// Checks them against the version that the keyspace begins with, which might read the bytes as something else.
+    pub(super) fn check(&self, console: &Console, version: u32) -> Result<(), Failure> {
+        self.warning.iter().for_each(|it| console.warn(it));
+        let Some(own) = self.version.filter(|it| *it != version) else {
+            return Ok(());
+        };
+        let reason = format!(
+            "this binary writes the options of version {own}, but the keyspace would begin with {version}"
+        );
+        Err(Failure::new(Code::Refused)
+            .with("reason", reason)
+            .remedy("use the binary of that version, or first: margay upgrade finalize"))
+    }
+}
+
+/// Encodes the options that the user typed.
 ///
 /// # Errors
 /// The option or value that does not exist, with the valid ones. Or that the file cannot be read.
-pub(super) fn bytes(machine: &str, typed: &[OsString]) -> Result<Vec<u8>, Failure> {
+pub(super) fn read(
+    catalog: &Catalog,
+    machine: &str,
+    typed: &[OsString],
+) -> Result<Encoded, Failure> {
     let named: Option<Vec<(&str, &str)>> = typed.iter().map(|it| name_and_value(it)).collect();
     match (typed, named) {
-        ([], _) => Ok(Vec::new()),
+        ([], _) => Ok(Encoded::default()),
         // The name of a file may look like an option with its value.
-        ([file], Some(_)) if Path::new(file).is_file() => read(file),
-        (_, Some(named)) => bytes_of(machine, &named),
-        ([file], None) => read(file),
+        ([file], Some(_)) if Path::new(file).is_file() => of_file(catalog, machine, file),
+        (_, Some(named)) => of_pairs(catalog, machine, &named).map_err(|failure| {
+            match named
+                .iter()
+                .any(|(_, value)| value.contains(',') && value.contains('='))
+            {
+                true => failure.remedy("repeat --options for each option"),
+                false => failure,
+            }
+        }),
+        ([file], None) => of_file(catalog, machine, file),
         (_, None) => Err(Failure::new(Code::ValueRefused)
             .with("--options", typed.join(OsStr::new(" ")).to_string_lossy())
             .with(
@@ -30,13 +69,75 @@ pub(super) fn bytes(machine: &str, typed: &[OsString]) -> Result<Vec<u8>, Failur
     }
 }
 
-fn read(file: &OsStr) -> Result<Vec<u8>, Failure> {
-    fs::read(file).map_err(|error| {
+fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<Encoded, Failure> {
+    let bytes = fs::read(file).map_err(|error| {
         Failure::new(Code::FileUnreadable)
             .with("file", file.to_string_lossy())
             .with("reason", error)
             .remedy("write an option as NAME=VALUE, such as state_bytes_max=64MiB")
+    })?;
+    let description = catalog.get(machine);
+    if let Some(description) = &description
+        && let Some(bytes) = described::of_file(description, Path::new(file), &bytes)?
+    {
+        let version = catalog.is_own(machine).then_some(description.version());
+        return Ok(Encoded {
+            bytes,
+            version,
+            warning: None,
+        });
+    }
+    let is_text = |text: String| {
+        text.chars()
+            .all(|it| it.is_ascii_graphic() || it.is_whitespace())
+    };
+    let is_doubtful = !file.as_encoded_bytes().ends_with(b".bin")
+        && !bytes.is_empty()
+        && text_of(&bytes).is_some_and(is_text);
+    let why = match description {
+        Some(_) => "it is neither TOML nor JSON".to_owned(),
+        None => format!("this binary has no description of `{machine}`"),
+    };
+    let warning = format!(
+        "warning: {} looks like text, but is taken as encoded bytes: {why}",
+        file.display()
+    );
+    Ok(Encoded {
+        bytes,
+        version: None,
+        warning: is_doubtful.then_some(warning),
     })
+}
+
+fn of_pairs(catalog: &Catalog, machine: &str, typed: &[(&str, &str)]) -> Result<Encoded, Failure> {
+    for (at, (name, _)) in typed.iter().enumerate() {
+        if typed[..at].iter().any(|(before, _)| before == name) {
+            return Err(refused(name, "it is given twice".to_owned()));
+        }
+    }
+    let is_own = catalog.is_own(machine);
+    let ready = named_options(machine, &[]).filter(|_| !is_own);
+    let (bytes, version) = match (ready, catalog.get(machine)) {
+        (Some(options), _) => (of_ready(machine, options, typed)?, None),
+        (None, Some(it)) => (described::of_pairs(&it, typed)?, Some(it.version())),
+        (None, None) => {
+            let reason = format!("this binary has no description of the machine `{machine}`");
+            return Err(refused(typed[0].0, reason)
+                .remedy("use the binary of its servers, with `described by margay_json;` in the machine, or")
+                .remedy("--options FILE   takes the options as the machine's own codec encodes them"));
+        }
+    };
+    Ok(Encoded {
+        bytes,
+        version,
+        warning: None,
+    })
+}
+
+fn refused(name: &str, reason: String) -> Failure {
+    Failure::new(Code::ValueRefused)
+        .with("option", name)
+        .with("reason", reason)
 }
 
 /// Splits `NAME=VALUE`. A path may look the same, so text with a slash counts as a path.
@@ -46,24 +147,14 @@ fn name_and_value(typed: &OsStr) -> Option<(&str, &str)> {
     name.chars().all(is_name).then_some((name, value))
 }
 
-fn bytes_of(machine: &str, typed: &[(&str, &str)]) -> Result<Vec<u8>, Failure> {
-    let refused = |name: &str, reason: String| {
-        Failure::new(Code::ValueRefused)
-            .with("option", name)
-            .with("reason", reason)
-    };
-    let Some(mut options) = named_options(machine, &[]) else {
-        let (name, _) = typed[0];
-        let reason =
-            format!("only built-in machines have options with names, and `{machine}` is not one");
-        return Err(refused(name, reason)
-            .remedy("--options FILE   takes the options as the machine's own codec encodes them"));
-    };
-    let known = described(machine, &options);
-    for (at, (name, value)) in typed.iter().enumerate() {
-        if typed[..at].iter().any(|(before, _)| before == name) {
-            return Err(refused(name, "it is given twice".to_owned()));
-        }
+/// The machines that come with Margay know the units of their options.
+fn of_ready(
+    machine: &str,
+    mut options: Vec<NamedOption>,
+    typed: &[(&str, &str)],
+) -> Result<Vec<u8>, Failure> {
+    let known = listed(machine, &options);
+    for (name, value) in typed {
         let Some(option) = options.iter_mut().find(|option| option.name == *name) else {
             let reason = format!("the machine `{machine}` has no such option");
             return Err(refused(name, reason).remedy(known));
@@ -78,7 +169,7 @@ fn bytes_of(machine: &str, typed: &[(&str, &str)]) -> Result<Vec<u8>, Failure> {
     Ok(options_bytes(machine, &options))
 }
 
-fn described(machine: &str, options: &[NamedOption]) -> String {
+fn listed(machine: &str, options: &[NamedOption]) -> String {
     let lines: Vec<String> = options
         .iter()
         .map(|option| {
@@ -109,7 +200,8 @@ mod tests {
 
     fn read(machine: &str, typed: &[&str]) -> Result<Vec<u8>, String> {
         let typed: Vec<OsString> = typed.iter().map(Into::into).collect();
-        bytes(machine, &typed).map_err(|failure| failure.to_string())
+        let encoded = super::read(&Catalog::default(), machine, &typed);
+        encoded.map(|it| it.bytes).map_err(|it| it.to_string())
     }
 
     #[test]
@@ -125,7 +217,8 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let file = folder.path().join("size=1");
         fs::write(&file, "bytes").expect("it is writable");
-        assert_eq!(bytes("counter", &[file.into()]), Ok(b"bytes".to_vec()));
+        let file = file.to_str().expect("it is text");
+        assert_eq!(read("counter", &[file]), Ok(b"bytes".to_vec()));
     }
 
     #[test]

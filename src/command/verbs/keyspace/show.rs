@@ -1,8 +1,9 @@
 //! `margay keyspace show`: one keyspace with its options, its groups, and the keys that each group has.
 //!
-//! The options are those with which the keyspace was created, including defaults. For the machines that come with
-//! Margay, they are shown by name. For other machines, only their own codec can read them.
+//! The options are those with which the keyspace was created, including defaults. Those of described machines are
+//! shown by name. For other machines, only their own codec can read them.
 
+use super::described;
 use super::options::shown;
 use crate::codes::Exit;
 use crate::command::cluster::{
@@ -10,17 +11,17 @@ use crate::command::cluster::{
 };
 use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted, table};
 use clap::Args;
+use margay_client::Options;
+use margay_client::encoded::MachineNames;
 use margay_client::operator::{Deadline, OperatorError, ask_cluster, keyspace_list, slot_map};
 use margay_client::sync::Client;
-use margay_client::{Machine, Options};
-use margay_resources::kv::Kv;
-use margay_resources::options::{NamedOption, named_options};
-use margay_resources::queue::Queues;
+use margay_json::Catalog;
+use margay_resources::options::named_options;
 use margay_types::GroupId;
 use margay_wire::Refusal;
-use margay_wire::admin::{KeyspaceDetails, KeyspaceDetailsRequest, SLOT_COUNT, Slots};
+use margay_wire::admin::{Keyspace, KeyspaceDetails, KeyspaceDetailsRequest, SLOT_COUNT, Slots};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use serde_json::Value;
 
 /// Show one keyspace: its machine and options, its groups, and which keys they have
 #[derive(Args, Debug)]
@@ -37,8 +38,8 @@ struct Report {
     name: String,
     machine: String,
     machine_version: u32,
-    /// The options by name; null for machines that do not come with Margay, or when the nodes did not report them.
-    options: Option<BTreeMap<&'static str, u64>>,
+    /// The options by name; null for machines that are not described, or when the nodes did not report them.
+    options: Option<Value>,
     /// The options as the machine's codec encodes them; null when the nodes' version does not report them.
     options_hex: Option<String>,
     /// Whether its keys are spread over its groups.
@@ -68,7 +69,12 @@ struct SlotRange {
 }
 
 impl Show {
-    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
         let (endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
         let failed = |error| operator_failure(error, Named::WithEndpoints);
         let left = || deadline.left().unwrap_or_default();
@@ -76,12 +82,9 @@ impl Show {
         let keyspace = keyspaces::named(&list.keyspaces, &self.name)?;
         let details = self.details(&endpoints, deadline).map_err(failed)?;
         let options = details.as_ref().map(|details| details.options.as_slice());
-        let named = options.and_then(|options| named_options(&keyspace.machine, options));
-        let named = named.filter(|_| match keyspace.machine.as_str() {
-            "queue" => self.has_ready::<Queues>(&endpoints, deadline.share(4)),
-            "kv" => self.has_ready::<Kv>(&endpoints, deadline.share(4)),
-            _ => true,
-        });
+        let names = || self.machine_names(&endpoints, deadline.share(4));
+        let named = options.and_then(|options| by_name(catalog, keyspace, options, names));
+        let (named, lines) = named.unzip();
         let slots = slot_map(&endpoints, left()).map_err(failed)?;
         let slots = slots.slots_of(&self.name);
         let survey = Survey::of(&endpoints, deadline)?;
@@ -91,10 +94,7 @@ impl Show {
             name: keyspace.name.clone(),
             machine: keyspace.machine.clone(),
             machine_version: keyspace.machine_version,
-            options: named.as_ref().map(|named| {
-                let values = named.iter().map(|option| (option.name, option.value));
-                values.collect()
-            }),
+            options: named,
             options_hex: options.map(|options| {
                 let digits = options.iter().map(|byte| format!("{byte:02x}"));
                 digits.collect()
@@ -102,15 +102,15 @@ impl Show {
             spread: groups.iter().filter(|group| group.slot_count > 0).count() > 1,
             groups,
         };
-        console.result(&report, |report| text(report, named.as_deref()));
+        console.result(&report, |report| text(report, lines));
         Ok(Exit::Done)
     }
 
-    /// A server may have its own `queue` or `kv`, whose options mean something else. Only a group knows that.
-    fn has_ready<M: Machine>(&self, endpoints: &[String], deadline: Deadline) -> bool {
+    /// Which type of machine the keyspace runs. Only a group knows that.
+    fn machine_names(&self, endpoints: &[String], deadline: Deadline) -> Option<MachineNames> {
         let left = || deadline.left().unwrap_or_default();
-        let client = Client::connect_with(&endpoints.join(","), Options::default(), left());
-        client.is_ok_and(|it| it.within(left()).keyspace::<M>(&self.name).is_ok())
+        let client = Client::connect_with(&endpoints.join(","), Options::default(), left()).ok()?;
+        Some(client.within(left()).any_keyspace(&self.name).ok()?.1)
     }
 
     /// The details of the keyspace; `None` when the nodes' version does not report them.
@@ -125,6 +125,32 @@ impl Show {
             told => told,
         }
     }
+}
+
+/// The options for programs and for people, if this binary can read them.
+fn by_name(
+    catalog: &Catalog,
+    keyspace: &Keyspace,
+    bytes: &[u8],
+    names: impl Fn() -> Option<MachineNames>,
+) -> Option<(Value, Vec<String>)> {
+    let machine = keyspace.machine.as_str();
+    // A server may have its own `queue` or `kv`, whose options mean something else.
+    let is_ready = || names().is_some_and(|it| it.own.as_deref() == Some(machine));
+    let ready = named_options(machine, bytes).filter(|_| !catalog.is_own(machine));
+    if let Some(options) = ready.filter(|_| !matches!(machine, "queue" | "kv") || is_ready()) {
+        let values = options.iter().map(|it| (it.name, it.value)).collect();
+        let lines = options
+            .iter()
+            .map(|it| format!("{}={}   {}", it.name, shown(it), it.about));
+        return Some((values, lines.collect()));
+    }
+    let description = catalog.find(machine, names()?.own.as_deref()).ok()?;
+    let options = description
+        .options_json(keyspace.machine_version, bytes)
+        .ok()?;
+    let lines = described::lines(&description, &options);
+    Some((options, lines))
 }
 
 fn report_groups(groups: &[GroupId], slots: Option<&Slots>, survey: &Survey) -> Vec<ReportGroup> {
@@ -156,7 +182,7 @@ fn report_groups(groups: &[GroupId], slots: Option<&Slots>, survey: &Survey) -> 
     groups.iter().map(of).collect()
 }
 
-fn text(report: &Report, options: Option<&[NamedOption]>) -> String {
+fn text(report: &Report, options: Option<Vec<String>>) -> String {
     let mut lines = vec![format!(
         "keyspace {}   machine {} version {}   {}",
         report.name,
@@ -165,12 +191,9 @@ fn text(report: &Report, options: Option<&[NamedOption]>) -> String {
         counted(report.groups.len(), "group"),
     )];
     match (options, &report.options_hex) {
-        (Some(options), _) => lines.extend(options.iter().map(|option| {
-            let (name, value, about) = (option.name, shown(option), option.about);
-            format!("option   {name}={value}   {about}")
-        })),
+        (Some(options), _) => lines.extend(options.iter().map(|it| format!("option   {it}"))),
         (None, Some(hex)) if hex.is_empty() => lines.push("options  the defaults".to_owned()),
-        (None, Some(hex)) => lines.push(format!("options  {hex} (as its machine encodes them)")),
+        (None, Some(hex)) => lines.push(format!("options  0x{hex} (as its machine encodes them)")),
         (None, None) => lines.push("options  not reported by these nodes".to_owned()),
     }
     let rows = report.groups.iter().map(|group| {

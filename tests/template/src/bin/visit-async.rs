@@ -3,6 +3,7 @@
 use margay_client::Client;
 use std::error::Error;
 use std::time::Duration;
+
 use visits::{Visit, Visits};
 
 #[tokio::main(flavor = "current_thread")]

@@ -3,6 +3,7 @@
 use margay_client::sync::Client;
 use std::error::Error;
 use std::time::Duration;
+
 use visits::{Visit, Visits};
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -1,0 +1,128 @@
+//! What the gateway and the etcd door share: who may reach them, and how they begin and stop.
+
+use super::runtime_failure;
+use crate::codes::{Code, Failure};
+use crate::command::terminal::file_failure;
+use crate::runtime::Signals;
+use clap::Args;
+use margay_tls::{Files, Store, Usage};
+use std::cell::Cell;
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Who may reach a door.
+#[derive(Args, Debug, Default)]
+pub(crate) struct Admission {
+    /// Serve TLS with this certificate
+    #[arg(long, value_name = "FILE", requires = "key_file")]
+    cert_file: Option<PathBuf>,
+
+    /// Its key
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    key_file: Option<PathBuf>,
+
+    /// Let in only clients with a certificate of these authorities
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    trusted_ca_file: Option<PathBuf>,
+
+    /// Listen beyond loopback, though clients need no certificate
+    #[arg(long)]
+    pub(crate) insecure: bool,
+}
+
+impl Admission {
+    /// Checks the address to listen on.
+    ///
+    /// # Errors
+    /// Other machines could reach it, and the user has not agreed to that.
+    pub(crate) fn allow(&self, address: SocketAddr) -> Result<SocketAddr, Failure> {
+        if self.insecure
+            || self.trusted_ca_file.is_some()
+            || address.ip().to_canonical().is_loopback()
+        {
+            return Ok(address);
+        }
+        Err(Failure::new(Code::DoorExposed)
+            .with("address", address)
+            .with(
+                "reason",
+                "whoever reaches a door can read and change all its keys",
+            )
+            .remedy("listen on 127.0.0.1, or add --cert-file, --key-file and --trusted-ca-file,")
+            .remedy("or add --insecure if you trust the whole network"))
+    }
+
+    /// The certificates for its clients, if it has any.
+    ///
+    /// # Errors
+    /// A file is not fit.
+    pub(crate) fn certificates(&self) -> Result<Option<Arc<Store>>, Failure> {
+        let Some((certificate, key)) = self.cert_file.clone().zip(self.key_file.clone()) else {
+            return Ok(None);
+        };
+        let files = Files::new(self.trusted_ca_file.clone(), certificate, key);
+        let store = Store::open(files, Usage::Server).map_err(|error| file_failure(&error))?;
+        Ok(Some(Arc::new(store)))
+    }
+
+    /// The same, read again whenever their files change.
+    ///
+    /// # Errors
+    /// A file is not fit, or no thread can be started.
+    pub(crate) fn followed_certificates(&self) -> Result<Option<Arc<Store>>, Failure> {
+        let store = self.certificates()?;
+        let followed = store
+            .iter()
+            .try_for_each(crate::runtime::host::certificates::follow);
+        followed.map(|()| store).map_err(runtime_failure)
+    }
+
+    /// The options that name files, each with its file if it was given.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn files(&self) -> [(&'static str, Option<PathBuf>); 3] {
+        [
+            ("--cert-file", self.cert_file.clone()),
+            ("--key-file", self.key_file.clone()),
+            ("--trusted-ca-file", self.trusted_ca_file.clone()),
+        ]
+    }
+}
+
+/// Listens. `option` is the one with which the user can name another address, and `rival` may have the port.
+///
+/// # Errors
+/// The kernel refuses it.
+pub(crate) fn bind(
+    address: SocketAddr,
+    option: &str,
+    rival: &str,
+) -> Result<(TcpListener, SocketAddr), Failure> {
+    let bound = TcpListener::bind(address).and_then(|it| Ok((it.local_addr()?, it)));
+    let (address, listener) = bound.map_err(|error| {
+        Failure::new(Code::DoorNotListening)
+            .with("address", address)
+            .with("reason", error)
+            .remedy(format!(
+                "ss -ltnp   shows who has the port, perhaps {rival}"
+            ))
+            .remedy(format!("stop that, or name another address with {option}"))
+    })?;
+    Ok((listener, address))
+}
+
+/// Takes the signals, and returns a function that says whether one has asked to stop. Call it before any thread starts,
+/// because threads inherit the mask.
+///
+/// # Errors
+/// The kernel refuses it.
+pub(crate) fn stop_signal() -> Result<impl Fn() -> bool, Failure> {
+    let signals = Signals::block_for_node().map_err(runtime_failure)?;
+    // A signal is taken only once, and the door may ask again.
+    let has_come = Cell::new(false);
+    Ok(move || {
+        has_come.set(has_come.get() || signals.came_within(Duration::ZERO).unwrap_or(true));
+        has_come.get()
+    })
+}

@@ -1,0 +1,115 @@
+//! `margay listen`: opens a session, and prints its events.
+
+use super::target::{Target, read_input};
+use crate::codes::{Code, Exit, Failure, program};
+use crate::command::terminal::{Console, Globals, Outcome, has_reader};
+use clap::Args;
+use margay_client::EventError;
+use margay_client::encoded::Until;
+use margay_json::Catalog;
+use serde::Serialize;
+use serde_json::Value;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::flag;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Interval at which signals and a closed pipe are noticed.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// Print the events of a session as lines of JSON, after a command if one is given
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+Most machines send events only to sessions that have asked for them with a command. Its output goes
+to standard error. If events are lost, this fails.
+
+Example:
+  margay listen kv Watch '{\"key\": \"greeting\", \"reach\": \"Key\"}'"))]
+pub(crate) struct Listen {
+    #[command(flatten)]
+    target: Target,
+
+    /// Name of a command to run first, in the same session
+    command: Option<String>,
+
+    /// Its fields as JSON; @FILE, or - for standard input
+    #[arg(allow_negative_numbers = true)]
+    input: Option<String>,
+
+    /// End after this many events
+    #[arg(long, value_name = "N")]
+    count: Option<u64>,
+}
+
+/// An event, for programs.
+#[derive(Serialize)]
+struct Line {
+    schema: u32,
+    event: Value,
+}
+
+impl Listen {
+    pub(crate) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
+        let input = read_input(self.input.as_deref())?;
+        let connected = self.target.connect(console, globals, catalog)?;
+        let refused = |reason: String| Failure::new(Code::Refused).with("reason", reason);
+        if *connected.description.event() == false {
+            return Err(refused(format!(
+                "the machine `{}` has no events",
+                connected.machine
+            )));
+        }
+        let should_stop = stop_flag()?;
+        let session = connected
+            .session
+            .open()
+            .map_err(|it| connected.failure(it))?;
+        let mut events = session.events().map_err(|it| connected.failure(it))?;
+        if let Some(command) = &self.command {
+            let (output, _) = connected.call(&session, (command, &input), Until::Applied)?;
+            console.note(&format!("{command}: {output}"));
+        }
+        console.note(&format!("listening in session {}", session.id()));
+        let mut left = self.count.unwrap_or(u64::MAX);
+        while left > 0 && has_reader() && !should_stop.load(Ordering::Relaxed) {
+            match events.next_within(LOOK) {
+                Ok(event) => {
+                    let json = connected.description.event_json(&event.0);
+                    let json = json.map_err(|it| refused(format!("an event is lost: {it}")))?;
+                    let event =
+                        serde_json::from_str(&json).unwrap_or_else(|_| json.as_str().into());
+                    console.result(&Line { schema: 1, event }, |_| json);
+                    console.demand_printed()?;
+                    left -= 1;
+                }
+                Err(EventError::TimedOut) => {}
+                Err(news @ (EventError::Suspended | EventError::Resumed)) => {
+                    console.warn(&news.to_string());
+                }
+                Err(error) => return Err(refused(error.to_string())),
+            }
+        }
+        Ok(Exit::Done)
+    }
+}
+
+/// The first signal lets the session be closed, so that what it holds is free at once. The second ends the process.
+fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
+    let should_stop = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM] {
+        flag::register_conditional_default(signal, Arc::clone(&should_stop))
+            .and_then(|_| flag::register(signal, Arc::clone(&should_stop)))
+            .map_err(|error| {
+                Failure::new(Code::KernelRefused)
+                    .with("call", "sigaction")
+                    .with("reason", error)
+            })?;
+    }
+    Ok(should_stop)
+}

@@ -1,0 +1,159 @@
+//! `margay call`, `query` and `listen`: the operations and events of any described machine, as JSON.
+
+mod listen;
+mod target;
+
+pub(super) use listen::Listen;
+
+use crate::codes::{Code, Exit, Failure, program};
+use crate::command::terminal::{Console, Globals, Outcome};
+use clap::{Args, ValueEnum};
+use margay_client::encoded::Until;
+use margay_client::{QueryLevel, Token, TokenError};
+use margay_json::{Catalog, Kind};
+use serde::Serialize;
+use serde_json::Value;
+use target::{Connected, Target, read_input};
+
+/// Run a command of any described machine, and print its output as JSON
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+`margay machine show MACHINE` lists the commands. The session ends with this program, and so does
+all that the machine holds for it. An error of the machine is an output, so the exit code is 0.
+
+Examples:
+  margay call kv Put '{\"key\": \"greeting\", \"value\": \"hello\"}'
+  margay call orders Put @order.json --key 1041"))]
+pub(crate) struct Call {
+    #[command(flatten)]
+    target: Target,
+
+    /// Name of the command
+    command: String,
+
+    /// Its fields as JSON; @FILE, or - for standard input
+    #[arg(allow_negative_numbers = true)]
+    input: Option<String>,
+
+    /// `linearizable` also waits until its events are received
+    #[arg(long, value_parser = ["sequential", "linearizable"], hide_possible_values = true)]
+    level: Option<String>,
+}
+
+/// Ask a query of any described machine, and print its answer as JSON
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+`margay machine show MACHINE` lists the queries.
+
+Example:
+  margay query kv Get '{\"key\": \"greeting\"}'"))]
+pub(crate) struct Query {
+    #[command(flatten)]
+    target: Target,
+
+    /// Name of the query
+    query: String,
+
+    /// Its fields as JSON; @FILE, or - for standard input
+    #[arg(allow_negative_numbers = true)]
+    input: Option<String>,
+
+    /// How fresh: causal, sequential, bounded or linearizable
+    #[arg(long, value_enum, hide_possible_values = true)]
+    level: Option<Level>,
+
+    /// See the call that has printed this token with -o json
+    #[arg(long, value_name = "TOKEN")]
+    at_least: Option<Token>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Level {
+    Causal,
+    Sequential,
+    Bounded,
+    Linearizable,
+}
+
+/// An output, for programs.
+#[derive(Serialize)]
+struct Report {
+    schema: u32,
+    output: Value,
+    token: Option<String>,
+    /// Only for the level `linearizable`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    received: Option<bool>,
+}
+
+impl Call {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
+        let input = read_input(self.input.as_deref())?;
+        let connected = self.target.connect(console, globals, catalog)?;
+        let until = match self.level.as_deref() {
+            Some("linearizable") => Until::Received,
+            _ => Until::Applied,
+        };
+        let (output, is_received) =
+            connected.call(&connected.session, (&self.command, &input), until)?;
+        let received = (until == Until::Received).then_some(is_received);
+        if received == Some(false) {
+            console.warn("warning: it was applied, but not all sessions have received its events");
+        }
+        print(console, &connected, output, received);
+        Ok(Exit::Done)
+    }
+}
+
+impl Query {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
+        let input = read_input(self.input.as_deref())?;
+        let connected = self.target.connect(console, globals, catalog)?;
+        let (operation, bytes) = connected.encode(Kind::Query, &self.query, &input)?;
+        match self
+            .at_least
+            .as_ref()
+            .map(|it| connected.client.at_least(it))
+        {
+            None | Some(Ok(())) => {}
+            Some(Err(TokenError::Call(error))) => return Err(connected.failure(error)),
+            Some(Err(error)) => return Err(Failure::new(Code::TokenRefused).with("reason", error)),
+        }
+        let level = match self.level {
+            Some(Level::Causal) => QueryLevel::Causal,
+            Some(Level::Sequential) => QueryLevel::Sequential,
+            Some(Level::Bounded) => QueryLevel::BoundedLinearizable,
+            Some(Level::Linearizable) | None => QueryLevel::Linearizable,
+        };
+        let reply = connected
+            .session
+            .read_encoded(operation.id(), &bytes, level);
+        let reply = reply.map_err(|error| connected.failure(error))?;
+        let output = connected.description.output_json(operation, &reply.bytes);
+        let output = output.map_err(|it| Failure::new(Code::Refused).with("reason", it))?;
+        print(console, &connected, output, None);
+        Ok(Exit::Done)
+    }
+}
+
+fn print(console: &Console, connected: &Connected, output: String, received: Option<bool>) {
+    let is_for_programs = console.output() == crate::command::terminal::Output::Json;
+    let token = is_for_programs.then(|| connected.session.token().ok());
+    let report = Report {
+        schema: 1,
+        output: serde_json::from_str(&output).unwrap_or_else(|_| output.as_str().into()),
+        token: token.flatten().map(|it| it.to_string()),
+        received,
+    };
+    console.result(&report, |_| output);
+}

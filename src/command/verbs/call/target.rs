@@ -1,0 +1,174 @@
+//! The group that a call goes to, and the description of its machine.
+
+use crate::codes::{Code, Failure};
+use crate::command::cluster::{call_failure, keyspaces};
+use crate::command::terminal::{Console, Globals, Writing, argument_value, text_of};
+use clap::Args;
+use margay_client::encoded::{AnyMachine, Until};
+use margay_client::operator::Deadline;
+use margay_client::sync::{Client, Session};
+use margay_client::{ClientError, Fate, Options, Refusal};
+use margay_json::{Catalog, Description, Kind, Mistake, Operation};
+use serde_json::Value;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::time::Duration;
+
+/// How long to wait until the sessions are closed. After that, they end by their timeout.
+const CLOSE_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Args, Debug)]
+pub(super) struct Target {
+    /// The keyspace
+    #[arg(value_parser = argument_value::name)]
+    keyspace: String,
+
+    /// In a spread keyspace, go to the group that has this key
+    #[arg(long)]
+    key: Option<OsString>,
+
+    /// Or go to the group with this number, as `keyspace show` lists them
+    #[arg(long, conflicts_with = "key")]
+    group: Option<u32>,
+}
+
+/// A client for the group. Dropping it closes its sessions.
+pub(super) struct Connected {
+    pub(super) client: Client,
+    pub(super) session: Session<AnyMachine>,
+    pub(super) description: Description,
+    pub(super) machine: String,
+    endpoints: Vec<String>,
+}
+
+impl Target {
+    pub(super) fn connect(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Result<Connected, Failure> {
+        let (name, deadline) = (self.keyspace.as_str(), Deadline::after(globals.timeout()));
+        let found = keyspaces::reach(console, globals, name, Options::default(), deadline);
+        let ((client, _), endpoints) = (found?, globals.addresses());
+        let find = || client.any_keyspace(name);
+        let (keyspace, names) = keyspaces::patiently(&client, &endpoints, (name, deadline), find)?;
+        let refused = |reason: &str| {
+            Failure::new(Code::Refused)
+                .with("keyspace", name)
+                .with("reason", reason)
+        };
+        let description = catalog.find(&names.registered, names.own.as_deref());
+        let description = description.map_err(|reason| refused(&reason))?;
+        if self.key.is_none() && self.group.is_none() && keyspace.sessions().count() > 1 {
+            let remedy = "name the key that the call is about with --key, or a --group";
+            return Err(refused("it is spread over several groups").remedy(remedy));
+        }
+        let session = match self.group {
+            Some(group) => keyspace.sessions().find(|it| it.group().number() == group),
+            None => Some(keyspace.of(self.key.as_deref().unwrap_or_default().as_bytes())),
+        };
+        let show = format!("margay keyspace show {name}   lists its groups");
+        Ok(Connected {
+            session: session
+                .ok_or_else(|| refused("this --group has none of its keys").remedy(show))?,
+            client,
+            description,
+            machine: names.registered,
+            endpoints,
+        })
+    }
+}
+
+impl Connected {
+    pub(super) fn encode(
+        &self,
+        kind: Kind,
+        name: &str,
+        input: &Value,
+    ) -> Result<(&Operation, Vec<u8>), Failure> {
+        let encoded = self.description.operation(kind, name);
+        let encoded = encoded.and_then(|it| Ok((it, self.description.encode(it, input)?)));
+        encoded.map_err(|mistake| {
+            let failure = Failure::new(Code::ValueRefused).with(kind.word(), name);
+            let show = format!("margay machine show {}   lists all", self.machine);
+            with_mistake(failure, &mistake).remedy(show)
+        })
+    }
+
+    /// Runs a command. Returns its output, and whether its events were received.
+    pub(super) fn call(
+        &self,
+        session: &Session<AnyMachine>,
+        (name, input): (&str, &Value),
+        until: Until,
+    ) -> Result<(String, bool), Failure> {
+        let (operation, bytes) = self.encode(Kind::Command, name, input)?;
+        let no_output = |reason: String| {
+            Failure::new(Code::OutcomeUnknown)
+                .with("reason", reason)
+                .remedy("do not repeat it: it was applied")
+        };
+        let done = match session.call_encoded(operation.id(), &bytes, until) {
+            Fate::OutputGone(error) => return Err(no_output(error.to_string())),
+            fate @ (Fate::Done(_)
+            | Fate::NotSent(_)
+            | Fate::Refused(_)
+            | Fate::UnderWay(_)
+            | Fate::Unknown(_)) => fate.into_result().map_err(|error| self.failure(error))?,
+        };
+        let output = self.description.output_json(operation, &done.output.bytes);
+        let output = output.map_err(|it| no_output(format!("applied, but {it}")))?;
+        Ok((output, done.is_received_by_all))
+    }
+
+    pub(super) fn failure(&self, error: ClientError) -> Failure {
+        let is_unknown = error == ClientError::Refused(Refusal::BadOperation);
+        let failure = call_failure(self.client.driver(), &self.endpoints, error);
+        match is_unknown {
+            true => {
+                failure.remedy("margay upgrade status   shows whether an older version is in force")
+            }
+            false => failure,
+        }
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        let _ = self.client.within(CLOSE_TIME).close();
+    }
+}
+
+/// The JSON of an argument, or of the file that it names.
+pub(super) fn read_input(argument: Option<&str>) -> Result<Value, Failure> {
+    let argument = argument.unwrap_or_default();
+    let file = argument
+        .strip_prefix('@')
+        .or((argument == "-").then_some("-"));
+    let parsed = match file.map(|it| Writing::default().read_path(Path::new(it))) {
+        None => margay_json::parse(argument.as_bytes()),
+        Some(Err(failure)) => return Err(failure),
+        Some(Ok(None)) => Err(Mistake::new("it is too long for any command")),
+        Some(Ok(Some(bytes))) => text_of(&bytes)
+            .ok_or_else(|| Mistake::new("it is not text"))
+            .and_then(|text| margay_json::parse(text.as_bytes())),
+    };
+    parsed.map_err(|mistake| {
+        let failure =
+            Failure::new(Code::ValueRefused).with("input", file.unwrap_or("the argument"));
+        let remedy = r#"put single quotes around JSON, and double ones in it: '{"id": 1}'"#;
+        match file {
+            Some(_) => with_mistake(failure, &mistake),
+            None => with_mistake(failure, &mistake).remedy(remedy),
+        }
+    })
+}
+
+fn with_mistake(failure: Failure, mistake: &Mistake) -> Failure {
+    match mistake.field.as_str() {
+        "" => failure.with("reason", &mistake.reason),
+        field => failure.with("field", field).with("reason", &mistake.reason),
+    }
+}

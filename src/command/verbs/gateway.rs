@@ -1,0 +1,129 @@
+//! `margay gateway`: serves the described machines as JSON over HTTP and WebSockets, until it is asked to stop.
+
+use crate::codes::{Code, Exit, Failure, program};
+use crate::command::cluster::{choose, client_failure};
+use crate::command::local::door::{self, Admission};
+use crate::command::local::logging;
+use crate::command::terminal::{Console, Globals, Outcome, argument_value, version};
+use crate::runtime::host::{probe, service_manager};
+use clap::Args;
+use margay_doors::gateway::{self, Settings};
+use margay_json::Catalog;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Serve machines as JSON over HTTP and WebSockets, until told to stop
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+A gateway stores nothing: run as many as you like. It acts as the principal of --tls-cert for all
+its clients. /openapi.json describes all that it serves.
+
+Examples:
+  margay gateway -e n1,n2,n3
+  curl 127.0.0.1:7580/v1/kv/commands/Put -d '{\"key\": \"greeting\", \"value\": \"hello\"}'"))]
+pub(crate) struct Gateway {
+    /// Address for its clients
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7580", value_parser = address)]
+    listen: SocketAddr,
+
+    /// Let pages of this origin call from a browser; can be repeated
+    #[arg(long, value_name = "ORIGIN", value_parser = origin)]
+    allow_origin: Vec<String>,
+
+    /// End a WebSocket that is silent for this long [default: 10s]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    silence_max: Option<Duration>,
+
+    #[command(flatten)]
+    admission: Admission,
+}
+
+impl Gateway {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
+        let should_stop = door::stop_signal()?;
+        let address = self.admission.allow(self.listen)?;
+        let (listener, address) = door::bind(address, "--listen", "another gateway")?;
+        let _lines = logging::start(globals);
+        // It raises the limit of open files as far as it may.
+        let _ = probe::process_limits();
+        let tls = self.admission.followed_certificates()?;
+        let mut globals = globals.clone();
+        let gateway = choose(console, &mut globals).and_then(|()| {
+            let (cluster, endpoints) = globals.addresses_for_client();
+            let mut settings = Settings::new(&endpoints.join(","), catalog.clone());
+            settings.cluster = cluster.map(str::to_owned);
+            settings.timeout = globals.timeout();
+            settings.silence_max = self.silence_max.unwrap_or(settings.silence_max);
+            settings.origins.clone_from(&self.allow_origin);
+            settings.tls = tls;
+            gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))
+        });
+        if should_stop() {
+            return Ok(Exit::Done);
+        }
+        let gateway = gateway?;
+        tracing::info!(%address, version = %version(), "serving machines as JSON");
+        service_manager::tell_ready(&format!("serving at {address}"));
+        gateway.serve(listener, should_stop).map_err(|error| {
+            Failure::new(Code::KernelRefused)
+                .with("call", "serve the clients of the gateway")
+                .with("reason", error)
+        })?;
+        tracing::info!("stopped");
+        Ok(Exit::Done)
+    }
+}
+
+fn address(text: &str) -> Result<SocketAddr, String> {
+    let form = "write an IP address and a port, such as 127.0.0.1:7580 or [::1]:7580";
+    text.parse().map_err(|_| form.to_owned())
+}
+
+/// Reads an origin as browsers send it: without a path, and without the default port.
+fn origin(text: &str) -> Result<String, String> {
+    let origin = text.trim_end_matches('/');
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_:[]".contains(it);
+    match origin.split_once("://") {
+        Some((scheme, host)) if !host.is_empty() && host.chars().all(is_plain) => {
+            let default_port = if scheme == "https" { ":443" } else { ":80" };
+            Ok(origin
+                .strip_suffix(default_port)
+                .unwrap_or(origin)
+                .to_owned())
+        }
+        _ => {
+            Err("write a scheme and a host without a path, such as https://example.com".to_owned())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_origin_is_kept_as_a_browser_sends_it() {
+        assert_eq!(
+            origin("https://a.example:443/").unwrap(),
+            "https://a.example"
+        );
+        assert_eq!(
+            origin("http://localhost:3000").unwrap(),
+            "http://localhost:3000"
+        );
+        for bad in [
+            "*",
+            "null",
+            "a.example",
+            "https://*.example",
+            "https://a.example/app",
+        ] {
+            assert!(origin(bad).is_err(), "{bad}");
+        }
+    }
+}

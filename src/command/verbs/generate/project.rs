@@ -1,0 +1,117 @@
+//! `margay generate project`: a copy of `tests/template` under the user's name.
+
+use crate::codes::{Code, Failure};
+use crate::command::terminal::shell_word;
+use clap::Args;
+use std::fs;
+use std::path::PathBuf;
+
+macro_rules! files {
+    ($($path:literal),*) => {
+        [$(($path, include_str!(concat!("../../../../tests/template/", $path)))),*]
+    };
+}
+
+const FILES: [(&str, &str); 7] = files![
+    ".gitignore",
+    "Cargo.toml",
+    "src/lib.rs",
+    "src/main.rs",
+    "src/bin/visit.rs",
+    "src/bin/visit-async.rs",
+    "tests/application.rs"
+];
+
+/// What the template has in the place of the repository.
+const PLACEHOLDER: &str = "https://example.com/margay.git";
+
+/// Names that the project's other crates and programs have, or that Rust or Cargo keep for themselves.
+const TAKEN: &str = "margay margay_client margay_json margay_machine schemars serde tokio visit visit_async \
+    application std core alloc test build deps examples incremental abstract as async await become box break const \
+    continue crate do dyn else enum extern false final fn for gen if impl in let loop macro match mod move mut \
+    override priv pub ref return self static struct super trait true try type typeof unsafe unsized use virtual \
+    where while yield";
+
+/// Write a Rust project with a machine, its server, two clients and their tests
+#[derive(Args, Debug)]
+pub(super) struct Project {
+    /// Name of the project and of its server
+    #[arg(value_parser = name)]
+    name: String,
+
+    /// Write into this folder [default: NAME]
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+
+    /// Margay's repository [default: the one this binary was built from]
+    #[arg(long, value_name = "URL", value_parser = url)]
+    git: Option<String>,
+}
+
+impl Project {
+    /// Writes the files, and says what to do next.
+    pub(super) fn text(&self) -> Result<String, Failure> {
+        let git = self.git.as_deref().or(option_env!("MARGAY_BUILT_FROM"));
+        let git = git.ok_or_else(|| {
+            Failure::new(Code::ValueRefused)
+                .with("reason", "this binary was not built from a repository")
+                .remedy("name Margay's repository with --git URL")
+        })?;
+        let folder = self.to.clone().unwrap_or_else(|| self.name.clone().into());
+        if fs::read_dir(&folder).is_ok_and(|mut files| files.next().is_some()) {
+            return Err(Failure::new(Code::DirectoryNotEmpty)
+                .with("directory", folder.display())
+                .remedy("take another name, or another folder with --to"));
+        }
+        for (path, text) in FILES {
+            let (path, text) = (
+                folder.join(path),
+                self.adapted(text).replace(PLACEHOLDER, git),
+            );
+            let written = fs::create_dir_all(path.parent().unwrap_or(&folder));
+            written
+                .and_then(|()| fs::write(&path, text))
+                .map_err(|error| {
+                    Failure::new(Code::ResultLost)
+                        .with("file", path.display())
+                        .with("reason", error)
+                        .remedy("name a folder that this user may write to, with --to")
+                })?;
+        }
+        let folder = shell_word::quoted(&folder.to_string_lossy());
+        Ok(format!(
+            "wrote {folder}, with Margay from {git}\nIts machine is in src/lib.rs. Next:\n  \
+             cd {folder}\n  cargo test\n  cargo run -- dev"
+        ))
+    }
+
+    /// The machine stays `visits`; the package and its server get the name.
+    fn adapted(&self, text: &str) -> String {
+        let name = &self.name;
+        text.replace("= \"visits\"", &format!("= \"{name}\""))
+            .replace("visits::", &format!("{}::", name.replace('-', "_")))
+            .replace("EXE_visits", &format!("EXE_{name}"))
+    }
+}
+
+fn name(text: &str) -> Result<String, String> {
+    let is_plain = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || "-_".contains(it);
+    if !text.starts_with(|it: char| it.is_ascii_lowercase()) || !text.chars().all(is_plain) {
+        return Err("begin with one of a-z, and go on with a-z 0-9 - _".to_owned());
+    }
+    match TAKEN.split(' ').any(|it| it == text.replace('-', "_")) {
+        true => Err("Rust or the project already has a use for this name".to_owned()),
+        false => Ok(text.to_owned()),
+    }
+}
+
+fn url(text: &str) -> Result<String, String> {
+    let is_plain = |it: char| !it.is_control() && !"\"\\".contains(it);
+    match text.contains("://") && text.chars().all(is_plain) {
+        true => Ok(text.to_owned()),
+        false => Err(
+            "write a URL, such as https://HOST/PATH, ssh://git@HOST/PATH or file:///PATH"
+                .to_owned(),
+        ),
+    }
+}

@@ -1,0 +1,74 @@
+//! Tells when a new keyspace cannot use all cores. Its number of groups can never be changed.
+
+use margay_types::GroupId;
+use margay_wire::admin::Map;
+use std::collections::BTreeSet;
+
+/// With this many groups for each shard, every core leads about as many as the others.
+const GROUPS_PER_SHARD: usize = 8;
+
+/// A note, if these groups leave shards without work on nodes that have several.
+pub(super) fn idle_note(map: &Map, groups: &[GroupId]) -> Option<String> {
+    let nodes = map.nodes.iter().filter(|node| node.shards > 1);
+    let all: usize = nodes.clone().map(|node| usize::from(node.shards)).sum();
+    let mut used = BTreeSet::new();
+    for group in groups {
+        let members = &map.group(*group)?.members;
+        let hosts = nodes.clone().filter(|node| members.contains(&node.node));
+        used.extend(hosts.map(|node| (node.node, node.shard_of(*group))));
+    }
+    let wanted = GROUPS_PER_SHARD * usize::from(nodes.map(|node| node.shards).max()?);
+    let used = Some(used.len()).filter(|used| *used < all)?;
+    let advice = match groups.len() < wanted {
+        true => format!("if it needs them all, create it with --groups {wanted} --spread"),
+        false => "`margay group move` puts a replica on another node".to_owned(),
+    };
+    Some(format!(
+        "note: this keyspace can use {used} of {all} shards; {advice}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::{ClusterId, Incarnation, Index, NodeId};
+    use margay_wire::admin::{MapGroup, MapNode};
+
+    fn note(shards: u16, count: u32) -> Option<String> {
+        let (members, groups) = (
+            [1, 2, 3].map(NodeId::new),
+            Vec::from_iter((1..=count).map(GroupId::new)),
+        );
+        let node = |node| MapNode {
+            node,
+            incarnation: Incarnation::new([0; 16]),
+            address: String::new(),
+            shards,
+            shard_ports: Vec::new(),
+        };
+        let group = |group: &GroupId| MapGroup {
+            group: *group,
+            incarnation: 0,
+            members: members.to_vec(),
+            leader: None,
+        };
+        let map = Map {
+            cluster: ClusterId::new([0; 16]),
+            version: Index::ZERO,
+            nodes: members.map(node).to_vec(),
+            keyspaces: Vec::new(),
+            groups: groups.iter().map(group).collect(),
+        };
+        idle_note(&map, &groups)
+    }
+
+    #[test]
+    fn only_shards_without_a_replica_are_worth_a_note() {
+        assert_eq!([note(1, 1), note(4, 4)], [None, None]);
+        let told = note(32, 2).unwrap();
+        assert!(
+            told.contains("6 of 96 shards") && told.contains("--groups 256"),
+            "{told}"
+        );
+    }
+}

@@ -1,0 +1,159 @@
+//! The options of a described machine, from `NAME=VALUE` or from a file of TOML or JSON.
+
+use crate::codes::{Code, Failure};
+use crate::command::terminal::text_of;
+use margay_client::input::size;
+use margay_json::{Description, Mistake};
+use serde_json::{Map, Value};
+use std::path::Path;
+
+pub(super) fn of_pairs(
+    description: &Description,
+    typed: &[(&str, &str)],
+) -> Result<Vec<u8>, Failure> {
+    let value = |(name, text): &(&str, &str)| {
+        let value = match serde_json::from_str(text) {
+            // `name=5` and `name=true` may be meant as text, and a very large number has to be.
+            Ok(value) if fits(description, name, &value) => value,
+            Ok(value) if !fits(description, name, &Value::from(*text)) => value,
+            Ok(_) | Err(_) => Value::from(*text),
+        };
+        ((*name).to_owned(), value)
+    };
+    let given = typed.iter().map(value).collect();
+    encode(description, given)
+        .map_err(|it| refusal(description, Failure::new(Code::ValueRefused), &it))
+}
+
+/// The options in a file; `None` if it has encoded bytes. Its name says which, or else its contents.
+pub(super) fn of_file(
+    description: &Description,
+    file: &Path,
+    bytes: &[u8],
+) -> Result<Option<Vec<u8>>, Failure> {
+    let malformed = || Failure::new(Code::FileMalformed).with("file", file.display());
+    let extension = file.extension().unwrap_or_default().to_ascii_lowercase();
+    let text =
+        text_of(bytes).filter(|it| it.chars().all(|it| !it.is_control() || it.is_whitespace()));
+    let is_encoded = description
+        .options_json(description.version(), bytes)
+        .is_ok();
+    let given = match (extension.to_str(), text.as_deref()) {
+        (Some("toml" | "json"), None) => Err(Mistake::new("it is not text in UTF-8 or UTF-16")),
+        (Some("bin"), _) | (_, None) => return Ok(None),
+        (Some("toml"), Some(text)) => toml_of(text),
+        (Some("json"), Some(text)) => margay_json::parse(text.as_bytes()),
+        // Options can never be changed, and the digit 5 is also the encoding of 53.
+        (_, Some(text)) if text.trim().parse::<f64>().is_ok() => {
+            return Err(with_options(description, malformed())
+                .with("reason", "it has a number, but not the name of an option")
+                .remedy(
+                    "write NAME = VALUE in it; if it has encoded bytes, let its name end in .bin",
+                ));
+        }
+        (_, Some(text)) => {
+            let given = match text.trim_start().starts_with('{') {
+                true => margay_json::parse(text.as_bytes()),
+                false => toml_of(text),
+            };
+            let has_fields = |it: &Value| it.as_object().is_some_and(|it| !it.is_empty());
+            match given {
+                Err(_) if is_encoded => return Ok(None),
+                Ok(given) if is_encoded && !bytes.is_empty() && !has_fields(&given) => {
+                    Err(Mistake::new(
+                        "it names no option, and could be encoded bytes: let its name end in .toml, .json or .bin",
+                    ))
+                }
+                Ok(_) if bytes.is_empty() => return Ok(None),
+                given => given,
+            }
+        }
+    };
+    let encoded = given.and_then(|given| encode(description, given)).map(Some);
+    encoded.map_err(|mistake| refusal(description, malformed(), &mistake))
+}
+
+fn toml_of(text: &str) -> Result<Value, Mistake> {
+    let table: toml::Value = toml::from_str(text).map_err(|error| {
+        let before = text.get(..error.span().map_or(0, |it| it.start));
+        let line = before.unwrap_or_default().split('\n').count();
+        Mistake::new(format!("line {line} is not TOML: {}", error.message()))
+    })?;
+    Ok(json_of(table))
+}
+
+fn json_of(value: toml::Value) -> Value {
+    match value {
+        // TOML rounds no integer, so a large one may take the form that JSON has for it.
+        toml::Value::Integer(number) if number.unsigned_abs() >> 53 > 0 => {
+            number.to_string().into()
+        }
+        toml::Value::Integer(number) => number.into(),
+        toml::Value::String(text) => text.into(),
+        toml::Value::Float(number) if !number.is_finite() => number.to_string().into(),
+        toml::Value::Float(number) => number.into(),
+        toml::Value::Boolean(value) => value.into(),
+        toml::Value::Datetime(time) => time.to_string().into(),
+        toml::Value::Array(items) => items.into_iter().map(json_of).collect(),
+        toml::Value::Table(fields) => fields
+            .into_iter()
+            .map(|(key, it)| (key, json_of(it)))
+            .collect(),
+    }
+}
+
+fn fits(description: &Description, name: &str, value: &Value) -> bool {
+    let given = Map::from_iter([(name.to_owned(), value.clone())]);
+    description.encode_options(&given.into()).is_ok()
+}
+
+/// Where a number is wanted, a size such as `64MiB` will do.
+fn encode(description: &Description, mut given: Value) -> Result<Vec<u8>, Mistake> {
+    for (name, value) in given.as_object_mut().into_iter().flatten() {
+        let bytes = value.as_str().and_then(|it| size(it).ok()).map(Value::from);
+        if let Some(bytes) =
+            bytes.filter(|it| !fits(description, name, value) && fits(description, name, it))
+        {
+            *value = bytes;
+        }
+    }
+    description.encode_options(&given)
+}
+
+fn refusal(description: &Description, failure: Failure, mistake: &Mistake) -> Failure {
+    let failure = match mistake.field.as_str() {
+        "" => failure,
+        field => failure.with("option", field),
+    };
+    with_options(description, failure.with("reason", &mistake.reason))
+}
+
+fn with_options(description: &Description, failure: Failure) -> Failure {
+    let defaults = description.options_json(description.version(), &[]);
+    match defaults.unwrap_or_default() {
+        Value::Null => failure.remedy("leave --options out: the machine has none"),
+        defaults @ Value::Object(_) => {
+            let lines = lines(description, &defaults).join("\n");
+            failure.remedy(format!("its options, with their defaults:\n{lines}"))
+        }
+        default @ (Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_)) => {
+            failure.remedy(format!(
+                "its options are one value, by default {default}: give a file that ends in .json"
+            ))
+        }
+    }
+}
+
+/// Each option as it can be typed, with the first line of what its author says about it.
+pub(super) fn lines(description: &Description, options: &Value) -> Vec<String> {
+    let Some(fields) = options.as_object() else {
+        return Vec::from_iter((!options.is_null()).then(|| options.to_string()));
+    };
+    let known = &description.resolve(description.options())["properties"];
+    let line = |(name, value): (&String, &Value)| {
+        let about = known[name]["description"].as_str().unwrap_or_default();
+        let about = about.lines().next().unwrap_or_default();
+        format!("{name}={value}   {about}").trim_end().to_owned()
+    };
+    fields.iter().map(line).collect()
+}

@@ -1,0 +1,160 @@
+//! `margay machine`: the machines of this binary, and what they can do. It asks no cluster.
+
+use crate::codes::{Code, Exit, Failure};
+use crate::command::terminal::{Console, Outcome, table};
+use clap::{Args, Subcommand};
+use margay_json::{Catalog, Description, Kind, Mistake, outline};
+use margay_machine::Registry;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+/// List the machines of this binary, or show the commands, queries and events of one
+#[derive(Args, Debug)]
+pub(crate) struct Machine {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// List the machines of this binary
+    List,
+    /// Show the commands, queries, events and options of a machine; with -o json as JSON Schema
+    Show {
+        /// Name of the machine
+        name: String,
+    },
+}
+
+/// The machines, for programs.
+#[derive(Serialize)]
+struct List {
+    schema: u32,
+    machines: Vec<Row>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    name: &'static str,
+    version: u32,
+    /// Whether `call`, `query`, `listen` and the gateway know it.
+    described: bool,
+    ready: bool,
+}
+
+impl Machine {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        catalog: &Catalog,
+        machines: &Registry,
+    ) -> Outcome {
+        match &self.verb {
+            Verb::List => list(console, catalog, machines),
+            Verb::Show { name } => {
+                let description = catalog.get(name).ok_or_else(|| missing(catalog, name))?;
+                console.result(&report(name, &description), |_| text(name, &description));
+            }
+        }
+        Ok(Exit::Done)
+    }
+}
+
+fn list(console: &Console, catalog: &Catalog, machines: &Registry) {
+    let row = |name| Row {
+        name,
+        version: machines.version(name).unwrap_or_default(),
+        described: catalog.get(name).is_some(),
+        ready: !catalog.is_own(name),
+    };
+    let machines = catalog.names().map(row).collect();
+    console.result(
+        &List {
+            schema: 1,
+            machines,
+        },
+        |list| {
+            let cells = |row: &Row| {
+                let from = if row.ready { "Margay" } else { "this binary" };
+                let described = if row.described { "yes" } else { "no" };
+                let cells = [row.name, &row.version.to_string(), from, described];
+                cells.map(str::to_owned).to_vec()
+            };
+            let header = ["MACHINE", "VERSION", "FROM", "DESCRIBED"];
+            table(&header, list.machines.iter().map(cells))
+        },
+    );
+}
+
+fn missing(catalog: &Catalog, name: &str) -> Failure {
+    let failure = Failure::new(Code::ValueRefused).with("machine", name);
+    match catalog.names().any(|known| known == name) {
+        true => failure
+            .with("reason", "it does not describe itself")
+            .remedy("add the line `described by margay_json;` to its `operations!`"),
+        false => failure.with("reason", Mistake::unknown("machine", name, catalog.names())),
+    }
+}
+
+fn report(name: &str, description: &Description) -> Value {
+    let of = |kind| {
+        let operations = description.operations().iter();
+        let operations = operations.filter(|it| it.kind() == kind).map(|it| {
+            let (name, id) = (it.name(), it.id().number());
+            json!({"name": name, "id": id, "input": it.input(), "output": it.output()})
+        });
+        Value::from_iter(operations)
+    };
+    json!({
+        "schema": 1,
+        "name": name,
+        "version": description.version(),
+        "commands": of(Kind::Command),
+        "queries": of(Kind::Query),
+        "event": description.event(),
+        "options": description.options(),
+        "default_options": description.options_json(description.version(), &[]).ok(),
+        "$defs": description.definitions(),
+    })
+}
+
+fn text(name: &str, description: &Description) -> String {
+    let mut lines = vec![format!("machine {name} version {}", description.version())];
+    let mut add = |kind: &str, head: String, schema: &Value| {
+        lines.push(format!("{kind:<8} {head}"));
+        let about = description.about(schema).lines();
+        lines.extend(about.map(|it| format!("{:<13}{it}", "")));
+        let parts = description.about_parts(schema).into_iter();
+        lines.extend(parts.map(|(name, about)| format!("{:<15}{name}: {about}", "")));
+    };
+    let inside = |schema| outline(description.resolve(schema));
+    for operation in description.operations() {
+        let (input, output) = (inside(operation.input()), outline(operation.output()));
+        let input = if input == "null" { "{}" } else { &input };
+        let head = format!("{} {input} -> {output}", operation.name());
+        add(operation.kind().word(), head, operation.input());
+    }
+    if *description.event() != false {
+        add("event", inside(description.event()), description.event());
+    }
+    let defaults = description.options_json(description.version(), &[]);
+    if let Some(defaults) = defaults.ok().filter(|it| !it.is_null()) {
+        let head = format!("{}, by default {defaults}", inside(description.options()));
+        add("options", head, description.options());
+    }
+    let all = report(name, description);
+    let mentions = |it: &Value, name: &str| it.to_string().matches(&format!("/{name}\"")).count();
+    let inputs = description.operations().iter().map(|it| it.input());
+    let shown = Value::from_iter(
+        inputs
+            .chain([description.event(), description.options()])
+            .cloned(),
+    );
+    for (name, schema) in description.definitions() {
+        // A type that only stands in the lines above needs no line of its own.
+        if mentions(&all, name) > mentions(&shown, name) {
+            add("type", format!("{name} = {}", outline(schema)), schema);
+        }
+    }
+    lines.join("\n")
+}

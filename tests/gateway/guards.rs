@@ -1,0 +1,137 @@
+//! Who gets into a gateway, and how many.
+
+use crate::harness::{Answer, Gateway, PATIENCE, SERVER, cluster, command, fails, until};
+use crate::tools;
+use crate::turns::take_turn_alone;
+use rustix::process::{Resource, getrlimit, setrlimit};
+use serde_json::Value;
+use std::io::Write;
+use std::process::Command;
+use std::time::Duration;
+use tokio_tungstenite::tungstenite;
+
+const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+                       Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n";
+
+#[test]
+fn only_pages_of_allowed_origins_may_call() {
+    let cluster = cluster(1, &["jobs"]);
+    let gateway = Gateway::start(&cluster, &["--allow-origin", "https://app.example"]);
+    let from = |origin: &str, start: &str, more: &str| {
+        let headers = format!("Origin: {origin}\r\n{more}");
+        Answer::of(gateway.send(start, &headers, r#"{"id": 1}"#))
+    };
+    let submit = "POST /v1/jobs/commands/Submit";
+    for origin in ["http://app.example", "https://app.example.org", "null"] {
+        from(origin, submit, "").is_refusal(403, "--allow-origin");
+        from(origin, "GET /v1/jobs/session", UPGRADE).is_refusal(403, "--allow-origin");
+    }
+    assert_eq!(gateway.output("jobs/queries/Length", &Value::Null), 0);
+    for (start, status) in [("OPTIONS /v1/jobs/commands/Submit", 204), (submit, 200)] {
+        let answer = from("https://app.example", start, "");
+        assert_eq!(answer.status, status);
+        assert!(answer.head.contains("allow-origin: https://app.example"));
+    }
+}
+
+#[test]
+fn with_an_authority_only_clients_with_a_certificate_get_in() {
+    let Some(_) = tools::curl() else { return };
+    let (cluster, folder) = (cluster(1, &["jobs"]), tempfile::tempdir().unwrap());
+    let file = |name: &str| folder.path().join("certs").join(name).display().to_string();
+    for words in [
+        "init certs --cluster test",
+        "client certs door --hosts 127.0.0.1",
+        "client certs ada",
+    ] {
+        let mut certs = Command::new(SERVER);
+        certs
+            .current_dir(&folder)
+            .arg("certs")
+            .args(words.split(' '));
+        assert!(certs.output().unwrap().status.success());
+    }
+    let [ca, cert, key] = ["ca.crt", "door.crt", "door.key"].map(file);
+    let tls = [
+        "--cert-file",
+        &cert,
+        "--key-file",
+        &key,
+        "--trusted-ca-file",
+        &ca,
+    ];
+    let gateway = Gateway::start(&cluster, &tls);
+    let is_applied = |scheme: &str, more: &[&str]| {
+        let url = format!("{scheme}://{}/v1/jobs/commands/Submit", gateway.address);
+        let mut curl = tools::curl().unwrap();
+        curl.args([
+            "--noproxy",
+            "*",
+            "--cacert",
+            &ca,
+            "-d",
+            r#"{"id": 1}"#,
+            &url,
+        ]);
+        String::from_utf8_lossy(&curl.args(more).output().unwrap().stdout).contains("Added")
+    };
+    assert!(!is_applied("http", &[]));
+    assert!(!is_applied("https", &[]));
+    assert!(is_applied(
+        "https",
+        &["--cert", &file("ada.crt"), "--key", &file("ada.key")]
+    ));
+
+    let exposed = command(&cluster, &["gateway", "--listen", "0.0.0.0:0"]);
+    fails(exposed, 3, &["--insecure"]);
+}
+
+#[test]
+fn more_sockets_are_refused_and_more_connections_wait() {
+    take_turn_alone();
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    setrlimit(Resource::Nofile, files).unwrap();
+    let cluster = cluster(1, &["jobs"]);
+    let gateway = Gateway::start(&cluster, &["--silence-max", "5m"]);
+    let mut sockets = Vec::from_iter((0..1_024).map(|_| gateway.open("jobs")));
+    let url = format!("ws://{}/v1/jobs/session", gateway.address);
+    let one_more = || tungstenite::client(&url, gateway.connect()).map_err(|it| it.to_string());
+    assert!(one_more().unwrap_err().contains("503"));
+    sockets.pop();
+    until("its place", || one_more().is_ok());
+
+    let idle = Vec::from_iter((sockets.len()..4_096).map(|_| gateway.connect()));
+    let waiting = gateway.send("GET /health", "", "");
+    waiting
+        .set_read_timeout(Some(Duration::from_secs(1)))
+        .unwrap();
+    assert!(waiting.peek(&mut [0]).is_err());
+    drop(idle);
+    waiting.set_read_timeout(Some(PATIENCE)).unwrap();
+    assert_eq!(Answer::of(waiting).status, 200);
+}
+
+#[test]
+fn large_bodies_that_never_end_leave_room_for_small_ones() {
+    take_turn_alone();
+    let cluster = cluster(1, &["jobs"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    let head =
+        "POST /v1/jobs/queries/Length HTTP/1.1\r\nHost: test\r\nContent-Length: 2097152\r\n\r\n";
+    let almost = head.to_owned() + &" ".repeat((2 << 20) - 1);
+    let stall = |_| {
+        let mut stream = gateway.connect();
+        stream.write_all(almost.as_bytes()).unwrap();
+        stream
+    };
+    let large = || gateway.post("jobs/queries/Length", &" ".repeat(2 << 20));
+    let mut stalled = Vec::from_iter((0..128).map(stall));
+    until("the room to be full", || {
+        stalled.push(stall(0));
+        large().status == 503
+    });
+    assert_eq!(gateway.output("jobs/queries/Length", &Value::Null), 0);
+    drop(stalled);
+    until("room", || large().status == 200);
+}

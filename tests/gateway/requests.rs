@@ -1,0 +1,215 @@
+//! Commands and queries by POST.
+
+use crate::harness::{Answer, Gateway, Program, cluster, command, until};
+use crate::turns::take_turn_alone;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+#[test]
+fn a_command_is_applied_and_its_token_lets_another_gateway_see_it() {
+    let cluster = cluster(3, &["jobs"]);
+    let [one, other] = [(); 2].map(|()| Gateway::start(&cluster, &[]));
+    for (id, level) in (1..).zip(["causal", "sequential", "bounded", "linearizable"]) {
+        let done = one.post("jobs/commands/Submit", &json!({"id": id}).to_string());
+        assert_eq!(
+            (done.status, &done.json["status"]),
+            (200, &json!("applied"))
+        );
+        let token = done.json["token"].as_str().unwrap();
+        let path = format!("jobs/queries/Length?level={level}&token={token}");
+        assert_eq!(other.output(&path, &Value::Null), id);
+    }
+    let done = one.post("jobs/commands/Submit?level=linearizable", r#"{"id": 1}"#);
+    assert_eq!(done.json["output"], "Known");
+    assert_eq!(done.json["received"], true);
+}
+
+#[test]
+fn bad_input_is_told_with_field_and_cause_and_changes_nothing() {
+    let cluster = cluster(1, &["jobs"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    let deep = "[".repeat(1_000_000) + &"]".repeat(1_000_000);
+    let large = json!({"id": 1, "task": "x".repeat(3 << 20)}).to_string();
+    let over_a_command = json!({"id": 1, "task": "x".repeat(3 << 19)}).to_string();
+    for (body, status, told) in [
+        (
+            r#"{"id": 1, "priorty": 2}"#,
+            400,
+            "priorty: no such field; did you mean `priority`?",
+        ),
+        (
+            r#"{"id": 1, "task": 2}"#,
+            400,
+            "task: expected a string, found 2",
+        ),
+        (
+            r#"{"id": 1, "priority": 256}"#,
+            400,
+            "priority: 256 is out of the range 0 to 255",
+        ),
+        (r#"{"id": -1}"#, 400, "id: -1 is out of the range 0 to"),
+        (
+            r#"{"id": 9007199254740993}"#,
+            400,
+            "id: JavaScript may have rounded",
+        ),
+        ("", 400, "id: this field is missing"),
+        (
+            "{id: 1}",
+            400,
+            "not JSON: key must be a string at line 1 column 2",
+        ),
+        (&deep, 400, "nested more than 127 deep"),
+        (&large, 413, "a body has at most 2097152 bytes"),
+        (&over_a_command, 413, "bytes"),
+    ] {
+        let answer = gateway.post("jobs/commands/Submit", body);
+        answer.is_refusal(status, told);
+        let field = told.split_once(": ").filter(|it| it.0 != "not JSON");
+        assert_eq!(answer.json["error"]["field"].as_str(), field.map(|it| it.0));
+    }
+    for (path, status, told) in [
+        ("jobs/commands/Sumbit", 404, "did you mean `Submit`?"),
+        ("jobs/queries/Submit", 404, "is a command, not a query"),
+        ("job/commands/Submit", 404, "job"),
+        ("jobs/Submit", 404, "no such path"),
+        ("jobs/session", 405, "use GET"),
+        ("jobs/commands/Submit?level=causal", 400, "no such level"),
+        ("jobs/queries/StatusOf?token=cut", 400, "token: "),
+    ] {
+        gateway.post(path, r#"{"id": 1}"#).is_refusal(status, told);
+    }
+    assert_eq!(gateway.output("jobs/queries/Length", &Value::Null), 0);
+}
+
+#[test]
+fn large_integers_and_any_bytes_come_back_as_they_were() {
+    let cluster = cluster(1, &["jobs", "map"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    let id = u64::MAX.to_string();
+    gateway.output("jobs/commands/Submit", &json!({"id": id}));
+    let mut worker = gateway.open("jobs");
+    worker.call("Want", &Value::Null);
+    assert_eq!(worker.next()["event"]["Job"]["id"], id);
+
+    let (key, value) = (json!({"base64": "/wA="}), json!({"base64": "gIE="}));
+    gateway.output("map/commands/Put", &json!({"key": key, "value": value}));
+    let found = gateway.output("map/queries/Get", &json!({"key": key}));
+    assert_eq!(found["value"], value);
+}
+
+#[test]
+fn a_key_chooses_the_group_as_it_does_for_other_clients() {
+    let cluster = cluster(1, &[]);
+    cluster.create_keyspace_with("wide", "map", &["--groups", "4", "--spread"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        let put = json!({"key": key, "value": key});
+        let without = gateway.post("wide/commands/Put", &put.to_string());
+        without.is_refusal(400, "needs ?key=");
+        gateway.output(&format!("wide/commands/Put?key={key}"), &put);
+        assert_eq!(cluster.margay(&["kv", "get", "wide", key]).trim(), key);
+    }
+    let has_a = |group| {
+        let (path, get) = (format!("wide/queries/Get?group={group}"), r#"{"key": "a"}"#);
+        let in_shell = cluster.margay(&["query", "wide", "Get", get, "--group", group]) != "null\n";
+        assert_eq!(
+            gateway.post(&path, get).json["output"].is_object(),
+            in_shell
+        );
+        in_shell
+    };
+    assert_eq!(
+        ["1", "2", "3", "4"]
+            .into_iter()
+            .filter(|it| has_a(*it))
+            .count(),
+        1
+    );
+    gateway
+        .post("wide/queries/Get?group=5", r#"{"key": "a"}"#)
+        .is_refusal(400, "are 1, 2, 3, 4");
+}
+
+#[test]
+fn a_command_without_an_answer_is_unknown_and_one_that_was_never_sent_is_refused() {
+    let mut cluster = cluster(1, &["jobs"]);
+    let gateway = Gateway::start(&cluster, &["--timeout", "2s"]);
+    let submit = |id: u64| gateway.post("jobs/commands/Submit", &json!({"id": id}).to_string());
+    until("a first command", || submit(1).status == 200);
+    cluster.node(1).pause();
+    let lost = submit(2);
+    assert_eq!(
+        (lost.status, &lost.json["status"]),
+        (504, &json!("unknown"))
+    );
+    cluster.node(1).resume();
+    until("its repetition", || submit(2).status == 200);
+
+    cluster.kill_node(1);
+    let health = || Answer::of(gateway.send("GET /health", "", "")).status;
+    until("the gateway to notice", || health() == 503);
+    submit(3).is_refusal(503, "no node can be reached");
+    cluster.start_node(1);
+    until("the node", || submit(1).status == 200);
+    assert_eq!(health(), 200);
+    assert_eq!(cluster.margay(&["query", "jobs", "Length"]), "2\n");
+}
+
+#[test]
+fn a_keyspace_that_is_made_anew_is_called_as_its_new_machine() {
+    let cluster = cluster(1, &["jobs"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.output("jobs/commands/Submit", &json!({"id": 1}));
+    for machine in ["jobs", "map"] {
+        cluster.margay(&["keyspace", "delete", "jobs", "--yes"]);
+        cluster.create_keyspace("jobs", machine, 1);
+        let answer = gateway.post("jobs/commands/Submit", r#"{"id": 1}"#);
+        match machine {
+            "jobs" => assert_eq!(answer.json["output"], "Added", "{answer:?}"),
+            _ => answer.is_refusal(404, "no such command"),
+        }
+    }
+    gateway.output("jobs/commands/Put", &json!({"key": "a", "value": "b"}));
+}
+
+#[test]
+fn a_weak_query_never_goes_back_behind_an_answer_of_its_gateway() {
+    let mut cluster = cluster(3, &["jobs"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    for (id, level) in (1..).zip(["sequential", "causal"]) {
+        let leader = cluster.leader("jobs");
+        gateway.output("jobs/commands/Submit", &json!({"id": id}));
+        cluster.kill_node(leader);
+        assert_eq!(
+            gateway.output(&format!("jobs/queries/Length?level={level}"), &Value::Null),
+            id
+        );
+        cluster.start_node(leader);
+        cluster.wait_until_healthy();
+    }
+}
+
+#[test]
+fn a_command_that_waits_for_a_receiver_holds_up_no_other() {
+    take_turn_alone();
+    let cluster = cluster(1, &["map"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    let watch = ["listen", "map", "Watch", r#"{"key": "a", "reach": "Key"}"#];
+    let mut listener = Program::start(&mut command(&cluster, &watch));
+    listener.wait_for("listening");
+    listener.signal(Signal::STOP);
+    let put = r#"{"key": "a", "value": "b"}"#;
+    let waiting = gateway.send("POST /v1/map/commands/Put?level=linearizable", "", put);
+    until("it to be applied", || {
+        !gateway
+            .output("map/queries/Get", &json!({"key": "a"}))
+            .is_null()
+    });
+    let other = gateway.output("map/commands/Put", &json!({"key": "c", "value": "d"}));
+    assert!(other["Ok"].is_object());
+    waiting.set_nonblocking(true).unwrap();
+    assert!(waiting.peek(&mut [0]).is_err(), "it was answered first");
+    waiting.set_nonblocking(false).unwrap();
+    assert_eq!(Answer::of(waiting).json["status"], "applied");
+}

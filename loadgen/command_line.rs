@@ -11,10 +11,13 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// The options that describe a load. A file cannot say where the load goes, or which program runs.
-const KEYS: [&str; 19] = [
+const KEYS: [&str; 22] = [
     "machine",
     "batch",
     "outstanding",
+    "keys",
+    "key-size",
+    "skew",
     "groups",
     "size",
     "clients",
@@ -34,10 +37,13 @@ const KEYS: [&str; 19] = [
 ];
 
 /// The workloads that need no file.
-const BUILT_IN: [(&str, &str); 4] = [
+const BUILT_IN: [(&str, &str); 7] = [
     ("one-client", include_str!("workloads/one-client.toml")),
     ("read-mostly", include_str!("workloads/read-mostly.toml")),
     ("queue", include_str!("workloads/queue.toml")),
+    ("ycsb-a", include_str!("workloads/ycsb-a.toml")),
+    ("ycsb-b", include_str!("workloads/ycsb-b.toml")),
+    ("ycsb-c", include_str!("workloads/ycsb-c.toml")),
     ("failover", include_str!("workloads/failover.toml")),
 ];
 

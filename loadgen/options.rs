@@ -16,9 +16,6 @@ use std::time::Duration;
 /// Nodes of the cluster that is started if no endpoint is given.
 const SPAWN_DEFAULT: u16 = 3;
 
-/// Groups of a keyspace that the generator creates.
-const GROUPS_DEFAULT: u32 = 4;
-
 /// Connections per shard, unless they are given.
 const CONNECTIONS_DEFAULT_MAX: u16 = 8;
 
@@ -163,8 +160,8 @@ pub(crate) struct Run {
     #[arg(value_parser = value_parser!(u16).range(2..=999))]
     pub(crate) rounds: u16,
 
-    /// TOML file with options of the load, or one of one-client, read-mostly, queue, failover (not for sweeps).
-    /// Options on the command line win
+    /// TOML file with options of the load, or one of one-client, read-mostly, queue, ycsb-a, ycsb-b, ycsb-c,
+    /// failover (not for sweeps). Options on the command line win
     #[arg(long, value_name = "NAME|FILE")]
     workload: Option<PathBuf>,
 
@@ -175,7 +172,7 @@ pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) target: Target,
 
-    /// Groups of the keyspace, if it is created [default: 4]
+    /// Groups of the keyspace, if it is created [default: 4; a kv has 1]
     #[arg(long, value_parser = value_parser!(u32).range(1..=2_048))]
     groups: Option<u32>,
 
@@ -343,7 +340,7 @@ impl Run {
 
     /// Groups of the keyspace, if it is created.
     pub(crate) fn groups(&self) -> u32 {
-        self.groups.unwrap_or(GROUPS_DEFAULT)
+        self.groups.unwrap_or(self.target.groups_default())
     }
 
     /// Did the user ask for another number of groups than the keyspace has?
@@ -438,6 +435,7 @@ impl Run {
         if self.fault.iter().any(|fault| fault.at >= self.duration) {
             return Err("--fault would never happen: its at= must be less than --duration");
         }
+        self.target.can_divide(self.groups(), self.clients)?;
         self.target.contradiction(self.size, self.reads)
     }
 }
@@ -603,6 +601,11 @@ mod tests {
         for text in [
             "--level causal",
             "--batch 4",
+            "--keys 1M",
+            "--machine map --keys 63",
+            "--machine map --key-size 7",
+            "--machine map --size 129KiB",
+            "--machine kv --groups 2",
             "--machine queue --reads 0.5",
             "--machine queue --batch 1 --size 64KiB",
             "--machine queue --batch 1024 --size 1KiB",

@@ -216,7 +216,7 @@ fn since(started_ns: u64) -> Duration {
 /// The total of every group; empty if the run is not checked, or its machine has none.
 fn totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u64>, Failure> {
     let mut totals = BTreeMap::new();
-    if !options.is_checked() || options.target.is_queue() {
+    if !options.is_checked() || !options.target.is_bench() {
         return Ok(totals);
     }
     let failed = |error| Failure::of_client("read the totals", &error);
@@ -358,7 +358,11 @@ fn operations(options: &Run, load: &Measured) -> Operations {
 
 fn shape(options: &Run) -> Shape {
     let queue = Some(&options.target).filter(|it| it.is_queue());
+    let keyed = Some(&options.target).filter(|it| it.has_keys());
     Shape {
+        keys: keyed.map(Target::keys),
+        key_bytes: keyed.map(Target::key_bytes),
+        skew: keyed.map(|it| it.skew().to_string()),
         batch: queue.map(Target::batch),
         outstanding: queue.map(Target::outstanding),
         clients: options.clients,
@@ -380,6 +384,9 @@ fn shape(options: &Run) -> Shape {
 
 fn show(console: Console, report: &Report, directory: Option<&Path>) -> Result<(), Failure> {
     console.stage(&report_text::table(report));
+    if report.cluster.machine == "bench" {
+        console.stage("note     the machine `bench` stores nothing; --machine map --keys 1M loads one that does");
+    }
     for fault in &report.faults {
         console.stage(&format!("fault    {fault}"));
     }

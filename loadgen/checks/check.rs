@@ -249,6 +249,13 @@ impl Check {
         });
     }
 
+    /// Reports a rule of keys that was broken.
+    pub(crate) fn on_key_breach(&mut self, place: Place, rule: &str, key: &str) {
+        let failure = broken(rule).with("key", key).with("group", place.group);
+        self.broken
+            .get_or_insert(failure.with("index", place.index));
+    }
+
     /// Reports a session that ended although its client had not closed it.
     pub(crate) fn on_lost(&mut self, place: Place, why: &str) {
         let failure = broken_at("a session was lost", place).with("reason", why);

@@ -6,6 +6,8 @@
 //!
 //!   each answer of a queue ──> items                pushed, taken and acknowledged, each once
 //!
+//!   each answer of a map or kv ──> versions         each put counts once, and no read is stale
+//!
 //!   end of the run ──> agreement                    all replicas have the same effect chain
 //! ```
 
@@ -16,3 +18,4 @@ pub(crate) mod items;
 pub(crate) mod repeat;
 pub(crate) mod repeat_link;
 pub(crate) mod totals;
+pub(crate) mod versions;

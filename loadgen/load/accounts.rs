@@ -10,6 +10,7 @@ use crate::checks::chain::Chain;
 use crate::checks::check::{Check, Place, Seen};
 use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
+use crate::load::keys::{Asked, KeyBreach, Keys};
 use crate::load::pacer::Pacer;
 use crate::load::queues::Queues;
 use crate::plan::workload::{Kind, Workload};
@@ -45,6 +46,7 @@ struct Read {
     completed: u64,
     /// The newest state of the group that any client had seen at that time.
     seen: Seen,
+    asked: Asked,
 }
 
 /// Operations that failed, in the measured time.
@@ -67,8 +69,10 @@ pub(crate) struct Accounts {
     pub(crate) clients: Vec<Account>,
     pub(crate) workload: Workload,
     pub(crate) check: Check,
-    /// `None` if the machine is `bench`.
+    /// `None` unless the machine is `queue`.
     pub(crate) queues: Option<Queues>,
+    /// `None` unless the machine is `map` or `kv`.
+    pub(crate) keys: Option<Keys>,
     /// Records latencies; `None` outside the measured time.
     pub(crate) recorder: Option<Recorder>,
     /// Operations that count from an earlier time are not measured. In an open loop, these are the operations of the
@@ -146,6 +150,7 @@ impl Accounts {
             workload,
             check,
             queues: None,
+            keys: None,
             recorder: None,
             measured_from_ns: 0,
             errors: Errors::default(),
@@ -200,6 +205,16 @@ impl Accounts {
 
     /// Notes that a client issued a read.
     pub(crate) fn on_read_issued(&mut self, client: usize, query: QueryKey, now_ns: u64) {
+        self.on_key_asked(client, (query, Asked::default()), now_ns);
+    }
+
+    /// The same for the read of a key.
+    pub(crate) fn on_key_asked(
+        &mut self,
+        client: usize,
+        (query, asked): (QueryKey, Asked),
+        now_ns: u64,
+    ) {
         let slot = query.slot();
         if self.reads.len() <= slot {
             self.reads.resize(slot + 1, None);
@@ -212,6 +227,7 @@ impl Accounts {
             issued_ns: now_ns,
             completed: account.completed(),
             seen: seen.copied().unwrap_or_default(),
+            asked,
         });
     }
 
@@ -313,6 +329,11 @@ impl Accounts {
         let issued_ns = issued_ns.expect("a command completes after it was issued");
         account.seen = account.seen.max(index);
         self.free.push(client);
+        if let Some(keys) = &mut self.keys {
+            account.chain.advance(&[]);
+            let (place, result) = (account.place(sequence, index), keys.on_put(client, outcome));
+            return self.on_key((Kind::Write, place), result, (issued_ns, now_ns));
+        }
         if let Some(queues) = &mut self.queues {
             // The chain only counts the commands here.
             account.chain.advance(&[]);
@@ -351,6 +372,11 @@ impl Accounts {
         let account = &mut self.clients[read.client];
         account.reads -= 1;
         self.free.push(read.client);
+        if let Some(keys) = &mut self.keys {
+            let place = account.place(SequenceNumber::new(account.issued), index);
+            let result = keys.on_read(read.asked, outcome);
+            return self.on_key((Kind::Read, place), result, (read.issued_ns, now_ns));
+        }
         let Outcome::Done(output) = outcome else {
             self.errors.reads += u64::from(self.is_measured(read.issued_ns));
             return;
@@ -369,6 +395,24 @@ impl Accounts {
             self.note_seen(place.group, seen);
         }
         self.record(Kind::Read, (read.issued_ns, now_ns));
+    }
+
+    fn on_key(
+        &mut self,
+        (kind, place): (Kind, Place),
+        result: Result<bool, KeyBreach>,
+        times_ns: (u64, u64),
+    ) {
+        match result {
+            Ok(true) => return self.record(kind, times_ns),
+            Ok(false) => {}
+            Err((rule, key)) => self.check.on_key_breach(place, rule, &key),
+        }
+        let count = u64::from(self.is_measured(times_ns.0));
+        match kind {
+            Kind::Write => self.errors.writes += count,
+            Kind::Read => self.errors.reads += count,
+        }
     }
 
     /// Records the sends that were given up before they left, with the time that they had waited.

@@ -111,7 +111,7 @@ impl Worker<'_> {
 
     /// Issues one operation. Its latency counts from `from_ns`. Returns whether the client accepted it.
     fn issue(&mut self, client: usize, kind: Kind, from_ns: u64) -> bool {
-        match kind {
+        match self.accounts.keys.as_ref().map_or(kind, |it| it.kind(kind)) {
             Kind::Write => self.write(client, from_ns),
             Kind::Read => self.read(client, from_ns),
         }
@@ -119,8 +119,13 @@ impl Worker<'_> {
 
     fn write(&mut self, client: usize, from_ns: u64) -> bool {
         let account = &mut self.accounts.clients[client];
-        if let Some(queues) = &mut self.accounts.queues {
-            let is_issued = queues.issue(client, (&mut self.driver.protocol, account.key));
+        let to = (&mut self.driver.protocol, account.key);
+        let issued = match (&mut self.accounts.queues, &mut self.accounts.keys) {
+            (Some(queues), _) => Some(queues.issue(client, to)),
+            (_, Some(keys)) => Some(keys.put(client, to).is_some()),
+            (None, None) => None,
+        };
+        if let Some(is_issued) = issued {
             if is_issued {
                 account.on_write_issued(from_ns);
             }
@@ -164,6 +169,13 @@ impl Worker<'_> {
             level: self.options.level().query_level(),
             deadline_ns: u64::MAX,
         };
+        if let Some(keys) = &mut self.accounts.keys {
+            let Some(read) = keys.read(client, (&mut self.driver.protocol, question)) else {
+                return false;
+            };
+            self.accounts.on_key_asked(client, read, from_ns);
+            return true;
+        }
         let query = self
             .driver
             .protocol

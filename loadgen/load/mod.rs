@@ -7,6 +7,7 @@
 //!     │          ▲
 //!     │        pacer         when to send, in an open loop
 //!     │        queues        what to send, if the machine is `queue`
+//!     │        keys          the same for `map` and `kv`; `passes` fills them and reads them back
 //!     └──> measure           what is recorded, and when the measured time ends
 //! ```
 
@@ -14,7 +15,9 @@ pub(crate) mod accounts;
 pub(crate) mod crew;
 pub(crate) mod gate;
 pub(crate) mod issue;
+pub(crate) mod keys;
 pub(crate) mod measure;
 pub(crate) mod pacer;
+pub(crate) mod passes;
 pub(crate) mod queues;
 pub(crate) mod worker;

@@ -8,7 +8,7 @@ use crate::checks::items::{Breach, Items};
 use crate::options::Run;
 use crate::plan::workload::Workload;
 use margay_client::{Outcome, Protocol, SessionKey};
-use margay_machine::{Command, Decode};
+use margay_machine::{Command, Decode, Machine};
 use margay_resources::queue::{self, Acknowledge, Delete, Push, Receipt, Refused, Take, Taken};
 use margay_types::GroupId;
 use std::collections::{BTreeMap, VecDeque};
@@ -96,14 +96,14 @@ impl Queues {
     fn try_step(&mut self, group: GroupId, to: (&mut Protocol, SessionKey)) -> Option<Step> {
         let queue = self.queues.get_mut(&group)?;
         if let Some(taken) = queue.taken.front() {
-            submit(to, &Acknowledge::new(taken.iter().map(|it| it.1)))?;
+            submit::<queue::Queues, _>(to, &Acknowledge::new(taken.iter().map(|it| it.1)))?;
             let numbers = queue.taken.pop_front()?.into_iter().map(|it| it.0);
             return Some(Step::Acknowledge(numbers.collect()));
         }
         let is_filled = self.phase != Phase::Load || queue.items.open_count() >= self.outstanding;
         if is_filled && queue.ready_count > 0 {
             let count = queue.ready_count.min(self.batch);
-            submit(to, &Take::new(&self.name, count, LEASE))?;
+            submit::<queue::Queues, _>(to, &Take::new(&self.name, count, LEASE))?;
             queue.ready_count -= count;
             return Some(Step::Take(count));
         }
@@ -117,12 +117,12 @@ impl Queues {
                 let items = self
                     .scratch
                     .chunks(self.scratch.len() / self.batch as usize);
-                submit(to, &Push::new(&self.name, items))?;
+                submit::<queue::Queues, _>(to, &Push::new(&self.name, items))?;
                 queue.items.on_push(numbers.clone());
                 Some(Step::Push(numbers))
             }
             Phase::Delete if !queue.is_deleted => {
-                submit(to, &Delete::new(&self.name))?;
+                submit::<queue::Queues, _>(to, &Delete::new(&self.name))?;
                 queue.is_deleted = true;
                 Some(Step::Delete)
             }
@@ -215,7 +215,7 @@ impl Queue {
     }
 }
 
-fn submit<C: Command<queue::Queues>>(
+pub(super) fn submit<M: Machine, C: Command<M>>(
     (protocol, session): (&mut Protocol, SessionKey),
     command: &C,
 ) -> Option<()> {

@@ -17,6 +17,7 @@ use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::load::accounts::{Account, Accounts};
 use crate::load::gate::Gate;
+use crate::load::keys::Keys;
 use crate::load::pacer::Pacer;
 use crate::load::queues::{Phase, Queues};
 use crate::options::{Readers, Run};
@@ -128,7 +129,7 @@ impl Tallied {
 }
 
 impl<'a> Worker<'a> {
-    /// Opens a session for every client.
+    /// Opens a session for every client, and fills the keys if the machine has any.
     pub(crate) fn open(
         assignment: &'a Assignment,
         console: Console,
@@ -180,7 +181,12 @@ impl<'a> Worker<'a> {
         if options.target.is_queue() {
             worker.accounts.queues = Some(Queues::new(options, &assignment.groups, seed));
         }
+        if options.target.has_keys() {
+            let keys = Keys::new(options, assignment.thread, &assignment.groups, seed);
+            worker.accounts.keys = Some(keys);
+        }
         worker.await_sessions()?;
+        worker.fill_keys()?;
         Ok(worker)
     }
 
@@ -263,6 +269,7 @@ impl<'a> Worker<'a> {
     /// Closes all sessions. No operation is under way any more (see `measure`).
     pub(crate) fn finish(mut self) -> Result<Tallied, Failure> {
         self.end_queues()?;
+        self.verify_keys()?;
         // A repeat without an answer proves nothing. The first outputs were checked in any case.
         self.turn_until(REPEATS_TIME, |worker| worker.repeats_pending() == 0)?;
         let keys: Vec<_> = self
@@ -394,7 +401,7 @@ impl<'a> Worker<'a> {
 
 /// Starts the repeater, if the run is checked. It knows only the outputs of `bench`.
 fn repeater(assignment: &Assignment) -> Result<Option<Repeater>, Failure> {
-    if !assignment.options.is_checked() || assignment.options.target.is_queue() {
+    if !assignment.options.is_checked() || !assignment.options.target.is_bench() {
         return Ok(None);
     }
     Repeater::start(assignment.members.clone())

@@ -2,6 +2,7 @@
 
 pub(crate) mod condition;
 pub(crate) mod fault;
+pub(crate) mod keys;
 pub(crate) mod rate;
 pub(crate) mod schedule;
 pub(crate) mod target;

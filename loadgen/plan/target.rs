@@ -1,6 +1,16 @@
-//! Where the load goes: the machine, its keyspace, and the options that only queues have.
+//! Where the load goes: the machine, its keyspace, and the options that only some machines have.
 
+use crate::plan::keys::{DIGITS, Skew};
 use clap::{Args, ValueEnum, value_parser};
+use margay_client::input::{rate, size};
+
+const KEYS_DEFAULT: u32 = 100_000;
+const KEYS_MAX: u32 = 100_000_000;
+const KEY_BYTES_DEFAULT: u32 = 16;
+const KEY_BYTES_MAX: u32 = 1_024;
+
+/// The largest value: one read of a `kv` returns it whole.
+const VALUE_BYTES_MAX: u32 = 128 << 10;
 
 const BATCH_DEFAULT: u16 = 16;
 const OUTSTANDING_DEFAULT: u32 = 1_024;
@@ -18,15 +28,19 @@ enum Machine {
     Bench,
     /// Items are pushed, taken and acknowledged.
     Queue,
+    /// Values are put and read by their keys.
+    Map,
+    /// The same with revisions and a history, as behind the etcd door.
+    Kv,
 }
 
-#[derive(Args, Clone, Debug, PartialEq, Eq)]
+#[derive(Args, Clone, Debug, PartialEq)]
 pub(crate) struct Target {
     /// State machine that gets the load
     #[arg(long, value_enum, default_value_t = Machine::Bench)]
     machine: Machine,
 
-    /// Keyspace to use; created if it does not exist [default: bench, or bench-queue]
+    /// Keyspace to use; created if it does not exist [default: bench, or bench-MACHINE]
     #[arg(long)]
     keyspace: Option<String>,
 
@@ -37,6 +51,19 @@ pub(crate) struct Target {
     /// With --machine queue: unacknowledged items at which takes begin [default: 1024]
     #[arg(long, value_name = "ITEMS", value_parser = value_parser!(u32).range(1..=10_000_000))]
     outstanding: Option<u32>,
+
+    /// With --machine map or kv: keys, such as 1M, all filled before the warm-up; --size is that of a value
+    /// [default: 100k]
+    #[arg(long, value_name = "COUNT", value_parser = key_count)]
+    keys: Option<u32>,
+
+    /// With --machine map or kv: size of each key; they differ in their last 8 bytes [default: 16]
+    #[arg(long, value_name = "BYTES", value_parser = key_size)]
+    key_size: Option<u32>,
+
+    /// With --machine map or kv: how keys are drawn, uniform or such as zipf:0.99 [default: uniform]
+    #[arg(long)]
+    skew: Option<Skew>,
 }
 
 impl Target {
@@ -44,11 +71,38 @@ impl Target {
         self.machine == Machine::Queue
     }
 
+    pub(crate) fn is_bench(&self) -> bool {
+        self.machine == Machine::Bench
+    }
+
+    pub(crate) fn is_kv(&self) -> bool {
+        self.machine == Machine::Kv
+    }
+
+    pub(crate) const fn has_keys(&self) -> bool {
+        matches!(self.machine, Machine::Map | Machine::Kv)
+    }
+
+    /// The keys of all threads and groups together.
+    pub(crate) fn keys(&self) -> u32 {
+        self.keys.unwrap_or(KEYS_DEFAULT)
+    }
+
+    pub(crate) fn key_bytes(&self) -> u32 {
+        self.key_size.unwrap_or(KEY_BYTES_DEFAULT)
+    }
+
+    pub(crate) fn skew(&self) -> Skew {
+        self.skew.unwrap_or(Skew::Uniform)
+    }
+
     /// The name under which servers know the machine.
     pub(crate) const fn machine(&self) -> &'static str {
         match self.machine {
             Machine::Bench => "bench",
             Machine::Queue => "queue",
+            Machine::Map => "map",
+            Machine::Kv => "kv",
         }
     }
 
@@ -56,6 +110,8 @@ impl Target {
         self.keyspace.as_deref().unwrap_or(match self.machine {
             Machine::Bench => "bench",
             Machine::Queue => "bench-queue",
+            Machine::Map => "bench-map",
+            Machine::Kv => "bench-kv",
         })
     }
 
@@ -69,8 +125,30 @@ impl Target {
         self.outstanding.unwrap_or(OUTSTANDING_DEFAULT)
     }
 
+    /// Groups of a keyspace that the generator creates.
+    pub(crate) fn groups_default(&self) -> u32 {
+        if self.is_kv() { 1 } else { 4 }
+    }
+
+    /// Fails if the keys cannot be divided among so many groups and clients.
+    pub(crate) fn can_divide(&self, groups: u32, clients: u32) -> Result<(), &'static str> {
+        if self.is_kv() && groups > 1 {
+            return Err("--machine kv has one group: leave --groups out");
+        }
+        if self.has_keys() && self.keys() < clients {
+            return Err("--keys must not be less than --clients");
+        }
+        Ok(())
+    }
+
     /// Fails if the machine cannot take commands or items of this size, or this share of reads.
     pub(crate) fn contradiction(&self, size: u32, reads: f64) -> Result<(), &'static str> {
+        if !self.has_keys() && (self.keys.or(self.key_size).is_some() || self.skew.is_some()) {
+            return Err("--keys, --key-size and --skew need --machine map or kv");
+        }
+        if self.has_keys() && size > VALUE_BYTES_MAX {
+            return Err("--size of a value must not be greater than 128KiB");
+        }
         if !self.is_queue() {
             return match (self.batch, self.outstanding) {
                 (None, None) => Ok(()),
@@ -78,7 +156,7 @@ impl Target {
             };
         }
         if reads > 0.0 {
-            return Err("--reads needs --machine bench: a take is a command");
+            return Err("--reads needs another --machine: a take is a command");
         }
         if size > ITEM_BYTES_MAX {
             return Err("--size of an item must not be greater than 63KiB");
@@ -88,4 +166,16 @@ impl Target {
         }
         Ok(())
     }
+}
+
+fn key_count(text: &str) -> Result<u32, &'static str> {
+    let count = rate(text).ok().and_then(|it| u32::try_from(it).ok());
+    let count = count.filter(|it| (1..=KEYS_MAX).contains(it));
+    count.ok_or("write a number from 1 to 100M, such as 5000, 200k or 1M")
+}
+
+fn key_size(text: &str) -> Result<u32, String> {
+    let bytes = u32::try_from(size(text)?).ok();
+    let bytes = bytes.filter(|it| *it as usize >= DIGITS && *it <= KEY_BYTES_MAX);
+    bytes.ok_or_else(|| format!("a key has {DIGITS} to {KEY_BYTES_MAX} bytes"))
 }

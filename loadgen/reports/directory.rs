@@ -1,5 +1,6 @@
 //! The directory with the report of a run: `run.json`, and a log of latencies for each kind of operation.
 
+use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
 use crate::options::{Output, Run};
@@ -30,6 +31,11 @@ impl Directory {
                 return Self::new_in(Path::new(OUT_DEFAULT), &name).map(Some);
             }
         };
+        if directory.join("run.json").exists() {
+            let path = directory.display();
+            Console::new(options.output)
+                .stage(&format!("note    the report in {path}/ is replaced"));
+        }
         let directory = Self::at(directory)?;
         for name in ["run.json", "write.hlog", "read.hlog"] {
             directory.remove(name)?;

@@ -133,6 +133,13 @@ pub(crate) struct Shape {
     /// The unacknowledged items at which takes begin.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outstanding: Option<u32>,
+    /// The keys of a `map` or `kv`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) keys: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_bytes: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) skew: Option<String>,
 }
 
 /// The results for each kind of operation.

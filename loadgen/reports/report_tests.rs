@@ -84,6 +84,9 @@ pub(crate) fn report() -> Report {
 
 fn workload() -> Shape {
     Shape {
+        keys: None,
+        key_bytes: None,
+        skew: None,
         clients: 64,
         in_flight: 16,
         size_bytes: 256,

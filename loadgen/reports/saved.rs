@@ -52,6 +52,22 @@ impl Saved {
         Ok(runs)
     }
 
+    /// A directory beside these runs that has none. A run makes its directory first, so one that failed leaves it so.
+    pub(crate) fn missing_beside(runs: &[Self], top: &Path) -> Option<PathBuf> {
+        let parents = runs.iter().filter(|run| run.directory != top);
+        let parents = parents
+            .filter_map(|run| run.directory.parent())
+            .chain([top]);
+        let beside = parents.flat_map(fs::read_dir).flatten().flatten();
+        let visible = beside.filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
+        let is_missing = |path: &PathBuf| !runs.iter().any(|run| run.directory.starts_with(path));
+        visible
+            .map(|it| it.path())
+            .filter(|it| it.is_dir())
+            .filter(is_missing)
+            .min()
+    }
+
     /// What was measured, key by key: the cluster and the load.
     pub(crate) fn settings(&self) -> Map<String, Value> {
         let mut settings = self.cluster.clone();

@@ -20,9 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-/// The version of the machine that new groups start with.
-const MACHINE_VERSION: u32 = 1;
-
 /// The name of a cluster that is started for one run.
 const CLUSTER_NAME: &str = "loadgen";
 
@@ -321,10 +318,13 @@ fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
 }
 
 fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
+    let deadline = Deadline::after(ASK_TIME);
+    // As `keyspace create` does. If a node does not say, the first version is one that all have.
+    let version = operator::try_version_of_all(endpoints, options.target.machine(), deadline);
     let request = KeyspaceCreate {
         name: options.target.keyspace().to_owned(),
         machine: options.target.machine().to_owned(),
-        machine_version: MACHINE_VERSION,
+        machine_version: version.unwrap_or(1),
         options: Vec::new(),
         groups: options.groups(),
         replicas: 0,

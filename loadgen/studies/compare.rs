@@ -94,6 +94,11 @@ pub(crate) fn table(options: &Compare) -> Option<String> {
 
 fn side(directory: &Path) -> Result<Vec<Saved>, Failure> {
     let runs = Saved::all_in(directory)?;
+    if let Some(failed) = Saved::missing_beside(&runs, directory) {
+        return Err(Failure::new(Exit::Invalid, "a run has left no report")
+            .with("run", failed.display())
+            .remedy("repeat it; if it is not a run, move that directory away"));
+    }
     if runs.len() < 2 {
         return Err(Failure::new(
             Exit::Usage,

@@ -3,7 +3,7 @@
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::options::{Compare, Output, Page};
-use crate::plan::condition::Metric;
+use crate::plan::condition::{Condition, Metric};
 use crate::reports::directory::Directory;
 use crate::reports::report::PerSecond;
 use crate::reports::report_text::{count, head, percent, value};
@@ -45,7 +45,7 @@ pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
     for (directory, number) in options.directories.iter().zip(1..) {
         let section = Section::read(directory)?;
         parts.extend(section.paragraphs());
-        for picture in [section.rates(), section.percentiles()?, section.seconds()] {
+        for picture in section.pictures()? {
             if let Some(svg) = picture.svg() {
                 let name = format!("{stem}-{number}-{}.svg", picture.axis.name());
                 parts.push(format!("![{}]({})", picture.axis.title(), link(&name)));
@@ -87,6 +87,15 @@ impl<'a> Section<'a> {
         );
         parts.extend(self.comparison());
         parts.push(self.table());
+        if self.runs.iter().any(|run| !run.is_valid()) {
+            parts.push("In the pictures, invalid runs are dashed or crossed out.".to_owned());
+        }
+        let (drawn, all) = (self.drawn().len(), self.runs.len());
+        if drawn < all {
+            parts.push(format!(
+                "The pictures by percentile and by second show {drawn} of these {all} runs."
+            ));
+        }
         if self.runs.iter().any(|run| run.rate_per_s().is_none()) {
             parts.push(
                 "A closed loop shows service time: while a client waits, it sends nothing."
@@ -186,24 +195,56 @@ impl<'a> Section<'a> {
         runs
     }
 
+    fn pictures(&self) -> Result<[Picture; 4], Failure> {
+        let mut pictures = [
+            self.rates(),
+            self.percentiles()?,
+            self.seconds(Axis::Seconds, |it| it.max_us),
+            self.seconds(Axis::Throughput, |it| Some(it.per_s)),
+        ];
+        let objectives = self.sweep.iter().flat_map(|it| &it.slo);
+        let limit = |text: &String| {
+            Some((
+                Condition::of_objective(text).ok()?.limit,
+                format!("--slo {text}"),
+            ))
+        };
+        for picture in &mut pictures[..2] {
+            picture.limits = objectives.clone().filter_map(limit).collect();
+        }
+        Ok(pictures)
+    }
+
     fn rates(&self) -> Picture {
-        let line = |metric: Metric| {
-            let point =
-                |run: &Saved| Some((run.rate_per_s()? as f64, run.operations.value(metric)?));
-            Line {
-                name: metric.name().to_owned(),
-                points: self.runs.iter().filter_map(point).collect(),
-            }
+        let point =
+            |run: &Saved, metric| Some((run.rate_per_s()? as f64, run.operations.value(metric)?));
+        let line = |metric: Metric| Line {
+            name: metric.name().to_owned(),
+            is_valid: true,
+            points: self
+                .runs
+                .iter()
+                .filter_map(|run| point(run, metric))
+                .collect(),
         };
         let rates: BTreeSet<u64> = self.runs.iter().filter_map(Saved::rate_per_s).collect();
-        let metrics = [Metric::P50, Metric::P99, Metric::P999].into_iter();
+        let metrics = [Metric::P50, Metric::P99, Metric::P999];
         let knee = self.sweep.as_ref().and_then(|it| it.knee_per_s);
         // If no higher rate was tried, the knee was not reached.
         let knee = knee.filter(|knee| rates.last() > Some(knee));
+        let lines = metrics
+            .into_iter()
+            .filter(|_| rates.len() > 1)
+            .map(line)
+            .collect();
+        let marks = Vec::from_iter(knee.map(|rate| (rate as f64, "knee".to_owned())));
+        let invalid = self.runs.iter().filter(|run| !run.is_valid());
         Picture {
-            axis: Axis::Rate,
-            lines: metrics.filter(|_| rates.len() > 1).map(line).collect(),
-            marks: Vec::from_iter(knee.map(|rate| (rate as f64, "knee".to_owned()))),
+            crosses: invalid
+                .flat_map(|run| metrics.map(|it| point(run, it)))
+                .flatten()
+                .collect(),
+            ..Picture::new(Axis::Rate, lines, marks)
         }
     }
 
@@ -213,25 +254,23 @@ impl<'a> Section<'a> {
             for (kind, latencies) in run.latencies()? {
                 lines.push(Line {
                     name: format!("{name} {kind}"),
+                    is_valid: run.is_valid(),
                     points: curve(&latencies),
                 });
             }
         }
-        Ok(Picture {
-            axis: Axis::Nines,
-            lines,
-            marks: Vec::new(),
-        })
+        Ok(Picture::new(Axis::Nines, lines, Vec::new()))
     }
 
-    fn seconds(&self) -> Picture {
+    fn seconds(&self, axis: Axis, height: fn(&PerSecond) -> Option<f64>) -> Picture {
         let mut lines = Vec::new();
-        let point = |it: &PerSecond| Some((it.second as f64, it.max_us?));
+        let point = |it: &PerSecond| Some((it.second as f64, height(it)?));
         for (name, run) in self.drawn() {
             // A second without answers is a gap. A line across it would hide the outage.
-            for stretch in run.per_second.split(|it| it.max_us.is_none()) {
+            for stretch in run.per_second.split(|it| height(it).is_none()) {
                 lines.push(Line {
                     name: name.clone(),
+                    is_valid: run.is_valid(),
                     points: stretch.iter().filter_map(point).collect(),
                 });
             }
@@ -241,11 +280,7 @@ impl<'a> Section<'a> {
         // Every round of a pair has the same faults, at almost the same times.
         marks.sort_by(|a, b| a.0.total_cmp(&b.0));
         marks.dedup_by(|later, first| later.1 == first.1 && later.0 - first.0 < 0.1);
-        Picture {
-            axis: Axis::Seconds,
-            lines,
-            marks,
-        }
+        Picture::new(axis, lines, marks)
     }
 }
 
@@ -349,7 +384,10 @@ mod tests {
             runs: vec![run],
             sweep: None,
         };
-        assert_eq!(section.seconds().lines.len(), 2);
+        assert_eq!(
+            section.seconds(Axis::Seconds, |it| it.max_us).lines.len(),
+            2
+        );
         let text = section.paragraphs().concat();
         for words in [
             "--fail-if 'p99>5ms'",

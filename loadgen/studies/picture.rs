@@ -1,9 +1,14 @@
-//! Draws latencies as lines in SVG. Their axis is logarithmic, because a tail is many times its median.
+//! Draws lines in SVG. The axis of latencies is logarithmic, because a tail is many times its median.
 
 use crate::reports::report_text::{count, rounded};
 use plotters::coord::Shift;
+use plotters::coord::ranged1d::{AsRangedCoord, ValueFormatter};
 use plotters::prelude::*;
 use std::error::Error;
+use std::ops::Range;
+
+type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
+type Drawn = Result<(), Box<dyn Error>>;
 
 /// The size without the legend, in pixels.
 const WIDTH: u32 = 840;
@@ -37,26 +42,44 @@ pub(crate) struct Picture {
     pub(crate) lines: Vec<Line>,
     /// Places on the axis that get a vertical line and a word.
     pub(crate) marks: Vec<(f64, String)>,
+    /// Latencies that get a horizontal line and a word.
+    pub(crate) limits: Vec<(f64, String)>,
+    /// Points of invalid runs, which are crossed out.
+    pub(crate) crosses: Vec<(f64, f64)>,
 }
 
-/// What latency is drawn against.
+/// What latency is drawn against, or that it is throughput.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Axis {
     /// Percentiles by their number of nines: 2 is the 99th.
     Nines,
     Rate,
     Seconds,
+    /// Operations per second against seconds.
+    Throughput,
 }
 
 /// Lines with one name have one colour.
 #[derive(Debug)]
 pub(crate) struct Line {
     pub(crate) name: String,
-    /// The place on the axis, and the latency in microseconds.
+    /// The line of an invalid run is dashed.
+    pub(crate) is_valid: bool,
+    /// The place on the axis, and the latency in microseconds or the throughput.
     pub(crate) points: Vec<(f64, f64)>,
 }
 
 impl Picture {
+    pub(crate) const fn new(axis: Axis, lines: Vec<Line>, marks: Vec<(f64, String)>) -> Self {
+        Self {
+            axis,
+            lines,
+            marks,
+            limits: Vec::new(),
+            crosses: Vec::new(),
+        }
+    }
+
     /// `None` if there is nothing to draw.
     pub(crate) fn svg(&self) -> Option<String> {
         self.points().next()?;
@@ -78,50 +101,23 @@ impl Picture {
         self.lines.iter().flat_map(Line::drawn)
     }
 
-    fn draw(
-        &self,
-        area: DrawingArea<SVGBackend<'_>, Shift>,
-        names: &[&str],
-    ) -> Result<(), Box<dyn Error>> {
+    fn draw(&self, area: Area<'_>, names: &[&str]) -> Drawn {
         area.fill(&WHITE)?;
         let (above, legend) = area.split_vertically(HEIGHT);
-        let marks = self.marks.iter().map(|it| it.0);
-        let right = self
-            .points()
-            .map(|it| it.0)
-            .chain(marks)
-            .fold(1.0, f64::max)
-            .ceil();
-        let decades = || self.points().map(|it| it.1.log10().floor());
-        let low = 10_f64.powf(decades().fold(f64::MAX, f64::min));
-        let high = 10_f64.powf(decades().fold(0.0, f64::max) + 1.0);
-        let mut chart = ChartBuilder::on(&above)
-            .caption(self.axis.title(), (FONT.0, 22))
-            .margin(12)
-            .margin_right(45)
-            .x_label_area_size(45)
-            .y_label_area_size(70)
+        let limits = self.limits.iter().map(|it| it.0.max(1.0));
+        let heights = || self.points().map(|it| it.1).chain(limits.clone());
+        if self.axis == Axis::Throughput {
+            let high = heights().fold(1.0, f64::max) * 1.1;
+            self.draw_chart(&above, names, (0.0..high, 0.0..high))?;
+        } else {
+            let decades = || heights().map(|it| it.log10().floor());
+            let low = 10_f64.powf(decades().fold(f64::MAX, f64::min));
+            let high = 10_f64.powf(decades().fold(0.0, f64::max) + 1.0);
             // A little more, or rounding drops the last label.
-            .build_cartesian_2d(0.0..right * 1.02, (low * 0.99..high * 1.01).log_scale())?;
-        chart
-            .configure_mesh()
-            .x_labels(usize::try_from(rounded(right).min(9))? + 1)
-            .x_max_light_lines(0)
-            .y_labels(8)
-            .light_line_style(BLACK.mix(0.06))
-            .x_label_formatter(&|place| self.axis.label(*place))
-            .y_label_formatter(&|us| round_time(*us))
-            .x_desc(self.axis.unit())
-            .label_style(FONT)
-            .draw()?;
+            let scale = (low * 0.99..high * 1.01).log_scale();
+            self.draw_chart(&above, names, (scale, low..high))?;
+        }
         for ((name, colour), number) in names.iter().zip(COLOURS.iter().cycle()).zip(0..) {
-            for line in self.lines.iter().filter(|line| line.name == *name) {
-                chart.draw_series(LineSeries::new(line.drawn(), colour.stroke_width(2)))?;
-                if self.axis != Axis::Nines {
-                    chart
-                        .draw_series(line.drawn().map(|it| Circle::new(it, 3, colour.filled())))?;
-                }
-            }
             let columns = i32::from(LEGEND_COLUMNS);
             let x = 82 + number % columns * i32::from(LEGEND_COLUMN_WIDTH);
             let y = number / columns * i32::from(LEGEND_ROW_HEIGHT);
@@ -131,20 +127,88 @@ impl Picture {
             ))?;
             legend.draw(&Text::new(*name, (x + 24, y), FONT))?;
         }
-        for ((place, word), row) in self.marks.iter().zip((0..4).cycle()) {
-            chart.draw_series(LineSeries::new([(*place, low), (*place, high)], BLACK))?;
+        Ok(area.present()?)
+    }
+
+    fn draw_chart<Scale>(
+        &self,
+        area: &Area<'_>,
+        names: &[&str],
+        (scale, heights): (Scale, Range<f64>),
+    ) -> Drawn
+    where
+        Scale: AsRangedCoord<Value = f64, CoordDescType: ValueFormatter<f64>>,
+    {
+        let marks = self.marks.iter().map(|it| it.0);
+        let right = self
+            .points()
+            .map(|it| it.0)
+            .chain(marks)
+            .fold(1.0, f64::max)
+            .ceil();
+        let mut chart = ChartBuilder::on(area)
+            .caption(self.axis.title(), (FONT.0, 22))
+            .margin(12)
+            .margin_right(45)
+            .x_label_area_size(45)
+            .y_label_area_size(70)
+            .build_cartesian_2d(0.0..right * 1.02, scale)?;
+        chart
+            .configure_mesh()
+            .x_labels(usize::try_from(rounded(right).min(9))? + 1)
+            .x_max_light_lines(0)
+            .y_labels(8)
+            .light_line_style(BLACK.mix(0.06))
+            .x_label_formatter(&|place| self.axis.label(*place))
+            .y_label_formatter(&|height| self.axis.height_label(*height))
+            .x_desc(self.axis.unit())
+            .label_style(FONT)
+            .draw()?;
+        for (name, colour) in names.iter().zip(COLOURS.iter().cycle()) {
+            for line in self.lines.iter().filter(|line| line.name == *name) {
+                let (stroke, mut dot) = (colour.stroke_width(2), colour.filled());
+                match line.is_valid {
+                    true => chart.draw_series(LineSeries::new(line.drawn(), stroke))?,
+                    false => {
+                        chart.draw_series(DashedLineSeries::new(line.drawn(), 5, 5, stroke))?
+                    }
+                };
+                dot.filled = line.is_valid;
+                if self.axis != Axis::Nines {
+                    chart.draw_series(line.drawn().map(|it| Circle::new(it, 3, dot)))?;
+                }
+            }
+        }
+        chart.draw_series(
+            self.crosses
+                .iter()
+                .map(|it| Cross::new(*it, 6, BLACK.stroke_width(2))),
+        )?;
+        let marks = self
+            .marks
+            .iter()
+            .map(|(x, word)| ([(*x, heights.end), (*x, heights.start)], word));
+        let limits = self
+            .limits
+            .iter()
+            .map(|(y, word)| ([(0.0, *y), (right, *y)], word));
+        for ((ends, word), row) in marks
+            .zip((0..4).cycle())
+            .chain(limits.zip([0].into_iter().cycle()))
+        {
+            chart.draw_series(LineSeries::new(ends, BLACK))?;
             let text = Text::new(word.clone(), (4, 4 + 16 * row), FONT);
             chart
                 .plotting_area()
-                .draw(&(EmptyElement::at((*place, high)) + text))?;
+                .draw(&(EmptyElement::at(ends[0]) + text))?;
         }
-        Ok(area.present()?)
+        Ok(())
     }
 }
 
 impl Line {
     /// The points, within what a logarithmic axis can show: from a microsecond to some hours.
-    fn drawn(&self) -> impl Iterator<Item = (f64, f64)> {
+    fn drawn(&self) -> impl Iterator<Item = (f64, f64)> + Clone {
         self.points
             .iter()
             .map(|(place, us)| (*place, us.clamp(1.0, 1e10)))
@@ -158,6 +222,7 @@ impl Axis {
             Self::Nines => "percentiles",
             Self::Rate => "rates",
             Self::Seconds => "seconds",
+            Self::Throughput => "throughput",
         }
     }
 
@@ -166,6 +231,7 @@ impl Axis {
             Self::Nines => "Latency by percentile",
             Self::Rate => "Latency by rate",
             Self::Seconds => "Longest latency of each second",
+            Self::Throughput => "Operations done in each second",
         }
     }
 
@@ -173,7 +239,7 @@ impl Axis {
         match self {
             Self::Nines => "percentile",
             Self::Rate => "offered operations per second",
-            Self::Seconds => "seconds of the measured time",
+            Self::Seconds | Self::Throughput => "seconds of the measured time",
         }
     }
 
@@ -183,7 +249,14 @@ impl Axis {
                 let digits = usize::try_from(rounded(place).saturating_sub(2)).unwrap_or_default();
                 format!("{:.digits$} %", 100.0 - 100.0 / 10_f64.powf(place))
             }
-            Self::Rate | Self::Seconds => count(rounded(place)),
+            Self::Rate | Self::Seconds | Self::Throughput => count(rounded(place)),
+        }
+    }
+
+    fn height_label(self, height: f64) -> String {
+        match self == Self::Throughput {
+            true => count(rounded(height)),
+            false => round_time(height),
         }
     }
 }
@@ -203,14 +276,10 @@ mod tests {
     fn svg(axis: Axis, points: &[(f64, f64)]) -> Option<String> {
         let lines = vec![Line {
             name: "a<b".to_owned(),
+            is_valid: true,
             points: points.to_vec(),
         }];
-        Picture {
-            axis,
-            lines,
-            marks: vec![(1.0, "knee".to_owned())],
-        }
-        .svg()
+        Picture::new(axis, lines, vec![(1.0, "knee".to_owned())]).svg()
     }
 
     #[test]
@@ -221,6 +290,24 @@ mod tests {
         ] {
             assert!(svg.contains(words), "{words} in {svg}");
         }
+    }
+
+    #[test]
+    fn an_invalid_run_is_dashed_and_a_limit_above_all_points_is_in_the_picture() {
+        let picture = |is_valid| {
+            let (name, points) = ("run".to_owned(), vec![(1.0, 20.0), (2.0, 30.0)]);
+            let line = Line {
+                name,
+                is_valid,
+                points,
+            };
+            let mut picture = Picture::new(Axis::Rate, vec![line], Vec::new());
+            picture.limits.push((50_000.0, "p99=50ms".to_owned()));
+            picture.svg().unwrap()
+        };
+        let strokes = |is_valid| picture(is_valid).matches("stroke=\"#0072B2\"").count();
+        assert!(strokes(true) == 1 && strokes(false) > 10);
+        assert!(picture(true).contains("p99=50ms") && picture(true).contains("100 ms"));
     }
 
     #[test]

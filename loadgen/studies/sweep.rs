@@ -31,7 +31,7 @@ const WORKING_PERCENT: u64 = 70;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Summary {
     schema: u32,
-    slo: Vec<String>,
+    pub(crate) slo: Vec<String>,
     steps: Vec<Step>,
     /// The highest rate that held; null if none did, or the sweep was cut short.
     pub(crate) knee_per_s: Option<u64>,

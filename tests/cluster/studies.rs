@@ -83,6 +83,46 @@ fn each_item_of_a_queue_is_acknowledged_once_when_the_leader_is_killed() {
     assert!(report["check"]["items"].as_u64() >= Some(512), "{report}");
 }
 
+#[test]
+fn each_put_counts_once_and_no_read_is_stale_when_the_leader_is_killed() {
+    for machine in ["map", "kv"] {
+        let desk = Desk::new();
+        let workload = "keys = 3000\nkey-size = 40\nskew = 'zipf:0.99'\nreads = 0.5\nclients = 6\nrate = 200\n\
+            fault = ['at=1s kill-leader for=1s']";
+        fs::write(desk.path("load.toml"), workload).expect("it can be written");
+        let line = format!(
+            "run --workload load.toml --machine {machine} --threads 2 --warmup 0s --duration 3s -o json"
+        );
+        let report = desk.run(&line, &[0, INVALID]);
+        let count = |kind: &str| {
+            report["operations"][kind]["count"]
+                .as_u64()
+                .expect("it has both")
+        };
+        assert_eq!(count("write") + count("read"), 600, "{report}");
+        assert_eq!(
+            report["check"]["commands"],
+            3_000 + count("write"),
+            "{report}"
+        );
+        assert_eq!(report["check"]["replicas"], 3, "{report}");
+    }
+}
+
+/// With this many keys, the machines look ahead.
+#[test]
+fn a_large_state_is_filled_loaded_and_read_back() {
+    for machine in ["map", "kv"] {
+        let load = "--workload ycsb-a --keys 40k --size 32 --groups 1 --spawn 1 --warmup 0s --duration 300ms";
+        let report = Desk::new().run(&format!("run {load} --machine {machine} -o json"), &[0]);
+        assert_eq!(report["workload"]["skew"], "zipf:0.99", "{report}");
+        assert!(
+            report["check"]["commands"].as_u64() > Some(40_000),
+            "{report}"
+        );
+    }
+}
+
 /// The last node comes back with the end of the measured time, and is compared with the others.
 #[test]
 fn nothing_is_lost_when_nodes_are_paused_or_a_follower_is_killed() {
@@ -119,6 +159,9 @@ fn a_sweep_tries_a_failed_rate_twice_and_its_page_has_pictures() {
         page.contains(picture) && desk.path(picture).exists(),
         "{page}"
     );
+    let picture = fs::read_to_string(desk.path(picture)).expect("it is there");
+    assert!(picture.contains("--slo p99=1us"), "{picture}");
+    assert!(desk.path("page-1-throughput.svg").exists(), "{page}");
 }
 
 #[test]
@@ -137,4 +180,6 @@ fn a_pair_runs_in_turns_and_its_page_has_the_comparison() {
     desk.run("report p --out page.md", &[0]);
     let page = fs::read_to_string(desk.path("page.md")).expect("it was written");
     assert!(page.contains("2 interleaved rounds"), "{page}");
+    fs::create_dir(desk.path("p/b/003")).expect("it is ours");
+    desk.run("compare p/a p/b", &[INVALID]);
 }

@@ -1,0 +1,275 @@
+//! The puts and reads of a load on `map` or `kv`, and what their answers mean.
+//!
+//! A thread has keys of its own in each of its groups, which its clients there share. So it knows all that happens to
+//! them. A value begins with a stamp: the number of its key, and of its put.
+//!
+//! ```text
+//!   fill: put each key ──> count: read each, in a checked kv ──> load ──> verify: read each, if checked
+//! ```
+
+use crate::checks::versions::{Found, Versions, Wrote};
+use crate::load::queues::submit;
+use crate::options::Run;
+use crate::plan::keys::{Drawer, Names};
+use crate::plan::workload::{Kind, Workload, mix};
+use margay_client::protocol::Question;
+use margay_client::{Outcome, Protocol, QueryKey, SessionKey};
+use margay_machine::{Decode, Encode, Query};
+use margay_resources::kv::{self, Kv};
+use margay_resources::map::{self, Map};
+use margay_types::GroupId;
+use margay_wire::client::QueryLevel;
+use std::collections::{BTreeSet, VecDeque};
+
+const BAD_OUTPUT: &str = "an output is not valid";
+
+/// What a thread does with its keys. Each phase but the load takes each key once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Fill,
+    Count,
+    Load,
+    Verify,
+}
+
+/// A read that is under way.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Asked {
+    key: u32,
+    least_version: u64,
+}
+
+/// A rule that was broken, and the key.
+pub(crate) type KeyBreach = (&'static str, String);
+
+/// The keys of one group: `count` of the thread's, from `first` on.
+#[derive(Debug)]
+struct Share {
+    first: u32,
+    count: u32,
+    /// Those that the phase has taken.
+    taken: u32,
+    drawer: Drawer,
+}
+
+/// The keys of one thread.
+#[derive(Debug)]
+pub(crate) struct Keys {
+    phase: Phase,
+    is_kv: bool,
+    /// The number of this thread, and of all.
+    threads: (u32, u32),
+    names: Names,
+    values: Workload,
+    versions: Vec<Versions>,
+    shares: Vec<Share>,
+    /// For each client, its share and the stamps of its puts in their order.
+    clients: Vec<(usize, VecDeque<u64>)>,
+    put_count: u32,
+    /// Operations that have succeeded, and those that have failed, in this phase.
+    counts: (u64, u64),
+    scratch: Vec<u8>,
+}
+
+impl Keys {
+    /// `groups` has the group of each client.
+    pub(crate) fn new(options: &Run, thread: u16, groups: &[GroupId], seed: u64) -> Self {
+        let (target, threads) = (&options.target, (thread.into(), options.threads.into()));
+        let distinct = Vec::from_iter(BTreeSet::from_iter(groups));
+        let part =
+            |whole: u32, (at, parts): (u32, u32)| whole / parts + u32::from(at < whole % parts);
+        let (own, mut first) = (part(target.keys(), threads), 0);
+        let parts = u32::try_from(distinct.len()).expect("groups are few");
+        let share = |at| {
+            let count = part(own, (at, parts));
+            first += count;
+            Share {
+                first: first - count,
+                count,
+                taken: 0,
+                drawer: Drawer::new(target.skew(), count, mix(seed ^ u64::from(at))),
+            }
+        };
+        let client = |group| (distinct.partition_point(|it| *it < group), VecDeque::new());
+        Self {
+            phase: Phase::Fill,
+            is_kv: target.is_kv(),
+            threads,
+            names: Names::new(target.key_bytes()),
+            values: Workload::new(options.size, 0.0, seed),
+            versions: vec![Versions::default(); own as usize],
+            shares: (0..parts).map(share).collect(),
+            clients: groups.iter().map(client).collect(),
+            put_count: 0,
+            counts: (0, 0),
+            scratch: Vec::new(),
+        }
+    }
+
+    pub(crate) fn begin(&mut self, phase: Phase) {
+        (self.phase, self.counts) = (phase, (0, 0));
+        self.shares.iter_mut().for_each(|share| share.taken = 0);
+    }
+
+    pub(crate) const fn counts(&self) -> (u64, u64) {
+        self.counts
+    }
+
+    /// The kind of the next operation, of which the load has `drawn` one.
+    pub(crate) const fn kind(&self, drawn: Kind) -> Kind {
+        match self.phase {
+            Phase::Fill => Kind::Write,
+            Phase::Load => drawn,
+            Phase::Count | Phase::Verify => Kind::Read,
+        }
+    }
+
+    fn next_key(&mut self, client: usize) -> Option<u32> {
+        let share = &mut self.shares[self.clients[client].0];
+        match self.phase == Phase::Load {
+            true => Some(share.first + share.drawer.draw()),
+            false => (share.taken < share.count).then_some(share.first + share.taken),
+        }
+    }
+
+    fn on_issued(&mut self, client: usize) {
+        self.shares[self.clients[client].0].taken += u32::from(self.phase != Phase::Load);
+    }
+
+    /// Issues a put. Returns `None` unless there was one, and the session accepted it.
+    pub(crate) fn put(&mut self, client: usize, to: (&mut Protocol, SessionKey)) -> Option<()> {
+        let number = self.next_key(client)?;
+        self.put_count = self.put_count.wrapping_add(1);
+        let stamp = u64::from(self.put_count) << 32 | u64::from(number);
+        self.scratch.clear();
+        self.values.write_payload(0, stamp, &mut self.scratch);
+        let key = self.names.of(number * self.threads.1 + self.threads.0);
+        let value = &self.scratch[..];
+        match self.is_kv {
+            true => submit::<Kv, _>(to, &kv::Txn::put(key, value)),
+            false => submit::<Map, _>(to, &map::Put { key, value }),
+        }?;
+        // Its answer will need them, and many keys do not fit into the cache.
+        margay_machine::shared::prefetch(&self.versions[number as usize]);
+        self.clients[client].1.push_back(stamp);
+        self.on_issued(client);
+        Some(())
+    }
+
+    /// Issues a read, if there is one. `question` has all but its operation.
+    pub(crate) fn read(
+        &mut self,
+        client: usize,
+        (protocol, mut question): (&mut Protocol, Question),
+    ) -> Option<(QueryKey, Asked)> {
+        let number = self.next_key(client)?;
+        if self.phase != Phase::Load {
+            question.level = QueryLevel::Linearizable;
+        }
+        let is_linearizable = question.level >= QueryLevel::BoundedLinearizable;
+        let asked = Asked {
+            key: number,
+            least_version: self.versions[number as usize].newest() * u64::from(is_linearizable),
+        };
+        let key = self.names.of(number * self.threads.1 + self.threads.0);
+        let query = if self.is_kv {
+            question.operation = <kv::Range<'_> as Query<Kv>>::OPERATION;
+            protocol.ask(question, |out| {
+                kv::Range::new(kv::Keys::One(key)).encode(out)
+            })
+        } else {
+            question.operation = <map::Get<'_> as Query<Map>>::OPERATION;
+            protocol.ask(question, |out| map::Get { key }.encode(out))
+        };
+        self.on_issued(client);
+        Some((query, asked))
+    }
+
+    /// Takes in the outcome of the oldest put of a client. Returns whether it has succeeded.
+    pub(crate) fn on_put(
+        &mut self,
+        client: usize,
+        outcome: Outcome<'_>,
+    ) -> Result<bool, KeyBreach> {
+        let stamp = self.clients[client].1.pop_front();
+        let stamp = stamp.expect("a command completes after it was issued");
+        let wrote = match outcome {
+            Outcome::Done(output) if self.is_kv => {
+                decode::<Result<kv::Committed, kv::Refused>>(output)
+                    .map(|it| it.ok().map(|it| Wrote::Kv(it.revision)))
+            }
+            Outcome::Done(output) => decode::<Result<map::Written, map::Full>>(output)
+                .map(|it| it.ok().map(|it| Wrote::Map(it.version, it.replaced))),
+            Outcome::Refused(_) | Outcome::NoOutput(_) | Outcome::Unknown => Ok(None),
+        };
+        if let Ok(Some(wrote)) = wrote {
+            self.versions[key_of(stamp) as usize].on_put(stamp, wrote);
+        }
+        self.count(key_of(stamp), wrote.map(|it| it.is_some()))
+    }
+
+    /// Takes in the outcome of a read. Returns whether it has succeeded.
+    pub(crate) fn on_read(
+        &mut self,
+        asked: Asked,
+        outcome: Outcome<'_>,
+    ) -> Result<bool, KeyBreach> {
+        let checked = match outcome {
+            Outcome::Done(output) => self.check_read(asked, output).map(|()| true),
+            Outcome::Refused(_) | Outcome::NoOutput(_) | Outcome::Unknown => Ok(false),
+        };
+        self.count(asked.key, checked)
+    }
+
+    fn count(&mut self, key: u32, result: Result<bool, &'static str>) -> Result<bool, KeyBreach> {
+        match result {
+            Ok(true) => self.counts.0 += 1,
+            Ok(false) | Err(_) => self.counts.1 += 1,
+        }
+        result.map_err(|rule| {
+            let key = self.names.of(key * self.threads.1 + self.threads.0);
+            (rule, key.escape_ascii().to_string())
+        })
+    }
+
+    fn check_read(&mut self, asked: Asked, output: &[u8]) -> Result<(), &'static str> {
+        let (version, puts, value) = if self.is_kv {
+            let page = decode::<Result<kv::Page<'_>, kv::Refused>>(output)?;
+            let pair = page.map_err(|_| BAD_OUTPUT)?.pairs.first().copied();
+            pair.map(|it| (it.position.revision, Some(it.version), it.value))
+        } else {
+            decode::<Option<map::Found<'_>>>(output)?.map(|it| (it.version, None, it.value))
+        }
+        .unwrap_or_default();
+        let stamp = value.first_chunk().map_or(0, |it| u64::from_le_bytes(*it));
+        let versions = &mut self.versions[asked.key as usize];
+        // At a weak level, a replica may still have what an earlier run has left.
+        if version >= versions.newest() {
+            self.scratch.clear();
+            self.values.write_payload(0, stamp, &mut self.scratch);
+            if key_of(stamp) != asked.key || value != self.scratch {
+                return Err("a key has a value that was never put there");
+            }
+        }
+        let found = Found {
+            version,
+            stamp,
+            puts,
+        };
+        match self.phase {
+            Phase::Verify => return versions.on_end(found),
+            Phase::Count => versions.on_begin(found),
+            Phase::Fill | Phase::Load => {}
+        }
+        versions.on_read(asked.least_version, found)
+    }
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "it is the lower half")]
+const fn key_of(stamp: u64) -> u32 {
+    stamp as u32
+}
+
+fn decode<'a, T: Decode<'a>>(output: &'a [u8]) -> Result<T, &'static str> {
+    T::decode(output).map_err(|_| BAD_OUTPUT)
+}

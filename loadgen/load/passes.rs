@@ -1,0 +1,59 @@
+//! Goes over all keys of a thread once, outside the measured time: to fill them, and to read them back.
+
+use crate::failure::{Exit, Failure};
+use crate::load::keys::{Keys, Phase};
+use crate::load::worker::{DRAIN_TIME, Worker};
+
+impl Worker<'_> {
+    /// Gives each key a value, so that the load finds a state of its full size.
+    pub(crate) fn fill_keys(&mut self) -> Result<(), Failure> {
+        self.pass(Phase::Fill)?;
+        if self.options.is_checked() && self.options.target.is_kv() {
+            self.pass(Phase::Count)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn verify_keys(&mut self) -> Result<(), Failure> {
+        match self.options.is_checked() {
+            true => self.pass(Phase::Verify),
+            false => Ok(()),
+        }
+    }
+
+    fn pass(&mut self, phase: Phase) -> Result<(), Failure> {
+        let Some(keys) = &mut self.accounts.keys else {
+            return Ok(());
+        };
+        keys.begin(phase);
+        let counts = |worker: &Self| worker.accounts.keys.as_ref().map_or((0, 0), Keys::counts);
+        let what = if phase == Phase::Fill {
+            "fill"
+        } else {
+            "read back"
+        };
+        self.accounts.free = (0..self.accounts.clients.len()).collect();
+        self.is_issuing = true;
+        self.issue_due(self.driver.now_ns())?;
+        while self.accounts.outstanding() > 0 {
+            let before = counts(self);
+            if !self.turn_until(DRAIN_TIME, |worker| counts(worker) != before)? {
+                let failure = Failure::new(Exit::NotReached, format!("cannot {what} the keys"));
+                return Err(failure.with("reason", self.last_failure()));
+            }
+            if let (done, 1..) = counts(self) {
+                return Err(
+                    Failure::new(Exit::Refused, format!("cannot {what} the keys"))
+                        .with("failed after", format!("{done} keys"))
+                        .remedy("if the machine is full, lower --keys or --size"),
+                );
+            }
+        }
+        self.is_issuing = false;
+        self.accounts
+            .keys
+            .iter_mut()
+            .for_each(|keys| keys.begin(Phase::Load));
+        Ok(())
+    }
+}

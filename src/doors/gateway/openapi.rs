@@ -171,10 +171,8 @@ fn name_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value
         .into_iter()
         .flatten()
         .filter_map(|it| it.get_mut("properties")?.as_object_mut());
-    for (variant, data) in fields
-        .flatten()
-        .filter(|(_, data)| data.get("properties").is_some())
-    {
+    let has_parts = |data: &Value| data.get("properties").or(data.get("items")).is_some();
+    for (variant, data) in fields.flatten().filter(|(_, data)| has_parts(data)) {
         let name = format!("{name}.{variant}");
         let reference = json!({"$ref": format!("#/components/schemas/{name}")});
         schemas.insert(name, std::mem::replace(data, reference));
@@ -230,10 +228,14 @@ fn moved(schema: &Value, found: &Found) -> Value {
 
 /// Tools for OpenAPI fail on the `prefixItems` of a tuple, so they get a list of any of its types.
 fn with_plain_items(mut schema: Map<String, Value>) -> Value {
-    if schema.get("prefixItems").is_some_and(Value::is_array) {
-        let types = schema.remove("prefixItems").unwrap_or_default();
-        schema.insert("items".to_owned(), json!({"anyOf": types}));
-        schema.insert("x-prefixItems".to_owned(), types);
+    if let Some(Value::Array(types)) = schema.get("prefixItems").cloned() {
+        let items = match &types[..] {
+            [first, others @ ..] if others.iter().all(|it| it == first) => first.clone(),
+            _ => json!({"anyOf": types}),
+        };
+        schema.remove("prefixItems");
+        schema.insert("items".to_owned(), items);
+        schema.insert("x-prefixItems".to_owned(), types.into());
     }
     schema.into()
 }

@@ -51,7 +51,6 @@ pub(crate) fn tell_status(text: &str) {
 }
 
 /// Says that a process without shards is ready, and what it does.
-#[cfg(feature = "etcd")]
 pub(crate) fn tell_ready(status: &str) {
     tell(&[NotifyState::Ready, NotifyState::Status(status)]);
 }

@@ -48,11 +48,15 @@ fn dialing_hello(from: &Node, to: &Node) -> Hello {
 
 /// What a hello is answered with, and the connection.
 fn say(node: &Node, hello: &[u8]) -> (TcpStream, Hello) {
+    try_to_say(node, hello).expect("it answers")
+}
+
+fn try_to_say(node: &Node, hello: &[u8]) -> std::io::Result<(TcpStream, Hello)> {
     let mut socket = connect(node);
     socket.write_all(hello).expect("it reads");
     let mut answer = [0; HELLO_BYTES];
-    socket.read_exact(&mut answer).expect("it answers");
-    (socket, Hello::decode(&answer).expect("its hello"))
+    socket.read_exact(&mut answer)?;
+    Ok((socket, Hello::decode(&answer).expect("its hello")))
 }
 
 /// Who an impostor says it is, what it is answered with, and what the log has to say of it.
@@ -167,7 +171,10 @@ fn a_peer_that_sends_nonsense_is_hung_up_on_and_the_true_one_is_heard_again() {
     let (from, to) = (&cluster.nodes[0], &cluster.nodes[2]);
     let hello = dialing_hello(from, to);
     for _ in 0..3 {
-        let (mut socket, answer) = say(to, &hello.encode());
+        // The true one dials again once after each round. If its hello comes in the same turn, it takes the place
+        // before this one is answered.
+        let said = try_to_say(to, &hello.encode());
+        let (mut socket, answer) = said.unwrap_or_else(|_| say(to, &hello.encode()));
         assert_eq!(answer.refusal, None, "it has the right names");
         let mut broken = frame::header(FrameKind::PeerMessages, 1, 0).to_vec();
         broken[9] ^= 1;

@@ -361,7 +361,7 @@ pub const FEED_PIECE_BYTES: usize = 64 * KIB;
 /// Test: `a_catch_up_waits_when_enough_is_under_way`.
 pub const FEED_PIECES_MAX: usize = GROUP_WINDOW_BYTES / FEED_PIECE_BYTES;
 const _: () = assert!(FEED_PIECES_MAX > 1, "one is read while another is stored");
-/// Lowest common speed of all feeds of a shard. No device is noticeably slowed down by it.
+/// Lowest common speed of all feeds of a node. No device is noticeably slowed down by it.
 /// Tests: `catch_ups_keep_to_the_pace_however_late_turns_come`, `two_entries_leave_for_each_new_one`.
 pub const FEED_BYTES_PER_SECOND: u64 = 20_000_000;
 /// Highest common speed of all feeds of a shard, even if nothing else is slowed down.

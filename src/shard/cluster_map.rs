@@ -6,7 +6,7 @@ use crate::shard::links::question::Question;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::{Freshness, Purpose, Requester};
 use crate::shard::shard::Shard;
-use margay_types::{GroupId, NodeId};
+use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, DirectoryGroup, SpreadKeyspaces};
 use margay_wire::admin::{ClusterMap, LeaderHint, Map, MapFields, MapGroup};
 use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
@@ -17,6 +17,10 @@ impl<S: Seams> Shard<S> {
     /// Starts to answer a request for the map. Group 0 knows the members; the leaders are known only by all shards
     /// together.
     pub(crate) fn on_map(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
+        if self.facts.shard != ShardId::FIRST {
+            self.stand_in.on_map(to, fields);
+            return Ok(());
+        }
         let purpose = Purpose::Map(fields, Freshness::Unconfirmed);
         let (group, context) = self.enter_system()?;
         group.confirm_map(context, Requester { purpose, ..to });
@@ -50,7 +54,7 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Sends the same bytes to all requesters.
-    fn send_map(&mut self, to: &[Requester], map: &ClusterMap, fields: MapFields) {
+    pub(crate) fn send_map(&mut self, to: &[Requester], map: &ClusterMap, fields: MapFields) {
         let (mut output, mut frame, head) = (Vec::new(), Vec::new(), ResponseHead::default());
         let is_encoded = map.encode(&mut output, fields).is_ok();
         let fits = is_encoded && output.len() <= OUTPUT_BYTES_MAX;

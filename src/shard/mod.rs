@@ -27,6 +27,7 @@
 //! | `timing` | how long replicas wait for each other, and whether leaders use leases |
 //! | `versions` | which rules and machine versions are in force |
 //! | `keyspaces`, `cluster_map` | what operators and clients ask of group 0, by way of `system_group` |
+//! | `stand_in` | when another shard tells the map in place of shard 0 |
 //!
 //! A subject has its state, its rules and its handlers in one file or folder. [`Shard`], `Group`, `LeaderState` and
 //! `ShardContext` hold that state and cannot look inside it; subjects and holders call each other. `input::ticks`
@@ -69,6 +70,7 @@ mod schedule;
 )]
 mod shard;
 mod space;
+mod stand_in;
 mod system_group;
 mod timing;
 mod upkeep;

@@ -29,6 +29,7 @@ use crate::shard::repair::Repairs;
 use crate::shard::requests::askers::Operators;
 use crate::shard::schedule::cold::ColdDone;
 use crate::shard::space::Space;
+use crate::shard::stand_in::StandIn;
 use crate::storage::{GroupTable, StorageError, WriteToken};
 use margay_machine::Registry;
 use margay_types::{GroupId, ReplicaNumber};
@@ -77,6 +78,7 @@ pub struct Shard<S: Seams> {
     pub(crate) access: Access,
     pub(crate) audit: Audit,
     pub(crate) siblings: Siblings,
+    pub(crate) stand_in: StandIn,
     pub(crate) turns: u64,
     pub(crate) requests: u64,
     /// Ticks of this turn that the groups have not received yet.
@@ -122,6 +124,7 @@ impl<S: Seams> Shard<S> {
             access: Access::default(),
             audit: Audit::default(),
             siblings: Siblings::default(),
+            stand_in: StandIn::default(),
             turns: 0,
             requests: 0,
             pending_ticks: 0,

@@ -105,6 +105,7 @@ impl<S: Seams> Shard<S> {
         self.context.log.tend();
         self.retry_creations();
         self.end_late_surveys();
+        self.tend_stand_in();
         self.end_if_outvoted();
     }
 

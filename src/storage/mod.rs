@@ -27,6 +27,8 @@ mod segments;
 pub use batches::open_batch;
 pub use contents::LogContents;
 pub use device::block::{Block, Pool, Slice};
+pub(crate) use device::budgets::Budgets;
+pub use device::budgets::Chore;
 pub use device::disk::{Aside, ColdTask, Disk, OpenMode, WriteToken};
 pub use device::{block, disk};
 pub use error::StorageError;

@@ -1,9 +1,11 @@
 //! Nodes with several shards, and not all with as many: every group lives on the right one, before and after kills.
 
-use crate::harness::{Cluster, Load, Node, RawClient, Shape, margay, text};
+use crate::harness::{Cluster, Load, Node, RawClient, Shape, eventually, margay, pass, text};
 use margay_types::{ClientId, SequenceNumber, ShardId};
+use margay_wire::admin::{ClusterMap, MapFields};
 use margay_wire::client::{self, Answer, Attached, KeepAlive, KeepAliveItem};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Two nodes alike, and one that is not: every pair of shards that shares a group has a connection.
 const SHARDS: [usize; 3] = [2, 3, 2];
@@ -56,12 +58,13 @@ fn a_connection_that_names_no_shard_reaches_all_groups_by_one_hop() {
     for count in [2, 3] {
         let cluster = Cluster::with_groups_on(GROUPS, &[count as usize]);
         let (node, groups) = (&cluster.nodes[0], cluster.groups());
-        let (mut client, hello) = RawClient::connect(node, CLIENT, ShardId::ANY);
-        assert_eq!(
-            hello.from_shard,
-            ShardId::FIRST,
-            "the well-known port is its"
-        );
+        // Another shard accepts it if the host keeps the first one from running.
+        let mut client = eventually("a connection to the first shard", || {
+            let (client, hello) = RawClient::connect(node, CLIENT, ShardId::ANY);
+            (hello.from_shard == ShardId::FIRST)
+                .then_some(client)
+                .ok_or(hello.from_shard)
+        });
         let sessions: Vec<Attached> = groups.iter().map(|group| client.open(*group)).collect();
         for sequence in 1..=3 {
             for session in &sessions {
@@ -122,4 +125,56 @@ fn a_start_with_another_number_of_shards_is_refused_and_changes_nothing() {
     }
     cluster.nodes[1].start();
     cluster.finish();
+}
+
+#[test]
+fn another_shard_gives_a_confirmed_map_while_the_first_answers() {
+    let cluster = Cluster::with_groups_on(1, &[2]);
+    // By now shard 1 has a copy, which it must not prefer.
+    pass(Duration::from_secs(1));
+    let (mut client, hello) = RawClient::connect(&cluster.nodes[0], CLIENT, ShardId::new(1));
+    let fields = MapFields::of_protocol(hello.protocol_max);
+    let read = |answer: Answer<'_>| match answer {
+        Answer::Done(output) => ClusterMap::decode(output, fields).expect("it is a map"),
+        Answer::Refused(refusal) => panic!("{refusal:?}"),
+    };
+    eventually("a confirmed map", || {
+        let map = client.ask(|out, request| fields.write_request(out, request), read);
+        (!map.is_unconfirmed).then_some(()).ok_or(map)
+    });
+}
+
+/// What a command that succeeds says beside its result.
+fn notes(cluster: &Cluster, line: &str) -> String {
+    let output = cluster.operator(&Vec::from_iter(line.split(' ')));
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[test]
+fn bootstrap_warns_of_unequal_numbers_of_shards() {
+    for (shards, warns) in [([1, 2, 1], true), ([2, 2, 2], false)] {
+        let cluster = Cluster::blank_with_shards(&shards);
+        let nodes = cluster.endpoints().join(",");
+        let told = notes(&cluster, &format!("bootstrap --name prod --nodes {nodes}"));
+        let has = ["nodes have 1 to 2 shards", "idle"].map(|it| told.contains(it));
+        assert_eq!(has, [warns; 2], "{told}");
+    }
+}
+
+#[test]
+fn keyspace_create_tells_of_idle_shards_and_its_advice_leaves_none() {
+    // As many nodes as shards: members that followed from a group's id would leave a shard of each node empty.
+    let cluster = Cluster::with_groups_on(1, &[2, 2]);
+    let create = |rest| {
+        notes(
+            &cluster,
+            &format!("keyspace create --machine map --replicas 1 {rest}"),
+        )
+    };
+    let told = create("few");
+    assert!(told.contains("can use 1 of 4 shards"), "{told}");
+    assert!(told.contains("--groups 16 --spread"), "{told}");
+    let told = create("many --groups 16 --spread");
+    assert!(!told.contains("shards"), "{told}");
 }

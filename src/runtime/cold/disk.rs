@@ -5,9 +5,11 @@
 
 use super::helper::{Job, JobAnswer};
 use super::io::{Finished, Io};
+use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::kernel::operation::{Descriptor, Operation};
 use crate::runtime::kernel::ring::Product;
-use crate::storage::{Aside, Block, ColdTask, Disk, OpenMode, Slice, WriteToken};
+use crate::shard::Clock;
+use crate::storage::{Aside, Block, Budgets, Chore, ColdTask, Disk, OpenMode, Slice, WriteToken};
 use io_uring::types::Timespec;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -16,6 +18,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// An open file of a [`RingDisk`].
@@ -30,14 +33,17 @@ pub(crate) type QueuedWrite = (WriteToken, Operation);
 pub struct RingDisk {
     io: Rc<Io>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
+    /// `None` if the node has no other shard.
+    budgets: Option<Arc<Budgets>>,
 }
 
 impl RingDisk {
     /// The disk whose cold operations go through `io`.
-    pub(crate) fn new(io: Rc<Io>) -> Self {
+    pub(crate) fn new(io: Rc<Io>, budgets: Option<Arc<Budgets>>) -> Self {
         Self {
             io,
             writes: Rc::default(),
+            budgets,
         }
     }
 
@@ -202,6 +208,11 @@ impl Disk for RingDisk {
             // ETIME is what was waited for.
             Ok(()) | Err(_) => Ok(()),
         }
+    }
+
+    fn book(&self, chore: Chore, pause: Duration) -> Duration {
+        let book = |it: &Budgets| it.book(chore, nanoseconds(pause), BootClock.now_ns());
+        Duration::from_nanos(self.budgets.as_deref().map_or(0, book))
     }
 
     fn spawn(&self, task: ColdTask) {

@@ -68,8 +68,8 @@ pub(crate) struct Parts<C> {
     pub(crate) network: Network,
     /// The shard of this core.
     pub(crate) shard: ShardId,
-    /// The port of the node, on the one core that accepts. It hands sockets to the others.
-    pub(crate) listener: Option<Descriptor>,
+    /// The port of the node. All cores have the same socket.
+    pub(crate) listener: Descriptor,
     pub(crate) mailbox: Mailbox<Letter<C>>,
     pub(crate) helper: Helper<Letter<C>>,
     /// The signals, on the one core that reads them.
@@ -97,8 +97,10 @@ pub(crate) struct CoreLoop<C> {
     pub(crate) early_messages: Vec<(ShardId, SiblingMessage)>,
     pub(crate) next_tick_ns: u64,
     pub(crate) stop_by_ns: Option<u64>,
-    /// Accepts that failed, and that the next tick starts again.
-    pub(crate) accepts_failed: usize,
+    /// Accepts that are under way.
+    pub(crate) accepts: usize,
+    /// Whether a connection waited at the last look at the port.
+    pub(crate) saw_waiting: bool,
 }
 
 impl<C: Core + 'static> CoreLoop<C> {
@@ -116,7 +118,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             early_messages: Vec::new(),
             next_tick_ns: 0,
             stop_by_ns: None,
-            accepts_failed: 0,
+            accepts: 0,
+            saw_waiting: false,
         }
     }
 
@@ -197,18 +200,6 @@ impl<C: Core + 'static> CoreLoop<C> {
         self.parts
             .ring
             .start(Purpose::Tick, Operation::Pause { duration });
-    }
-
-    pub(crate) fn arm_accepts(&mut self, count: usize) {
-        let Some(listener) = &self.parts.listener else {
-            return;
-        };
-        for _ in 0..count {
-            let listener = Rc::clone(listener);
-            self.parts
-                .ring
-                .start(Purpose::Accept, Operation::Accept { listener });
-        }
     }
 
     /// Everything that is there, once.
@@ -342,27 +333,6 @@ impl<C: Core + 'static> CoreLoop<C> {
         !matches!(self.stage, Stage::Draining)
     }
 
-    fn on_accept(&mut self, completion: Completion, now_ns: u64) {
-        if let Product::Descriptor(socket) = completion.product
-            && matches!(self.stage, Stage::Running)
-            && let Some(core) = &mut self.core
-        {
-            let Parts { ring, network, .. } = &mut self.parts;
-            network.on_accepted(ring, socket, &mut Surroundings { core, now_ns });
-        }
-        match completion.result {
-            Ok(_) if matches!(self.stage, Stage::Running) => self.arm_accepts(1),
-            Ok(_) => {}
-            // Leaving cancels it.
-            Err(_) if !matches!(self.stage, Stage::Running) => {}
-            Err(error) => {
-                // Out of descriptors, most likely: the next tick tries again.
-                self.accepts_failed += 1;
-                self.parts.network.on_accept_failed(&error, now_ns);
-            }
-        }
-    }
-
     fn on_socket(&mut self, completion: Completion, now_ns: u64) {
         let core = self
             .core
@@ -394,9 +364,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         if !matches!(self.stage, Stage::Running | Stage::Leaving { .. }) {
             return;
         }
-        let accepts_failed = std::mem::take(&mut self.accepts_failed);
         if matches!(self.stage, Stage::Running) {
-            self.arm_accepts(accepts_failed);
+            self.tend_accepts();
         }
         if let Some(core) = &mut self.core {
             core.on_tick();

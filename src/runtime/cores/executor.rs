@@ -31,6 +31,7 @@ use crate::runtime::sockets::network::{Network, NetworkLimits};
 use crate::runtime::sockets::outbox::{BacklogLimits, Outgoing, RingOutbox};
 use crate::runtime::sockets::tls::Securing;
 use crate::shard::Clock;
+use crate::storage::Budgets;
 use glommio::{
     BuilderErrorKind, ExecutorJoinHandle, GlommioError, LocalExecutorBuilder, Placement,
 };
@@ -143,7 +144,8 @@ struct Start<C> {
     config: ExecutorConfig,
     shard: ShardId,
     address: SocketAddr,
-    listener: Option<OwnedFd>,
+    listener: OwnedFd,
+    budgets: Option<Arc<Budgets>>,
     mailbox: Mailbox<Letter<C>>,
     helper: Helper<Letter<C>>,
     signals: Option<OwnedFd>,
@@ -185,8 +187,8 @@ impl<C: Core + 'static> Executor<C> {
             helper: helper_thread,
         };
         let mut starts = Vec::new();
-        // The first shard takes both.
-        let mut listener = Some(listener);
+        let budgets = (config.shards.len() > 1).then(Arc::default);
+        // The first shard takes them.
         let mut signals = signals
             .map(Signals::descriptor)
             .transpose()
@@ -196,7 +198,8 @@ impl<C: Core + 'static> Executor<C> {
                 config: config.clone(),
                 shard: ShardId::new(number),
                 address,
-                listener: listener.take(),
+                listener: listener.try_clone().map_err(kernel("share the port"))?,
+                budgets: budgets.clone(),
                 mailbox: Mailbox::new(LETTERS_MAX).map_err(kernel("make a mailbox"))?,
                 helper: helper.clone(),
                 signals: signals.take(),
@@ -303,7 +306,7 @@ impl<C: Core + 'static> Start<C> {
         let facts = shards.facts_of(self.shard);
         let io = Io::new();
         let _tasks = Tasked(Rc::clone(&io));
-        let disk = RingDisk::new(Rc::clone(&io));
+        let disk = RingDisk::new(Rc::clone(&io), self.budgets.clone());
         let outgoing = Outgoing::new(BacklogLimits {
             client_bytes_max: self.config.client_backlog_bytes_max,
             clients_bytes_max: self.config.client_backlogs_bytes_max,
@@ -332,7 +335,7 @@ impl<C: Core + 'static> Start<C> {
             disk,
             network,
             shard: self.shard,
-            listener: self.listener.map(Rc::new),
+            listener: Rc::new(self.listener),
             mailbox: self.mailbox,
             helper: self.helper,
             signals: self.signals.map(Rc::new),

@@ -121,6 +121,52 @@ fn a_connection_for_a_core_whose_mailbox_is_full_waits_for_it() {
     assert_eq!(Hello::decode(&answer).unwrap().refusal, None);
 }
 
+#[test]
+fn another_core_accepts_while_the_first_hangs() {
+    let server = Server::start(1, two_shards());
+    pass(&server, 1);
+    let go_on = hang(&server, ShardId::FIRST);
+    let mut operator = Client::stranger(server.address());
+    let hello = Hello {
+        to_shard: ShardId::FIRST,
+        ..Hello::of_client(HelloKind::Admin, CLUSTER)
+    };
+    operator.socket.write_all(&hello.encode()).unwrap();
+    // More than the accepts that the first core has under way.
+    for to_shard in [SECOND, ShardId::ANY].repeat(crate::runtime::limits::ACCEPTS) {
+        let mut client = Client::stranger(server.address());
+        let answer = client.greet(&Hello {
+            to_shard,
+            ..Hello::of_client(HelloKind::Client, CLUSTER)
+        });
+        assert_eq!((answer.from_shard, answer.refusal), (SECOND, None));
+        client.send(FrameKind::Command, 1, b"");
+        client.answers(1);
+    }
+    drop(go_on);
+    let mut answer = [0; HELLO_BYTES];
+    operator.socket.read_exact(&mut answer).unwrap();
+    assert_eq!(Hello::decode(&answer).unwrap().from_shard, ShardId::FIRST);
+    // A core that has helped keeps no connection from the first one.
+    let _go_on = hang(&server, SECOND);
+    Client::connect(server.address());
+}
+
+#[test]
+fn the_disks_of_all_cores_have_one_budget() {
+    use crate::storage::{Chore, Disk};
+    let (tell, told) = channel();
+    let executor = Executor::<Echo>::start(two_shards(), None, move |seams| {
+        let wait = seams.disk.book(Chore::Filling, Duration::from_hours(1));
+        tell.send(wait > Duration::from_mins(30)).unwrap();
+        std::future::ready(Err(RuntimeError::PortInUse {
+            address: seams.address,
+        }))
+    });
+    assert!(executor.unwrap().wait().is_err());
+    assert_eq!(told.try_iter().filter(|waits| *waits).count(), 1);
+}
+
 /// After a restart all clients come at once.
 #[test]
 fn a_crowd_that_connects_at_once_is_let_in_within_a_few_turns() {

@@ -6,6 +6,7 @@
 //!                   └── letters of other threads
 //! ```
 
+pub(crate) mod accepting;
 pub(crate) mod core_loop;
 pub(crate) mod executor;
 pub(crate) mod letter;

@@ -11,7 +11,7 @@ use super::core_loop::{CoreLoop, Parts, Stage};
 use crate::codes::Code;
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::driven::Core;
-use crate::runtime::limits::{ACCEPTS, LINGER, STOP_TIMEOUT};
+use crate::runtime::limits::{LINGER, STOP_TIMEOUT};
 use crate::runtime::sockets::network::Surroundings;
 use crate::shard::Clock;
 
@@ -97,7 +97,7 @@ impl<C: Core + 'static> CoreLoop<C> {
                 }
                 self.core = Some(core);
                 self.stage = Stage::Running;
-                self.arm_accepts(ACCEPTS);
+                self.tend_accepts();
                 self.parts.facts.set_recovered();
             }
             Some(Err(error)) => {

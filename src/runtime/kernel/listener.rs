@@ -1,10 +1,11 @@
-//! Sockets: the well-known port of a shard, accepted sockets, and sockets that dial.
+//! Sockets: the well-known port of a node, accepted sockets, and sockets that dial.
 //!
 //! The port is bound without SO_REUSEPORT: a second server on the same port must fail and not take half of the
 //! connections. SO_REUSEADDR only lets a port be bound again while old connections linger.
 
 use crate::runtime::error::RuntimeError;
 use margay_wire::vanishing::{KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, UNACKNOWLEDGED_MAX};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use std::io;
 use std::net::SocketAddr;
@@ -38,6 +39,12 @@ fn try_bind(address: SocketAddr) -> io::Result<OwnedFd> {
     rustix::net::bind(&socket, &address)?;
     rustix::net::listen(&socket, BACKLOG)?;
     Ok(socket)
+}
+
+/// Does a connection wait to be accepted? It does not block.
+pub(crate) fn has_waiting(listener: &OwnedFd) -> bool {
+    let mut watched = [PollFd::new(listener, PollFlags::IN)];
+    poll(&mut watched, Some(&Timespec::default())) == Ok(1)
 }
 
 /// The local address of a socket.

@@ -4,8 +4,8 @@
 //!   Greeting ── hello for another core ──> HandingOver ── the receive has ended ──> mailbox ──> Greeting there
 //! ```
 //!
-//! The well-known port belongs to the first core. Bytes that arrive before the receive has ended are moved along, in
-//! order. A correct client sends none before it has received the answer to its hello.
+//! Bytes that arrive before the receive has ended are moved along, in order. A correct client sends none
+//! before it has received the answer to its hello.
 
 use super::connection::{Greeting, Phase};
 use super::handed::{HandedSocket, Handover};

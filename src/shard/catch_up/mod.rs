@@ -204,7 +204,7 @@ impl Leader<'_> {
             (Some(term), Some(catch_up)) => {
                 let entries = last.number() - catch_up.rest.previous.index.number();
                 match catch_up.turn.take() {
-                    Some(Turn::Paced) => context.pacer.on_sent(bytes),
+                    Some(Turn::Paced) => context.on_paced_piece(bytes),
                     Some(Turn::Headway) => catch_up.growth.on_sent(entries),
                     Some(Turn::Free) | None => {}
                 }

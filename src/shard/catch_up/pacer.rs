@@ -7,13 +7,15 @@
 //!   behind.
 //! * Others wait for the follower, because nothing can be committed, or no log space freed, without it.
 //! * The log writes nothing, so there is no foreground work to protect. This applies to all catch-ups.
+//!
+//! The time of a piece is booked in the budget of the node, so shards that send at once take turns, too.
 
 use crate::limits::{FEED_LATE_NS, FEED_PATIENCE_NS, FEED_PIECE_BYTES};
 use crate::shard::catch_up::rate::Rate;
 use crate::shard::context::ShardContext;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::ColdDone;
-use crate::storage::{Disk, Sequence};
+use crate::storage::{Chore, Disk, Sequence};
 use margay_types::{GroupId, Index, ReplicaNumber, Term};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -145,9 +147,17 @@ impl Pacer {
     }
 
     /// The piece of a turn had this many bytes. Corrects the charge.
-    pub(crate) fn on_sent(&mut self, bytes: usize) {
+    fn on_sent(&mut self, bytes: usize) {
         let due_ns = self.due_ns + self.rate.cost_ns(bytes);
         self.due_ns = due_ns.saturating_sub(self.rate.cost_ns(FEED_PIECE_BYTES));
+    }
+
+    /// The time of the last piece begins only after `wait_ns`, because other pieces of the node were booked first.
+    fn on_booked(&mut self, bytes: usize, wait_ns: u64, now_ns: u64) {
+        if wait_ns > 0 {
+            let end_ns = now_ns + wait_ns + self.rate.cost_ns(bytes);
+            self.due_ns = self.due_ns.max(end_ns.saturating_sub(FEED_LATE_NS));
+        }
     }
 
     /// Adds a catch-up that waits for its turn. Returns the pause to start, unless one is under way.
@@ -164,6 +174,19 @@ impl Pacer {
 }
 
 impl<S: Seams> ShardContext<S> {
+    /// The piece of a turn had this many bytes. Charges the shard and the node.
+    pub(crate) fn on_paced_piece(&mut self, bytes: usize) {
+        self.pacer.on_sent(bytes);
+        let wait_ns = self.book_ns(Chore::CatchUp, self.pacer.rate.cost_ns(bytes));
+        self.pacer.on_booked(bytes, wait_ns, self.now_ns);
+    }
+
+    /// [`Disk::book`], in the unit of the shard's clock.
+    pub(crate) fn book_ns(&self, chore: Chore, pause_ns: u64) -> u64 {
+        let wait = self.log.disk().book(chore, Duration::from_nanos(pause_ns));
+        u64::try_from(wait.as_nanos()).expect("each shard has booked only a few pauses")
+    }
+
     /// A catch-up has to wait for its turn.
     pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
         let pause = self.pacer.wait(self.now_ns, catch_up);
@@ -185,6 +208,7 @@ impl<S: Seams> ShardContext<S> {
 mod tests {
     use super::*;
     use crate::limits::FEED_BYTES_PER_SECOND;
+    use crate::storage::Budgets;
 
     /// Sends as much as possible for one second, in turns that are `turn_ns` apart. Returns the bytes that were sent.
     fn fed_in_a_second(turn_ns: usize, piece_bytes: usize) -> u64 {
@@ -205,6 +229,28 @@ mod tests {
             for piece_bytes in [FEED_PIECE_BYTES, FEED_PIECE_BYTES / 9] {
                 let bytes = fed_in_a_second(turn_ns, piece_bytes);
                 assert!(bytes.abs_diff(FEED_BYTES_PER_SECOND) < few, "{bytes}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_catch_ups_of_all_shards_keep_to_one_budget() {
+        for count in [1, 2, 32] {
+            let budgets = Budgets::default();
+            let mut shards: Vec<_> = (0..count).map(|_| (Pacer::default(), 0)).collect();
+            for now_ns in (1_000_000_000..11_000_000_000).step_by(3_000_000) {
+                for (pace, bytes) in &mut shards {
+                    while pace.try_take(now_ns) {
+                        let cost_ns = pace.rate.cost_ns(FEED_PIECE_BYTES);
+                        let wait_ns = budgets.book(Chore::CatchUp, cost_ns, now_ns);
+                        pace.on_booked(FEED_PIECE_BYTES, wait_ns, now_ns);
+                        *bytes += FEED_PIECE_BYTES as u64;
+                    }
+                }
+            }
+            let share = 10 * FEED_BYTES_PER_SECOND / count;
+            for (_, bytes) in shards {
+                assert!(bytes.abs_diff(share) < share / 10, "{bytes} of {share}");
             }
         }
     }

@@ -20,7 +20,7 @@ use crate::shard::checkpoint::encoders::CHUNK_PAUSE;
 use crate::shard::context::ShardContext;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{ColdDone, ColdInbox};
-use crate::storage::Disk;
+use crate::storage::{Chore, Disk};
 use crossbeam::channel::{self, Receiver, Sender, TryRecvError};
 use margay_machine::{DecodeError, FrozenHost, Host, HostError, Registry, Sink, Stream, guard};
 use margay_types::{GroupId, ReplicaNumber};
@@ -316,7 +316,10 @@ async fn deliver_pieces<D: Disk>(
         if is_over {
             return Ok(());
         }
-        disk.pause(pause).await?;
+        match flow.is_hurried.get() {
+            true => disk.pause(pause).await?,
+            false => disk.pace(Chore::Checkpoint, pause).await?,
+        }
     }
 }
 

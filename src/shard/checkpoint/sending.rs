@@ -299,7 +299,7 @@ impl Leader<'_> {
             stream.on_sent(number);
             context.pacer.on_piece_sent();
             if stream.is_paced {
-                context.pacer.on_sent(loaded.bytes.len());
+                context.on_paced_piece(loaded.bytes.len());
             }
             let bytes = &loaded.bytes;
             self.routing()

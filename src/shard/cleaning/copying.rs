@@ -9,7 +9,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::Cleaned;
 use crate::shard::shard::Shard;
 use crate::storage::record::{self, RecordView};
-use crate::storage::{Copied, EntryId, LoadedKept, SegmentName, Source};
+use crate::storage::{Chore, Copied, EntryId, LoadedKept, SegmentName, Source};
 use margay_types::GroupId;
 use std::collections::BTreeMap;
 
@@ -151,8 +151,12 @@ impl<S: Seams> Shard<S> {
             has_room &= written.as_ref().is_ok_and(|count| *count == entries.len());
             context.note(written);
         }
+        let pause_ns = match source.is_urgent {
+            true => 0,
+            false => COPY_PAUSE_NS + self.context.book_ns(Chore::Copying, COPY_PAUSE_NS),
+        };
         let (copier, now_ns) = (&mut self.context.cleaner.copier, self.context.now_ns);
-        copier.next_ns = now_ns + if source.is_urgent { 0 } else { COPY_PAUSE_NS };
+        copier.next_ns = now_ns + pause_ns;
         if source.is_searched() || !has_room {
             (copier.source, copier.goes_on) = (None, has_room);
             copier.resting.insert(source.name, now_ns + COPY_RETRY_NS);

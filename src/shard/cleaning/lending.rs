@@ -99,11 +99,11 @@ impl<S: Seams> Shard<S> {
                     None => {}
                 }
             }
+            let load = log.load_kept(group, &found);
             context.pacer.on_piece_sent();
             if is_paced {
-                context.pacer.on_sent(bytes);
+                context.on_paced_piece(bytes);
             }
-            let load = log.load_kept(group, &found);
             context.cleaner.lendings.reads += 1;
             context.for_cleaning(async move { Some(Cleaned::ToLend(to, load.await.ok()?)) });
         }

@@ -20,7 +20,7 @@ use crate::shard::requests::askers::Asked;
 use crate::shard::shard::Shard;
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, NodeId, ShardId};
+use margay_types::{GroupId, Index, NodeId, ShardId};
 use margay_wire::admin::OperatorRequest;
 use margay_wire::client::{
     Attachment as AttachmentNumber, ClientRequest, KeepAlive, KeepAliveItem, keep_alive,
@@ -70,6 +70,7 @@ impl<S: Seams> Shard<S> {
         match message.0 {
             Word::Ready => {
                 self.siblings.ready.insert(from);
+                self.stand_in.on_copied(from, Index::ZERO);
             }
             Word::Frame { connection, bytes } => {
                 self.siblings.taken.entry(from).or_default().requests += bytes.len();
@@ -109,6 +110,12 @@ impl<S: Seams> Shard<S> {
                 self.siblings.taken.entry(from).or_default().requests += STEP_WORD_BYTES;
                 self.on_sibling_step_word(node, *word);
             }
+            Word::MapCopy(copy) => self.on_map_copy(copy),
+            Word::MapCopied(version) => self.stand_in.on_copied(from, version),
+            Word::Knock => self
+                .context
+                .send_sibling(from, SiblingMessage(Word::Present)),
+            Word::Present => self.on_first_present(),
             Word::Asked { survey, question } => {
                 let part = Box::new(self.part_of(&question));
                 let word = Word::Told { survey, part };
@@ -150,6 +157,7 @@ impl<S: Seams> Shard<S> {
 
     /// A client of this shard disconnected. Informs the shards that received its frames.
     pub(crate) fn on_hopper_gone(&mut self, connection: ConnectionId) {
+        self.stand_in.on_closed(connection);
         for shard in self.siblings.hopped.remove(&connection).unwrap_or_default() {
             self.context
                 .send_sibling(shard, SiblingMessage(Word::Gone(connection)));
@@ -174,7 +182,9 @@ impl<S: Seams> Shard<S> {
             Home::At(shard) => {
                 let mut bytes = header(frame.kind, frame.request, frame.body.len()).to_vec();
                 bytes.extend_from_slice(frame.body);
-                self.hop_to(shard, connection, bytes)?;
+                if !self.hold_for_first(connection, frame, &bytes) {
+                    self.hop_to(shard, connection, bytes)?;
+                }
                 Ok(true)
             }
             Home::Spread(items) => {
@@ -196,7 +206,7 @@ impl<S: Seams> Shard<S> {
         }
     }
 
-    fn hop_to(
+    pub(crate) fn hop_to(
         &mut self,
         shard: ShardId,
         connection: ConnectionId,

@@ -8,10 +8,10 @@ use crate::shard::membership::{NewReplica, NodeStates};
 use crate::shard::timing::TimingOrder;
 use crate::shard::versions::Versions;
 use crate::storage::node_manifest::NodeManifest;
-use margay_types::{GroupId, NodeId, Revision};
-use margay_wire::admin::Census;
+use margay_types::{GroupId, Index, NodeId, Revision};
 use margay_wire::admin::access::AccessTable;
 use margay_wire::admin::audit::AuditRecord;
+use margay_wire::admin::{Census, ClusterMap};
 use margay_wire::peer::StepWord;
 use std::sync::Arc;
 
@@ -86,6 +86,14 @@ pub(crate) enum Word {
     Recorded(Vec<GroupId>),
     /// To shard 0: a word for this node, or for the leader of group 0. From shard 0: a word of this node.
     Step(Option<NodeId>, Box<StepWord>),
+    /// From shard 0: the map to tell while it does not answer.
+    MapCopy(Arc<ClusterMap>),
+    /// To shard 0: the sender has the copy of this version.
+    MapCopied(Index),
+    /// To shard 0: would it take a request now?
+    Knock,
+    /// From shard 0: it would.
+    Present,
     /// From shard 0: a question, whose answer shard 0 needs for an operator or a client.
     Asked {
         /// The number of the survey.

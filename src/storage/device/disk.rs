@@ -11,6 +11,7 @@
 //! Disks use direct I/O, so all offsets, lengths and buffers of reads and writes are multiples of the write unit.
 
 use crate::storage::device::block::{Block, Slice};
+use crate::storage::device::budgets::Chore;
 use std::future::Future;
 use std::io;
 use std::path::Path;
@@ -102,6 +103,20 @@ pub trait Disk: Clone + 'static {
     /// # Errors
     /// If the shard stops. The caller must then end, and not try again.
     fn pause(&self, duration: Duration) -> impl Future<Output = io::Result<()>>;
+
+    /// Books a pause of a chore in the budget of the node. Returns how much longer it must last, because earlier ones
+    /// have not ended. That is zero if no other shard uses this disk.
+    fn book(&self, _chore: Chore, _pause: Duration) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Pauses after a piece of a chore, so that all shards together keep to its pace.
+    ///
+    /// # Errors
+    /// As [`Self::pause`].
+    fn pace(&self, chore: Chore, pause: Duration) -> impl Future<Output = io::Result<()>> {
+        self.pause(pause + self.book(chore, pause))
+    }
 
     /// Starts a background task. It runs until it ends or the shard stops.
     fn spawn(&self, task: ColdTask);

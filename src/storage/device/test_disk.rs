@@ -2,6 +2,7 @@
 //! completes them. Crashes are tested with the simulator's disk.
 
 use crate::storage::device::block::{Block, Slice};
+use crate::storage::device::budgets::Chore;
 use crate::storage::device::disk::{ColdTask, Disk, OpenMode, WriteToken};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -41,6 +42,8 @@ pub(crate) struct TestDisk {
     pub(crate) refuses_removals: Rc<Cell<bool>>,
     /// The sum of all pauses.
     pub(crate) paused: Rc<Cell<Duration>>,
+    /// A chore that one more shard is busy with.
+    pub(crate) shared: Rc<Cell<Option<Chore>>>,
     /// Number of cold reads so far.
     pub(crate) reads: Rc<Cell<usize>>,
     /// In every file, the byte at this offset cannot be read.
@@ -222,6 +225,10 @@ impl Disk for TestDisk {
 
     async fn free_bytes(&self, _path: &Path) -> io::Result<u64> {
         Ok(self.free.get())
+    }
+
+    fn book(&self, chore: Chore, pause: Duration) -> Duration {
+        pause * u32::from(self.shared.get() == Some(chore))
     }
 
     async fn pause(&self, duration: Duration) -> io::Result<()> {

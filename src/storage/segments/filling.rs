@@ -15,6 +15,7 @@
 
 use crate::limits;
 use crate::storage::device::block::Block;
+use crate::storage::device::budgets::Chore;
 use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{LogManifest, SegmentEntry};
@@ -88,7 +89,7 @@ pub(crate) async fn write_zeros<D: Disk>(
         at += length as u64;
         match pace() {
             Pace::AtOnce => {}
-            Pace::After(pause) => disk.pause(pause).await?,
+            Pace::After(pause) => disk.pace(Chore::Filling, pause).await?,
             Pace::Stop => break,
         }
     }

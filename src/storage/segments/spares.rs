@@ -27,6 +27,7 @@
 
 use crate::limits;
 use crate::storage::contents::SpareSegment;
+use crate::storage::device::budgets::Chore;
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{LogManifest, SegmentEntry};
@@ -201,7 +202,10 @@ impl<D: Disk> Spares<D> {
                 state.is_disk_full || surplus::is_missed(surplus_bytes, free_bytes);
             state.is_room_missed || state.thrift.is_clearing_out()
         };
-        let pause = surplus::pause_of(self.pause, is_hurried);
+        let mut pause = surplus::pause_of(self.pause, is_hurried);
+        if !is_hurried {
+            pause += self.disk.book(Chore::Removal, pause);
+        }
         if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
             self.state.borrow_mut().surplus = Some(surplus);
         } else if surplus.remove(&self.disk, &self.directory).await.is_err() {

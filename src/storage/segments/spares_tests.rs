@@ -318,6 +318,32 @@ fn spares_are_removed_slowly_unless_their_room_is_missed() {
 }
 
 #[test]
+fn a_removal_shares_the_budget_of_the_node_unless_it_is_hurried() {
+    let disk = TestDisk::new();
+    let spares = with_surplus(&disk);
+    disk.shared.set(Some(Chore::Removal));
+    disk.free.set(31 * spares.segment_bytes);
+    spares.wake();
+    disk.run_tasks();
+    assert_eq!(disk.paused.get().as_millis(), 4 * 2 + 4 * 64);
+}
+
+#[test]
+fn filling_shares_the_budget_of_the_node() {
+    let [alone, shared] = [None, Some(Chore::Filling)].map(|chore| {
+        let disk = TestDisk::new();
+        disk.shared.set(chore);
+        let (own, pace) = (disk.clone(), || Pace::After(Duration::from_millis(1)));
+        disk.spawn(Box::pin(async move {
+            fill(&own, "spare".as_ref(), 1 << 20, pace).await.unwrap();
+        }));
+        disk.run_tasks();
+        disk.paused.get()
+    });
+    assert!(!alone.is_zero() && shared == 2 * alone);
+}
+
+#[test]
 fn a_freed_segment_does_not_wait_for_a_removal() {
     let disk = TestDisk::new();
     let spares = with_surplus(&disk);

@@ -1,7 +1,7 @@
 //! Nodes with a machine that hangs or panics when it is told to.
 
 use super::has;
-use crate::harness::{Http, PATIENCE, eventually, is_root, pass, take_turn};
+use crate::harness::{Http, PATIENCE, eventually, is_root, margay, pass, take_turn};
 use margay::testing::Cluster;
 use margay_client::sync::Client;
 use margay_machine::{Apply, Commit, Context, Machine, Never, Residual, operations};
@@ -10,7 +10,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-margay::testing::server!(margay::Server::new().machine::<Faulty>("faulty"));
+margay::testing::server!(
+    margay::Server::new()
+        .ready_machines()
+        .machine::<Faulty>("faulty")
+);
 
 /// It would add an element, and change the title, if it became markup.
 const HOSTILE: &str = "</li><img src=x onerror=document.title=1><script>document.title=1</script>";
@@ -98,6 +102,75 @@ fn all_routes_answer_while_a_shard_hangs() {
     drop(file);
     http.says("/readyz", 200, "ready");
     http.measures("margay_apply_duration_seconds_sum", |it| it >= 2.0);
+}
+
+#[test]
+fn a_new_client_of_another_shard_works_with_tls_while_the_first_hangs() {
+    take_turn();
+    let mut cluster = Cluster::start(1);
+    let folder = tempfile::tempdir().expect("there is room");
+    let certs = format!("{}/certs", folder.path().display());
+    for words in [
+        &["init", &certs, "--cluster", "prod"][..],
+        &["node", &certs, "node", "--hosts", "127.0.0.1"],
+        &["client", &certs, "boss"],
+    ] {
+        let made = margay(&["certs"]).args(words).output();
+        assert!(
+            made.as_ref().is_ok_and(|it| it.status.success()),
+            "{made:?}"
+        );
+    }
+    let files = |name| {
+        [
+            format!("ca={certs}/ca.crt"),
+            format!("cert={certs}/{name}.crt"),
+            format!("key={certs}/{name}.key"),
+        ]
+    };
+    let node = cluster.node_mut(1);
+    node.wipe();
+    node.set_cores("anywhere:4");
+    node.add_setting("security.mode=mixed");
+    node.add_setting("security.admin=boss");
+    for file in files("node") {
+        node.add_setting(&format!("security.{file}"));
+    }
+    let (http, address) = (Http::of(node), node.address());
+    cluster.margay(&["bootstrap", "--name", "prod", "--nodes", &address]);
+    // The groups of `kv` and `orders` are 3 and 4.
+    cluster.create_keyspace("others", "map", 2);
+    cluster.create_keyspace("kv", "map", 1);
+    cluster.create_keyspace("orders", "faulty", 1);
+    let run = |words: &[&str]| {
+        let output = margay(&["-e", &address, "--cluster", "prod"])
+            .args(files("boss").map(|it| format!("--tls-{it}")))
+            .args(words)
+            .output();
+        output.expect("the binary was built")
+    };
+    // Nothing shows when the copies of the map have the keyspace. If the hang came too early, there is another one.
+    eventually("a put beside the hang", || {
+        http.says("/readyz", 200, "ready");
+        pass(Duration::from_secs(1));
+        let file = tempfile::NamedTempFile::new().expect("there is room");
+        let hangs = || {
+            http.get("/livez")
+                .is_ok_and(|it| it.1.contains("shard 0 hangs"))
+        };
+        cause(
+            &cluster,
+            &Fault::Hang(file.path().display().to_string()),
+            hangs,
+        );
+        let put = run(&["kv", "put", "kv", "key", "value"]);
+        let is_warned = String::from_utf8_lossy(&put.stderr).contains("group 0 has no quorum");
+        (put.status.success() && is_warned && hangs())
+            .then_some(())
+            .ok_or(put)
+    });
+    cluster.wait_until_healthy();
+    assert_eq!(cluster.margay(&["kv", "get", "kv", "key"]).trim(), "value");
 }
 
 /// The document, after the script of the page has run for a while.

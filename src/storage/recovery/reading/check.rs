@@ -4,6 +4,7 @@
 //! segment can be emptied: see `log/doubtful`.
 
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_HEADER_BYTES};
+use crate::storage::device::budgets::Chore;
 use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::segment::SegmentHeader;
@@ -52,7 +53,7 @@ pub async fn is_intact<D: Disk>(disk: &D, wanted: &ToCheck) -> Option<bool> {
         };
         offset = batch.end();
         if offset - paused >= PIECE_BYTES {
-            disk.pause(PAUSE).await.ok()?;
+            disk.pace(Chore::Scrub, PAUSE).await.ok()?;
             paused = offset;
         }
     }

@@ -4,7 +4,7 @@ use clap::Parser;
 use margay_simulation::faults::trials::{Trial, Trials};
 #[cfg(feature = "mutants")]
 use margay_simulation::finder;
-use margay_simulation::run::{RunOptions, run_caught, scale};
+use margay_simulation::run::{RunOptions, cores, run_caught, scale};
 use margay_simulation::trace::{Echo, Trace};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
@@ -28,6 +28,9 @@ struct Arguments {
     /// Grows one cluster of `--nodes` with so many groups, without faults, and counts what that takes.
     #[arg(long, requires = "nodes")]
     groups: Option<u32>,
+    /// Counts the work of a command on three nodes with 1, 2, 4 .. and so many shards, without faults.
+    #[arg(long, conflicts_with = "nodes", value_parser = clap::value_parser!(u16).range(2..=64))]
+    shards: Option<u16>,
     /// Virtual milliseconds in which anything may fail.
     #[arg(long, default_value_t = 20_000)]
     faulty_ms: u64,
@@ -106,8 +109,7 @@ fn main() -> ExitCode {
         true => Echo::Loud,
         false => Echo::Quiet,
     };
-    if let Some(size) = arguments.nodes.zip(arguments.groups) {
-        let counted = scale::measure(seeds.start, size, &Trace::new(echo));
+    if let Some(counted) = count(&arguments, seeds.start, &Trace::new(echo)) {
         let (Ok(text) | Err(text)) = &counted;
         eprintln!("{text}");
         return ExitCode::from(u8::from(counted.is_err()));
@@ -140,6 +142,14 @@ fn main() -> ExitCode {
     }
     eprintln!("failed: {failed:?}");
     ExitCode::FAILURE
+}
+
+/// The report of a run that only counts, if one is asked for.
+fn count(arguments: &Arguments, seed: u64, trace: &Trace) -> Option<Result<String, String>> {
+    Some(match arguments.shards {
+        Some(most) => cores::table(seed, most, trace),
+        None => scale::measure(seed, arguments.nodes.zip(arguments.groups)?, trace),
+    })
 }
 
 /// Tries short runs before long ones, and more of them: a short run that detects the mutant makes a faster test.

@@ -1,6 +1,8 @@
 //! A hundred seeds of the whole product, each of them short; `margay-simulation` runs more, and longer ones.
 
 mod births;
+mod cores;
+mod demands;
 mod keeping;
 mod room;
 mod seeds;

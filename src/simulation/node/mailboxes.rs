@@ -45,11 +45,16 @@ impl Mailboxes {
     /// Takes the next letter that has arrived for a shard. Returns its sender too.
     pub(crate) fn take(&mut self, to: ShardId, now_ns: u64) -> Option<(ShardId, SiblingMessage)> {
         let mut boxes = self.waiting.iter_mut();
-        boxes.find_map(|((from, receiver), waiting)| {
+        let (from, message) = boxes.find_map(|((from, receiver), waiting)| {
             let is_there = |(due_ns, _): &mut (u64, SiblingMessage)| *due_ns <= now_ns;
             let taken = (*receiver == to).then(|| waiting.pop_front_if(is_there))??;
             Some((*from, taken.1))
-        })
+        })?;
+        // Every shard searches the boxes in every turn.
+        if self.waiting[&(from, to)].is_empty() {
+            self.waiting.remove(&(from, to));
+        }
+        Some((from, message))
     }
 
     /// Whether a letter has arrived that was not taken yet.

@@ -18,3 +18,4 @@ pub mod node;
 pub mod seams;
 pub mod sockets;
 mod wellness;
+pub(crate) mod work;

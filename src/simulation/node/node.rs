@@ -18,6 +18,7 @@ use crate::node::input::{Input, tell};
 use crate::node::mailboxes::Mailboxes;
 use crate::node::seams::{Outgoing, VirtualClock, VirtualOutbox, VirtualSeams};
 use crate::node::sockets::Sockets;
+use crate::node::work::Work;
 use margay::shard::{
     BootError, PeerId, Principal, Process, RecoveredShard, ReplicaView, Shard, ShardError,
 };
@@ -25,6 +26,7 @@ use margay::storage::{Disk, LogOptions, Room};
 use margay_machine::Registry;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -103,6 +105,7 @@ pub struct Node {
     pub is_disk_full: bool,
     /// Whether all its replicas are checked after each turn.
     pub is_checked: bool,
+    pub(crate) work: BTreeMap<ShardId, Work>,
     /// Who all clients are, if they have certificates.
     principal: Option<Principal>,
     /// Whether its process has not had its first turn yet.
@@ -184,6 +187,7 @@ impl Node {
             is_put_back: false,
             is_disk_full: false,
             is_checked: true,
+            work: BTreeMap::new(),
             principal: None,
             is_fresh: false,
             outboxes: Vec::new(),
@@ -385,20 +389,27 @@ impl Node {
         let mut failed = None;
         for (number, core) in (0..).map(ShardId::new).zip(cores) {
             let shard = &mut core.shard;
+            let work = self.work.entry(number).or_default();
+            let before = *work;
+            let is_woken = is_tick || shard.has_more() || !core.inputs.is_empty();
             shard.begin_turn();
             for completion in completions.extract_if(.., |it| it.shard == number) {
+                work.on_written(&completion.result);
                 shard.on_written(completion.token, completion.result);
             }
             if is_tick {
                 shard.on_tick();
             }
             while let Some((from, message)) = self.mailboxes.take(number, now_ns) {
+                work.sibling_messages += 1;
                 shard.on_sibling_message(from, message);
             }
             core.inputs
                 .drain(..)
+                .inspect(|input| work.on_input(input))
                 .for_each(|input| tell(shard, input, self.principal.as_ref()));
             shard.end_turn();
+            work.turns += u64::from(is_woken || *work != before);
             if self.is_checked {
                 shard.check();
             }

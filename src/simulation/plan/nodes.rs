@@ -24,6 +24,7 @@ pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &
         return;
     }
     operator.ask_all_of(nodes.len());
+    operator.do_nodes_change = true;
     let mut random = Random::new(options.seed ^ 0x6E6F_6465);
     let mut steps = Vec::new();
     for (place, node) in nodes.iter().enumerate().skip(founder_count) {

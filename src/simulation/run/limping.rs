@@ -47,16 +47,15 @@ impl World {
     pub fn limp(&mut self, seed: u64) -> Result<(), String> {
         let mut random = Random::new(seed ^ 0x6C69_6D70);
         let has_spare = self.nodes.len() > 2 && self.operator.is_idle() && !self.offered.is_empty();
-        // With a broken and a damaged node, an operator may have to decide.
-        let is_damaged = self
-            .nodes
-            .iter()
-            .any(|it| (it.is_flipped || it.is_put_back) && !it.is_well());
         // A node that is gone may have been the one to spare.
-        if !has_spare || is_damaged || !self.dismissed.is_empty() || random.chance(1, 2) {
+        if !has_spare || !self.dismissed.is_empty() || random.chance(1, 2) {
             return Ok(());
         }
         self.heal();
+        // With a broken and a damaged node, an operator may have to decide. Healing itself may have flipped a bit.
+        if self.has_damaged_node() {
+            return Ok(());
+        }
         let ailment = *random.pick(&AILMENTS);
         let is_full = match ailment {
             Ailment::AllFull | Ailment::AllFullAndDark => true,

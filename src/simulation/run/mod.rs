@@ -6,8 +6,9 @@
 //!                              broken      must end     no writes
 //! ```
 //!
-//! A run with a `disaster` has other phases after the faults. A run at `scale` has no faults, and only counts.
+//! A run with a `disaster` has other phases after the faults. `scale` and `cores` have no faults, and only count.
 
+pub mod cores;
 pub mod course;
 pub(crate) mod disaster;
 #[cfg(feature = "mutants")]

@@ -74,10 +74,20 @@ fn make_blank(seed: u64, node_count: usize, trace: &Trace) -> World {
         node
     };
     let nodes: Vec<Node> = (0..node_count).map(make).collect();
-    let genesis = genesis_of(&nodes[..FOUNDERS]).with_rules(Rules::NEWEST);
-    let operator = Operator::new(node_count, FOUNDERS, genesis.encode());
+    make_calm(nodes, FOUNDERS, 0, (random, trace.clone()))
+}
+
+/// A world without faults, whose first nodes form a cluster. It has places for so many clients.
+pub(super) fn make_calm(
+    nodes: Vec<Node>,
+    founder_count: usize,
+    client_count: usize,
+    (mut random, trace): (Random, Trace),
+) -> World {
+    let genesis = genesis_of(&nodes[..founder_count]).with_rules(Rules::NEWEST);
+    let operator = Operator::new(nodes.len() + client_count, founder_count, genesis.encode());
     let network = Network::new(calm_network(), random.next_number());
-    let mut world = World::new(nodes, network, operator, (random, trace.clone()));
+    let mut world = World::new(nodes, network, operator, (random, trace));
     start_nodes(&mut world);
     world
 }
@@ -234,7 +244,7 @@ impl Census<'_> {
     }
 }
 
-fn keyspaces(group_count: u32) -> impl Iterator<Item = Errand> {
+pub(super) fn keyspaces(group_count: u32) -> impl Iterator<Item = Errand> {
     let firsts = (0..group_count).step_by(GROUPS_PER_KEYSPACE_MAX as usize);
     firsts.map(move |first| {
         Errand::Keyspace(KeyspaceCreate {

@@ -14,7 +14,7 @@ use crate::users::workload::{
     MachineKind, OwnSession, Submitted, WorkloadOptions, draw_command, unknown_command,
 };
 use margay_client::connection::ConnectionId;
-use margay_client::{Options, Protocol, ReadFrom, SessionKey};
+use margay_client::{Options, Protocol, ReadFrom, SessionKey, Strategy};
 use margay_types::{ClientId, GroupId, Index, Random, SequenceNumber, SessionId};
 use std::collections::BTreeMap;
 
@@ -105,6 +105,17 @@ impl Client {
             is_finishing: false,
             paused_until_ns: 0,
         }
+    }
+
+    /// Makes it a client with one plain session in each group, which submits only by [`Self::submit_last`].
+    pub(crate) fn steady(mut self, offered: &[Offered], names_shards: bool) -> Self {
+        (self.is_finishing, self.names_shards, self.older) = (true, names_shards, Vec::new());
+        for offered in offered {
+            let key = self.protocol.open_session(offered.0);
+            let session = OwnSession::new(key, *offered, Strategy::default());
+            self.sessions.push(session);
+        }
+        self
     }
 
     /// When it must be driven next, in virtual time.

@@ -9,6 +9,7 @@ use crate::network::Place;
 use crate::users::moving::Moving;
 use crate::users::reshaping::Reshaping;
 use margay::codes::Code;
+use margay::limits::REPLICAS_DEFAULT;
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::WireError;
 use margay_wire::admin::{
@@ -153,6 +154,27 @@ impl Errand {
                 write_request(out, 1, &UpgradeRequest { raise })
             }
         }
+    }
+
+    /// Whether this answer refuses a keyspace because the nodes that answer are too few for its replicas.
+    pub(crate) fn lacks_nodes(&self, output: &[u8]) -> bool {
+        let (Self::Keyspace(create)
+        | Self::Passing(Passing {
+            create,
+            created: None,
+            ..
+        })) = self
+        else {
+            return false;
+        };
+        let wanted = match create.replicas {
+            0 => REPLICAS_DEFAULT,
+            named => named,
+        };
+        matches!(
+            answer_of::<KeyspaceCreate>(output),
+            Some(KeyspaceCreated::Refused(KeyspaceRefusal::BadReplicaCount { max })) if max < wanted
+        )
     }
 
     /// Judges an answer that is not a refusal. After a refusal, the request is repeated.

@@ -41,6 +41,11 @@ pub struct Operator {
     errand_count: u64,
     call: Option<Call>,
     next_node: Place,
+    /// Whether nodes join and leave. Only then can the voters of group 0 have a quorum while the nodes that can take a
+    /// new group have none.
+    pub(crate) do_nodes_change: bool,
+    /// How often a keyspace was refused for that reason.
+    pub lack_count: u64,
     /// Keyspaces that were created since this list was last taken.
     pub made: Vec<Made>,
     /// An answer that breaks a promise, in words.
@@ -59,6 +64,8 @@ impl Operator {
             errand_count: 0,
             call: None,
             next_node: 0,
+            do_nodes_change: false,
+            lack_count: 0,
             made: Vec::new(),
             complaint: None,
         };
@@ -223,6 +230,10 @@ impl Operator {
         let Some(errand) = self.hang_up(now_ns, network) else {
             return;
         };
+        if self.do_nodes_change && errand.lacks_nodes(output) {
+            self.lack_count += 1;
+            return self.add(now_ns + errand.pause_ns(), errand);
+        }
         match errand.judge(output) {
             Verdict::Done => {}
             Verdict::Again => self.add(now_ns + errand.pause_ns(), errand),

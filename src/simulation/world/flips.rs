@@ -25,7 +25,7 @@ const SEGMENT_NUMBER_MAX: u32 = 256;
 
 impl World {
     /// Chooses a bit of a log.
-    pub(crate) fn plan_flip(&mut self, place: Place) {
+    pub fn plan_flip(&mut self, place: Place) {
         let disk = self.nodes[place].disk.clone();
         let shard = self.random.below(u64::from(self.nodes[place].shard_count));
         let directory = Path::new("data").join(format!("log-{shard}"));

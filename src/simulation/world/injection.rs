@@ -57,7 +57,8 @@ impl World {
         node.is_disk_faulty |= std::mem::take(&mut node.is_disk_full);
     }
 
-    /// Ends all faults, and repairs what is broken.
+    /// Ends all faults, and repairs what is broken. Planned flips and power cuts come at once, so a node that was well
+    /// before may be damaged afterwards.
     pub fn heal(&mut self) {
         self.schedule = Schedule::none();
         self.succession = None;

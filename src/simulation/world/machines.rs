@@ -22,9 +22,13 @@ impl World {
         };
         let left = self.operator.left();
         let replaces = left.iter().any(|it| matches!(it, Errand::Replace(_)));
+        !self.dismissed.contains(incarnation) && (replaces || self.has_damaged_node())
+    }
+
+    /// Whether a node may have lost something that it has not got back yet.
+    pub(crate) fn has_damaged_node(&self) -> bool {
         let mut nodes = self.nodes.iter();
-        let is_damaged = nodes.any(|it| (it.is_flipped || it.is_put_back) && !it.is_well());
-        !self.dismissed.contains(incarnation) && (replaces || is_damaged)
+        nodes.any(|it| (it.is_flipped || it.is_put_back) && !it.is_well())
     }
 
     /// Prepares the machines for a step of the operator. It is called again for each repeat of the step.

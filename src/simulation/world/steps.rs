@@ -33,7 +33,10 @@ impl World {
     }
 
     /// Lets this much time pass.
-    pub(crate) fn run_for(&mut self, time_ns: u64) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// A promise that is broken, in words.
+    pub fn run_for(&mut self, time_ns: u64) -> Result<(), String> {
         let end_ns = self.now_ns + time_ns;
         while self.now_ns < end_ns {
             self.step(end_ns)?;

@@ -1,0 +1,218 @@
+//! Three nodes without faults, to count whether the work of a command grows with their shards.
+//!
+//! Each shard has the same load: `GROUPS_PER_SHARD` groups, each with one session that submits a command in every
+//! `PAUSE_NS`. One client has all sessions. Time moves in steps of `GRAIN_NS`, and each message and write takes one.
+
+use crate::disk::options::DiskOptions;
+use crate::node::node::{Node, small_log_options};
+use crate::node::work::Work;
+use crate::run::making::draw_workload;
+use crate::run::scale::{keyspaces, make_calm};
+use crate::run::terminal::{Terminal, play};
+use crate::trace::Trace;
+use crate::users::client::Client;
+use crate::users::workload::WorkloadOptions;
+use crate::world::world::World;
+use margay_types::{GroupId, Random};
+use margay_wire::admin::StatusRequest;
+use std::cell::RefCell;
+use std::fmt::Write;
+
+const MS: u64 = 1_000_000;
+const GRAIN_NS: u64 = MS;
+const NODES: usize = 3;
+const GROUPS_PER_SHARD: u32 = 6;
+const PAUSE_NS: u64 = 10 * MS;
+/// The commands of each session. They take a whole number of beats.
+const ROUNDS: usize = 120;
+/// In this time, new groups elect their leaders.
+const CALM_NS: u64 = 1_000 * MS;
+/// How long the cluster may take to form, or to answer.
+const PATIENCE_NS: u64 = 20_000 * MS;
+
+/// What is counted.
+pub const COLUMNS: [&str; 7] = [
+    "turns",
+    "peer frames",
+    "peer bytes",
+    "log writes",
+    "log bytes",
+    "sibling messages",
+    "hops",
+];
+
+/// The work of all nodes for a thousand commands, in the order of [`COLUMNS`].
+pub type Row = [u64; COLUMNS.len()];
+
+/// The work that a run took.
+#[derive(Clone, Copy, Debug)]
+pub struct Counted {
+    /// Of all shards.
+    pub all: Row,
+    /// Of shard 0, for its share of the commands.
+    pub first: Row,
+}
+
+/// A table of the work with 1, 2, 4 .. shards on each node, up to `most`.
+///
+/// # Errors
+/// As of [`measure`].
+pub fn table(seed: u64, most: u16, trace: &Trace) -> Result<String, String> {
+    let rule = " --- |".repeat(COLUMNS.len() + 1);
+    let mut text = format!(
+        "for 1,000 commands\n| shards | {} |\n|{rule}",
+        COLUMNS.join(" | ")
+    );
+    let mut add = |name: &str, row: Row| {
+        let _ = write!(
+            text,
+            "\n| {name} | {} |",
+            row.map(|it| it.to_string()).join(" | ")
+        );
+    };
+    for count in (1..most).filter(|it| it.is_power_of_two()) {
+        add(
+            &count.to_string(),
+            measure(seed, [count; NODES], true, trace)?.all,
+        );
+    }
+    let counted = measure(seed, [most; NODES], true, trace)?;
+    add(&most.to_string(), counted.all);
+    add(&format!("{most}, shard 0 alone"), counted.first);
+    let unequal = measure(seed, [most, most, most - 1], true, trace)?;
+    add(
+        &format!("{most}, but {} on one node", most - 1),
+        unequal.all,
+    );
+    let hopping = measure(seed, [most; NODES], false, trace)?;
+    add(&format!("{most}, the client names no shard"), hopping.all);
+    Ok(text)
+}
+
+/// Counts the work of nodes with so many shards. The first node decides the load. A client that does not name shards
+/// sends all its frames to shard 0.
+///
+/// # Errors
+/// A promise that is broken, or work that does not end.
+pub fn measure(
+    seed: u64,
+    shard_counts: [u16; NODES],
+    names_shards: bool,
+    trace: &Trace,
+) -> Result<Counted, String> {
+    let mut random = Random::new(seed);
+    let make = |(place, shard_count)| {
+        let mut node = Node::format(
+            place,
+            random.next_number(),
+            shard_count,
+            DiskOptions::default(),
+        );
+        (node.log_options, node.is_checked) = (small_log_options(), false);
+        node
+    };
+    let nodes: Vec<Node> = shard_counts.into_iter().enumerate().map(make).collect();
+    let workload = WorkloadOptions {
+        in_flight_max: ROUNDS,
+        filler_bytes_max: 0,
+        connections_per_node: 1,
+        session_timeout_ms: 3_000,
+        ..draw_workload(&mut random, false)
+    };
+    let endpoints = nodes.iter().map(|it| it.address.clone()).collect();
+    let client = Client::new(NODES, seed, workload, endpoints, trace.clone());
+    let mut world = make_calm(nodes, NODES, 1, (random, trace.clone()));
+    for errand in keyspaces(GROUPS_PER_SHARD * u32::from(shard_counts[0])) {
+        world.operator.add(0, errand);
+    }
+    let world = RefCell::new(world);
+    let script = async {
+        let terminal = Terminal::new(&world, 0);
+        let forming = |world: &World| Some(format!("{:?}", world.operator.left().first()?));
+        terminal.await_that(PATIENCE_NS, forming).await?;
+        terminal.pause(CALM_NS).await;
+        let client = client.steady(&world.borrow().offered, names_shards);
+        world.borrow_mut().clients.push(client);
+        // The first commands find their leaders.
+        load(terminal, ROUNDS / 10).await?;
+        count(terminal).await
+    };
+    play(&world, script, |world| {
+        world.now_ns += GRAIN_NS;
+        world.step(world.now_ns)
+    })
+}
+
+/// Submits so many commands in each session, and waits for their answers.
+async fn load(terminal: Terminal<'_>, rounds: usize) -> Result<(), String> {
+    for _ in 0..rounds {
+        {
+            let world = &mut *terminal.world.borrow_mut();
+            world.clients[0].submit_last(world.now_ns, usize::MAX, &world.history);
+        }
+        terminal.pause(PAUSE_NS).await;
+    }
+    let system = |world: &World| Some(world.replica(0, GroupId::SYSTEM)?.replica.commit_index());
+    let system = system(&terminal.world.borrow());
+    terminal.note(&format!("{rounds} rounds end, group 0 is at {system:?}"));
+    let left = |world: &World| world.clients[0].unfinished(|_| false).pop();
+    terminal.await_that(PATIENCE_NS, left).await
+}
+
+async fn count(terminal: Terminal<'_>) -> Result<Counted, String> {
+    let hops_before = hops(terminal).await?;
+    for node in &mut terminal.world.borrow_mut().nodes {
+        node.work.clear();
+    }
+    let done_before = terminal.world.borrow().history.done_count;
+    load(terminal, ROUNDS).await?;
+    let commands = terminal.world.borrow().history.done_count - done_before;
+    // Taken first, because the question about hops is work, too.
+    let works: Vec<_> = terminal
+        .world
+        .borrow()
+        .nodes
+        .iter()
+        .flat_map(|it| it.work.clone())
+        .collect();
+    let hops_after = hops(terminal).await?;
+    let (mut all, mut first) = (Row::default(), Row::default());
+    for (at, (shard, work)) in works.into_iter().enumerate() {
+        let row = row_of(work, hops_after[at] - hops_before[at]);
+        for (column, count) in row.into_iter().enumerate() {
+            all[column] += count;
+            first[column] += count * u64::from(shard.number() == 0);
+        }
+    }
+    let shard_count = u64::from(terminal.world.borrow().nodes[0].shard_count);
+    Ok(Counted {
+        all: all.map(|it| (1_000 * it).div_ceil(commands)),
+        first: first.map(|it| (1_000 * it * shard_count).div_ceil(commands)),
+    })
+}
+
+const fn row_of(it: Work, hops: u64) -> Row {
+    [
+        it.turns,
+        it.peer_frames,
+        it.peer_bytes,
+        it.writes,
+        it.written_bytes,
+        it.sibling_messages,
+        hops,
+    ]
+}
+
+/// How many frames have hopped to each shard of each node.
+async fn hops(terminal: Terminal<'_>) -> Result<Vec<u64>, String> {
+    let request = StatusRequest {
+        from_group: GroupId::SYSTEM,
+        groups_max: 1,
+    };
+    let mut hops = Vec::new();
+    for place in 0..NODES {
+        let status = terminal.ask(&[place], &request).await?;
+        hops.extend(status.shards.iter().map(|it| it.hopped_requests));
+    }
+    Ok(hops)
+}

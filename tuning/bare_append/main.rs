@@ -11,6 +11,7 @@
 //!
 //! ```text
 //!   cargo run --release -p bare-append -- 64 5 [FOLDER]      64 commands outstanding, five seconds
+//!   cargo run --release -p bare-append -- 1000/1000 5        1,000 of them on 1,000 connections, instead of eight
 //! ```
 //!
 //! The folder, else the one for temporary files, must lie on the disk to measure. One line of JSON tells the result.
@@ -23,14 +24,15 @@ use roles::{Follower, Leader, Load};
 use std::error::Error;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
+use std::num::{NonZeroUsize, ParseIntError};
 use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Duration;
 use std::{env, io};
 
-/// Connections of the load, if there are as many commands.
-const CONNECTIONS_MAX: usize = 8;
-const USAGE: &str = "bare-append OUTSTANDING SECONDS [FOLDER]";
+/// Connections of the load, unless the user names a number.
+const CONNECTIONS: usize = 8;
+const USAGE: &str = "bare-append OUTSTANDING[/CONNECTIONS] SECONDS [FOLDER]";
 
 type Done = Result<(), Box<dyn Error>>;
 
@@ -62,7 +64,7 @@ fn run(outstanding: &str, seconds: &str, folder: &Path) -> Done {
         .prefix("bare-append-")
         .tempdir_in(folder)?;
     let log = |name: &str| folder.path().join(name).display().to_string();
-    let connections = connections(outstanding.parse()?).to_string();
+    let connections = shape(outstanding)?.1.to_string();
     let (mut first, first_port) = start(&["follower", &log("first")])?;
     let (mut second, second_port) = start(&["follower", &log("second")])?;
     let leader = ["leader", &log("leader"), &connections];
@@ -81,8 +83,13 @@ fn run(outstanding: &str, seconds: &str, folder: &Path) -> Done {
         .ok_or_else(|| "the load failed".into())
 }
 
-fn connections(outstanding: usize) -> usize {
-    outstanding.clamp(1, CONNECTIONS_MAX)
+/// The outstanding commands, and their connections. Each connection has at least one.
+fn shape(text: &str) -> Result<(usize, usize), ParseIntError> {
+    let (outstanding, connections): (NonZeroUsize, _) = match text.split_once('/') {
+        Some((commands, links)) => (commands.parse()?, links.parse::<NonZeroUsize>()?.get()),
+        None => (text.parse()?, CONNECTIONS),
+    };
+    Ok((outstanding.get(), connections.min(outstanding.get())))
 }
 
 /// Starts a server, and reads from it on which port it listens.
@@ -129,9 +136,9 @@ fn lead(log: &Path, connections: &str, followers: &[&str]) -> Done {
 }
 
 fn load(leader: &str, outstanding: &str, seconds: &str) -> Done {
-    let outstanding: usize = outstanding.parse()?;
+    let (outstanding, connections) = shape(outstanding)?;
     let mut sockets = Vec::new();
-    for _ in 0..connections(outstanding) {
+    for _ in 0..connections {
         sockets.push(connect(leader)?);
     }
     let mut ring = Ring::new(sockets, None)?;

@@ -21,8 +21,9 @@ const BLOCK_BYTES: usize = 4096;
 /// The log goes round in a file that was written before, as segments of Margay are.
 const LOG_BYTES: usize = 64 << 20;
 const RECEIVE_BYTES: usize = 256 << 10;
+/// Many connections divide this, so that what they receive lies together in memory.
+const ALL_RECEIVE_BYTES: usize = 10 * RECEIVE_BYTES;
 const HEADER_BYTES: usize = 16;
-const ENTRIES: u32 = 64;
 /// Writes under way at once: while one is on its way to the disk, the next is gathered.
 const WRITES: usize = 2;
 /// Beside the number of the connection, or of the write.
@@ -206,15 +207,18 @@ pub(crate) struct Ring {
 
 impl Ring {
     pub(crate) fn new(sockets: Vec<TcpStream>, log: Option<Log>) -> io::Result<Self> {
+        // A turn starts at most a send and a receive for each connection, and a write.
+        let entries = u32::try_from(2 * sockets.len() + WRITES).map_err(io::Error::other)?;
         let ring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
-            .build(ENTRIES)?;
+            .setup_taskrun_flag()
+            .build(entries)?;
         for socket in &sockets {
             socket.set_nodelay(true)?;
         }
         let inbox = || Inbox {
-            memory: vec![0; RECEIVE_BYTES],
+            memory: vec![0; RECEIVE_BYTES.min(ALL_RECEIVE_BYTES / sockets.len())],
             begun: 0,
         };
         Ok(Self {
@@ -242,10 +246,7 @@ impl Ring {
             for connection in 0..self.sockets.len() {
                 self.send(connection)?;
             }
-            match self.ring.submit_and_wait(1) {
-                Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
-                Ok(_) | Err(_) => {}
-            }
+            self.wait()?;
             let completed = self.ring.completion();
             done.extend(completed.map(|entry| (entry.user_data(), entry.result())));
             for (what, result) in done.drain(..) {
@@ -255,6 +256,22 @@ impl Ring {
             }
         }
         Ok(())
+    }
+
+    /// Waits for a completion, and gets all that are ready. One call of the kernel may give only 20, which would make
+    /// small batches of the commands of many connections.
+    fn wait(&mut self) -> io::Result<()> {
+        loop {
+            let before = self.ring.completion().len();
+            match self.ring.submit_and_wait(1) {
+                Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+            // The flag is a hint, which can stay set with nothing left to do.
+            if !self.ring.submission().taskrun() || self.ring.completion().len() == before {
+                return Ok(());
+            }
+        }
     }
 
     /// Takes what the kernel has done; gives `false` when a connection has ended.

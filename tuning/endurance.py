@@ -10,7 +10,7 @@ Each part starts three nodes of one shard on loopback in a temporary directory, 
   idle      8 groups, nobody asks anything: processor time of each node
   failover  the leader of the group is killed with SIGKILL under load, --times times, and comes back: the longest
             that any command waited, and whether each was applied exactly once
-  restart   after --minutes/2 of full load a node is killed and started: until it listens, and until it says that the
+  restart   after --minutes/6 of full load a node is killed and started: until it listens, and until it says that the
             whole cluster is healthy, its own replicas too
 """
 
@@ -96,8 +96,8 @@ def failover(options, cluster):
 
 
 def restart(options, cluster):
-    running = load(cluster, 64, 16, options.minutes * 30)
-    time.sleep(options.minutes * 30 - 1)
+    running = load(cluster, 64, 16, options.minutes * 10)
+    time.sleep(options.minutes * 10 - 1)
     victim = cluster.nodes[2]
     victim.stop()
     ended(running, "the load")

@@ -21,9 +21,6 @@ from statistics import median
 from cluster import Cluster, ended, keep, parser_of, run_to_end
 
 SHAPE = ["--clients", "64", "--in-flight", "16"]
-# One pair can be off by a fifth on a shared machine.
-ROUNDS = 61
-BURSTS = 5
 # A disk may allow for some seconds what it does not for a whole burst, so the maximum is taken over as long.
 MAXIMUM_SECONDS = 20
 # `crowd` lets its timers fire, and its sessions expire, so long after it has asked for them.
@@ -80,11 +77,11 @@ def experiment(options, cluster):
     keys, locks = create(cluster, "map"), create(cluster, "lock")
     cluster.run_load([*SHAPE, "--warmup", "8s", "--duration", "1s"])
     # The latencies come first, because a shared disk may slow down after minutes of full load.
-    bursts = [burst(cluster, locks, options.count) for _ in range(BURSTS)]
+    bursts = [burst(cluster, locks, options.count) for _ in range(options.bursts)]
     row = {"count": options.count} | {name: median(each[name] for each in bursts) for name in bursts[0]}
     print(f"p99 of {row['rate']:,} commands a second: {row['calm_ms']} ms, {row['timers_ms']} ms while timers fire, "
           f"{row['sessions_ms']} ms while the sessions expire")
-    turns = [(crowd(cluster, "puts", keys, 1), crowd(cluster, "events", keys, 1)) for _ in range(ROUNDS)]
+    turns = [(crowd(cluster, "puts", keys, 1), crowd(cluster, "events", keys, 1)) for _ in range(options.rounds)]
     row["share"] = median(events / puts for puts, events in turns)
     print(f"puts a second without and with an event: {turns}, share {row['share']:.2f}")
     return row
@@ -93,6 +90,8 @@ def experiment(options, cluster):
 def main():
     parser = parser_of(__doc__)
     parser.add_argument("--count", type=int, default=100_000)
+    parser.add_argument("--bursts", type=int, default=3, help="of timers and of sessions; the medians count")
+    parser.add_argument("--rounds", type=int, default=21, help="of puts; one can be off by a fifth on a shared machine")
     parser.set_defaults(set=(), size=256, groups=1, period_ms=100)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="margay-events-") as directory:

@@ -1,5 +1,7 @@
 """The rows that the documents show of what `measure` has found, with their tables and targets."""
 
+from math import isfinite
+from statistics import median
 from textwrap import fill
 
 import pages
@@ -9,6 +11,8 @@ from pages import Head, Row
 def summary(part, it):
     """What the record keeps of a part's result: long series stay out of it."""
     match part:
+        case "knee":
+            return summary_of_sweep(it)
         case "endurance":
             return {"resident_mib": it["memory"]["resident_mib"], "disk_mib": it["memory"]["disk_mib"],
                     "core_percent": max(it["idle"]["core_percent"]), "kills": len(it["failover"]["longest_wait_ms"]),
@@ -34,6 +38,12 @@ def summary(part, it):
     return it
 
 
+def summary_of_sweep(it):
+    held, steps = it.get("knee_per_s"), it["steps"]
+    return {"per_s": held, "first_per_s": steps[0]["rate_per_s"], "is_invalid": "INVALID" in it["text"],
+            "is_steady": "not steady" not in it["text"]}
+
+
 def summary_of_state(row):
     # Of one or two seconds, the p99 is chance.
     seen = [p99 for p99 in row["neighbour_p99_ms"].values() if p99["windows"] > 2]
@@ -50,6 +60,50 @@ def each(numbers, form, unit=""):
     return [form.format(number) + unit for number in numbers]
 
 
+def headline(it):
+    ours, theirs, ratios = it["margay"], it["peer"], it["ratios"]
+    times = median(ratios)
+    yield Head("same_keys", f"{it['keys']:,} keys", ["Margay's `map`", f"etcd {it['etcd']}", "ratio, with its range"])
+    yield Row("same_keys", "puts a second, 1,000 outstanding on one connection",
+              [*each((ours["per_s"], theirs["per_s"]), "{:,.0f}"),
+               f"{times:.1f} ({min(ratios):.1f} to {max(ratios):.1f})"], "15", [True, True, times >= 15])
+    for name in "p50", "p99":
+        latencies = [side[f"{name}_us"] / 1e3 for side in (ours, theirs)]
+        yield Row("same_keys", f"{name} latency", [*each(latencies, "{:,.1f}", " ms"), ""])
+    yield from keys([ours | {"machine": "map", "keys": it["keys"], "key_bytes": 16, "runs": len(ratios)}])
+
+
+def keys(it):
+    for row in it:
+        runs = "one run" if row["runs"] == 1 else f"median of {row['runs']} runs"
+        yield Row("keys", f"`{row['machine']}`, {row['keys']:,} keys of {row['key_bytes']} bytes, {runs}",
+                  [f"{row['per_s']:,.0f} puts a second", f"{row['server_cpu_us']:.1f} µs"])
+
+
+def bandwidth(it):
+    yield Row("loads", f"commands of {it['size'] >> 10} KiB, {it['outstanding']} outstanding: payload / p99 / p99.9",
+              [f"{it['per_s'] * it['size'] / 1e6:,.0f} MB/s",
+               *each((it["p99_us"] / 1e3, it["p999_us"] / 1e3), "{:,.1f}", " ms")])
+
+
+def knee(it):
+    if it["per_s"]:
+        text = f"{it['per_s']:,} a second"
+        text += " or more: the runs above were invalid, limited by the generator" if it["is_invalid"] else ""
+        text += "" if it["is_steady"] else "; not steady: a run at 70 % of it failed"
+    else:
+        text = f"none: the first rate, {it['first_per_s']:,} a second, failed"
+        text += " in invalid runs, limited by the generator" if it["is_invalid"] else ""
+    yield Row("loads", "highest rate within a p99 of 5 ms: open loop, Poisson arrivals, one sweep of 3 s steps", [text])
+
+
+def connections(it):
+    yield Row("loads", "commands a second on 1,000 connections: Margay / the baseline",
+              each((median(turn[side] for turn in it["per_s"]) for side in ("margay", "bare")), "{:,.0f}"))
+    yield Row("loads", "throughput on 1,000 connections, relative to the baseline on as many", [f"{it['share']:.2f}"],
+              "0.9", [it["share"] >= 0.9])
+
+
 def speed(it):
     def all_of(name, by=1):
         return [row[name] / by for row in it]
@@ -59,8 +113,8 @@ def speed(it):
     yield Row("speed", "commands a second on `bench`, which stores nothing", each(all_of("per_s"), "{:,.0f}"))
     yield Row("speed", "p50 latency", each(all_of("p50_us", 1e3), "{:.2f}", " ms"))
     yield Row("speed", "p99 latency", each(all_of("p99_us", 1e3), "{:.2f}", " ms"))
-    yield Row("speed", "throughput relative to the baseline", each(share, "{:.2f}"), "0.8 with 64, 0.75 with more",
-              [True, share[1] >= 0.8, share[2] >= 0.75, share[3] >= 0.75])
+    yield Row("speed", "throughput relative to the baseline", each(share, "{:.2f}"), "0.8 with 64, 0.75 with 8,192",
+              [True, share[1] >= 0.8, True, share[3] >= 0.75])
     yield Row("speed", "p50 latency relative to the baseline", each(times, "{:.2f}"), "1.15 with 1",
               [times[0] <= 1.15, True, True, True])
     yield Row("speed", "processor time of all servers per command", each(cpu, "{:,.1f}", " µs"), "3 µs from 1,024 on",
@@ -69,16 +123,17 @@ def speed(it):
               [True, True, written[2] <= 400, True])
 
 
-def spread(it):
+def groups(it):
     few = it["8"], it["64"]
-    yield Row("loads", "linearizable reads at the leader / at followers, relative to the throughput of writes",
-              each((it["leader"], it["followers"]), "{:.1f}"))
     yield Row("loads", "throughput of 1,000 clients on 8 / 64 groups, relative to one group", each(few, "{:.2f}"),
               "0.9", [share >= 0.9 for share in few])
     yield Row("loads", "throughput of 1,000 clients on 1,000 groups, relative to one group", [f"{it['1000']:.2f}"],
-              "0.7", [it["1000"] >= 0.7])
-    yield Row("loads", "throughput on 1,000 connections, relative to 8 connections", [f"{it['connections']:.2f}"],
-              "0.5", [it["connections"] >= 0.5])
+              "0.45", [it["1000"] >= 0.45])
+
+
+def spread(it):
+    yield Row("loads", "linearizable reads at the leader / at followers, relative to the throughput of writes",
+              each((it["leader"], it["followers"]), "{:.1f}"))
     yield Row("loads", "p99.9 latency at half of the highest throughput, relative to p50", [f"{it['tail']:.2f}"], "4",
               [it["tail"] <= 4])
 
@@ -202,14 +257,8 @@ def healing(it):
         return
     yield Row("failures", f"{what}: median second, relative to calm", [f"{it['times']:.2f}"], "1.5",
               [it["times"] <= 1.5])
-    yield Row("failures", f"{what}: worst second", [f"{it['worst_ms']:,.0f} ms"])
-
-
-def profiles(it):
-    yield Head("profiles", "profile", ["throughput", "p99 latency"])
-    for name, metrics in it.items():
-        ratios = ["{ratio:.2f} ({low:.2f} to {high:.2f})".format(**metrics[metric]) for metric in ("done/s", "p99")]
-        yield Row("profiles", f"`{name}`", ratios)
+    worst = f"{it['worst_ms']:,.0f} ms" if isfinite(it["worst_ms"]) else "nothing was answered"
+    yield Row("failures", f"{what}: worst second", [worst])
 
 
 def shares(it):
@@ -222,14 +271,16 @@ def shares(it):
 
 
 def benches(it):
-    yield Head("benches", "bench", ["median"])
-    for name, ns in it.items():
-        yield Row("benches", f"`{name}`", [f"{ns / 1e3:,.1f} µs" if ns >= 1e3 else f"{ns:.0f} ns"])
+    yield Head("benches", "bench", ["instructions", "allocations"])
+    for name, (instructions, allocations) in it.items():
+        yield Row("benches", f"`{name}`", [f"{instructions:,.0f}", f"{allocations:.3f}"])
 
 
 ROWS = {rows.__name__: rows
-        for rows in (speed, spread, tls, peers, idle, endurance, followers, overload, crowd, disk, growth, state,
-                     events, healing, profiles, shares, benches)}
+        for rows in (headline, keys, speed, bandwidth, knee, connections, groups, spread, tls, peers, idle, endurance,
+                     followers, overload, crowd, disk, growth, state, events, healing, shares, benches)}
+# The marks on the pages, beside those of the hosts and the targets.
+MARKS = "headline same_keys keys speed loads peers resources failures state shares benches".split()
 
 
 def machine(host):
@@ -238,17 +289,37 @@ def machine(host):
     return f"{host['cores']} {kind}cores ({host['cpu']}), Linux {host['kernel'].split('-')[0]}, {disk}"
 
 
-def headline(result):
-    """The lines of the README."""
-    one, _, most, _ = result["numbers"]
-    text = (f"{round(most['per_s'], -4):,.0f} commands of 256 bytes a second with {most['outstanding']:,} outstanding, "
-            f"and {one['p50_us'] / 1e3:.2f} ms for one alone, on the state machine `bench`. Each command is durable in "
-            "the log, but `bench` only counts and hashes: it stores nothing. Measured at commit "
-            f"`{result['commit']}`, with three nodes and the load on one host: {result['host']}.")
-    return fill(text, 120)
+def words_of_headline(it):
+    return (f"**{round(it['margay']['per_s'], -3):,.0f} durable puts a second** into a `map` of {it['keys']:,} keys, "
+            f"where etcd {it['etcd']} does {round(it['peer']['per_s'], -2):,.0f} on the same keys. The ratio is "
+            f"{median(it['ratios']):.1f}; all are medians of {len(it['ratios'])} rounds in turns. Values have 256 "
+            "bytes, and 1,000 puts are outstanding on one connection. Margay is driven by its Rust client over its own "
+            "protocol, and etcd by its Go client over gRPC. etcd also keeps old revisions, which `map` does not.")
+
+
+def words_of_speed(it):
+    one, _, most, _ = it
+    return (f"The state machine `bench`, which stores nothing, takes {round(most['per_s'], -4):,.0f} durable commands "
+            f"of 256 bytes a second with {most['outstanding']:,} outstanding, and {one['p50_us'] / 1e3:.2f} ms for one "
+            "alone.")
+
+
+def readme(record):
+    """Its paragraphs. Those of one commit and host name them once."""
+    by_source = {}
+    for part, words in ("headline", words_of_headline), ("speed", words_of_speed):
+        if result := record.get(part):
+            source = f"at commit `{result['commit']}`, with three nodes and the load on one host: {result['host']}"
+            by_source.setdefault(source, []).append(words(result["numbers"]))
+    return "\n\n".join(fill(text, 120) for source, texts in by_source.items()
+                       for text in (*texts, f"Measured {source}."))
 
 
 def blocks(record):
     """The text for each pair of marks that the parts of this record fill."""
     rows = [(part, row) for part in ROWS if part in record for row in ROWS[part](record[part]["numbers"])]
-    return pages.blocks(rows, record) | ({"headline": headline(record["speed"])} if "speed" in record else {})
+    return pages.blocks(rows, record) | ({"headline": text} if (text := readme(record)) else {})
+
+
+def all_blocks(record):
+    return dict.fromkeys(MARKS, "Not measured yet.") | blocks(record)

@@ -26,7 +26,8 @@ from pathlib import Path
 from cluster import Cluster, Group, ended, keep, mib, p99_us_by_second, parser_of, started_at
 
 CALM_SECONDS = 12
-CATCH_UP_SECONDS = 25
+# Finding the follower takes a part of this.
+MARGIN_SECONDS = 8
 # Between one time and the next.
 PAUSE_SECONDS = 8
 
@@ -116,7 +117,7 @@ def measure(options, kind, seconds, directory):
     fault = None
     try:
         out = directory / "load"
-        total = CALM_SECONDS + options.times * (seconds + CATCH_UP_SECONDS)
+        total = CALM_SECONDS + MARGIN_SECONDS + options.times * (seconds + options.catch_up_seconds + PAUSE_SECONDS)
         load = cluster.start_load(["--clients", str(options.clients), "--in-flight", str(options.in_flight), "--rate",
                                    str(options.rate), "--patience", "2s", "--warmup", "2s", "--duration", f"{total}s",
                                    "--check", "--out", str(out)])
@@ -218,6 +219,7 @@ def main():
     parser.add_argument("--slow-seconds", type=int, default=30)
     parser.add_argument("--stopped-seconds", type=int, default=30)
     parser.add_argument("--away-seconds", type=int, default=120)
+    parser.add_argument("--catch-up-seconds", type=int, default=17, help="that the load allows for each time")
     parser.add_argument("--times", type=int, default=1, help="how often each is done")
     parser.add_argument("--only", choices=["slow", "stopped", "away"])
     parser.add_argument("--set", action="append", help="setting of the nodes, key=value")

@@ -39,6 +39,8 @@ UNDER_WAY = 64
 CUTS = 10
 BETWEEN_FAULTS_SECONDS = 1.0
 FULL_SECONDS = 4
+# Room for segments and spares, however small the state is.
+LOG_MIB = 2048
 
 
 class Disk:
@@ -225,7 +227,7 @@ def main():
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="margay-healing-") as directory:
         directory = Path(directory)
-        disk = Disk(directory, options.mib * 5) if options.faults else None
+        disk = Disk(directory, options.mib * 5 + LOG_MIB) if options.faults else None
         try:
             keep(options, experiment(options, directory, disk))
         finally:

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from cluster import STEP_SECONDS_MAX, Cluster, MemoryLimit, keep, mib, parser_of, run_to_end
 
-LOAD_SECONDS = 20
+LOAD_SECONDS = 10
 COMMAND_BYTES = 100
 
 
@@ -36,7 +36,7 @@ def load(cluster, arguments, wanted):
     """Writes so many; gives how many a second, and p99 in milliseconds, of the first and of the last stretch."""
     seen, done = [], 0
     while done < wanted:
-        times = ["--duration", f"{LOAD_SECONDS}s", "--warmup", "2s"]
+        times = ["--duration", f"{LOAD_SECONDS}s", "--warmup", "0s"]
         report = cluster.run_load([*arguments, *times])["operations"]["write"]
         if not report["count"]:
             sys.exit("nothing was answered")
@@ -80,7 +80,7 @@ def many_bytes(options, directory):
     try:
         cluster.nodes[2].stop()
         node = cluster.nodes[0]
-        load(cluster, ["--clients", "64", "--in-flight", "128"], (options.gib << 30) // COMMAND_BYTES)
+        load(cluster, ["--clients", "64", "--in-flight", "128"], int(options.gib * 2**30) // COMMAND_BYTES)
         node.stop()
         used = node.disk_bytes()
         limit = MemoryLimit(options.memory_mib << 20)
@@ -109,7 +109,7 @@ def many_bytes(options, directory):
 def main():
     parser = parser_of(__doc__)
     parser.add_argument("--items", type=int, default=10_000_000)
-    parser.add_argument("--gib", type=int, default=4)
+    parser.add_argument("--gib", type=float, default=4)
     parser.add_argument("--memory-mib", type=int, default=2048, help="what the node may take that starts again")
     parser.add_argument("--only", choices=["groups", "bytes"])
     parser.set_defaults(set=(), period_ms=100)

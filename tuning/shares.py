@@ -24,11 +24,7 @@ SHAPES = {
     "1 outstanding": (1, "--clients 1 --in-flight 1"),
     "64 outstanding": (1, "--clients 8 --in-flight 8"),
     "1,024 outstanding": (1, "--clients 64 --in-flight 16"),
-    "8,192 outstanding": (1, "--clients 128 --in-flight 64"),
-    "48 groups": (48, "--clients 128 --in-flight 16"),
     "1,000 groups": (1000, "--clients 1000 --in-flight 1"),
-    "100 connections": (1, "--clients 1000 --in-flight 1 --connections 100"),
-    "100 connections, reads": (1, "--clients 1000 --in-flight 1 --connections 100 --reads 1"),
     "1,000 connections": (1, "--clients 1000 --in-flight 1 --connections 1000"),
 }
 OWNERS = ["servers", "servers_kernel", "load", "load_kernel", "other", "idle"]

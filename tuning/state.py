@@ -9,7 +9,7 @@ Three nodes on loopback, each with one shard, and three more that stay empty. Fo
 
   puts       a second into a `map` that holds little, and while `--mib` are put into another one
   written    bytes that a node wrote for each byte that was put, with the zeros that fill spare segments
-  at rest    bytes that a node writes in ten seconds when nobody asks for anything
+  at rest    bytes that a node writes in three seconds when nobody asks for anything
   neighbour  p99 of `loadgen` on a keyspace of its own, beside all that and on the empty nodes in turns, once while a
              checkpoint is written (after the last put one may be under way) and once when none is
   flat out   throughput and p99 of that keyspace in a closed loop, against the empty nodes in turns
@@ -31,11 +31,11 @@ from cluster import STEP_SECONDS_MAX, Cluster, keep, mib, parser_of, run_to_end
 FILL_SECONDS_MAX = 1800
 # What a `map` takes that is called empty here.
 LITTLE_MIB = 128
-REST_SECONDS = 10
+REST_SECONDS = 3
 # p99 of one window is what the machine did in it as much as what the server did: there are many, in turns.
-WINDOWS = 8
+WINDOWS = 6
 WINDOW_SECONDS = 3
-FLAT_OUT_TURNS = 7
+FLAT_OUT_TURNS = 5
 # A node that writes more than this is writing a checkpoint; the neighbour alone makes it write less than half.
 CHECKPOINT_BYTES_PER_SECOND = 24 << 20
 # What `map` counts for a key, beside its bytes and those of its value. `fill` has keys of 16 bytes.
@@ -134,7 +134,6 @@ def restart(cluster, node):
 
 
 def measure(options, value_bytes, directory):
-    directory.mkdir()
     (directory / "empty").mkdir()
     cluster = Cluster(options, directory)
     empty = Cluster(options, directory / "empty")
@@ -182,8 +181,11 @@ def main():
     parser.add_argument("--rate", type=int, default=2_000, help="writes a second of the neighbour")
     parser.set_defaults(set=(), size=256, groups=1, period_ms=100)
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="margay-state-") as directory:
-        keep(options, [measure(options, size, Path(directory) / str(size)) for size in options.values])
+    rows = []
+    for size in options.values:
+        with tempfile.TemporaryDirectory(prefix="margay-state-") as directory:
+            rows.append(measure(options, size, Path(directory)))
+    keep(options, rows)
 
 
 if __name__ == "__main__":

@@ -24,6 +24,10 @@ HOST = {"cores": 16, "virtual": False, "cpu": "Other", "kernel": "6.1.0-1",
         "disk": {"file_system": "xfs", "write_cache": "write through"}}
 # Made-up results, in the form in which each experiment writes them.
 RESULTS: dict[str, object] = {
+    "peers/same_keys": {"etcd": "v3.7.0", "keys": 1_000_000, "ratios": [16, 12, 14, 13, 15],
+                        "margay": {"per_s": 140_200, "p50_us": 6000, "p99_us": 9000, "server_cpu_us": 8},
+                        "peer": {"per_s": 10_010, "p50_us": 90_000, "p99_us": 200_000}},
+    "shares": {"a load without its numbers": {}},
     "endurance": {"memory": {"resident_mib": [70, 71, 72, 73], "disk_mib": [300, 300, 400, 500]},
                   "idle": {"core_percent": [0.2, 0.4, 0.3]}, "restart": {"healthy_s": 2.5},
                   "failover": {"longest_wait_ms": [300, 420, 9000], "median_ms": 420}},
@@ -106,6 +110,30 @@ class Measure(unittest.TestCase):
         with self.assertRaisesRegex(SystemExit, "failed: events"):
             self.measure("events")
         self.assertEqual(self.git("diff"), "")
+
+    def test_numbers_that_make_no_rows_spoil_no_later_part(self) -> None:
+        before = json.loads(self.read(RECORD))
+        with self.assertRaisesRegex(SystemExit, "failed: shares;"):
+            self.measure("shares", "overload")
+        after = json.loads(self.read(RECORD))
+        self.assertEqual((after["shares"], after["overload"]["commit"]), (before["shares"], self.commit))
+
+    def test_the_headline_names_both_clients_and_needs_no_other_part(self) -> None:
+        (self.root / RECORD).write_text("{}")
+        self.measure("headline")
+        for text in "**140,000 durable puts", "does 10,000", "ratio is 14.0", "its Rust client", "its Go client":
+            self.assertIn(text, " ".join(self.read("README.md").split()))
+        self.assertIn("| **14.0 (12.0 to 16.0)** | 15 |", self.read("tuning/targets.md"))
+        self.assertIn("Not measured yet.", self.read("tuning/README.md"))
+
+    def test_a_sweep_says_what_it_could_not_show(self) -> None:
+        figures = runpy.run_path(str(ROOT / "tuning/figures.py"))
+        for held, said, shown in ((9000, "holds", "^9,000 a second$"), (9000, "INVALID", "or more: .* invalid"),
+                                  (9000, "not steady", "not steady"), (None, "none", "^none: .*5,000.* failed$"),
+                                  (None, "INVALID", "^none: .* invalid")):
+            sweep = {"knee_per_s": held, "text": said, "steps": [{"rate_per_s": 5000}]}
+            [row] = figures["knee"](figures["summary"]("knee", sweep))
+            self.assertRegex(row.cells[0], shown)
 
     def test_a_quick_run_only_prints(self) -> None:
         self.assertIn(f"| 0.9 s | `followers` at `{self.commit}-tried` |", self.measure("--quick", "followers"))

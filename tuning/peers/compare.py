@@ -28,40 +28,46 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(HERE.parent))
 from cluster import free_port, keep, parser_of, run_to_end  # noqa: E402
 
-ETCD = "v3.6.8"
+# The tests of the etcd door choose its version.
+JUDGE = HERE.parents[1] / "tests" / "etcd" / "judge"
+ETCD = re.search(r"go.etcd.io/etcd/server/v3 (\S+)", (JUDGE / "go.mod").read_text())[1]
 DRAGONBOAT = "v4.0.0-20250723143628-076c7f6497dc"
 BUILT = HERE.parents[1] / "target" / "peers"
-# For each module of Go: its version, and its programs with their packages.
-SOURCES = {
-    "go.etcd.io/etcd/v3": (ETCD, {"etcd": "go.etcd.io/etcd/server/v3",
-                                  "benchmark": "go.etcd.io/etcd/v3/tools/benchmark"}),
-    "github.com/lni/dragonboat/v4": (DRAGONBOAT, {"dragonboat": "."}),
+# The files of each program's module. They cannot share one, because they need different versions of the same libraries.
+MODULES = {
+    "etcd": {name: (JUDGE / name).read_text() for name in ("go.mod", "go.sum")},
+    "dragonboat": {"go.mod": f"module peer\n\ngo 1.24\n\nrequire github.com/lni/dragonboat/v4 {DRAGONBOAT}\n"},
 }
 PUT = ["put", "--key-size=8", "--sequential-keys", "--val-size=256"]
 # Clients, connections, what they do, and about as many operations as etcd does in a second on two cores.
 ETCD_LOADS = {
-    "one": (1, 1, [*PUT, "--target-leader"], 500),
-    "writes": (1000, 100, [*PUT, "--target-leader"], 12_000),
-    "connections": (1000, 1000, [*PUT, "--target-leader"], 8_000),
-    "reads": (1000, 100, ["range", "key", "--consistency=l", "--target-leader"], 15_000),
+    "one": (1, 1, PUT, 500),
+    "writes": (1000, 100, PUT, 12_000),
+    "connections": (1000, 1000, PUT, 8_000),
+    "reads": (1000, 100, ["range", "key", "--consistency=l"], 15_000),
 }
 DRAGONBOAT_GROUPS = 1, 48
 PROPOSERS, IN_FLIGHT = 2048, 16
-START_SECONDS_MAX = 30
+START_SECONDS_MAX = 60
+# What the reads ask for, in Base64: `key`, with 256 bytes.
+KEY, VALUE = "a2V5", "eHh4" * 85 + "eA=="
 
 
-def build():
-    """Each has a module of its own, because they need different versions of the same libraries."""
-    for module, (version, programs) in SOURCES.items():
-        place = BUILT / f"{module.split('/')[-2]}-{version}"
-        place.mkdir(parents=True, exist_ok=True)
-        (place / "go.mod").write_text(f"module peer\n\ngo 1.24\n\nrequire {module} {version}\n")
-        if "." in programs.values():
-            shutil.copy(HERE / "dragonboat.go", place)
-        for name, package in programs.items():
-            command = ["go", "build", "-mod=mod", "-buildvcs=false", "-o", BUILT / name, package]
-            if subprocess.run(command, cwd=place, stdout=sys.stderr).returncode != 0:
-                sys.exit(f"{name} cannot be built")
+def build(name):
+    """Does nothing if the program was built from the same files."""
+    files, place = MODULES[name] | {"main.go": (HERE / f"{name}.go").read_text()}, BUILT / f"{name}-module"
+    built_from = place / "built-from.json"
+    if (BUILT / name).exists() and built_from.exists() and json.loads(built_from.read_text()) == files:
+        return
+    if not shutil.which("go"):
+        sys.exit("Go is not installed, and the peers are built with it; see https://go.dev/doc/install")
+    place.mkdir(parents=True, exist_ok=True)
+    for file, text in files.items():
+        (place / file).write_text(text)
+    command = ["go", "build", "-mod=mod", "-buildvcs=false", "-o", BUILT / name, "."]
+    if subprocess.run(command, cwd=place, stdout=sys.stderr).returncode != 0:
+        sys.exit(f"{name} cannot be built")
+    built_from.write_text(json.dumps(files))
 
 
 @contextmanager
@@ -90,21 +96,34 @@ def addresses(count):
     return list(found)
 
 
-def put_key(address):
-    """Waits until etcd takes the key that the reads ask for: `key`, with 256 bytes. Both are in Base64."""
-    body = json.dumps({"key": "a2V5", "value": "eHh4" * 85 + "eA=="}).encode()
+def ask(address, path, question):
+    """Waits until etcd answers."""
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     deadline = time.monotonic() + START_SECONDS_MAX
     while True:
         try:
-            return opener.open(f"http://{address}/v3/kv/put", body, timeout=5).close()
+            with opener.open(f"http://{address}/v3/{path}", json.dumps(question).encode(), timeout=5) as answer:
+                return json.load(answer)
         except OSError as error:
             if time.monotonic() > deadline:
                 sys.exit(f"etcd does not answer at {address}: {error}")
             time.sleep(0.2)
 
 
-def etcd(seconds):
+def leader(served):
+    """Its address, once all members have applied what was written: each answers a linearizable read."""
+    for address in served:
+        ask(address, "kv/range", {"key": KEY})
+    for address in served:
+        status = ask(address, "maintenance/status", {})
+        if status.get("leader") == status["header"]["member_id"]:
+            return address
+    sys.exit("etcd has no leader")
+
+
+@contextmanager
+def etcd_members():
+    """Three new ones; gives the addresses for clients."""
     six = addresses(6)
     served, linked = six[:3], six[3:]
     members = ",".join(f"n{at}=http://{address}" for at, address in enumerate(linked))
@@ -112,21 +131,25 @@ def etcd(seconds):
     def commands_in(directory):
         for at in range(3):
             client, peer = f"http://{served[at]}", f"http://{linked[at]}"
-            yield [BUILT / "etcd", "--name", f"n{at}", "--data-dir", directory / str(at), "--log-level", "warn",
+            yield [BUILT / "etcd", "serve", "--name", f"n{at}", "--data-dir", directory / str(at),
                    "--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer,
-                   "--initial-advertise-peer-urls", peer, "--initial-cluster", members]
+                   "--initial-advertise-peer-urls", peer, "--initial-cluster", members, "--log-level", "error"]
 
+    with running(commands_in):
+        yield served
+
+
+def etcd(seconds):
     def measured(clients, connections, what, per_s):
-        said = run_to_end([BUILT / "benchmark", *what, f"--endpoints={','.join(served)}", f"--clients={clients}",
-                           f"--conns={connections}", f"--total={per_s * seconds}"])
+        said = run_to_end([BUILT / "etcd", "benchmark", *what, f"--endpoints={leader(served)}", "--precise",
+                           f"--clients={clients}", f"--conns={connections}", f"--total={per_s * seconds}"])
         rate, p50 = re.search(r"Requests/sec:\s+([\d.]+)", said), re.search(r"\b50% in ([\d.]+) secs", said)
         if not rate or not p50 or "Error distribution" in said:
             sys.exit(f"etcd's benchmark failed:\n{said[-2000:]}")
         return {"per_s": float(rate[1]), "p50_us": float(p50[1]) * 1e6}
 
-    with running(commands_in):
-        for address in served:
-            put_key(address)
+    with etcd_members() as served:
+        ask(leader(served), "kv/put", {"key": KEY, "value": VALUE})
         return {name: measured(*load) for name, load in ETCD_LOADS.items()}
 
 
@@ -178,9 +201,8 @@ def main():
     parser.add_argument("--rounds", type=int, default=3, help="the one with the median ratio counts")
     parser.add_argument("--seconds", type=int, default=3, help="of each run, roughly")
     options = parser.parse_args()
-    if not shutil.which("go"):
-        sys.exit("Go is not installed, and the peers are built with it; see https://go.dev/doc/install")
-    build()
+    for name in MODULES:
+        build(name)
     rounds = [one_round(options) for _ in range(options.rounds)]
     rows = {}
     for name in rounds[0]:

@@ -316,10 +316,9 @@ async fn deliver_pieces<D: Disk>(
         if is_over {
             return Ok(());
         }
-        match flow.is_hurried.get() {
-            true => disk.pause(pause).await?,
-            false => disk.pace(Chore::Checkpoint, pause).await?,
-        }
+        disk.wait_for_turn(Chore::Checkpoint, pause, || flow.is_hurried.get())
+            .await;
+        disk.pause(pause).await?;
     }
 }
 

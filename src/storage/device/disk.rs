@@ -118,6 +118,26 @@ pub trait Disk: Clone + 'static {
         self.pause(pause + self.book(chore, pause))
     }
 
+    /// Books a pause, and waits until it begins. With many shards that takes long, so the wait ends within one `pause`
+    /// when the caller's work `is_urgent`.
+    fn wait_for_turn(
+        &self,
+        chore: Chore,
+        pause: Duration,
+        is_urgent: impl Fn() -> bool,
+    ) -> impl Future<Output = ()> {
+        async move {
+            let mut left = if is_urgent() || pause.is_zero() {
+                Duration::ZERO
+            } else {
+                self.book(chore, pause)
+            };
+            while !left.is_zero() && !is_urgent() && self.pause(left.min(pause)).await.is_ok() {
+                left = left.saturating_sub(pause);
+            }
+        }
+    }
+
     /// Starts a background task. It runs until it ends or the shard stops.
     fn spawn(&self, task: ColdTask);
 

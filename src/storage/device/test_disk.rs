@@ -42,7 +42,7 @@ pub(crate) struct TestDisk {
     pub(crate) refuses_removals: Rc<Cell<bool>>,
     /// The sum of all pauses.
     pub(crate) paused: Rc<Cell<Duration>>,
-    /// A chore that one more shard is busy with.
+    /// A chore that 31 more shards are busy with.
     pub(crate) shared: Rc<Cell<Option<Chore>>>,
     /// Number of cold reads so far.
     pub(crate) reads: Rc<Cell<usize>>,
@@ -228,7 +228,7 @@ impl Disk for TestDisk {
     }
 
     fn book(&self, chore: Chore, pause: Duration) -> Duration {
-        pause * u32::from(self.shared.get() == Some(chore))
+        31 * pause * u32::from(self.shared.get() == Some(chore))
     }
 
     async fn pause(&self, duration: Duration) -> io::Result<()> {

@@ -89,7 +89,11 @@ pub(crate) async fn write_zeros<D: Disk>(
         at += length as u64;
         match pace() {
             Pace::AtOnce => {}
-            Pace::After(pause) => disk.pace(Chore::Filling, pause).await?,
+            Pace::After(pause) => {
+                let is_urgent = || !matches!(pace(), Pace::After(_));
+                disk.wait_for_turn(Chore::Filling, pause, is_urgent).await;
+                disk.pause(pause).await?;
+            }
             Pace::Stop => break,
         }
     }

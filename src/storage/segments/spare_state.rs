@@ -178,11 +178,14 @@ impl<F: Clone> SpareState<F> {
         self.failure.clone()
     }
 
+    /// Is there work that must not wait for a removal?
+    pub(super) fn has_urgent_work(&self) -> bool {
+        self.is_stale || self.can_reuse() || self.must_fill()
+    }
+
     pub(super) fn has_work(&self) -> bool {
-        self.is_stale
-            || self.can_reuse()
+        self.has_urgent_work()
             || self.surplus_count() > 0
-            || self.must_fill()
             || self.unfilled().is_some()
             || self.may_have_remains
     }

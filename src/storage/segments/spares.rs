@@ -202,10 +202,11 @@ impl<D: Disk> Spares<D> {
                 state.is_disk_full || surplus::is_missed(surplus_bytes, free_bytes);
             state.is_room_missed || state.thrift.is_clearing_out()
         };
-        let mut pause = surplus::pause_of(self.pause, is_hurried);
-        if !is_hurried {
-            pause += self.disk.book(Chore::Removal, pause);
-        }
+        let pause = surplus::pause_of(self.pause, is_hurried);
+        let is_urgent = || is_hurried || self.state.borrow().has_urgent_work();
+        self.disk
+            .wait_for_turn(Chore::Removal, pause, is_urgent)
+            .await;
         if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
             self.state.borrow_mut().surplus = Some(surplus);
         } else if surplus.remove(&self.disk, &self.directory).await.is_err() {

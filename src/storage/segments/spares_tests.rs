@@ -325,7 +325,7 @@ fn a_removal_shares_the_budget_of_the_node_unless_it_is_hurried() {
     disk.free.set(31 * spares.segment_bytes);
     spares.wake();
     disk.run_tasks();
-    assert_eq!(disk.paused.get().as_millis(), 4 * 2 + 4 * 64);
+    assert_eq!(disk.paused.get().as_millis(), 4 * 2 + 4 * 32 * 32);
 }
 
 #[test]
@@ -340,7 +340,23 @@ fn filling_shares_the_budget_of_the_node() {
         disk.run_tasks();
         disk.paused.get()
     });
-    assert!(!alone.is_zero() && shared == 2 * alone);
+    assert!(!alone.is_zero() && shared == 32 * alone);
+}
+
+#[test]
+fn filling_that_becomes_urgent_waits_for_no_other_shard() {
+    let (disk, pause) = (TestDisk::new(), Duration::from_millis(1));
+    disk.shared.set(Some(Chore::Filling));
+    let own = disk.clone();
+    disk.spawn(Box::pin(async move {
+        let pace = || match own.paused.get() < 3 * pause {
+            true => Pace::After(pause),
+            false => Pace::AtOnce,
+        };
+        fill(&own, "spare".as_ref(), 1 << 20, pace).await.unwrap();
+    }));
+    disk.run_tasks();
+    assert_eq!(disk.paused.get(), 4 * pause);
 }
 
 #[test]

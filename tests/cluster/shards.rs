@@ -140,7 +140,7 @@ fn another_shard_gives_a_confirmed_map_while_the_first_answers() {
     };
     eventually("a confirmed map", || {
         let map = client.ask(|out, request| fields.write_request(out, request), read);
-        (!map.is_unconfirmed).then_some(()).ok_or(map)
+        (!map.is_unconfirmed).then_some(()).ok_or(Box::new(map))
     });
 }
 

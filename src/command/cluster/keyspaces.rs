@@ -96,8 +96,8 @@ pub(crate) fn reach(
     let contact = client.driver().contact();
     if contact.is_ok_and(|it| it.is_map_unconfirmed) {
         console.note(&format!(
-            "group 0 has no quorum that can be reached from here: if keyspace {name} was deleted meanwhile, \
-             this uses what is left of it"
+            "group 0 has no quorum that can be reached from here, or the shard that has it is busy: \
+             if keyspace {name} was deleted meanwhile, this uses what is left of it"
         ));
     }
     Ok((client.within(globals.timeout()), known))

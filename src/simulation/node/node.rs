@@ -404,10 +404,10 @@ impl Node {
                 work.sibling_messages += 1;
                 shard.on_sibling_message(from, message);
             }
-            core.inputs
-                .drain(..)
-                .inspect(|input| work.on_input(input))
-                .for_each(|input| tell(shard, input, self.principal.as_ref()));
+            for input in core.inputs.drain(..) {
+                work.on_input(&input);
+                tell(shard, input, self.principal.as_ref());
+            }
             shard.end_turn();
             work.turns += u64::from(is_woken || *work != before);
             if self.is_checked {

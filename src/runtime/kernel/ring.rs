@@ -229,7 +229,12 @@ impl Ring {
             if !self.kernel.submission().taskrun() {
                 break;
             }
+            // The flag can stay set although nothing is left.
+            let before = self.kernel.completion().len();
             self.enter_once(0)?;
+            if self.kernel.completion().len() == before {
+                break;
+            }
         }
         Ok(())
     }

@@ -17,9 +17,11 @@
 #![no_std]
 
 extern crate alloc;
-#[cfg(feature = "mutants")]
+#[cfg(any(feature = "checksum", feature = "mutants"))]
 extern crate std;
 
+#[cfg(feature = "checksum")]
+pub mod checksum;
 mod history;
 mod identity;
 #[cfg(feature = "mutants")]

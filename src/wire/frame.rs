@@ -37,11 +37,11 @@ pub(crate) struct Header {
 
 impl Header {
     /// The expected value of `crc`.
+    #[inline(always)]
     pub(crate) fn checksum(&self) -> u32 {
-        let [covered @ .., _, _, _, _, _, _, _, _] = self.as_bytes() else {
-            unreachable!("a header has more than 8 bytes")
-        };
-        crc32c::crc32c(covered)
+        let bytes: &[u8; HEADER_BYTES] = zerocopy::transmute_ref!(self);
+        let [covered @ .., _, _, _, _, _, _, _, _] = bytes;
+        margay_types::checksum::crc32c(covered)
     }
 }
 

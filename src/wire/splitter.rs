@@ -259,6 +259,7 @@ impl<'a, K: TryFrom<u16>> Frames<'a, K> {
 impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
     type Item = Result<Frame<'a, K>, FrameError>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if *self.broken {
             return None;

@@ -143,6 +143,7 @@ const CONFINED: [Confined; 13] = [
     Confined {
         word: "unsafe",
         places: &[
+            "src/types/checksum.rs",
             "src/machine/shared/prefetch.rs",
             "src/storage/device/block.rs",
             "src/runtime/kernel/ring.rs",
@@ -156,7 +157,7 @@ const CONFINED: [Confined; 13] = [
             "tuning/instructions/allocator.rs",
             "tuning/kept/allocator.rs",
         ],
-        reason: "aligned memory, what the kernel does behind the compiler's back, the allocator, and prefetching",
+        reason: "aligned memory, what the kernel does behind the compiler's back, the allocator, and intrinsics",
     },
 ];
 

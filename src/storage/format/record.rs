@@ -20,6 +20,7 @@
 use crate::limits;
 pub use crate::storage::format::record_kind::RecordKind;
 use margay_raft::{EntryKind, EntryView, Position};
+use margay_types::checksum::{crc32c, crc32c_append};
 use margay_types::{GroupId, Index, LogTime, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -100,6 +101,7 @@ pub enum RecordError {
 /// # Panics
 /// If the payload is longer than [`RECORD_PAYLOAD_BYTES_MAX`].
 #[must_use]
+#[inline(always)]
 pub fn header(fields: &RecordFields, pieces: &[&[u8]]) -> [u8; RECORD_HEADER_BYTES] {
     let length: usize = pieces.iter().map(|piece| piece.len()).sum();
     assert!(
@@ -116,10 +118,11 @@ pub fn header(fields: &RecordFields, pieces: &[&[u8]]) -> [u8; RECORD_HEADER_BYT
         index: U64::new(fields.index.number()),
         time: U64::new(fields.time),
     };
-    let framed = crc32c::crc32c(&header.as_bytes()[4..]);
-    let checksum = pieces.iter().fold(framed, |checksum, piece| {
-        crc32c::crc32c_append(checksum, piece)
-    });
+    let [_, _, _, _, covered @ ..]: [u8; RECORD_HEADER_BYTES] = zerocopy::transmute!(header);
+    let framed = crc32c(&covered);
+    let checksum = pieces
+        .iter()
+        .fold(framed, |checksum, piece| crc32c_append(checksum, *piece));
     header.checksum = U32::new(checksum);
     let mut bytes = [0; RECORD_HEADER_BYTES];
     bytes.copy_from_slice(header.as_bytes());
@@ -162,6 +165,7 @@ impl<'a> RecordView<'a> {
     ///
     /// # Errors
     /// If there is no complete, intact record of a known kind.
+    #[inline(always)]
     pub fn parse(bytes: &'a [u8]) -> Result<Self, RecordError> {
         Self::read(bytes, Self::verify)
     }
@@ -184,6 +188,7 @@ impl<'a> RecordView<'a> {
     ///
     /// # Errors
     /// As for [`Self::parse`]. Debug builds also panic if the checksum is wrong.
+    #[inline(always)]
     fn parse_checked(bytes: &'a [u8]) -> Result<Self, RecordError> {
         Self::read(bytes, |header, framed| {
             debug_assert_eq!(
@@ -196,8 +201,9 @@ impl<'a> RecordView<'a> {
     }
 
     /// Compares the checksum. `framed` is the part of the record that it covers.
+    #[inline(always)]
     fn verify(header: &Header, framed: &[u8]) -> Result<(), RecordError> {
-        let computed = crc32c::crc32c(framed);
+        let computed = crc32c(framed);
         let stored = header.checksum.get();
         if stored == computed {
             Ok(())
@@ -206,6 +212,7 @@ impl<'a> RecordView<'a> {
         }
     }
 
+    #[inline(always)]
     fn read(
         bytes: &'a [u8],
         verify: impl FnOnce(&Header, &[u8]) -> Result<(), RecordError>,
@@ -400,6 +407,7 @@ impl Records<'_> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<RecordView<'a>, RecordError>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.bytes.is_empty() {
             return None;

@@ -1,0 +1,70 @@
+//! CRC-32C of frame headers and records.
+//!
+//! Most of these are short. The library first cuts its input into aligned parts for three parallel streams, which takes
+//! more instructions than the checksum of a few hundred bytes. So short inputs go to the processor directly.
+
+/// The checksum of `bytes`. That of an array takes no loop.
+#[inline]
+#[must_use]
+pub fn crc32c(bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
+    crc32c_append(0, bytes)
+}
+
+/// The checksum of `bytes` and of those before them, which have the checksum `before`.
+#[inline]
+#[must_use]
+pub fn crc32c_append(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
+    #[cfg(target_arch = "x86_64")]
+    if bytes.as_ref().len() < PARALLEL_BYTES_MIN && std::is_x86_feature_detected!("sse4.2") {
+        // SAFETY: the processor has SSE 4.2, which is all that the function needs.
+        return unsafe { in_one_stream(before, bytes) };
+    }
+    crc32c::crc32c_append(before, bytes.as_ref())
+}
+
+/// From this size on, the library uses its three streams.
+#[cfg(target_arch = "x86_64")]
+const PARALLEL_BYTES_MIN: usize = 768;
+
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "sse4.2")]
+fn in_one_stream(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
+    use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32, _mm_crc32_u64};
+
+    let (words, mut rest) = bytes.as_ref().as_chunks();
+    let mut wide = u64::from(!before);
+    for word in words {
+        wide = _mm_crc32_u64(wide, u64::from_le_bytes(*word));
+    }
+    #[expect(clippy::cast_possible_truncation, reason = "the upper half is zero")]
+    let mut sum = wide as u32;
+    if let Some((half, behind)) = rest.split_first_chunk() {
+        sum = _mm_crc32_u32(sum, u32::from_le_bytes(*half));
+        rest = behind;
+    }
+    for byte in rest {
+        sum = _mm_crc32_u8(sum, *byte);
+    }
+    !sum
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Random;
+    use alloc::vec::Vec;
+
+    #[test]
+    fn every_length_at_every_alignment_has_the_checksum_of_the_library() {
+        assert_eq!(crc32c(b"123456789"), 0xe306_9283);
+        let mut random = Random::new(1);
+        let words = (0..256).map(|_| random.between(0, u32::MAX - 1));
+        let bytes: Vec<u8> = words.flat_map(u32::to_le_bytes).collect();
+        for start in 0..8 {
+            for end in start..bytes.len() {
+                let sum = crc32c_append(crc32c(&bytes[..start]), &bytes[start..end]);
+                assert_eq!(sum, crc32c::crc32c(&bytes[..end]), "{start}..{end}");
+            }
+        }
+    }
+}

@@ -260,6 +260,7 @@ impl OpenBatch {
         self.append_pieces(fields, pieces);
     }
 
+    #[inline(always)]
     pub(crate) fn append_pieces(&mut self, fields: &RecordFields, pieces: &[&[u8]]) -> Placed {
         let payload: usize = pieces.iter().map(|piece| piece.len()).sum();
         let bytes = record::record_bytes(payload);
@@ -287,8 +288,31 @@ impl OpenBatch {
         self.place(record.fields(), at, bytes)
     }
 
+    /// Appends as many of these entries as fit, and returns them. They must continue the last run.
+    pub(crate) fn extend_run<'a, 'b>(
+        &mut self,
+        entries: &'a [RecordView<'b>],
+    ) -> &'a [RecordView<'b>] {
+        let (mut count, mut bytes) = (0, 0);
+        for entry in entries {
+            if !self.has_room(bytes + entry.bytes().len()) {
+                break;
+            }
+            count += 1;
+            bytes += entry.bytes().len();
+        }
+        let (taken, _) = entries.split_at(count);
+        for entry in taken {
+            self.block.append(entry.bytes());
+        }
+        let run = self.runs.last_mut().expect("a run is continued");
+        run.count += narrow(count);
+        run.bytes += narrow(bytes);
+        taken
+    }
+
+    #[inline(always)]
     fn place(&mut self, fields: &RecordFields, at: usize, bytes: usize) -> Placed {
-        let narrow = |number: usize| u32::try_from(number).expect("a batch is at most 2 MiB");
         let (offset, bytes) = (narrow(at - self.start), narrow(bytes));
         let run = Run::of(fields, offset, bytes);
         let extended = self.runs.last_mut().is_some_and(|last| last.extend(&run));
@@ -347,7 +371,6 @@ impl OpenBatch {
             self.bytes_max
         );
         self.block.append_zeros(length - unpadded);
-        let narrow = |number: usize| u32::try_from(number).expect("a batch is at most 2 MiB");
         let header = BatchHeader {
             log_id: stamp.log_id,
             recovery_epoch: stamp.recovery_epoch,
@@ -409,6 +432,10 @@ impl OpenBatch {
             next_runs: std::mem::take(&mut self.next_runs),
         }
     }
+}
+
+fn narrow(number: usize) -> u32 {
+    u32::try_from(number).expect("a batch is at most 2 MiB")
 }
 
 #[cfg(test)]

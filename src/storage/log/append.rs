@@ -11,7 +11,7 @@ use crate::storage::error::StorageError;
 use crate::storage::format::payload;
 use crate::storage::format::payload::{Created, Mark};
 use crate::storage::format::record;
-use crate::storage::format::record::{RecordFields, RecordKind, RecordView};
+use crate::storage::format::record::{RecordFields, RecordKind};
 use crate::storage::log::Log;
 use crate::storage::memory::index::{IndexItem, TailIndex};
 use crate::storage::memory::kept_places::{EntryId, KeptPlaces};
@@ -62,28 +62,6 @@ impl<D: Disk> Log<D> {
             .open_for(record::record_bytes(payload))?
             .append_pieces(&fields, entry.payload);
         Ok(self.on_entry(&fields, placed, write))
-    }
-
-    /// Appends an entry received from the leader, byte for byte.
-    ///
-    /// # Errors
-    /// As for [`Self::append_entry`].
-    ///
-    /// # Panics
-    /// If the record is not an entry, or does not directly follow the group's last one.
-    pub fn append_received(
-        &mut self,
-        record: &RecordView<'_>,
-        write: WriteId,
-    ) -> Result<Sequence, StorageError> {
-        let is_entry = matches!(record.kind(), RecordKind::Entry(_));
-        assert!(
-            is_entry,
-            "a record of kind {:?} was received as an entry",
-            record.kind()
-        );
-        let placed = self.open_for(record.bytes().len())?.append_framed(record);
-        Ok(self.on_entry(record.fields(), placed, write))
     }
 
     /// Appends the group's term and vote.
@@ -313,7 +291,13 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    fn on_entry(&mut self, fields: &RecordFields, placed: Placed, write: WriteId) -> Sequence {
+    #[inline(always)]
+    pub(super) fn on_entry(
+        &mut self,
+        fields: &RecordFields,
+        placed: Placed,
+        write: WriteId,
+    ) -> Sequence {
         let place = self.place_of(placed);
         let group = self.groups.expect_mut(fields.group);
         assert!(
@@ -385,6 +369,7 @@ impl<D: Disk> Log<D> {
     /// batch must not report it. That batch has not been submitted yet, because nothing is submitted between the
     /// records of one write. Removing the write there changes the places of other groups' writes. That does no harm:
     /// at most one write continues from a batch, so those places are not used again.
+    #[inline(always)]
     fn note(&mut self, id: GroupId, write: WriteId) {
         let open = self.open.as_mut().expect("the write is in it");
         let group = self.groups.expect_mut(id);

@@ -118,7 +118,7 @@ impl<D: Disk> Log<D> {
         let (mut wanted, mut loaded, mut bytes) = (Vec::new(), LoadedKept::default(), 0);
         let tail = &self.groups.expect(group).tail;
         let is_durable = |id: EntryId| {
-            let item = tail.from(id.index).next();
+            let item = tail.item_of(id.index);
             item.is_none_or(|item| item.sequence <= self.commit.durable())
         };
         for id in ids {

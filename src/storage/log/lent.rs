@@ -28,17 +28,18 @@ impl<D: Disk> Log<D> {
             "entries from {first} to {last} of group {group}"
         );
         let state = self.groups.expect(group);
-        let mut items = state.tail.from(first).peekable();
-        if items.peek().is_none() {
+        let mut next = state.tail.item_of(first);
+        if next.is_none() {
             return Lent::Absent;
         }
         let mut entries = Entries::new(first.previous(), bytes_max);
-        for item in items {
+        while let Some(item) = next {
             let is_known = item.sequence > state.found_up_to;
             let lender = self.lender(&item).filter(|_| is_known);
             if !lender.is_some_and(|it| it.lend(&item, (first, last), &mut entries)) {
                 break;
             }
+            next = state.tail.item_of(item.last.next());
         }
         if entries.last < first {
             return Lent::OnDisk;

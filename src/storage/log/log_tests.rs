@@ -309,6 +309,51 @@ fn a_received_record_is_stored_byte_for_byte() {
     assert_eq!(bytes(&stored), bytes(&entries));
 }
 
+/// So all that holds for single records on a faulty disk holds for runs. They cross batches, segments and terms here.
+#[test]
+fn received_runs_leave_the_same_bytes_index_and_reports_as_single_records() {
+    use crate::storage::format::record::{RecordFields, encode};
+    let mut random = margay_types::Random::new(1);
+    let mut entry = |index: u32| {
+        let kind = match random.below(40) {
+            0 => EntryKind::Configuration,
+            1 => EntryKind::Tick,
+            _ => EntryKind::CommandPlain,
+        };
+        let fields = RecordFields {
+            kind: RecordKind::Entry(kind),
+            group: GROUP,
+            term: Term::new(1 + index / 170),
+            index: Index::new(index.into()),
+            time: 5,
+        };
+        encode(&fields, &vec![7; random.between(0, 2_000) as usize])
+    };
+    let bytes: Vec<u8> = (1..=700).flat_map(&mut entry).collect();
+    let entries: Vec<_> = records(&bytes).map(Result::unwrap).collect();
+    let store = |at_once| {
+        let disk = TestDisk::new();
+        let mut log = with_groups(&disk, options());
+        let mut writes = Vec::new();
+        for (write, received) in (1..).zip(entries.chunks(70)) {
+            for part in received.chunks(at_once) {
+                log.append_all_received(part, WriteId(write)).unwrap();
+            }
+            log.submit().unwrap();
+            while let Some(write) = disk.take_write() {
+                let reported = log.on_written(write.token, Ok(write.bytes.len())).unwrap();
+                writes.push((write.bytes.to_vec(), reported.to_vec()));
+                log.submit().unwrap();
+            }
+            disk.run_tasks();
+        }
+        assert!(writes.len() > 10 && log.segments.len() > 2);
+        let group = log.groups.expect(GROUP);
+        (writes, group.tail.clone(), group.head())
+    };
+    assert!(store(70) == store(1));
+}
+
 #[test]
 fn batches_chain_within_a_segment_and_from_one_to_the_next() {
     let disk = TestDisk::new();

@@ -18,7 +18,7 @@
 //! * After a failed write, nothing more is written, and every call returns the cause.
 //!
 //! The other methods of the log are in `append`, `checkpoint`, `tail`, `heads`, `room`, `space`, `lent`, `load`,
-//! `pinned`, `kept`, `copying`, `mending` and `doubtful`.
+//! `received`, `pinned`, `kept`, `copying`, `mending` and `doubtful`.
 
 pub(crate) mod append;
 pub(crate) mod checkpoint;
@@ -31,6 +31,7 @@ pub(crate) mod load;
 pub(in crate::storage) mod mending;
 mod opening;
 pub(crate) mod pinned;
+mod received;
 pub(crate) mod room;
 pub(crate) mod space;
 pub(crate) mod tail;
@@ -232,6 +233,14 @@ impl<D: Disk> Log<D> {
             self.write(batch, WriteKind::Ordinary, is_full);
         }
         Ok(())
+    }
+
+    /// Bytes of the records that wait for a write in progress to end. `None` if they can be written at once, or fill
+    /// more than a batch.
+    #[must_use]
+    pub fn waiting_bytes(&self) -> Option<usize> {
+        let waits = !self.commit.has_slot() && self.full.is_empty();
+        Some(self.open.as_ref().filter(|_| waits)?.batch.records_bytes())
     }
 
     /// The newest batch whose write is in progress, if any.

@@ -127,6 +127,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Do records of `bytes` bytes fit into the part of this segment and of the spares that `need` may use?
+    #[inline(always)]
     fn has_segments(&self, bytes: usize, need: Need) -> bool {
         let fits =
             |kept| self.tail_offset + self.most_bytes_with(bytes) + kept <= self.segment_bytes;

@@ -36,24 +36,27 @@ const _: () = assert!(
 impl<D: Disk> Log<D> {
     /// Returns a batch with room for a record of `record_bytes` bytes: the open batch if the record fits, otherwise a
     /// new one. If no batch can be opened, the log fails, because the caller has already changed its own state.
+    #[inline(always)]
     pub(super) fn open_for(&mut self, record_bytes: usize) -> Result<&mut OpenBatch, StorageError> {
         self.check_alive()?;
-        if self
-            .open
-            .as_ref()
-            .is_some_and(|open| !open.batch.has_room(record_bytes))
-        {
-            self.close();
-        }
-        if self.open.is_none() {
-            let opened = self.new_batch(record_bytes);
-            self.open = Some(opened.inspect_err(|failure| self.failure = Some(failure.clone()))?);
-            if record_bytes > 0 {
-                self.add_heads(record_bytes);
-            }
+        let open = self.open.as_ref();
+        if !open.is_some_and(|open| open.batch.has_room(record_bytes)) {
+            self.open_next(record_bytes)?;
         }
         let open = self.open.as_mut().expect("opened above");
         Ok(&mut open.batch)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn open_next(&mut self, record_bytes: usize) -> Result<(), StorageError> {
+        self.close();
+        let opened = self.new_batch(record_bytes);
+        self.open = Some(opened.inspect_err(|failure| self.failure = Some(failure.clone()))?);
+        if record_bytes > 0 {
+            self.add_heads(record_bytes);
+        }
+        Ok(())
     }
 
     /// Makes sure that the next two records, of these sizes, go into the same batch.

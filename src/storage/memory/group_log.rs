@@ -20,14 +20,13 @@ pub(crate) struct NextCheckpoint {
 
 /// One group of the log.
 ///
-/// The order of the fields is the order in memory. Those that every entry needs are in the first cache line, because
+/// The order of the fields is the order in memory. Those that every entry needs are in two cache lines, because
 /// with thousands of groups the memory of the next one is rarely in the cache.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct GroupLog {
     /// Position of the last entry, or of the checkpoint if there are no entries after it.
     pub(crate) last: Position,
-    pub(crate) tail: TailIndex,
     /// The run with the newest entries of the index, while its batch is open. [`NO_RUN`] if the last item must not
     /// grow.
     pub(crate) last_run: u32,
@@ -35,6 +34,9 @@ pub(crate) struct GroupLog {
     pub(crate) noted_at: u32,
     /// Sequence of the batch that will report the group's newest write.
     pub(crate) noted_in: u64,
+    /// Entries in batches up to this one are read from disk: the index does not know their runs in memory.
+    pub(crate) found_up_to: u64,
+    pub(crate) tail: TailIndex,
     pub(crate) hard_state: HardState,
     /// The last released position. The log of another member may end exactly there.
     pub(crate) floor: Position,
@@ -47,8 +49,6 @@ pub(crate) struct GroupLog {
     pub(crate) identity: ReplicaIdentity,
     /// What the replica remembers of the other members, as last written.
     pub(crate) recollections: Vec<u8>,
-    /// Entries in batches up to this one are read from disk: the index does not know their runs in memory.
-    pub(crate) found_up_to: u64,
 }
 
 impl GroupLog {

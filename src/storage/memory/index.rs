@@ -265,35 +265,38 @@ impl Gone {
 
 /// The items of one group's tail. Entries that outlive the checkpoint would have gaps, and need an index of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[repr(C)]
 pub(crate) struct TailIndex {
-    stretches: VecDeque<Stretch>,
+    /// The last stretch. It is stored here because every append needs it. Without it, there is no other.
+    newest: Option<Stretch>,
+    older: VecDeque<Stretch>,
 }
 
 impl TailIndex {
     /// The stretches, oldest first. Each is in one segment.
     pub(crate) fn stretches(&self) -> impl DoubleEndedIterator<Item = &Stretch> {
-        self.stretches.iter()
+        self.older.iter().chain(&self.newest)
     }
 
     /// Are all entries consecutive, with terms that never decrease?
     pub(crate) fn is_whole(&self) -> bool {
-        let mut pairs = self.stretches.iter().zip(self.stretches.iter().skip(1));
+        let mut pairs = self.stretches().zip(self.stretches().skip(1));
         pairs.all(|(one, next)| one.last.next() == next.first() && one.term <= next.term)
     }
 
     /// Number of items.
     pub(crate) fn len(&self) -> usize {
-        self.stretches.iter().map(Stretch::len).sum()
+        self.stretches().map(Stretch::len).sum()
     }
 
     /// Index of the first entry, if there is any.
     pub(crate) fn first(&self) -> Option<Index> {
-        self.stretches.front().map(Stretch::first)
+        self.stretches().next().map(Stretch::first)
     }
 
     /// Position of the last entry, if there is any.
     pub(crate) fn last(&self) -> Option<Position> {
-        self.stretches.back().map(|stretch| Position {
+        self.newest.as_ref().map(|stretch| Position {
             term: stretch.term,
             index: stretch.last,
         })
@@ -301,13 +304,13 @@ impl TailIndex {
 
     /// The newest item, if there is any.
     pub(crate) fn newest(&self) -> Option<IndexItem> {
-        let stretch = self.stretches.back()?;
+        let stretch = self.newest.as_ref()?;
         stretch.get(stretch.older.len())
     }
 
     /// Extends the newest item up to the entry `last`, whose record ends at offset `end` of the segment.
     pub(crate) fn grow(&mut self, last: Index, end: u32) {
-        let stretch = self.stretches.back_mut().expect("an item grows");
+        let stretch = self.newest.as_mut().expect("an item grows");
         let span = stretch.newest.span;
         stretch.newest.span = Span::new(span.offset(), end - span.offset(), span.first_run());
         stretch.last = last;
@@ -315,7 +318,7 @@ impl TailIndex {
 
     /// Adds an item. Returns whether it began a new stretch.
     pub(crate) fn push(&mut self, item: &IndexItem) -> bool {
-        if let Some(last) = self.stretches.back_mut() {
+        if let Some(last) = &mut self.newest {
             assert!(
                 last.last < item.first,
                 "{:?} does not follow {:?}",
@@ -328,51 +331,66 @@ impl TailIndex {
             }
             last.older.shrink_to_fit();
         }
-        self.stretches.push_back(Stretch::new(item));
+        self.older.extend(self.newest.replace(Stretch::new(item)));
         true
+    }
+
+    /// The item that contains an entry.
+    #[inline]
+    pub(crate) fn item_of(&self, wanted: Index) -> Option<IndexItem> {
+        let (_, stretch) = self.stretch_for(wanted)?;
+        let item = stretch.get(stretch.find(wanted));
+        item.filter(|item| item.first <= wanted)
     }
 
     /// The item that contains `first`, and all later ones. Nothing if the index does not contain `first`.
     pub(crate) fn from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
-        let at = self.stretch_of(first);
-        let found = at.and_then(|at| self.stretches.get(at));
-        let place = found.map_or(0, |stretch| stretch.find(first));
-        let behind = at.map_or(self.stretches.len(), |at| at + 1);
-        let items = found.into_iter().flat_map(move |it| it.items(place));
-        items.chain(self.stretches.range(behind..).flat_map(|it| it.items(0)))
+        self.stretch_of(first)
+            .into_iter()
+            .flat_map(move |(at, stretch)| {
+                let later = self.stretches().skip(at + 1).flat_map(|it| it.items(0));
+                stretch.items(stretch.find(first)).chain(later)
+            })
     }
 
     /// All items, oldest first.
     pub(crate) fn all(&self) -> impl Iterator<Item = IndexItem> {
-        self.stretches.iter().flat_map(|it| it.items(0))
+        self.stretches().flat_map(|it| it.items(0))
     }
 
-    fn stretch_of(&self, wanted: Index) -> Option<usize> {
-        let newest = self.stretches.len().checked_sub(1)?;
-        let at = match self.stretches.back()?.base <= wanted {
-            true => newest,
+    /// The stretch that contains an entry, with its position.
+    fn stretch_of(&self, wanted: Index) -> Option<(usize, &Stretch)> {
+        self.stretch_for(wanted)
+            .filter(|(_, it)| it.first() <= wanted)
+    }
+
+    /// The same, but the entry may be released. To know that takes a look at the oldest item, which is in no cache.
+    fn stretch_for(&self, wanted: Index) -> Option<(usize, &Stretch)> {
+        let newest = self.newest.as_ref()?;
+        let (at, stretch) = match newest.base <= wanted {
+            true => (self.older.len(), newest),
             false => {
-                let behind = self.stretches.partition_point(|it| it.base <= wanted);
-                behind.checked_sub(1)?
+                let behind = self.older.partition_point(|it| it.base <= wanted);
+                let at = behind.checked_sub(1)?;
+                (at, self.older.get(at)?)
             }
         };
-        let stretch = self.stretches.get(at)?;
-        (stretch.first() <= wanted && wanted <= stretch.last).then_some(at)
+        (wanted <= stretch.last).then_some((at, stretch))
     }
 
     /// Term of an entry, if the index contains it.
     pub(crate) fn term(&self, index: Index) -> Option<Term> {
-        let stretch = self.stretches.get(self.stretch_of(index)?)?;
-        Some(stretch.term)
+        self.stretch_of(index).map(|(_, stretch)| stretch.term)
     }
 
     /// Removes the entries from `from` on.
     pub(crate) fn truncate(&mut self, from: Index) -> Gone {
         let mut gone = Gone::default();
-        while let Some(stretch) = self.stretches.pop_back_if(|it| it.first() >= from) {
+        while let Some(stretch) = self.newest.take_if(|it| it.first() >= from) {
             gone.add(&stretch);
+            self.newest = self.older.pop_back();
         }
-        if let Some(last) = self.stretches.back_mut()
+        if let Some(last) = &mut self.newest
             && last.last >= from
         {
             gone.items += last.truncate(from);
@@ -383,10 +401,13 @@ impl TailIndex {
     /// Removes the entries up to `to`. An item that also has later entries stays whole.
     pub(crate) fn release(&mut self, to: Index) -> Gone {
         let mut gone = Gone::default();
-        while let Some(stretch) = self.stretches.pop_front_if(|it| it.last <= to) {
+        while let Some(stretch) = self.older.pop_front_if(|it| it.last <= to) {
             gone.add(&stretch);
         }
-        if let Some(first) = self.stretches.front_mut() {
+        if let Some(stretch) = self.newest.take_if(|it| it.last <= to) {
+            gone.add(&stretch);
+        }
+        if let Some(first) = self.older.front_mut().or(self.newest.as_mut()) {
             gone.items += first.release(to);
         }
         gone

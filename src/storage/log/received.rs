@@ -1,0 +1,82 @@
+//! Appends the entries that a leader has sent. They come in long runs, so the index is updated once for each.
+
+use crate::storage::device::disk::Disk;
+use crate::storage::error::StorageError;
+use crate::storage::format::record::{RecordKind, RecordView};
+use crate::storage::log::Log;
+use crate::storage::options::Sequence;
+use margay_raft::{EntryKind, WriteId};
+
+impl<D: Disk> Log<D> {
+    /// The same as [`Self::append_received`] for each of these entries.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub fn append_all_received(
+        &mut self,
+        records: &[RecordView<'_>],
+        write: WriteId,
+    ) -> Result<(), StorageError> {
+        for mut run in records.chunk_by(continues) {
+            while let Some((first, others)) = run.split_first() {
+                self.append_received(first, write)?;
+                if others.is_empty() {
+                    break;
+                }
+                (_, run) = others.split_at(self.extend_run(others));
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends an entry received from the leader, byte for byte.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    ///
+    /// # Panics
+    /// If the record is not an entry, or does not directly follow the group's last one.
+    pub fn append_received(
+        &mut self,
+        record: &RecordView<'_>,
+        write: WriteId,
+    ) -> Result<Sequence, StorageError> {
+        let is_entry = matches!(record.kind(), RecordKind::Entry(_));
+        assert!(
+            is_entry,
+            "a record of kind {:?} was received as an entry",
+            record.kind()
+        );
+        let placed = self.open_for(record.bytes().len())?.append_framed(record);
+        Ok(self.on_entry(record.fields(), placed, write))
+    }
+
+    /// Appends entries that continue the newest record, while the open batch has room. Returns how many.
+    fn extend_run(&mut self, entries: &[RecordView<'_>]) -> usize {
+        let open = self.open.as_mut().expect("the newest record is in it");
+        let taken = open.batch.extend_run(entries);
+        if let (Some(last), Some(run)) = (taken.last(), open.batch.runs().last()) {
+            assert!(
+                (run.group, run.last()) == (last.group(), last.index()),
+                "{run:?} does not end with {:?}",
+                last.fields()
+            );
+            let group = self.groups.expect_mut(last.group());
+            group.last = last.position();
+            group
+                .tail
+                .grow(last.index(), open.offset + run.offset + run.bytes);
+        }
+        taken.len()
+    }
+}
+
+/// Do both belong to one run, with nothing to note about either?
+fn continues(one: &RecordView<'_>, next: &RecordView<'_>) -> bool {
+    let is_plain =
+        |it: &RecordView<'_>| matches!(it.kind(), RecordKind::Entry(EntryKind::CommandPlain));
+    is_plain(one)
+        && is_plain(next)
+        && (one.group(), one.term(), one.index().next())
+            == (next.group(), next.term(), next.index())
+}

@@ -213,6 +213,7 @@ impl<'a> CommandView<'a> {
     ///
     /// # Errors
     /// See [`HeaderError`]. Such a command is refused before it is appended.
+    #[inline(always)]
     pub fn decode(payload: &'a [u8]) -> Result<Self, HeaderError> {
         let (header, rest) =
             CommandHeader::ref_from_prefix(payload).map_err(|_| HeaderError::Short)?;

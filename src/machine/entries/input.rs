@@ -78,7 +78,7 @@ impl<'a> Input<'a> {
     ///
     /// # Errors
     /// The entry is none that can be applied; see [`InputError`].
-    #[inline]
+    #[inline(always)]
     pub fn decode(kind: u8, payload: &'a [u8]) -> Result<Self, InputError> {
         match kind {
             kind::COMMAND_PLAIN => Ok(Self::Command(CommandView::decode(payload)?)),

@@ -56,7 +56,7 @@ impl Host {
 
     /// Runs `work`, which gets the machine, its surroundings and the buffer for an output. Returns `None` if the
     /// callback is skipped.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn call<T>(
         &mut self,
         entry: Entry,

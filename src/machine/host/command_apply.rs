@@ -31,8 +31,10 @@ impl Host {
         command: &CommandView<'_>,
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
+        let largest = self.largest_output(command.operation);
+        let output_bytes_max = largest.min(self.limits.output_bytes_max as usize);
         let Some(session) = command.session else {
-            return self.apply_without_session(entry, command, answers);
+            return self.apply_without_session(entry, (command, output_bytes_max), answers);
         };
         let recipient = Recipient::Command {
             session,
@@ -56,7 +58,8 @@ impl Host {
             #[cfg(feature = "mutants")]
             Standing::Duplicate if mutant::is(Mutant::DuplicateExecuted) => {
                 let event_counter = self.sessions.at(slot).event_counter;
-                let code = self.execute(entry, command, &mut answers.effects)?;
+                let code =
+                    self.execute(entry, (command, output_bytes_max), &mut answers.effects)?;
                 answers.push_applied(recipient, entry.index, event_counter, code);
                 Ok(code)
             }
@@ -69,11 +72,11 @@ impl Host {
                 Ok(Code::NotNext)
             }
             Standing::Next => {
-                if let Err(code) = self.admit(slot, command) {
+                if let Err(code) = self.admit(slot, (command, output_bytes_max)) {
                     refuse(entry, recipient, code, answers);
                     return Ok(code);
                 }
-                self.apply_next(entry, slot, command, answers)
+                self.apply_next(entry, slot, (command, output_bytes_max), answers)
             }
         }
     }
@@ -83,7 +86,7 @@ impl Host {
         &mut self,
         entry: Entry,
         slot: Slot,
-        command: &CommandView<'_>,
+        (command, output_bytes_max): (&CommandView<'_>, usize),
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
         let (sequence, session) = (command.sequence, self.sessions.id_at(slot));
@@ -94,7 +97,7 @@ impl Host {
             "command {sequence} of session {session} is applied behind {applied}"
         );
         let of_timers = answers.events().len();
-        let code = self.execute(entry, command, &mut answers.effects)?;
+        let code = self.execute(entry, (command, output_bytes_max), &mut answers.effects)?;
         let recipient = Recipient::Command { session, sequence };
         answers.push_applied(recipient, entry.index, event_counter, code);
         let mut cached =
@@ -106,10 +109,11 @@ impl Host {
         Ok(code)
     }
 
+    #[inline(never)]
     fn apply_without_session(
         &mut self,
         entry: Entry,
-        command: &CommandView<'_>,
+        (command, output_bytes_max): (&CommandView<'_>, usize),
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
         assert!(
@@ -118,16 +122,17 @@ impl Host {
             command.sequence,
             command.session
         );
-        let code = self.execute(entry, command, &mut answers.effects)?;
+        let code = self.execute(entry, (command, output_bytes_max), &mut answers.effects)?;
         answers.push_applied(Recipient::WithoutSession, entry.index, 0, code);
         Ok(code)
     }
 
     /// Runs the command in the machine, which appends its output to the effects.
+    #[inline(always)]
     fn execute(
         &mut self,
         entry: Entry,
-        command: &CommandView<'_>,
+        (command, output_bytes_max): (&CommandView<'_>, usize),
         effects: &mut Effects,
     ) -> Result<Code, Stopped> {
         if entry.mode == Mode::Skip {
@@ -164,7 +169,7 @@ impl Host {
                 message,
             ));
         }
-        if effects.output().len() > self.output_bytes_max(command) {
+        if effects.output().len() > output_bytes_max {
             effects.clear_output();
             return Ok(Code::OutputTooLarge);
         }
@@ -173,7 +178,11 @@ impl Host {
 
     /// Whether window and caches have room for the session's next command. A leader asks the same
     /// before it appends; this is what makes the bounds hold whatever leaders do.
-    fn admit(&self, slot: Slot, command: &CommandView<'_>) -> Result<(), Code> {
+    fn admit(
+        &self,
+        slot: Slot,
+        (command, output_bytes_max): (&CommandView<'_>, usize),
+    ) -> Result<(), Code> {
         let session = self.sessions.at(slot);
         if !self
             .limits
@@ -181,7 +190,7 @@ impl Host {
         {
             return Err(Code::WindowFull);
         }
-        let needed = OUTPUT_OVERHEAD_BYTES + self.output_bytes_max(command) as u64;
+        let needed = OUTPUT_OVERHEAD_BYTES + output_bytes_max as u64;
         if session.cached_bytes() + needed > self.limits.session_cache_bytes_max {
             return Err(Code::WindowFull);
         }
@@ -191,12 +200,9 @@ impl Host {
         Ok(())
     }
 
-    fn output_bytes_max(&self, command: &CommandView<'_>) -> usize {
-        let largest = self.largest_output(command.operation);
-        largest.min(self.limits.output_bytes_max as usize)
-    }
-
     /// A number that was applied already: what came of it then.
+    #[cold]
+    #[inline(never)]
     fn repeat(
         &self,
         entry: Entry,
@@ -243,6 +249,7 @@ impl Host {
 }
 
 /// Answers a command that was not applied, with the output so far. Its sequence number stays free.
+#[cold]
 fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers) {
     assert!(
         code.number() >= Code::NotNext.number(),
@@ -252,6 +259,7 @@ fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers)
 }
 
 /// What a command waits for that has published these events: the last one of each session.
+#[inline(never)]
 fn awaited(entry: Entry, events: &[(SessionId, u64)]) -> Awaited {
     let mut last = BTreeMap::new();
     last.extend(events.iter().copied());

@@ -316,6 +316,7 @@ impl Host {
         self.apply_entry(entry, input, answers)
     }
 
+    #[inline(always)]
     fn enter(
         &mut self,
         index: Index,
@@ -357,8 +358,43 @@ impl Host {
         if self.timers.is_some() {
             self.fire_timers(entry, &mut answers.effects)?;
         }
-        let code = match input {
-            Input::Command(command) => self.apply_command(entry, &command, answers)?,
+        let code = if let Input::Command(command) = &input {
+            self.apply_command(entry, command, answers)?
+        } else {
+            self.apply_other(entry, input, answers)?
+        };
+        if answers.effects.side.is_used {
+            self.end_overflowed(entry, answers)?;
+        }
+        if self.keeping.is_some() {
+            self.settle_kept(entry, &mut answers.effects.side)?;
+        }
+        self.chain
+            .finish(entry.index, code, origin.as_ref(), &mut answers.effects);
+        self.applied_index = entry.index;
+        self.log_time = entry.time;
+        self.term = entry.term;
+        assert!(
+            self.sessions.floors().refreshed <= self.log_time,
+            "all sessions were heard from at {}, and {} was applied at {}",
+            self.sessions.floors().refreshed,
+            entry.index,
+            self.log_time
+        );
+        Ok(())
+    }
+
+    /// An entry that is no command.
+    #[cold]
+    #[inline(never)]
+    fn apply_other(
+        &mut self,
+        entry: Entry,
+        input: Input<'_>,
+        answers: &mut Answers,
+    ) -> Result<Code, Stopped> {
+        Ok(match input {
+            Input::Command(_) => unreachable!("commands have a path of their own"),
             Input::NoOp => self.apply_new_term(entry),
             Input::Open(_) | Input::Refresh(_) | Input::Settings(_) | Input::Raise(_)
                 if entry.mode == Mode::Skip =>
@@ -382,26 +418,7 @@ impl Host {
             Input::Skip(skipped) => self.apply_skip(entry, skipped)?,
             Input::SkipCallback(callback) => self.apply_callback_skip(entry, callback)?,
             Input::Configuration | Input::Tick | Input::Checkpoint => Code::Output,
-        };
-        if answers.effects.side.is_used {
-            self.end_overflowed(entry, answers)?;
-        }
-        if self.keeping.is_some() {
-            self.settle_kept(entry, &mut answers.effects.side)?;
-        }
-        self.chain
-            .finish(entry.index, code, origin.as_ref(), &mut answers.effects);
-        self.applied_index = entry.index;
-        self.log_time = entry.time;
-        self.term = entry.term;
-        assert!(
-            self.sessions.floors().refreshed <= self.log_time,
-            "all sessions were heard from at {}, and {} was applied at {}",
-            self.sessions.floors().refreshed,
-            entry.index,
-            self.log_time
-        );
-        Ok(())
+        })
     }
 
     /// A skip must have been seen before the entry that it skips was applied.
@@ -423,6 +440,7 @@ impl Host {
     }
 
     /// Ends all applying. A machine that panicked is torn down where a second panic does no harm.
+    #[cold]
     pub(crate) fn stop(
         &mut self,
         index: Index,

@@ -130,6 +130,7 @@ impl Host {
     ///
     /// # Errors
     /// As for [`Self::check_command`].
+    #[inline(always)]
     pub fn check_decoded(&self, command: &CommandView<'_>) -> Result<CheckedCommand, Refusal> {
         if self.is_ahead(command.operation) && command.operation != SKIP {
             return Err(Refusal::UnknownOperation(command.operation));
@@ -227,6 +228,7 @@ impl Host {
 
     /// The facts about a session that its client can use: it is open, and no operator has revoked it.
     #[must_use]
+    #[inline(always)]
     pub fn session(&self, id: SessionId) -> Option<SessionView> {
         self.sessions
             .find_unrevoked(id)
@@ -265,6 +267,7 @@ impl Host {
         self.sessions.len()
     }
 
+    #[inline(always)]
     pub(super) fn view(&self, session: &Session) -> SessionView {
         SessionView {
             client: session.client,

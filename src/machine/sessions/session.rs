@@ -283,6 +283,7 @@ impl Session {
     }
 
     /// Drops the outputs below `below`, and says how many bytes that freed.
+    #[inline(always)]
     pub(crate) fn acknowledge(&mut self, below: SequenceNumber) -> u64 {
         #[cfg(feature = "mutants")]
         let below = if mutant::is(Mutant::OutputsDroppedEarly) {
@@ -290,6 +291,10 @@ impl Session {
         } else {
             below
         };
+        // An empty queue goes on shrinking.
+        if below <= self.acknowledged_below && !self.outputs.is_empty() {
+            return 0;
+        }
         let below = below.min(self.applied().next());
         let mut freed = 0;
         while self.acknowledged_below < below {
@@ -313,6 +318,7 @@ impl Session {
     }
 
     /// The next number was applied: keeps what came of it, and says how many bytes that took.
+    #[inline(always)]
     pub(crate) fn keep(&mut self, output: CachedOutput) -> u64 {
         let bytes = output.cached_bytes();
         let newest = self.outputs.back().map(|newest| newest.index);

@@ -163,6 +163,7 @@ impl SessionTable {
         self.open.id_at(slot)
     }
 
+    #[inline(always)]
     pub(crate) fn at(&self, slot: Slot) -> &Session {
         self.open.at(slot)
     }
@@ -283,7 +284,7 @@ impl SessionTable {
     }
 
     /// The client of this session was heard from.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn on_heard(
         &mut self,
         slot: Slot,
@@ -370,6 +371,7 @@ impl SessionTable {
     }
 
     /// The next command of this session was applied, or decided otherwise for ever.
+    #[inline(always)]
     pub(crate) fn keep(&mut self, slot: Slot, output: CachedOutput) {
         self.cached_bytes += self.open.at_mut(slot).keep(output);
     }

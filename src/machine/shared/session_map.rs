@@ -173,8 +173,7 @@ impl<V: Clone> SessionMap<V> {
         let chunk = if youngest.ids[0] <= id {
             self.older.len()
         } else {
-            let behind = self.older.partition_point(|(first, _)| *first <= id);
-            behind.checked_sub(1)?
+            self.older_chunk_of(id)?
         };
         let ids = self.chunk(chunk).ids();
         // Sessions that were opened together have consecutive ids, and need no search.
@@ -182,6 +181,20 @@ impl<V: Clone> SessionMap<V> {
         let guess = guess.filter(|guess| ids.get(*guess) == Some(&id));
         let position = guess.or_else(|| ids.binary_search(&id).ok())?;
         Some(Slot { chunk, position })
+    }
+
+    /// The last of the older chunks that begins at or before `id`. It is guessed like the position in it.
+    fn older_chunk_of(&self, id: SessionId) -> Option<usize> {
+        let distance = id.number().checked_sub(self.older.first()?.0.number())?;
+        let guess = usize::try_from(distance).unwrap_or(usize::MAX) / CHUNK_SESSIONS_MAX;
+        let has_begun = |at: usize| self.older.get(at).is_some_and(|(first, _)| *first <= id);
+        match has_begun(guess) && !has_begun(guess + 1) {
+            true => Some(guess),
+            false => self
+                .older
+                .partition_point(|(first, _)| *first <= id)
+                .checked_sub(1),
+        }
     }
 
     pub(crate) fn id_at(&self, slot: Slot) -> SessionId {

@@ -26,7 +26,8 @@
 //! reads only configuration entries, which take effect as soon as they are appended.
 //!
 //! The host must follow these rules:
-//! * It executes the effects of one input before it passes in the next, and calls `flush` once per turn.
+//! * It executes the effects of one input before it passes in the next, and calls `flush` once per turn, unless
+//!   `may_defer_flush` lets it wait.
 //! * It writes in the order of the write ids, including the records of proposals, and reports a write only when it is
 //!   durable.
 //! * It calls `on_new_life` before the first message from a new process of a peer, and drops messages from the old one.

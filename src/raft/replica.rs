@@ -141,12 +141,12 @@ pub struct Replica {
     pub(crate) durability: Durability,
     pub(crate) held: HeldMessages,
     pub(crate) log: Log,
+    pub(crate) memory: Memories,
     pub(crate) configurations: Vec<(Index, Configuration)>,
     pub(crate) random: Random,
     /// The replica that should lead first.
     pub(crate) preferred: Option<ReplicaNumber>,
     pub(crate) last_request: u64,
-    pub(crate) memory: Memories,
 }
 
 /// The configuration in force among those kept.
@@ -278,6 +278,7 @@ impl Replica {
     ///
     /// # Errors
     /// If this replica does not lead, or accepts no proposals now.
+    #[inline(always)]
     pub fn propose(&mut self, kind: EntryKind, size_bytes: u32) -> Result<Proposed, ProposeError> {
         assert!(
             !matches!(kind, EntryKind::NoOp | EntryKind::Configuration),
@@ -297,6 +298,7 @@ impl Replica {
 
     /// Once per turn, after its inputs: sends what they made possible.
     pub fn flush(&mut self, effects: &mut Vec<Effect>) {
+        self.start_append_round(effects);
         self.send_appends(effects);
         self.start_read_round(effects);
         self.settle(effects);
@@ -325,6 +327,7 @@ impl Replica {
         match &mut self.role {
             RoleState::Leader(leader) => {
                 leader.reads.forget(member);
+                leader.append_rounds_ticks = 0;
                 if let Some(progress) = leader.progress_mut(member) {
                     progress.on_new_life();
                 }
@@ -368,6 +371,7 @@ impl Replica {
     }
 
     /// Appends an entry of this leader's term; its record is written by the host or by `StoreOwn`.
+    #[inline(always)]
     pub(crate) fn append_here(&mut self, size_bytes: u32) -> Proposed {
         debug_assert!(self.is_leader(), "only a leader appends");
         let position = self.log.append(self.hard_state.term, size_bytes);

@@ -94,6 +94,13 @@ impl Replica {
             self.refuse_append(from, &AppendEntries { round, ..*append }, effects);
         } else if self.follow(from, effects) {
             self.receive(from, append, (entries, intake), effects);
+            if matches!(&self.role, RoleState::Follower(it) if it.round < append.round) {
+                // The answer to an append has no place for this wish, and a full disk cannot wait.
+                if self.wants_checkpoint {
+                    self.answer_heartbeat(from, append.round, self.proven(), effects);
+                }
+                self.on_round(from, append.round, effects);
+            }
         }
         let last_index = self.log.last_index();
         assert!(
@@ -122,9 +129,18 @@ impl Replica {
             self.note_stable(heartbeat.stable_index);
             let proven = self.proven();
             self.answer_heartbeat(from, heartbeat.round, proven, effects);
-            self.ask_for_lineage(from, effects);
-            self.remember(effects);
+            self.on_round(from, heartbeat.round, effects);
         }
+    }
+
+    /// The periodic work of a follower. Under load, rounds come with appends instead of heartbeats.
+    #[inline(never)]
+    fn on_round(&mut self, leader: ReplicaNumber, round: Round, effects: &mut Vec<Effect>) {
+        if let RoleState::Follower(follower) = &mut self.role {
+            follower.round = follower.round.max(round);
+        }
+        self.ask_for_lineage(leader, effects);
+        self.remember(effects);
     }
 
     /// Last entry that is proven to agree with this term's leader.

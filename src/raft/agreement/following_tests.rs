@@ -393,3 +393,17 @@ fn answers_that_wait_for_a_write_are_bounded() {
     stage.write_all();
     assert_eq!(stage.replica.held.len(), 0);
 }
+
+#[test]
+fn a_checkpoint_is_asked_for_once_in_a_round_that_has_no_heartbeat() {
+    let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1]);
+    for (round, is_wanted, wishes) in [(7, false, 0), (8, true, 1), (8, true, 0), (9, true, 1)] {
+        stage.replica.set_wants_checkpoint(is_wanted);
+        let mut request = append(1, position(1, 1), 1, 0);
+        request.round = Round(round);
+        stage.on_append(2, request, &[]);
+        let mut sent = stage.take_sent();
+        sent.retain(|(_, it)| matches!(it, Message::HeartbeatResponse(it) if it.wants_checkpoint));
+        assert_eq!(sent.len(), wishes, "round {round}");
+    }
+}

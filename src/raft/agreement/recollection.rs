@@ -290,7 +290,7 @@ impl Replica {
         self.memory.replace(member, promised.unwrap_or_default());
     }
 
-    /// What was committed just now is needed after a start: it is written down with the next heartbeat.
+    /// What was committed just now is needed after a start: it is written down in the next round.
     pub fn remember_soon(&mut self) {
         self.memory.ticks = u32::MAX;
     }
@@ -300,7 +300,7 @@ impl Replica {
         self.memory.is_changed = true;
     }
 
-    /// Writes down what changed, if the last time is long enough ago. Called with every heartbeat.
+    /// Writes down what changed, if the last time is long enough ago. Called in every round.
     pub(crate) fn remember(&mut self, effects: &mut Vec<Effect>) {
         let is_due = self.memory.ticks >= self.options.remember_ticks.number();
         if !self.memory.heals || !is_due || !self.has_to_remember() {

@@ -22,7 +22,7 @@
 use crate::interface::effects::Effect;
 use crate::interface::entry::{EntryKind, Position};
 use crate::interface::message::{
-    AppendEntries, AppendOutcome, AppendResponse, Heartbeat, HeartbeatResponse, Message, Round,
+    AppendEntries, AppendOutcome, AppendResponse, HeartbeatResponse, Round,
 };
 use crate::interface::options::Options;
 use crate::replica::{Proposed, Replica};
@@ -42,56 +42,6 @@ const RECORD_HEADER_BYTES: u32 = 32;
 const LOSS_HEARTBEATS: u32 = 2;
 
 impl Replica {
-    /// A new round, to everybody.
-    pub(crate) fn send_heartbeats(&mut self, effects: &mut Vec<Effect>) {
-        let (term, commit_index) = (self.hard_state.term, self.commit_index);
-        let stable_index = self.stable_index;
-        let is_durable = self.is_hard_state_durable();
-        let RoleState::Leader(leader) = &mut self.role else {
-            return;
-        };
-        assert!(
-            is_durable,
-            "a heartbeat leaves in term {term}, which is not durable"
-        );
-        assert!(
-            stable_index <= commit_index,
-            "stable {stable_index} > commit {commit_index}"
-        );
-        leader.heartbeat_ticks = 0;
-        leader.round = Round(leader.round.0 + 1);
-        let round = leader.round;
-        let heartbeat = Heartbeat {
-            term,
-            commit_index,
-            stable_index,
-            round,
-        };
-        for (to, _) in &leader.members {
-            effects.push(Effect::Send {
-                to: *to,
-                message: Message::Heartbeat(heartbeat),
-            });
-        }
-        self.remember(effects);
-    }
-
-    /// Tells one member the commit index now, because clients read there. It repeats the last round's heartbeat.
-    pub fn tell_commit(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
-        let RoleState::Leader(leader) = &self.role else {
-            return;
-        };
-        if leader.progress(to).is_some() {
-            let message = Message::Heartbeat(Heartbeat {
-                term: self.hard_state.term,
-                commit_index: self.commit_index,
-                stable_index: self.stable_index,
-                round: leader.round,
-            });
-            effects.push(Effect::Send { to, message });
-        }
-    }
-
     /// Would `flush` send anything? It may be called when not; it need not be.
     #[must_use]
     pub fn has_to_flush(&self) -> bool {
@@ -104,6 +54,21 @@ impl Replica {
             has_more && progress.can_send(self.options.window)
         };
         leader.reads.wants_round() || leader.members.iter().any(|(_, member)| is_owed(member))
+    }
+
+    /// May `flush` wait, to send more at once? It may while the last append is neither answered nor durable here.
+    /// Either is an input, so the wait needs no timer, and neither a slow disk nor a slow member alone makes it long.
+    #[must_use]
+    pub fn may_defer_flush(&self) -> bool {
+        let RoleState::Leader(leader) = &self.role else {
+            return false;
+        };
+        let durable_index = self.durability.durable_index();
+        let may_wait = |member: &Progress| {
+            let is_busy = !member.is_idle() && member.next_index() > durable_index.next();
+            is_busy || !member.can_send(self.options.window)
+        };
+        leader.members.iter().all(|(_, member)| may_wait(member)) && !leader.reads.wants_round()
     }
 
     /// To every member what its window lets through.

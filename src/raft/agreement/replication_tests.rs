@@ -1,6 +1,7 @@
 use super::*;
 use crate::interface::effects::Role;
 use crate::interface::message::AppendOutcome;
+use crate::interface::message::Message;
 use crate::replica::ProposeError;
 use crate::state::progress::MemberProgress;
 use crate::tests::stage::*;

@@ -4,12 +4,14 @@
 //!   ticking ──> election ──> transitions <── transfer       rest: groups with nothing to send
 //!                                                           taking_over: one replica leads alone, for an operator
 //!                                                           lease: until when nobody else can be elected
+//!                                                           heartbeats: how a leader is heard
 //! ```
 
 pub(crate) mod transfer;
 pub(crate) mod transitions;
 
 mod election;
+mod heartbeats;
 mod lease;
 mod rest;
 mod taking_over;

@@ -82,17 +82,6 @@ impl Replica {
         }
     }
 
-    /// Sends the next heartbeat earlier than it is due, if this replica leads and has not just sent one: a host gathers
-    /// those of many groups into one frame.
-    pub fn beat(&mut self, effects: &mut Vec<Effect>) {
-        if let RoleState::Leader(leader) = &self.role
-            && leader.heartbeat_ticks > 0
-        {
-            self.send_heartbeats(effects);
-            self.settle(effects);
-        }
-    }
-
     /// Goes on with other timeouts. Ticks that have passed must be counted first, and it may be due earlier afterwards.
     pub fn set_options(&mut self, options: Arc<Options>) {
         let is_drawn_anew = options.election_ticks_min != self.options.election_ticks_min;
@@ -126,6 +115,7 @@ impl Replica {
                     progress.count_ticks(ticks, repeat_ticks);
                 }
                 leader.heartbeat_ticks = leader.heartbeat_ticks.saturating_add(ticks);
+                leader.append_rounds_ticks = leader.append_rounds_ticks.saturating_sub(ticks);
                 leader.transfer = leader.transfer.and_then(|transfer| transfer.after(ticks));
             }
             RoleState::Follower(follower) => {

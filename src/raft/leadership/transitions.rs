@@ -123,6 +123,8 @@ impl Replica {
             term_start: last_index.next(),
             round: Round(0),
             heartbeat_ticks: 0,
+            append_rounds_ticks: 0,
+            is_round_of_append: false,
             reads: LeaderReads::default(),
             transfer: None,
             has_sent_timeout_now: false,

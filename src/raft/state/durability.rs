@@ -107,6 +107,7 @@ impl Durability {
     }
 
     /// A write of entries.
+    #[inline(always)]
     pub(crate) fn issue_entries(&mut self, first: Index, last: Index) -> WriteId {
         assert!(first <= last, "a write of no entries: {first} to {last}");
         let expected = self

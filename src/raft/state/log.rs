@@ -164,6 +164,7 @@ impl Log {
     }
 
     /// An entry joins at the end.
+    #[inline(always)]
     pub(crate) fn append(&mut self, term: Term, size_bytes: u32) -> Position {
         let last = self.last_position();
         assert!(

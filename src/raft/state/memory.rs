@@ -9,9 +9,12 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
-/// The memory of one replica.
+/// The memory of one replica. The fields that every message and tick needs come first.
 #[derive(Clone, Debug, Default)]
+#[repr(C)]
 pub(crate) struct Memories {
+    /// Present while there is something to ask.
+    pub(crate) asked: Option<Box<Asked>>,
     /// Do all members know how to ask and how to answer?
     pub(crate) heals: bool,
     /// Was the replica created by this process?
@@ -24,8 +27,6 @@ pub(crate) struct Memories {
     committed: Position,
     /// Sorted by number.
     members: Vec<(ReplicaNumber, Remembered)>,
-    /// Present while there is something to ask.
-    pub(crate) asked: Option<Box<Asked>>,
     /// What proved that this replica forgot something, or that others did.
     pub(crate) evidence: Option<Box<Evidence>>,
     /// The members to write down when this replica leads, because an operator lets it take over.

@@ -99,7 +99,7 @@ pub(crate) struct Progress {
     confirmed: Round,
     silent_ticks: u32,
     pub(crate) honoured: Option<Ticks>,
-    applies: bool,
+    pub(crate) applies: bool,
     /// Did it forget earlier promises? Then it is sent entries, and counts for nothing.
     is_fenced: bool,
     /// Does nobody wait for it?

@@ -26,6 +26,8 @@ pub(crate) struct Follower {
     pub(crate) leader: Option<ReplicaNumber>,
     /// Last entry that is proven to agree with the log of this term's leader.
     pub(crate) proven: Index,
+    /// The newest round that it has heard of.
+    pub(crate) round: Round,
     pub(crate) asked: AskedReads,
 }
 
@@ -44,7 +46,12 @@ pub(crate) struct Leader {
     pub(crate) term_start: Index,
     /// The newest round.
     pub(crate) round: Round,
+    /// Ticks since it began.
     pub(crate) heartbeat_ticks: u32,
+    /// Did it begin without heartbeats?
+    pub(crate) is_round_of_append: bool,
+    /// For how many more ticks appends may take the place of heartbeats.
+    pub(crate) append_rounds_ticks: u32,
     pub(crate) reads: LeaderReads,
     pub(crate) transfer: Option<Transfer>,
     /// Was a member told to campaign in this term? It may do so at any later time, and stickiness does not bind then.
@@ -70,6 +77,7 @@ impl Follower {
         Self {
             leader: None,
             proven: commit_index,
+            round: Round(0),
             asked: AskedReads::default(),
         }
     }
@@ -110,6 +118,12 @@ impl Campaign {
 }
 
 impl Leader {
+    /// Whatever is sent from now on belongs to the next round.
+    pub(crate) fn start_round(&mut self) {
+        self.round = Round(self.round.0 + 1);
+        self.heartbeat_ticks = 0;
+    }
+
     pub(crate) fn progress(&self, number: ReplicaNumber) -> Option<&Progress> {
         self.members
             .iter()

@@ -16,9 +16,9 @@ use crate::shard::health::News;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
-use crate::storage::record::RecordView;
+use crate::storage::record::{RecordKind, RecordView};
 use crate::storage::{Disk, Log, Room};
-use margay_raft::MemberProgress;
+use margay_raft::{EntryKind, MemberProgress};
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
 use margay_wire::peer::room;
 
@@ -142,13 +142,16 @@ impl<S: Seams> ShardContext<S> {
         let has_space = records.is_empty()
             || (log.room() < Room::Hard && log.make_room(bytes))
             || (group == GroupId::SYSTEM && log.make_room_for_upkeep(bytes));
-        has_space && self.knows_format_of(records)
+        let is_plain =
+            |it: &RecordView<'_>| matches!(it.kind(), RecordKind::Entry(EntryKind::CommandPlain));
+        has_space && (records.iter().all(is_plain) || self.knows_format_of(records))
     }
 }
 
 impl Leader<'_> {
     /// Is there space for a command in this log and in the logs of a quorum? Full members do not matter while the
     /// others are a quorum.
+    #[inline(always)]
     pub(crate) fn has_space_for_commands<S: Seams>(&self, context: &ShardContext<S>) -> bool {
         if !takes_commands(&context.log) {
             return false;

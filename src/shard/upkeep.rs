@@ -46,7 +46,7 @@ macro_rules! tasks {
     ($($task:ty),+ $(,)?) => {
         impl Group {
             /// Must the group be visited?
-            pub(crate) fn has_due_task<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+            fn has_due_task<S: Seams>(&self, context: &ShardContext<S>) -> bool {
                 ($(<$task>::is_due(self, context))||+) && !self.is_set_aside()
             }
 
@@ -74,6 +74,23 @@ tasks![
     Reconfiguration,
     OwnChain
 ];
+
+/// What a group knows of the next visit.
+#[derive(Debug, Default)]
+pub(crate) struct NextVisit {
+    is_arranged: bool,
+}
+
+impl Group {
+    /// Lists the group if a task is due. One that is listed is not asked again, because its tasks lie all over its
+    /// memory.
+    pub(crate) fn arrange_visit<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if !self.next_visit.is_arranged && self.has_due_task(context) {
+            self.next_visit.is_arranged = true;
+            context.upkeep.add(self.id());
+        }
+    }
+}
 
 impl<S: Seams> Shard<S> {
     /// Does the periodic work of the shard and of its groups, if it is time. Each subject decides what of it is due.
@@ -116,6 +133,7 @@ impl<S: Seams> Shard<S> {
         ids.extend(holders);
         for id in &ids {
             if let Some(group) = self.groups.get_mut(id) {
+                group.next_visit = NextVisit::default();
                 group.advance_ticks(&mut self.context);
                 group.run_tasks(&mut self.context);
                 group.arrange_upkeep(&mut self.context);

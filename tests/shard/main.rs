@@ -9,6 +9,7 @@
 )]
 
 mod access;
+mod appends;
 mod askers;
 mod backups;
 mod births;

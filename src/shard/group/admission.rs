@@ -40,6 +40,7 @@ const SMALL_CACHE_SHARE: u64 = 64;
 
 impl Leader<'_> {
     /// Is there room for one more command from a client?
+    #[inline(always)]
     pub(crate) fn admit<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -109,6 +110,7 @@ impl Leader<'_> {
 
     /// Does the command's output fit into the caches of its session and of the group, whatever the commands under way
     /// produce? If it did not fit when applied, the command would have been written, sent and applied for nothing.
+    #[inline(always)]
     pub(super) fn admit_output(
         &mut self,
         session: SessionId,

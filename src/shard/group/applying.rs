@@ -252,13 +252,17 @@ impl Group {
                     self.send_events(context, *session);
                 }
                 self.machine.are_sessions_dirty |= answers.has_changed_timers();
-                self.after_apply(context, entry.position(), (view.kind, view.payload));
+                if view.kind != EntryKind::CommandPlain {
+                    self.after_apply(context, entry.position(), (view.kind, view.payload));
+                }
             }
             Err(stopped) => self.on_stopped(context, stopped),
         }
     }
 
     /// Does what an entry requires of the replica, besides its machine.
+    #[cold]
+    #[inline(never)]
     fn after_apply<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -452,6 +456,8 @@ impl Leader<'_> {
 
     /// A command was not applied when its turn came. The later ones of its session that were counted are not applied
     /// either, and some may be in no log.
+    #[cold]
+    #[inline(never)]
     fn forget_numbers<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,

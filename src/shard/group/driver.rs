@@ -17,6 +17,10 @@ use margay_raft::{
 use margay_types::{Index, NodeId, ProcessLife, ReplicaNumber, Rules, Ticks};
 use smallvec::SmallVec;
 
+/// When this many bytes wait for the next write, appends leave without it: sending them takes a while, too.
+/// Test: `large_commands_wait_for_no_write`.
+const DEFERRED_BYTES_MAX: usize = 64 << 10;
+
 /// Entries that the log lent for a request to one member. The next member gets the same ones if it needs the same
 /// range.
 struct LentEntries {
@@ -234,12 +238,17 @@ impl Group {
         self.step(context, |core, effects| core.on_written(write, effects));
     }
 
-    /// Sends what the events of this turn made possible. Called at the end of the turn.
+    /// Sends what the events of this turn made possible. Called at the end of the turn. Entries that wait for the same
+    /// write share one append, because a follower's write would not begin sooner than the one here.
     pub(crate) fn flush<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
-        let mut effects = std::mem::take(&mut context.effects);
-        self.replica.flush(&mut effects);
-        self.execute(context, effects, &[]);
+        let is_small = |bytes| bytes < DEFERRED_BYTES_MAX;
+        if !(context.log.waiting_bytes().is_some_and(is_small) && self.replica.may_defer_flush()) {
+            self.prepare_lease(context);
+            let mut effects = std::mem::take(&mut context.effects);
+            self.replica.flush(&mut effects);
+            self.execute(context, effects, &[]);
+        }
         self.set_alarm(context);
     }
 
@@ -301,6 +310,8 @@ impl Group {
         context.effects = effects;
     }
 
+    // Inlined, all arms would be prepared before the loop, which mostly has one effect.
+    #[inline(never)]
     fn execute_one<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -360,6 +371,7 @@ impl Group {
         }
     }
 
+    #[inline(never)]
     fn store_received<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -367,12 +379,11 @@ impl Group {
         (first, last): (Index, Index),
         received: &[RecordView<'_>],
     ) {
-        for record in received {
-            if record.index() < first || record.index() > last {
-                continue;
-            }
-            let written = context.log.append_received(record, write);
-            context.note(written);
+        let (_, new) = received.split_at(received.partition_point(|it| it.index() < first));
+        let (new, _) = new.split_at(new.partition_point(|it| it.index() <= last));
+        let written = context.log.append_all_received(new, write);
+        context.note(written);
+        for record in new {
             self.tail.last = record.index();
             self.machine.triggers.on_appended(record.bytes().len());
             if let Some(log_time) = record.log_time() {
@@ -387,6 +398,7 @@ impl Group {
     }
 
     /// Sends entries from the batches in memory. A follower that is far behind gets a catch-up instead.
+    #[inline(never)]
     fn send_append<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -436,6 +448,7 @@ impl Group {
 
 impl Leader<'_> {
     /// Appends an entry of this leader to the log.
+    #[inline(always)]
     pub(crate) fn store<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -78,7 +78,7 @@ impl Group {
         (now_ns < end_ns).then(|| self.replica.commit_index())
     }
 
-    /// A heartbeat may be about to leave. It renews the lease, if anybody has asked for one.
+    /// A round may be about to begin. It renews the lease, if anybody has asked for one.
     pub(super) fn prepare_lease<S: Seams>(&mut self, context: &ShardContext<S>) {
         let leader = self.leader.as_ref().filter(|_| context.timing.has_leases());
         if leader.is_some_and(|it| !it.round_starts.starts.is_empty()) {

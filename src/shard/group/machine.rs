@@ -31,12 +31,12 @@ pub(crate) struct MachineInstance {
     pub(crate) triggers: Triggers,
     /// Why the machine stopped, if it did.
     pub(crate) stopped: Option<Box<Stopped>>,
+    /// Committed entries read from disk, and the offset of the first one that is not applied.
+    pub(super) loaded: Option<(Vec<u8>, usize)>,
     pub(crate) host: Host,
     /// The members according to the applied entries, with the index of that configuration. A checkpoint taken now
     /// contains them.
     pub(crate) applied_configuration: (Index, Configuration),
-    /// Committed entries read from disk, and the offset of the first one that is not applied.
-    pub(super) loaded: Option<(Vec<u8>, usize)>,
     pub(crate) chain: OwnChain,
     /// Entries that took too long to apply.
     pub(crate) slow: SlowEntries,

@@ -43,7 +43,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::membership::{Identity, PeerStamps};
 use crate::shard::quiescence::Quiescence;
 use crate::shard::repair::Skips;
-use crate::shard::upkeep;
+use crate::shard::upkeep::{self, NextVisit};
 use agenda::OnAgenda;
 use applying::Loading;
 use leader::LeaderState;
@@ -66,19 +66,22 @@ pub(crate) struct Group {
     id: GroupId,
     on_agenda: OnAgenda,
     loading: Loading,
+    pub(crate) next_visit: NextVisit,
     /// The last tick that the core has counted.
     counted_tick: u64,
     /// The tick at which the shard next advances the core's time.
     alarm_tick: u64,
+    pub(crate) quiescence: Quiescence,
     /// The nodes of the members, from the configuration in force.
     members: Members,
     pub(crate) stamps: PeerStamps,
     pub(crate) replica: Replica,
-    reads: Reads,
-    pub(crate) checkpoints: Checkpoints,
+    listeners: Listeners,
     tail: LogTail,
+    reads: Reads,
     /// When the session upkeep is due, in observed time.
     upkeep_ns: u64,
+    pub(crate) checkpoints: Checkpoints,
     pub(crate) machine: MachineInstance,
     /// Only while this replica leads.
     leader: Option<LeaderState>,
@@ -88,8 +91,6 @@ pub(crate) struct Group {
     peer_lives: BTreeMap<NodeId, ProcessLife>,
     pub(crate) identity: Identity,
     pub(crate) overruns: Overruns,
-    pub(crate) quiescence: Quiescence,
-    listeners: Listeners,
     pub(crate) skips: Skips,
     pub(crate) kept: KeptEntries,
     pub(crate) journal: GroupJournal,
@@ -116,6 +117,7 @@ impl Group {
             id: identity.group(),
             on_agenda: OnAgenda::default(),
             loading: Loading::No,
+            next_visit: NextVisit::default(),
             counted_tick: 0,
             alarm_tick: u64::MAX,
             members: Members::of(replica.configuration()),
@@ -159,6 +161,7 @@ impl Group {
         context.attachments.on_replica_ended(group);
         context.agenda.forget(group);
         context.upkeep.forget(group, self.upkeep_ns);
+        self.next_visit = NextVisit::default();
         context.loads.forget(group);
         context.deferred.forget(group);
     }

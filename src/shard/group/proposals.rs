@@ -91,6 +91,7 @@ impl Leader<'_> {
         Ok(())
     }
 
+    #[inline(always)]
     fn place_of(&mut self, session: SessionId, sequence: SequenceNumber) -> Result<Place, Refusal> {
         let has_applied_own_term = self.has_applied_own_term();
         let applied = self.machine.host.applied_index();
@@ -230,6 +231,7 @@ impl Leader<'_> {
     }
 }
 
+#[inline(always)]
 fn header_of(payload: &[u8]) -> Result<CommandView<'_>, Refusal> {
     if payload.len() > COMMAND_BYTES_MAX {
         let bytes_max = u32::try_from(COMMAND_BYTES_MAX).expect("a limit below 4 GiB");

@@ -59,7 +59,8 @@ impl Group {
         if self.replica.standing() != Standing::Whole || self.replica.leader().is_none() {
             return Err(self.routing().not_leader());
         }
-        let is_behind = self.is_far_behind(self.reads.leader_commit)
+        let is_behind = self
+            .is_far_behind(self.reads.leader_commit.max(self.replica.commit_index()))
             || self.is_being_refilled()
             || self.is_rebuilding();
         if is_behind && !self.is_leading() {

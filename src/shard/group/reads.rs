@@ -67,14 +67,17 @@ impl Question {
 }
 
 /// The waiting queries of one group.
+///
+/// Each apply looks at the first field, which lies beside the tail of the group.
 #[derive(Debug, Default)]
+#[repr(C)]
 pub(crate) struct Reads {
+    /// Queries that wait until their index is applied, ordered by that index.
+    pub(super) confirmed: BTreeMap<(Index, ReadId), Question>,
     /// Queries that wait until a round of heartbeats confirms their index.
     pub(super) unconfirmed: BTreeMap<ReadId, Question>,
     /// Requests for the map that wait for a leader.
     pub(super) leaderless: Vec<Question>,
-    /// Queries that wait until their index is applied, ordered by that index.
-    pub(super) confirmed: BTreeMap<(Index, ReadId), Question>,
     /// Payload bytes of all waiting queries.
     pub(super) bytes: usize,
     last: u64,

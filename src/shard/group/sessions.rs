@@ -207,9 +207,7 @@ impl Group {
                 self.upkeep_ns = at;
             }
         }
-        if self.has_due_task(context) {
-            context.upkeep.add(self.id());
-        }
+        self.arrange_visit(context);
     }
 
     /// May this leader write entries about its sessions now? Not while an earlier one is unapplied, because its outcome

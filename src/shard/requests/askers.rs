@@ -47,6 +47,7 @@ pub(crate) enum Asked<'a> {
 
 impl<'a> Asked<'a> {
     /// Decodes a frame that its sender may send.
+    #[inline(always)]
     pub(crate) fn decode(frame: &AnyFrame<'a>) -> Self {
         if frame.kind.sender() == Sender::Client {
             ClientRequest::decode(frame).map_or(Self::Malformed, Self::Client)

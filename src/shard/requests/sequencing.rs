@@ -168,6 +168,7 @@ impl Sequencing {
     }
 
     /// The most bytes that the outputs of a session's unapplied commands can take.
+    #[inline(always)]
     pub(crate) fn promised_bytes(&mut self, session: SessionId, applied: SequenceNumber) -> u64 {
         let Some(counted) = self.counted(session, || None) else {
             return 0;

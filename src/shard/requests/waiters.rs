@@ -66,6 +66,7 @@ impl Waiters {
     }
 
     /// Adds the request whose entry was just appended at `index`.
+    #[inline(always)]
     pub(crate) fn push(
         &mut self,
         index: Index,

@@ -55,16 +55,19 @@ pub(crate) struct Wait {
 }
 
 /// The listeners of one replica. There is at most one for each open session.
+///
+/// Each apply looks at the last field, which lies beside the tail of the group.
 #[derive(Debug, Default)]
+#[repr(C)]
 pub(crate) struct Listeners {
     pub(super) sessions: BTreeMap<SessionId, Listener>,
-    /// The number of sessions for each way but the usual one, at the leader.
-    readers: BTreeMap<Way, usize>,
     /// Sessions whose connections had no room for their next event.
     pub(super) behind: BTreeSet<SessionId>,
     /// By the receiver and the event that they wait for, and a count; each with the time at which it gives that up.
     waits: BTreeMap<(SessionId, u64, u64), (Wait, LogTime)>,
     wait_count: u64,
+    /// The number of sessions for each way but the usual one, at the leader.
+    readers: BTreeMap<Way, usize>,
 }
 
 impl Listeners {

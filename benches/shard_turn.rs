@@ -20,7 +20,7 @@ fn shard_turn(criterion: &mut Criterion) {
         let mut cluster = None;
         benches.bench_function(BenchmarkId::from_parameter(groups), |bencher| {
             let cluster = cluster.get_or_insert_with(|| Cluster::new(groups, clients));
-            bencher.iter(|| cluster.round());
+            bencher.iter(|| cluster.round(1));
         });
     }
     benches.finish();

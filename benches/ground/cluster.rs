@@ -1,8 +1,8 @@
-//! Three nodes with one shard each, all in one thread. The disks and the network cost nothing, and each client has one
-//! command under way. So what remains is the work of the shards.
+//! Three nodes with one shard each, all in one thread. The disks and the network cost nothing. So what remains is the
+//! work of the shards.
 //!
 //! ```text
-//!   round   a command of every client ─> nodes 1, 2, 3, 1, ... one turn each ─> until every client has its answer
+//!   round   commands of every client ─> nodes 1, 2, 3, 1, ... one turn each ─> until every client has its answers
 //! ```
 
 use super::NullDisk;
@@ -156,24 +156,28 @@ impl Cluster {
         cluster
     }
 
-    /// Every client sends a command and receives its answer. This is never inlined, so that a profiler can attribute
-    /// the time to it.
+    /// Every client sends `in_flight` commands and receives their answers. This is never inlined, so that a profiler
+    /// can attribute the time to it.
     #[inline(never)]
-    pub(crate) fn round(&mut self) {
+    pub(crate) fn round(&mut self, in_flight: u64) {
         let mut payload = [7; COMMAND_BYTES + 24];
-        for (request, session) in (0..).zip(&mut self.sessions) {
-            session.sent += 1;
-            let number = SequenceNumber::new(session.sent);
-            let operation = <Append<'_> as margay_machine::Command<Bench>>::OPERATION;
-            let header = CommandHeader::new(session.session, number, number, operation);
-            payload[..24].copy_from_slice(header.bytes());
-            let command = Command {
-                attachment: session.attachment,
-                payload: &payload,
-            };
-            command.write(&mut self.nodes[session.place].from_clients, request);
+        let mut wanted = 0;
+        for session in &mut self.sessions {
+            let first = SequenceNumber::new(session.sent + 1);
+            for _ in 0..in_flight {
+                session.sent += 1;
+                let number = SequenceNumber::new(session.sent);
+                let operation = <Append<'_> as margay_machine::Command<Bench>>::OPERATION;
+                let header = CommandHeader::new(session.session, number, first, operation);
+                payload[..24].copy_from_slice(header.bytes());
+                let command = Command {
+                    attachment: session.attachment,
+                    payload: &payload,
+                };
+                command.write(&mut self.nodes[session.place].from_clients, wanted);
+                wanted += 1;
+            }
         }
-        let wanted = self.sessions.len() as u64;
         self.answered = 0;
         while self.answered < wanted {
             self.turn(|_, answer| assert!(matches!(answer, Answer::Done(_)), "{answer:?}"));

@@ -10,11 +10,14 @@ use crate::users::workload::OwnSession;
 use crate::world::world::World;
 use margay_client::ReadAt;
 use margay_raft::Configuration;
-use margay_types::{GroupId, ReplicaNumber, Rules};
+use margay_types::{GroupId, Index, ReplicaNumber, Rules};
+use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
 /// How long a healed world may take to complete all work.
 const HEALED_NS: u64 = 60_000 * MS;
+/// How long a world without other work is watched for a moment in which all replicas are level.
+const LEVEL_NS: u64 = 2_000 * MS;
 
 impl World {
     /// Heals the world, and checks the end of the run. All work must be completed, every group must take one more
@@ -37,13 +40,23 @@ impl World {
         self.prove_every_group()
     }
 
-    /// Runs until no work is under way, for at most `HEALED_NS`.
+    /// Runs until no work is under way, for at most `HEALED_NS`. Open sessions cause entries for ever, and followers
+    /// learn of each commit late, so all groups may never be level at once. Then each replica must apply what was
+    /// committed `LEVEL_NS` after all other work had ended.
     fn finish(&mut self) -> Result<(), String> {
         let end_ns = self.now_ns + HEALED_NS;
+        let (mut done_ns, mut due) = (None, BTreeMap::new());
         loop {
-            let left = self.unfinished();
+            let left = self.unfinished(|group| due.get(&group).copied());
             if left.is_empty() {
                 return Ok(());
+            }
+            if done_ns.is_none() && self.unfinished(|_| Some(Index::ZERO)).is_empty() {
+                done_ns = Some(self.now_ns);
+            }
+            if due.is_empty() && done_ns.is_some_and(|it| self.now_ns >= it + LEVEL_NS) {
+                let groups = self.agreement.groups.iter();
+                due.extend(groups.map(|(group, agreed)| (*group, agreed.commit_index())));
             }
             if self.now_ns + HEALED_NS / 2 >= end_ns {
                 self.give_up_replacing();
@@ -93,9 +106,9 @@ impl World {
         }
     }
 
-    /// The work that is still under way in a healed world, in words.
-    #[must_use]
-    pub fn unfinished(&self) -> Vec<String> {
+    /// The work that is still under way in a healed world, in words. Replicas must have applied what is `due`; without
+    /// that, all that is committed.
+    fn unfinished(&self, due: impl Fn(GroupId) -> Option<Index>) -> Vec<String> {
         let is_given_up = |group| self.is_given_up(group);
         let clients = self.clients.iter();
         let mut left: Vec<String> = clients.flat_map(|it| it.unfinished(is_given_up)).collect();
@@ -132,7 +145,8 @@ impl World {
                     left.push(format!("node {place} rebuilds group {group}: {next:?}"));
                 }
                 let applied = view.map(|view| view.host.applied_index());
-                if applied != Some(agreed.commit_index()) {
+                let enough = due(*group).unwrap_or(agreed.commit_index())..=agreed.commit_index();
+                if !applied.is_some_and(|it| enough.contains(&it)) {
                     left.push(format!(
                         "node {place} has applied {applied:?} of {} of group {group}",
                         agreed.commit_index()

@@ -11,6 +11,12 @@ use margay_types::GroupId;
 #[test]
 fn a_majority_that_forgot_is_named_and_the_history_with_the_answers_can_be_kept() {
     let mut cluster = Cluster::with_groups(1);
+    let remembers = cluster.nodes[1].number().to_string();
+    // As leader, the third node would remember what the first promises after the copy, and notice that it forgot.
+    eventually("the second node leads", || {
+        let moved = cluster.operator(&["group", "transfer", "0", "--to", &remembers]);
+        moved.status.success().then_some(()).ok_or(moved)
+    });
     cluster.nodes[0].stop();
     copy_data(&cluster.nodes[0]);
     cluster.nodes[0].start();
@@ -18,7 +24,6 @@ fn a_majority_that_forgot_is_named_and_the_history_with_the_answers_can_be_kept(
     cluster.nodes[2].stop();
     cluster.succeeds(&["keyspace", "create", "paid", "--machine", "map"]);
     cluster.succeeds(&["kv", "put", "paid", "invoice", "42"]);
-    let remembers = cluster.nodes[1].number().to_string();
     // A node writes down what is committed up to a second late.
     for group in [GroupId::SYSTEM, GroupId::new(2)] {
         let leader = &cluster.nodes[cluster.leader(group)];

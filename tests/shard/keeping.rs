@@ -382,6 +382,23 @@ fn an_entry_that_is_damaged_everywhere_is_named() {
     assert_eq!(reasons(&mut shelves, running), [""; 0]);
 }
 
+#[test]
+fn a_damaged_entry_that_the_others_have_released_is_mended_by_their_state() {
+    let mut shelves = Shelves::new(3, 1);
+    let entry = shelves.put(0, 1_000);
+    shelves.churn(6);
+    let damaged = (shelves.leader() + 1) % 3;
+    shelves.damage(damaged, entry);
+    shelves.world.crash(damaged);
+    shelves.remove(0, 1);
+    shelves.churn(2);
+    shelves.world.start(damaged);
+    shelves.world.steps(2_000);
+    shelves.demand_whole();
+    assert_eq!(view(&mut shelves.world, damaged).refills, 1);
+    assert_eq!(reasons(&mut shelves, damaged), [""; 0]);
+}
+
 /// Every segment stays half alive, so only copying frees any.
 #[test]
 fn a_full_disk_is_emptied_by_releasing() {

@@ -88,3 +88,15 @@ fn a_cluster_grows_and_is_counted() {
 fn clients_have_certificates() {
     demand_kept(&[Trial::Principals], 2_000, 1..=10);
 }
+
+/// The opening comes again just before the entry that would expire its session.
+#[test]
+fn a_repeated_opening_keeps_its_session() {
+    demand_kept(&[], 20_000, [3_701_193]);
+}
+
+/// The replica stops, because the others have released the entry, and then gets their state.
+#[test]
+fn a_kept_entry_with_a_flipped_bit_is_released_elsewhere() {
+    demand_kept(&[], 20_000, [3_700_830]);
+}

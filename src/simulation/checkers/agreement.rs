@@ -17,7 +17,7 @@ use margay::storage::record;
 use margay_machine::{Host, StopReason, Stopped};
 use margay_raft::{Configuration, EntryKind, Member};
 use margay_types::{GroupId, Index, LogTime, NodeId, ReplicaNumber, Rules, SessionId, Term};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most requests that may wait for one group.
 const WAITERS_MAX: usize = 2 * 16_384;
@@ -140,6 +140,7 @@ pub struct Agreement {
     /// Ends of sessions that were seen for the first time since this list was last taken.
     pub ends: Vec<End>,
     seen: BTreeMap<(Place, GroupId), Seen>,
+    flipped: BTreeSet<Place>,
 }
 
 impl Seen {
@@ -155,6 +156,11 @@ impl Agreement {
     /// The process of a node ended. Its next life is checked from the start.
     pub fn on_crash(&mut self, place: Place) {
         self.seen.retain(|(node, _), _| *node != place);
+    }
+
+    /// A bit has flipped on the disk of this node.
+    pub(crate) fn on_flip(&mut self, place: Place) {
+        self.flipped.insert(place);
     }
 
     /// Whether some machine may stop. Entries that it has not applied stay in the log.
@@ -199,7 +205,14 @@ impl Agreement {
         let is_unborn = |it: &&Stopped| {
             it.reason == StopReason::Refused && view.host.applied_index() == Index::ZERO
         };
-        let is_excused = |it: &&Stopped| may_stop || is_unheard(it) || is_unborn(it);
+        // The others may have released a kept entry that is damaged here. Their state must come before the run ends.
+        let is_damaged = |it: &&Stopped| {
+            it.reason == StopReason::Unreadable
+                && view.host.next_to_reinstate().is_some()
+                && self.flipped.contains(&place)
+        };
+        let is_excused =
+            |it: &&Stopped| may_stop || is_unheard(it) || is_unborn(it) || is_damaged(it);
         let stopped = view.stopped.filter(|it| !is_excused(it));
         if let Some(stopped) = stopped.filter(|it| !may_stop_with(it)) {
             return Err(format!(

@@ -85,6 +85,9 @@ impl Histories {
             for view in shard.replicas() {
                 let agreement = self.agreements.entry((view.stamp, view.history));
                 let agreement = agreement.or_default();
+                if node.is_flipped {
+                    agreement.on_flip(place);
+                }
                 agreement.look_at_replica(place, shard, &view)?;
                 agreement.ends.clear();
                 has_ended |= self.note(place, &view);

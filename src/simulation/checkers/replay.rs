@@ -264,11 +264,13 @@ impl Model {
         client.copy_from_slice(&payload[..16]);
         let attempt = number(payload, 16);
         let timeout_ms = number(payload, 24) & u64::from(u32::MAX);
-        if self
-            .attempts
-            .get(&client)
-            .is_some_and(|known| *known >= attempt)
-        {
+        if let Some(known) = self.attempts.get(&client).filter(|it| **it >= attempt) {
+            // A client that repeats its opening is alive.
+            let is_heard = *known == attempt && self.rules > Rules::FIRST;
+            let own = self.sessions.values_mut().find(|it| it.client == client);
+            if let Some(session) = own.filter(|_| is_heard) {
+                session.heard = session.heard.max(now);
+            }
             return;
         }
         self.attempts.insert(client, attempt);

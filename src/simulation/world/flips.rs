@@ -70,6 +70,7 @@ impl World {
         let (byte, bit) = (self.random.below(LINE_BYTES as u64), self.random.below(8));
         let at = flip.offset as u64 + byte;
         let bit = u32::try_from(bit).unwrap_or(0);
+        self.agreement.on_flip(flip.place);
         let node = &mut self.nodes[flip.place];
         node.is_flipped = true;
         let flipped = node.disk.flip_bit(&flip.path, at, bit);

@@ -1,6 +1,7 @@
 //! The only place that reads the machine's clock.
 
-use crate::shard::Clock;
+use crate::shard::{Clock, ThreadTime};
+use nix::sys::resource::{UsageWho, getrusage};
 use rustix::time::{ClockId, clock_gettime};
 use std::fs;
 use std::time::Duration;
@@ -11,10 +12,7 @@ pub struct BootClock;
 
 impl Clock for BootClock {
     fn now_ns(&self) -> u64 {
-        let time = clock_gettime(ClockId::Boottime);
-        let seconds = u64::try_from(time.tv_sec).expect("the machine started in the past");
-        let nanoseconds = u64::try_from(time.tv_nsec).expect("a part of a second");
-        seconds * NS_PER_SECOND + nanoseconds
+        read_ns(ClockId::Boottime)
     }
 
     /// A kernel that does not count it says nothing: then it is zero for ever.
@@ -25,10 +23,27 @@ impl Clock for BootClock {
         waited.unwrap_or(0)
     }
 
+    /// A guest's kernel leaves out of a thread's time what its hypervisor says that it has stolen.
+    fn thread_time(&self) -> Option<ThreadTime> {
+        let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
+        let sleep_count = u64::try_from(usage.voluntary_context_switches()).ok()?;
+        // The times in `usage` are only those of the last tick.
+        let ran_ns = read_ns(ClockId::ThreadCPUTime);
+        Some(ThreadTime::new(ran_ns, sleep_count))
+    }
+
     fn date_ms(&self) -> Option<u64> {
         let time = clock_gettime(ClockId::Realtime);
         Some(u64::try_from(time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).unwrap_or(0))
     }
+}
+
+#[inline]
+fn read_ns(clock: ClockId) -> u64 {
+    let time = clock_gettime(clock);
+    let seconds = u64::try_from(time.tv_sec).expect("the clock started in the past");
+    let nanoseconds = u64::try_from(time.tv_nsec).expect("a part of a second");
+    seconds * NS_PER_SECOND + nanoseconds
 }
 
 /// Nanoseconds in a second.
@@ -47,6 +62,14 @@ mod tests {
     fn time_never_goes_back() {
         let first = BootClock.now_ns();
         assert!(BootClock.now_ns() >= first);
+    }
+
+    #[test]
+    fn sleep_does_not_count_as_lost_time() {
+        let before = BootClock.thread_time().unwrap();
+        std::thread::sleep(Duration::from_millis(200));
+        let after = BootClock.thread_time().unwrap();
+        assert_eq!(after.lost_ns(before, 200_000_000), None);
     }
 
     /// It has the processor at once when it wants one again.

@@ -85,7 +85,7 @@ pub use health::News;
 pub(crate) use health::{Counts, Inventory, KeyspaceInventory, Latencies, Pulse};
 pub use inspection::ReplicaView;
 pub use links::address::{ConnectionId, PeerAddress, PeerId};
-pub use links::clock::Clock;
+pub use links::clock::{Clock, ThreadTime};
 pub use links::message::SiblingMessage;
 #[cfg(test)]
 pub(crate) use links::message::Word;

@@ -1,7 +1,7 @@
 //! A busy group takes only its share of a turn, so other groups are served and heartbeats are sent in time.
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
-use crate::machine::{WAIT_NS, slow_down};
+use crate::machine::{RUNNING, WAIT_NS, slow_down};
 use crate::world::{Turn, World};
 use margay::codes::Code;
 use margay::limits::{APPLY_BYTES_PER_TURN, GROUPS_AT_ONCE};
@@ -219,6 +219,31 @@ fn a_machine_is_not_blamed_for_a_busy_host() {
     };
     let mut operator = Client::operate(&mut world, 0, 9);
     assert_eq!(operator.admin(&mut world, &asked).health, []);
+}
+
+/// Each command takes 20 ms. A hypervisor steals time without a wait that the kernel counts, and without sleep.
+#[test]
+fn a_machine_is_blamed_for_running_and_sleeping_but_not_for_stolen_time() {
+    let is_blamed = [(100, 0), (1, 1), (1, 0)].map(|running| {
+        let mut world = formed(1, 1);
+        let mut client = Client::connect(&mut world, 0, 1);
+        let session = client.open(&mut world);
+        RUNNING.set(running);
+        slow_down(20_000_000);
+        for sequence in 1..=4 {
+            let request = client.count(&mut world, session, (sequence, sequence), 0);
+            assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        }
+        slow_down(0);
+        let asked = StatusRequest {
+            from_group: GROUP,
+            groups_max: 1,
+        };
+        let status = Client::operate(&mut world, 0, 9).admin(&mut world, &asked);
+        let mut reasons = status.health.iter();
+        reasons.any(|it| it.code == Code::SlowMachine.number())
+    });
+    assert_eq!(is_blamed, [true, true, false]);
 }
 
 /// Each of 200 queries takes a millisecond. Heartbeats are due all the time.

@@ -21,6 +21,9 @@ thread_local! {
     static WAITED_NS: Cell<u64> = const { Cell::new(0) };
     /// How long a shard loses its processor when it next asks how long it has waited.
     pub(crate) static WAIT_NS: Cell<u64> = const { Cell::new(0) };
+    /// For each command: the percentage of its time that the thread runs, and how often it sleeps.
+    pub(crate) static RUNNING: Cell<(u64, u64)> = const { Cell::new((100, 0)) };
+    static THREAD: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
     /// How often `Lengthy` was answered.
     pub(crate) static LENGTHY: Cell<u64> = const { Cell::new(0) };
     /// How many bytes of outputs a group may keep. Applies to groups that are created after it is set.
@@ -57,6 +60,13 @@ pub(crate) fn wait_for_processor() -> u64 {
 
 fn take_time() {
     SPENT_NS.set(SPENT_NS.get() + COUNTING_NS.get());
+    let ((ran_ns, slept), (percent, sleeps)) = (THREAD.get(), RUNNING.get());
+    THREAD.set((ran_ns + COUNTING_NS.get() * percent / 100, slept + sleeps));
+}
+
+pub(crate) fn thread_time() -> margay::shard::ThreadTime {
+    let (ran_ns, sleep_count) = THREAD.get();
+    margay::shard::ThreadTime::new(ran_ns, sleep_count)
 }
 
 /// How much time all machines have taken. The clocks of the nodes advance by it.

@@ -11,7 +11,7 @@ use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::answers::{leaves_number_free, respond};
 use crate::shard::group::leader::Leader;
-use crate::shard::health::{BUDGET_NS, SLOW_APPLY_NS};
+use crate::shard::health::BUDGET_NS;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
@@ -185,12 +185,7 @@ impl Group {
     /// applied index; applied ones are skipped. Returns the bytes of the records that are done.
     fn apply_records<S: Seams>(&mut self, context: &mut ShardContext<S>, bytes: &[u8]) -> usize {
         let mut answers = context.answers.take().unwrap_or_default();
-        let (mut applied_bytes, mut since_ns) = (0, context.clock.now_ns());
-        // Waiting for a processor long ago must not excuse a slow entry now.
-        if since_ns - context.budget.measured_ns >= SLOW_APPLY_NS {
-            context.budget.take_waited_ns(&context.clock);
-            since_ns = context.budget.measured_ns;
-        }
+        let (mut applied_bytes, mut since_ns) = (0, context.budget.begin_timing(&context.clock));
         let mut shown_bytes = 0;
         for entry in record::lent_records(bytes) {
             if entry.index() > self.replica.commit_index()

@@ -1,7 +1,8 @@
 //! How much the machines of a shard may still apply in this turn. Heartbeats must leave in time, however slow they are.
 
 use crate::limits::SHARD_APPLY_BYTES_PER_TURN;
-use crate::shard::links::clock::Clock;
+use crate::shard::health::SLOW_APPLY_NS;
+use crate::shard::links::clock::{Clock, ThreadTime};
 
 /// The machines of a shard may apply for this long in a turn. Heartbeats are sent every 60 ms and must be on time.
 /// Test: `a_turn_ends_in_time_however_long_commands_take`.
@@ -18,6 +19,8 @@ pub(crate) struct Budget {
     waited_ns: u64,
     /// When that was measured.
     pub(super) measured_ns: u64,
+    /// The time of the thread, and when it was read. The thread sleeps between turns, so each one reads it anew.
+    thread: Option<(Option<ThreadTime>, u64)>,
 }
 
 impl Default for Budget {
@@ -27,6 +30,7 @@ impl Default for Budget {
             bytes_left: SHARD_APPLY_BYTES_PER_TURN,
             waited_ns: 0,
             measured_ns: 0,
+            thread: None,
         }
     }
 }
@@ -36,6 +40,7 @@ impl Budget {
     pub(crate) fn renew(&mut self) {
         self.bytes_left = SHARD_APPLY_BYTES_PER_TURN;
         self.ns_left = APPLY_NS_PER_TURN;
+        self.thread = None;
     }
 
     /// Counts work of a machine that has taken this long.
@@ -52,11 +57,38 @@ impl Budget {
         self.bytes_left == 0
     }
 
-    /// How long the thread has waited for a processor since the last call, in nanoseconds.
+    /// Entries are about to be timed. Returns the time from which the first one counts.
+    pub(super) fn begin_timing(&mut self, clock: &impl Clock) -> u64 {
+        let now_ns = clock.now_ns();
+        // Waiting for a processor long ago must not excuse a slow entry now.
+        if now_ns - self.measured_ns >= SLOW_APPLY_NS {
+            self.take_waited_ns(clock);
+            return self.measured_ns;
+        }
+        match self.thread {
+            Some(_) => now_ns,
+            None => self.read_thread(clock),
+        }
+    }
+
+    /// How long the thread was without a processor that it wanted, since the last call, in nanoseconds.
     pub(crate) fn take_waited_ns(&mut self, clock: &impl Clock) -> u64 {
+        // The kernel's count of waits lacks what a hypervisor has stolen.
+        let lost_ns = self.thread.and_then(|(before, read_ns)| {
+            let (before, passed_ns) = (before?, clock.now_ns() - read_ns);
+            clock.thread_time()?.lost_ns(before, passed_ns)
+        });
         let before_ns = std::mem::replace(&mut self.waited_ns, clock.waited_ns());
-        // The thread often loses its processor in that very call. The next entry must not be charged for it.
-        self.measured_ns = clock.now_ns();
-        self.waited_ns.saturating_sub(before_ns)
+        self.measured_ns = self.read_thread(clock);
+        let waited_ns = self.waited_ns.saturating_sub(before_ns);
+        waited_ns.max(lost_ns.unwrap_or(0))
+    }
+
+    /// Returns the time afterwards: the thread often loses its processor in a system call, and the next entry must not
+    /// be charged for it.
+    fn read_thread(&mut self, clock: &impl Clock) -> u64 {
+        let (thread, now_ns) = (clock.thread_time(), clock.now_ns());
+        self.thread = Some((thread, now_ns));
+        now_ns
     }
 }

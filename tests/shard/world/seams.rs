@@ -32,6 +32,10 @@ impl Clock for TestClock {
     fn waited_ns(&self) -> u64 {
         crate::machine::wait_for_processor()
     }
+
+    fn thread_time(&self) -> Option<margay::shard::ThreadTime> {
+        Some(crate::machine::thread_time())
+    }
 }
 
 #[derive(Default)]

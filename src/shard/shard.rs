@@ -269,9 +269,12 @@ impl<S: Seams> Shard<S> {
                 return;
             }
         };
-        for (id, write) in durable {
-            if let Some(group) = self.groups.get_mut(&id) {
-                group.on_written(&mut self.context, write);
+        for (at, (id, write)) in durable.iter().enumerate() {
+            if let Some((later, _)) = durable.get(at + 2) {
+                self.prefetch_for_step(*later);
+            }
+            if let Some(group) = self.groups.get_mut(id) {
+                group.on_written(&mut self.context, *write);
                 self.go_on_if_many();
             }
         }
@@ -334,10 +337,14 @@ impl<S: Seams> Shard<S> {
     /// groups that had one and want more. So no group starves, and heartbeats are never delayed for long.
     fn apply_groups(&mut self) {
         let to_apply = self.context.agenda.take_to_apply();
-        let mut served = 0;
+        let mut served: usize = 0;
         for id in &to_apply {
             if self.context.budget.is_spent() {
                 break;
+            }
+            if served.is_multiple_of(GROUPS_AT_ONCE) {
+                let end = to_apply.len().min(served + GROUPS_AT_ONCE);
+                self.prefetch_for_apply(&to_apply[served..end]);
             }
             served += 1;
             if let Some(group) = self.groups.get_mut(id) {

@@ -7,6 +7,7 @@
 //!                            ├──> checkpoint            the state as bytes, with its `supplement`
 //!                            ├──> keeping, handles      kept entries, and the rebuild from them
 //!                            ├──> revoking, owning      sessions that an operator ends, and their principals
+//!                            ├──> prefetching           its memory, before a command needs it
 //!                            ├──> thawed                the state of bytes
 //!                            ├──> outline, restoring    backups, and groups that go on from one
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
@@ -28,6 +29,7 @@ pub(crate) mod keep_alives;
 pub(crate) mod keeping;
 pub(crate) mod outline;
 pub(crate) mod owning;
+mod prefetching;
 pub(crate) mod raising;
 pub(crate) mod reading;
 pub(crate) mod registry;

@@ -203,6 +203,14 @@ impl Session {
         self.outputs.iter()
     }
 
+    /// Begins to fetch the output that the next command acknowledges.
+    #[inline]
+    pub(crate) fn prefetch_outputs(&self) {
+        if let Some(oldest) = self.outputs.front() {
+            crate::shared::prefetch_ends(oldest);
+        }
+    }
+
     /// Puts a session back as a checkpoint has it. The outputs follow by `keep`.
     pub(crate) fn starting_at(mut self, acknowledged_below: SequenceNumber) -> Self {
         assert!(

@@ -144,6 +144,19 @@ impl SessionTable {
         }
     }
 
+    /// One step of [`Host::prefetch`](crate::Host::prefetch). The next command is taken to be of the same session as
+    /// the last one.
+    #[inline]
+    pub(crate) fn prefetch(&self, step: u8) {
+        let last = || self.last_heard.map(|(_, slot)| self.at(slot));
+        match step {
+            0 => shared::prefetch_ends(&self.open),
+            1 => self.open.prefetch_youngest(),
+            2 => last().map_or((), shared::prefetch_ends),
+            _ => last().map_or((), Session::prefetch_outputs),
+        }
+    }
+
     /// Finds a session that its client can use.
     #[inline]
     pub(crate) fn find_unrevoked(&self, id: SessionId) -> Option<Slot> {

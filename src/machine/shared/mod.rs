@@ -8,5 +8,5 @@ mod together;
 mod tree;
 
 pub use map::Map;
-pub use prefetch::prefetch;
+pub use prefetch::{prefetch, prefetch_ends};
 pub(crate) use together::TOGETHER_MAX;

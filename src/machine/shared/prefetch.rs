@@ -24,7 +24,7 @@ pub fn prefetch<T: ?Sized>(value: &T) {
 
 /// Begins to fetch a small value: the lines of its first and its last byte.
 #[inline]
-pub(super) fn prefetch_ends<T: ?Sized>(value: &T) {
+pub fn prefetch_ends<T: ?Sized>(value: &T) {
     let start = core::ptr::from_ref(value).cast::<u8>();
     fetch_line(start);
     fetch_line(start.wrapping_add(size_of_val(value).saturating_sub(1)));

@@ -14,6 +14,7 @@
 //! some six thousand pointers: a tenth of a millisecond. In return a lookup costs two short
 //! searches and three cache misses, where a persistent tree costs one per level, 17 and more.
 
+use super::prefetch;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use margay_types::SessionId;
@@ -203,6 +204,14 @@ impl<V: Clone> SessionMap<V> {
 
     pub(crate) fn at(&self, slot: Slot) -> &V {
         &self.chunk(slot.chunk).values[slot.position]
+    }
+
+    /// Begins to fetch the start of the chunk that a map with few sessions has them all in.
+    #[inline]
+    pub(crate) fn prefetch_youngest(&self) {
+        if let Some(chunk) = &self.youngest {
+            prefetch(&chunk.values);
+        }
     }
 
     pub(crate) fn at_mut(&mut self, slot: Slot) -> &mut V {

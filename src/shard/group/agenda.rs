@@ -11,8 +11,7 @@
 //!
 //! Most heartbeats, acknowledgements and finished writes leave nothing to do. With a thousand groups, each visit to a
 //! group reads cold memory, so no group is visited without need: a single command of a group costs two visits at its
-//! leader and one at each follower. Prefetching the memory of the next group does not help in whole clusters; less
-//! memory per group does.
+//! leader and one at each follower. `prefetching.rs` makes the visits that remain cheaper.
 
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;

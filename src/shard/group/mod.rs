@@ -22,6 +22,7 @@ pub(crate) mod leader;
 mod lease;
 pub(crate) mod machine;
 pub(crate) mod members;
+mod prefetching;
 pub(crate) mod proposals;
 pub(crate) mod queries;
 pub(crate) mod readers;

@@ -173,6 +173,7 @@ impl<S: Seams> Shard<S> {
 
     fn on_command(&mut self, to: Requester, command: Command<'_>) -> Result<(), Refusal> {
         let attachment = self.attached(to, command.attachment)?;
+        self.prefetch_for_command(attachment.group);
         let (group, context) = self.enter(attachment.group)?;
         group.on_command(context, to, &attachment, command.payload);
         Ok(())

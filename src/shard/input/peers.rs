@@ -46,10 +46,11 @@ impl<S: Seams> Shard<S> {
                 self.on_peer_append(peer, envelope, &append, records);
             }
             PeerFrame::Messages(messages) => {
-                for message in messages {
-                    let Ok((envelope, message)) = message else {
-                        return;
-                    };
+                let mut messages = messages.map_while(Result::ok).peekable();
+                while let Some((envelope, message)) = messages.next() {
+                    if let Some((next, _)) = messages.peek() {
+                        self.prefetch_for_step(next.group);
+                    }
                     let Some(group) = self.groups.get_mut(&envelope.group) else {
                         continue;
                     };
@@ -120,11 +121,13 @@ impl<S: Seams> Shard<S> {
         append: &AppendEntries,
         records: &[u8],
     ) {
-        let Some((group, context)) = self.receiver_of(peer, &envelope) else {
-            return;
-        };
+        // The group's memory arrives while the records are checked.
+        self.prefetch_for_append(envelope.group);
         let Some(records) = checked_records(records, append.last.since(append.previous.index))
         else {
+            return;
+        };
+        let Some((group, context)) = self.receiver_of(peer, &envelope) else {
             return;
         };
         if records

@@ -19,6 +19,12 @@ pub enum Lent {
 }
 
 impl<D: Disk> Log<D> {
+    /// What appending and lending entries of this group read first. For prefetching.
+    #[inline]
+    pub(crate) fn memory_of(&self, group: GroupId) -> Option<&impl Sized> {
+        self.groups.find(group).map(|group| &group.tail)
+    }
+
     /// Lends the group's entries from `first` to `last`, at most `bytes_max` bytes but at least one entry. They may not
     /// be durable yet.
     #[must_use]

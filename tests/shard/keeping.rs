@@ -84,6 +84,20 @@ fn scattered_entries_are_copied_together_and_then_left_alone() {
     shelves.demand_whole();
 }
 
+/// Other shards keep the budget booked for longer than the test takes. The log has at most 24 segments.
+#[test]
+fn a_copy_that_waits_for_other_shards_goes_on_when_it_becomes_urgent() {
+    let mut shelves = Shelves::new(1, 1);
+    shelves.world.node(0).disk.set_busy_shards(100_000);
+    for key in 0..40 {
+        scatter(&mut shelves, key..key + 1);
+        shelves.world.steps(50);
+    }
+    assert_eq!(shelves.world.shard(0).room(), Room::Free);
+    shelves.restart();
+    shelves.demand_whole();
+}
+
 #[test]
 fn a_source_stays_until_its_copies_are_covered() {
     let mut shelves = Shelves::new(1, 1);

@@ -499,3 +499,31 @@ fn groups_that_write_little_keep_no_log_for_a_member_that_is_away() {
     }
     assert!(most < 14, "{most} segments");
 }
+
+/// Beside these other shards a chunk has its turn every 1.6 s. The leader's log is never at rest.
+#[test]
+fn a_stream_waits_for_other_shards_unless_the_quorum_waits_for_it() {
+    let refilled = [false, true].map(|is_third_lost| {
+        let mut stage = Stage::new();
+        stage.hoard(55);
+        stage.leave_behind();
+        let (away, leader) = (stage.away, stage.leader());
+        let (world, client) = (&mut stage.world, &mut stage.client);
+        world.node(leader).disk.set_busy_shards(127);
+        for more in 1..=80 {
+            client.count(
+                world,
+                stage.session,
+                (stage.sequence + more, stage.sequence),
+                0,
+            );
+            world.steps(5);
+            if more == 1 {
+                world.cuts.clear();
+                is_third_lost.then(|| world.isolate(3 - away - leader));
+            }
+        }
+        refills(world, away)
+    });
+    assert_eq!(refilled, [0, 1]);
+}

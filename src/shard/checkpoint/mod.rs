@@ -53,6 +53,7 @@ pub(crate) use format::Stream;
 pub(crate) use incoming::StreamNumber;
 pub(crate) use pins::Pins;
 pub(crate) use replay::{Replay, StoredReplica};
+pub(crate) use sending::waits_for_stream;
 
 /// The checkpoints of one replica.
 #[derive(Default)]

@@ -14,7 +14,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
 use crate::storage::{Disk, Loaded, Room, StorageError};
 use margay_machine::StopReason;
-use margay_raft::{MemberProgress, Position, Way};
+use margay_raft::{Member, MemberProgress, Position, Replica, Way};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Rules};
@@ -249,7 +249,9 @@ impl Leader<'_> {
         let is_reached = self.routing().route_for_append(context, to).is_some();
         let group = self.id();
         // Behind the state, the log is kept and grows.
-        let is_hurried = context.log.room() > Room::Free || self.lag(context) > Lag::Usual;
+        let is_hurried = context.log.room() > Room::Free
+            || self.lag(context) > Lag::Usual
+            || waits_for_stream(&self.replica);
         let Some(stream) = self.stream_to(to).filter(|_| is_reached) else {
             return;
         };
@@ -307,6 +309,22 @@ impl Leader<'_> {
         }
         self.continue_stream(context, to);
     }
+}
+
+/// Does this replica lead, and too few voters take entries? Then nothing is committed until one has the state.
+pub(crate) fn waits_for_stream(replica: &Replica) -> bool {
+    let takes_entries = |voter: &&Member| {
+        let progress = replica.progress().find(|it| it.number == voter.number);
+        // The leader has no progress of its own.
+        progress.is_none_or(|it| {
+            it.way != Way::Stream && !it.is_fenced && it.silent < replica.election_timeout()
+        })
+    };
+    let is_short = |voters: &[Member]| {
+        !voters.is_empty() && 2 * voters.iter().filter(takes_entries).count() <= voters.len()
+    };
+    let members = replica.configuration();
+    replica.is_leader() && (is_short(&members.voters) || is_short(&members.outgoing_voters))
 }
 
 /// Does this member need the state instead of entries?

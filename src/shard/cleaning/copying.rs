@@ -9,7 +9,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::Cleaned;
 use crate::shard::shard::Shard;
 use crate::storage::record::{self, RecordView};
-use crate::storage::{Chore, Copied, EntryId, LoadedKept, SegmentName, Source};
+use crate::storage::{Chore, Copied, EntryId, LoadedKept, Room, SegmentName, Source};
 use margay_types::GroupId;
 use std::collections::BTreeMap;
 
@@ -50,12 +50,20 @@ impl<S: Seams> Shard<S> {
         self.context.log.kept_segments().collect()
     }
 
-    /// Begins with the next segment, if the log has one to clean.
+    /// Begins with the next segment, if the log has one to clean. Hurries the present one if that has become urgent.
     pub(super) fn choose_source(&mut self) {
         let (log, now_ns) = (&self.context.log, self.context.now_ns);
         let copier = &mut self.context.cleaner.copier;
+        if let Some(source) = &mut copier.source {
+            // Beside many busy shards a source takes most of a minute, and garbage may outgrow it meanwhile.
+            let best = || log.segment_to_clean(|_| true);
+            source.is_urgent = source.is_urgent
+                || log.room() > Room::Free
+                || best().is_some_and(|it| it.is_urgent);
+            return;
+        }
         let since_ns = copier.asked_ns.map_or(u64::MAX, |at_ns| now_ns - at_ns);
-        if copier.source.is_some() || since_ns < COPY_CHECKPOINT_WAIT_NS {
+        if since_ns < COPY_CHECKPOINT_WAIT_NS {
             return;
         }
         copier.asked.clear();
@@ -99,7 +107,7 @@ impl<S: Seams> Shard<S> {
         let Some(source) = copier.source.as_mut().filter(|_| !copier.is_reading) else {
             return Next::Never;
         };
-        if now_ns < copier.next_ns {
+        if now_ns < copier.next_ns && !source.is_urgent {
             return Next::Soon;
         }
         let piece_bytes = log.kept_piece_bytes();

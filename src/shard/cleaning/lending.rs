@@ -1,6 +1,7 @@
 //! Members send each other kept entries: for a state that comes in, and in the place of damaged ones.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_LENDINGS_MAX, KEPT_READS_MAX, LAG_SEGMENTS_MIN};
+use crate::shard::checkpoint::waits_for_stream;
 use crate::shard::cleaning::Next;
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
@@ -76,12 +77,13 @@ impl<S: Seams> Shard<S> {
             && let Some((to, ids)) = context.cleaner.lendings.waiting.pop_front()
         {
             let (group, log, now_ns) = (to.1.group, &context.log, context.now_ns);
-            let Some(damaged) = self.groups.get(&group).map(|it| &it.kept.lacking) else {
+            let Some(lender) = self.groups.get(&group) else {
                 continue;
             };
             // Behind a state, the log is kept and grows.
-            let is_hurried =
-                log.room() > Room::Free || log.segments_for_members(group) > LAG_SEGMENTS_MIN;
+            let is_hurried = log.room() > Room::Free
+                || log.segments_for_members(group) > LAG_SEGMENTS_MIN
+                || waits_for_stream(&lender.replica);
             context.pacer.on_durable(log.durable(), now_ns);
             let is_paced = !is_hurried && !context.pacer.is_idle(now_ns);
             if is_paced && !context.pacer.try_take(now_ns) {
@@ -89,7 +91,7 @@ impl<S: Seams> Shard<S> {
                 return Next::Soon;
             }
             let (mut found, mut bytes) = (Vec::new(), 0);
-            for id in ids.into_iter().filter(|id| !damaged.has(*id)) {
+            for id in ids.into_iter().filter(|id| !lender.kept.lacking.has(*id)) {
                 match log.kept_bytes(group, id) {
                     Some(more) if bytes > 0 && bytes + more > log.kept_piece_bytes() => break,
                     Some(more) => {

@@ -31,6 +31,7 @@ pub(crate) struct State {
     waiting: Vec<(Duration, Waker)>,
     write_count: u64,
     pub(crate) written_bytes: u64,
+    pub(crate) busy_shards: u32,
     random: Random,
 }
 
@@ -55,6 +56,7 @@ impl State {
             waiting: Vec::new(),
             write_count: 0,
             written_bytes: 0,
+            busy_shards: 0,
             random: Random::new(options.seed),
         }
     }

@@ -26,6 +26,7 @@ use crate::disk::names::FileId;
 use crate::disk::options::DiskOptions;
 use crate::disk::state::{State, Wait, bytes_in, power_is_off};
 use crate::disk::tasks::{Flag, Task, Tasks};
+use margay::storage::Chore;
 use margay::storage::block::{Block, Slice};
 use margay::storage::disk::{ColdTask, Disk, OpenMode, WriteToken};
 use margay_types::ShardId;
@@ -82,6 +83,11 @@ impl VirtualDisk {
     /// Sets the faults of this life, counted from its operation 0.
     pub fn set_plan(&self, plan: FaultPlan) {
         self.state.borrow_mut().plan = plan;
+    }
+
+    /// From now on this many other shards book each chore all the time, so every booked pause waits for theirs.
+    pub fn set_busy_shards(&self, count: u32) {
+        self.state.borrow_mut().busy_shards = count;
     }
 
     /// How many operations this life has begun.
@@ -438,6 +444,10 @@ impl Disk for VirtualDisk {
     async fn pause(&self, duration: Duration) -> io::Result<()> {
         let due = self.now() + duration;
         self.wait_until(due).await
+    }
+
+    fn book(&self, _: Chore, pause: Duration) -> Duration {
+        pause * self.state.borrow().busy_shards
     }
 
     fn spawn(&self, task: ColdTask) {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-/// Counters of one core. Each is written by its core only.
+/// Counters of one core. Each is written by its core only, except `handed`.
 #[derive(Debug, Default)]
 pub struct Facts {
     turns: AtomicU64,
@@ -10,6 +10,8 @@ pub struct Facts {
     has_recovered: AtomicBool,
     is_asked_to_stop: AtomicBool,
     connections: AtomicUsize,
+    /// Sockets in its mailbox.
+    handed: AtomicUsize,
     clients: AtomicUsize,
     tls_refusals: AtomicU64,
 }
@@ -36,7 +38,7 @@ impl Facts {
         self.is_asked_to_stop.load(Ordering::Relaxed)
     }
 
-    /// Open sockets, as of the last tick.
+    /// Open sockets, as of the last tick or later.
     #[must_use]
     pub fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
@@ -55,6 +57,16 @@ impl Facts {
 
     pub(crate) fn set_tls_refusals(&self, count: u64) {
         self.tls_refusals.store(count, Ordering::Relaxed);
+    }
+
+    /// A socket is about to be put into the mailbox. Returns how many are there before it.
+    pub(crate) fn count_handed(&self) -> usize {
+        self.handed.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// A socket has left the mailbox, or did not get in.
+    pub(crate) fn forget_handed(&self) {
+        self.handed.fetch_sub(1, Ordering::Relaxed);
     }
 
     pub(crate) fn count_turn(&self) {

@@ -121,8 +121,12 @@ pub const LETTERS_PER_TURN_MAX: usize = 1_024;
 /// How long a core takes messages in one turn.
 pub const LETTERS_TIME: Duration = Duration::from_millis(1);
 
-/// Sockets that may wait for a core that is still recovering, or has a full mailbox. Further ones are closed, and their
-/// clients connect again.
+/// Sockets that may wait for another core, which has a full mailbox or no descriptor left. They take places of the core
+/// where they wait, and must leave some to its peers. Further ones are closed, and their clients connect again.
+/// Test: `a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for`.
+pub const HANDED_SOCKETS_MAX: usize = PEERS_RESERVED / 2;
+
+/// Sockets that may wait for a core that is still recovering. Further ones are closed, and their clients connect again.
 /// Test: `so_many_sockets_wait_for_a_shard_that_recovers_and_no_more`.
 pub const EARLY_SOCKETS_MAX: usize = 256;
 

@@ -122,6 +122,37 @@ fn a_connection_for_a_core_whose_mailbox_is_full_waits_for_it() {
 }
 
 #[test]
+fn a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for() {
+    use crate::runtime::limits::{DISPLACED_MAX, HANDED_SOCKETS_MAX};
+    const CLIENTS_MAX: usize = 8;
+    let server = Server::start(
+        1,
+        ExecutorConfig {
+            clients_max: CLIENTS_MAX,
+            ..two_shards()
+        },
+    );
+    let _go_on = hang(&server, SECOND);
+    let hello = Hello {
+        to_shard: SECOND,
+        ..Hello::of_client(HelloKind::Client, CLUSTER)
+    };
+    let knock = || {
+        let mut client = Client::stranger(server.address());
+        client.socket.write_all(&hello.encode()).unwrap();
+        client
+    };
+    // Its share, and those that may wait at the first core.
+    let held = CLIENTS_MAX + PEERS_RESERVED + DISPLACED_MAX + HANDED_SOCKETS_MAX;
+    for _ in 0..held {
+        // A client that has left still takes a descriptor here.
+        let _client = knock();
+        Client::stranger(server.address()).greet(&Hello::of_client(HelloKind::Admin, CLUSTER));
+    }
+    assert_eq!(knock().end(), b"");
+}
+
+#[test]
 fn another_core_accepts_while_the_first_hangs() {
     let server = Server::start(1, two_shards());
     pass(&server, 1);

@@ -13,7 +13,7 @@ use super::core_loop::{CoreLoop, Parts, Stage};
 use super::letter::Letter;
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::driven::Core;
-use crate::runtime::limits::{LETTERS_MAX, LETTERS_PER_TURN_MAX, LETTERS_TIME};
+use crate::runtime::limits::{HANDED_SOCKETS_MAX, LETTERS_MAX, LETTERS_PER_TURN_MAX, LETTERS_TIME};
 use crate::runtime::sockets::handed::HandedSocket;
 use crate::runtime::sockets::network::Surroundings;
 use crate::shard::Clock;
@@ -44,7 +44,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         });
     }
 
-    /// Moves sockets to the cores that their hellos name. If a mailbox is full, a limited number of them waits.
+    /// Moves sockets to the cores that their hellos name. If a core has no room, a limited number of them waits.
     pub(crate) fn hand_sockets_over(&mut self, now_ns: u64) {
         let Parts {
             network, shards, ..
@@ -53,8 +53,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             return;
         }
         for (to, handed) in std::mem::take(&mut network.handed) {
-            if let Err(Letter::Socket(handed)) = shards.send(to, Letter::Socket(handed)) {
-                if network.may_wait(network.handed.len()) {
+            if let Err(Letter::Socket(handed)) = shards.hand(to, handed, network.sockets_max()) {
+                if network.handed.len() < HANDED_SOCKETS_MAX {
                     network.handed.push_back((to, handed));
                 } else {
                     network.on_not_handed(&handed, now_ns);
@@ -104,10 +104,18 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     fn on_handed(&mut self, handed: HandedSocket, now_ns: u64) {
-        let Parts { ring, network, .. } = &mut self.parts;
+        let Parts {
+            ring,
+            network,
+            facts,
+            ..
+        } = &mut self.parts;
+        facts.forget_handed();
         match (&self.stage, &mut self.core) {
             (Stage::Running, Some(core)) => {
                 network.on_handed(ring, handed, &mut Surroundings { core, now_ns });
+                // The next tick may never come, and other cores go by this count.
+                facts.set_connections(network.connection_count(), network.client_count());
             }
             (Stage::Starting, _) if network.may_wait(self.early_sockets.len()) => {
                 self.early_sockets.push(handed);

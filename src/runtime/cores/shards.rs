@@ -3,6 +3,7 @@
 use super::letter::{Letter, Visit};
 use crate::runtime::facts::Facts;
 use crate::runtime::mailbox::MailboxSender;
+use crate::runtime::sockets::handed::HandedSocket;
 use margay_types::ShardId;
 use std::sync::Arc;
 
@@ -37,6 +38,28 @@ impl<C> Shards<C> {
             Some(sender) => sender.send(letter),
             None => Ok(()),
         }
+    }
+
+    /// Puts a socket into a core's mailbox, unless that core has `sockets_max` with those that are there already.
+    /// Otherwise the sockets for a core that hangs would take the descriptors of the others' logs.
+    ///
+    /// # Errors
+    /// Gives it back when there is no room.
+    pub(crate) fn hand(
+        &self,
+        to: ShardId,
+        socket: HandedSocket,
+        sockets_max: usize,
+    ) -> Result<(), Letter<C>> {
+        let letter = Letter::Socket(socket);
+        let Some(facts) = self.facts.get(usize::from(to.number())) else {
+            return Ok(());
+        };
+        let sent = match facts.count_handed() + facts.connections() < sockets_max {
+            true => self.send(to, letter),
+            false => Err(letter),
+        };
+        sent.inspect_err(|_| facts.forget_handed())
     }
 
     /// All of them.

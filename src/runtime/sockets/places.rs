@@ -27,7 +27,7 @@ impl Network {
         if taken < places {
             return true;
         }
-        let is_soon_free = taken < places + DISPLACED_MAX;
+        let is_soon_free = taken < self.sockets_max();
         let victim = is_soon_free.then(|| self.longest_greeting()).flatten();
         let (text, is_made) = match victim {
             Some(key) => (
@@ -43,6 +43,11 @@ impl Network {
             self.end(key, around);
         }
         is_made
+    }
+
+    /// The descriptors that each core has for sockets.
+    pub(crate) fn sockets_max(&self) -> usize {
+        self.limits.clients_max + PEERS_RESERVED + DISPLACED_MAX
     }
 
     /// May another connection wait for the shard to start, beside this many?

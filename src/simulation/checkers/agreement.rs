@@ -48,6 +48,8 @@ pub struct Agreed {
     pub first_rules: Option<Rules>,
     pub(crate) kept: KeptStates,
     chains: BTreeMap<Index, [u8; 16]>,
+    /// The chains of the machine that is planned to differ.
+    mistaken_chains: BTreeMap<Index, [u8; 16]>,
     /// The node of each replica that a committed configuration has named.
     homes: BTreeMap<ReplicaNumber, NodeId>,
 }
@@ -84,6 +86,13 @@ impl Agreed {
             }
         }
         Ok(())
+    }
+
+    /// Whether the machine that is planned to differ did so at the last index at which it and another were seen.
+    pub(crate) fn has_diverged(&self) -> bool {
+        let mut newest_first = self.mistaken_chains.iter().rev();
+        let differs = newest_first.find_map(|(at, chain)| Some(self.chains.get(at)? != chain));
+        differs == Some(true)
     }
 
     /// The highest committed index.
@@ -318,7 +327,9 @@ impl Agreement {
             index = index.next();
         }
         let chart = self.charts.get(&view.group);
-        if !chart.is_some_and(|chart| chart.is_at(Mistake::Differs, place)) {
+        if chart.is_some_and(|chart| chart.is_at(Mistake::Differs, place)) {
+            agreed.mistaken_chains.insert(applied, view.host.chain());
+        } else {
             agreed.note_chain(view.host)?;
         }
         let is_known = seen.compared == Some(applied) && view.host.next_to_reinstate().is_none();

@@ -232,14 +232,9 @@ impl World {
             || self.rulebook.at_last() == Rules::FIRST
             || self.peer_order == Order::Datagram;
         let own = self.replica(place, group).filter(|_| !is_left_alone)?;
-        let (applied, chain) = (own.host.applied_index(), own.host.chain());
-        let mut others = self.member_places(group).into_iter();
-        let differs = others.any(|other| {
-            let other = self
-                .replica(other, group)
-                .map(|it| (it.host.applied_index(), it.host.chain()));
-            other.is_some_and(|(at, theirs)| at == applied && theirs != chain)
-        });
+        let mut members = self.member_places(group).into_iter();
+        let is_compared = members.any(|it| it != place && self.replica(it, group).is_some());
+        let differs = is_compared && self.agreement.groups.get(&group)?.has_diverged();
         (differs && own.stopped.is_none())
             .then(|| format!("group {group} differs on node {place}, and serves on there"))
     }

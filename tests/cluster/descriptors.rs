@@ -115,8 +115,15 @@ fn clients_and_silent_strangers_take_no_descriptor_from_files_and_peers() {
         command_bytes: 64 << 10,
         ..Shape::default()
     };
-    let mut load = Load::start(&cluster, large);
     let flooded = &cluster.nodes[1];
+    // It is the preferred leader, and may lead at any time. So the load needs its place there before all are taken.
+    let number = flooded.number().to_string();
+    eventually("its lead", || {
+        let moved = cluster.operator(&["group", "transfer", "1", "--to", &number]);
+        moved.status.success().then_some(()).ok_or(moved)
+    });
+    let mut load = Load::start(&cluster, large);
+    load.advance(1);
     let held = take_all_places(flooded);
     assert!(held.len() > 10, "{} clients found a place", held.len());
     flooded

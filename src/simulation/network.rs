@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! * Nothing arrives on a path while it is cut.
-//! * Nothing arrives on a way after its end.
+//! * Nothing arrives on a way after its end, and only the end after bytes that were cut short.
 
 use margay_types::Random;
 use std::collections::{BTreeMap, BTreeSet};
@@ -276,7 +276,10 @@ impl Network {
             let parcels = &mut connection.ways[out].parcels;
             let kept = self.random.below(parcels.len() as u64 + 1);
             parcels.truncate(usize::try_from(kept).unwrap_or(0));
-            if let Some((_, Parcel::Bytes(bytes))) = parcels.last_mut() {
+            let latest_ns = parcels.iter().map(|(due_ns, _)| *due_ns).max();
+            if let Some((due_ns, Parcel::Bytes(bytes))) = parcels.last_mut() {
+                // A torn datagram must not overtake: the next one would be read as its rest.
+                *due_ns = latest_ns.unwrap_or(*due_ns);
                 let kept = self.random.below(bytes.len() as u64 + 1);
                 bytes.truncate(usize::try_from(kept).unwrap_or(0));
             }
@@ -398,4 +401,41 @@ fn way_from(connection: &Connection, from: Place) -> usize {
 /// A random number in `[min, max]`.
 pub(crate) fn between(random: &mut Random, min: u64, max: u64) -> u64 {
     min + random.below(max.saturating_sub(min) + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A receiver would take the start of what follows for the rest of the torn frame, and see a message that nobody
+    /// has sent.
+    #[test]
+    fn only_the_end_follows_torn_bytes() {
+        let options = NetworkOptions {
+            delay_ns_min: 1,
+            delay_ns_max: 1_000,
+            late_permille: 0,
+            late_ns: 0,
+            loss_permille: 0,
+            double_permille: 0,
+        };
+        let mut torn_count = 0;
+        for seed in 0..100 {
+            let mut network = Network::new(options, seed);
+            let connection = network.open(Order::Datagram, 0, 1);
+            (0..8).for_each(|_| network.send(0, connection, 0, &[7; 16]));
+            network.close(0, connection, 0, Keep::SomeBytes);
+            let mut parcels = Vec::new();
+            while let Some(now_ns) = network.next_event_ns() {
+                let arrivals = network.take_arrivals(now_ns);
+                parcels.extend(arrivals.into_iter().map(|it| it.parcel));
+            }
+            let is_torn = |it: &Parcel| matches!(it, Parcel::Bytes(bytes) if bytes.len() < 16);
+            if let Some(at) = parcels.iter().position(is_torn) {
+                assert_eq!(parcels[at + 1..], [Parcel::End], "seed {seed}");
+                torn_count += 1;
+            }
+        }
+        assert!(torn_count > 50, "{torn_count} connections were torn");
+    }
 }

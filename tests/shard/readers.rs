@@ -11,10 +11,11 @@ use margay_client::QueryLevel::{BoundedLinearizable, Causal, Linearizable, Seque
 use margay_client::{ReadAt, Strategy};
 use margay_machine::Encode;
 use margay_raft::message::{Heartbeat, Message};
+use margay_raft::{AppendEntries, Position};
 use margay_types::{Index, OperationId, Rules};
 use margay_wire::admin::{GroupTransfer, Intent};
 use margay_wire::client::Identity;
-use margay_wire::peer::{Envelope, MessagesWriter, messages};
+use margay_wire::peer::{AppendHead, Envelope, MessagesWriter, messages};
 use margay_wire::{AnyKind, Refusal, Splitter};
 use std::time::Duration;
 
@@ -136,6 +137,31 @@ fn a_follower_whose_machine_stops_sends_its_readers_away() {
 
 #[test]
 fn a_follower_that_falls_far_behind_sends_its_readers_away() {
+    learns_that_it_is_far_behind(|bytes, envelope, heartbeat| {
+        let mut writer = MessagesWriter::new();
+        writer.push(bytes, envelope, &Message::Heartbeat(heartbeat));
+        writer.close(bytes);
+    });
+}
+
+/// Under load, appends take the place of most heartbeats.
+#[test]
+fn an_append_tells_a_follower_that_it_is_too_far_behind_for_readers() {
+    learns_that_it_is_far_behind(|bytes, envelope, heartbeat| {
+        let append = AppendEntries {
+            term: heartbeat.term,
+            previous: Position::ZERO,
+            last: Index::ZERO,
+            may_shorten: false,
+            commit_index: heartbeat.commit_index,
+            stable_index: heartbeat.stable_index,
+            round: heartbeat.round,
+        };
+        AppendHead::new(envelope, &append).write(bytes, 0);
+    });
+}
+
+fn learns_that_it_is_far_behind(write: impl Fn(&mut Vec<u8>, Envelope, Heartbeat)) {
     let mut world = formed(3, 1);
     let [leader, follower, _] = roles(&mut world);
     let mut caller = Caller::at(&mut world, 1, follower);
@@ -144,9 +170,8 @@ fn a_follower_that_falls_far_behind_sends_its_readers_away() {
     let (envelope, mut heartbeat) = overheard_heartbeat(&mut world, follower).unwrap();
     heartbeat.commit_index =
         Index::new(heartbeat.commit_index.number() + READER_LAG_ENTRIES_MAX + 9);
-    let (mut bytes, mut writer) = (Vec::new(), MessagesWriter::new());
-    writer.push(&mut bytes, envelope, &Message::Heartbeat(heartbeat));
-    writer.close(&mut bytes);
+    let mut bytes = Vec::new();
+    write(&mut bytes, envelope, heartbeat);
     world.tell_as_peer(follower, leader, bytes);
     assert!(caller.until(&mut world, |it| it.reads_at().is_none()) <= 1);
 }

@@ -220,6 +220,11 @@ impl Group {
             true => core.on_append(from, append, &entries, effects),
             false => core.on_append_without_room(from, append, &entries, effects),
         });
+        // Under load heartbeats are rare, and the readers here must not wait for one to learn of a lag.
+        if append.commit_index > self.replica.commit_index() {
+            // An append that was read from disk may be older than the last heartbeat.
+            self.on_leader_commit(context, append.commit_index.max(self.leader_commit()));
+        }
     }
 
     /// The disk has completed no write of any group for `silent`.

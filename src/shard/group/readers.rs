@@ -75,12 +75,12 @@ impl Group {
         commit.number().saturating_sub(applied.number()) > READER_LAG_ENTRIES_MAX
     }
 
-    /// The commit index in the last heartbeat.
+    /// The commit index in the last heartbeat, or in a later append that this log did not reach.
     pub(crate) fn leader_commit(&self) -> Index {
         self.reads.leader_commit
     }
 
-    /// A heartbeat says how far the leader has committed. This log may not reach that far.
+    /// The leader says how far it has committed. This log may not reach that far.
     pub(super) fn on_leader_commit<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -81,7 +81,7 @@ pub(crate) struct Reads {
     /// Payload bytes of all waiting queries.
     pub(super) bytes: usize,
     last: u64,
-    /// The commit index in the last heartbeat.
+    /// The commit index in the last heartbeat, or in a later append that this log did not reach.
     pub(super) leader_commit: Index,
     /// When a query arrived whose index a quorum has confirmed, and that index: the newest such pair. The state at that
     /// index has all that was committed by then, whatever has happened since.

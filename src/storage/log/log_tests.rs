@@ -623,5 +623,7 @@ fn a_damaged_record_is_named_when_it_is_read() {
 mod checkpoints;
 #[path = "log_room_tests.rs"]
 mod room;
+#[path = "log_scrub_tests.rs"]
+mod scrub;
 #[path = "log_space_tests.rs"]
 mod space;

@@ -14,9 +14,11 @@ use crate::shared::{prefetch, prefetch_ends};
 
 impl Host {
     /// The number of steps of [`Self::prefetch`].
+    #[doc(hidden)]
     pub const PREFETCH_STEPS: u8 = 4;
 
-    /// Begins to fetch one step's memory. It changes nothing but the speed of what follows.
+    /// Begins to fetch one step's memory. It changes nothing but the speed of what follows. Only for Margay's shards.
+    #[doc(hidden)]
     #[inline]
     pub fn prefetch(&self, step: u8) {
         match step {

@@ -22,7 +22,8 @@ pub fn prefetch<T: ?Sized>(value: &T) {
     }
 }
 
-/// Begins to fetch a small value: the lines of its first and its last byte.
+/// Begins to fetch a small value: the lines of its first and its last byte. Only for Margay's shards.
+#[doc(hidden)]
 #[inline]
 pub fn prefetch_ends<T: ?Sized>(value: &T) {
     let start = core::ptr::from_ref(value).cast::<u8>();

@@ -89,6 +89,12 @@ fn clients_have_certificates() {
     demand_kept(&[Trial::Principals], 2_000, 1..=10);
 }
 
+/// Paced work is 32 times slower. Logs must not fill up for that, and replicas must still catch up.
+#[test]
+fn budgets_are_shared_with_busy_shards() {
+    demand_kept(&[Trial::BusyShards, Trial::Replacing], 2_000, 1..=6);
+}
+
 /// The opening comes again just before the entry that would expire its session.
 #[test]
 fn a_repeated_opening_keeps_its_session() {

@@ -9,6 +9,8 @@ use std::fmt;
 
 /// Lower seeds are kept in tests for what happens in them, which [`Trial::Principals`] would change.
 const FIRST_WITH_PRINCIPALS: u64 = 3_500_000;
+/// The same for [`Trial::BusyShards`].
+const FIRST_WITH_BUSY_SHARDS: u64 = 4_000_000;
 
 /// A fault or a checker that can be turned on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,11 +39,13 @@ pub enum Trial {
     Heard,
     /// Clients have certificates, so their sessions have an owner, and the commands of operators are audited.
     Principals,
+    /// A fault: all background work shares its budgets with 31 more shards, which are always busy.
+    BusyShards,
 }
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -61,6 +65,7 @@ impl Trial {
         Self::Nodes,
         Self::Recovery,
         Self::Principals,
+        Self::BusyShards,
     ];
 
     /// Its name on the command line.
@@ -86,6 +91,7 @@ impl Trial {
             Self::Rest => "rest",
             Self::Heard => "heard",
             Self::Principals => "principals",
+            Self::BusyShards => "busy-shards",
         }
     }
 
@@ -100,11 +106,20 @@ impl Trial {
         match self {
             Self::Mistake(_) | Self::LargeState | Self::Heard => 1,
             Self::Replacing | Self::Flips | Self::Principals => 4,
-            Self::Moving => 5,
+            Self::Moving | Self::BusyShards => 5,
             Self::Deleting => 8,
             Self::Rest | Self::Nodes => 20,
             Self::OlderDisk => 32,
             Self::Recovery => 64,
+        }
+    }
+
+    /// No lower seed draws it.
+    const fn first_seed(self) -> u64 {
+        match self {
+            Self::Principals => FIRST_WITH_PRINCIPALS,
+            Self::BusyShards => FIRST_WITH_BUSY_SHARDS,
+            _ => 0,
         }
     }
 
@@ -134,7 +149,7 @@ impl Trials {
         let mut random = Random::new(seed ^ 0x7472_6961_6C73);
         let all = Trial::ALL.into_iter();
         let drawn = all.filter(|trial| random.below(trial.rarity()) == 0);
-        let drawn = drawn.filter(|it| *it != Trial::Principals || seed >= FIRST_WITH_PRINCIPALS);
+        let drawn = drawn.filter(|it| seed >= it.first_seed());
         drawn.fold(Self(0), Self::with)
     }
 
@@ -185,7 +200,7 @@ mod tests {
     #[test]
     fn a_thousand_seeds_draw_each_trial_and_all_have_the_standing_ones() {
         for trial in Trial::ALL {
-            let seeds = (FIRST_WITH_PRINCIPALS..)
+            let seeds = (trial.first_seed()..)
                 .take(1_000)
                 .filter(|seed| Trials::drawn(*seed).has(trial));
             match Trials::STANDING.contains(&trial) {

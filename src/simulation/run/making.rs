@@ -33,6 +33,8 @@ const NAME: &str = "simulated";
 const FLIP_NS: u64 = 1_500 * MS;
 /// Largest filler of a command, if segments must fill up during a run.
 const LARGE_FILLER_BYTES: u64 = 16_000;
+/// The other shards of a node with 32 cores.
+const BUSY_SHARDS: u32 = 31;
 
 /// Builds the world that the seed and the options describe.
 #[must_use]
@@ -58,6 +60,11 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     }
     if options.trials.has(Trial::Principals) {
         nodes.iter_mut().for_each(Node::use_principals);
+    }
+    if options.trials.has(Trial::BusyShards) {
+        for node in &nodes {
+            node.disk.set_busy_shards(BUSY_SHARDS);
+        }
     }
     if others.wants_checkpoints() {
         workload.filler_bytes_max = LARGE_FILLER_BYTES;

@@ -30,6 +30,8 @@ pub use device::block::{Block, Pool, Slice};
 pub(crate) use device::budgets::Budgets;
 pub use device::budgets::Chore;
 pub use device::disk::{Aside, ColdTask, Disk, OpenMode, WriteToken};
+#[cfg(test)]
+pub(crate) use device::test_disk::TestDisk;
 pub use device::{block, disk};
 pub use error::StorageError;
 pub use format::names::SegmentName;

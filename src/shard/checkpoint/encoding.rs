@@ -325,11 +325,14 @@ async fn deliver_pieces<D: Disk>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::TestDisk;
     use margay_machine::{
         Answers, Apply, Commit, Context, Index, Input, Limits, LogTime, Machine, Never, Residual,
         Term, operations, shared,
     };
     use serde::{Deserialize, Serialize};
+    use std::pin::pin;
+    use std::task::{self, Waker};
 
     /// Omits a field that is `None`, so decoding fails: the format has no field names.
     #[derive(Clone, Serialize, Deserialize)]
@@ -534,6 +537,28 @@ mod tests {
     #[test]
     fn a_state_that_is_large_is_not_written_at_once() {
         assert!(encoding("good").run_here(64 << 10).is_none());
+    }
+
+    #[test]
+    fn each_piece_waits_for_the_budget_of_the_node_unless_it_is_hurried() {
+        for is_hurried in [false, true] {
+            let mut disk = TestDisk::new();
+            disk.is_concurrent = true;
+            disk.shared.set(Some(Chore::Checkpoint));
+            let (inbox, flow) = (ColdInbox::default(), Rc::<Flow>::default());
+            flow.is_hurried.set(is_hurried);
+            let id = (GroupId::new(1), ReplicaNumber::new(1));
+            let work = (encoding("good"), Rc::clone(&flow));
+            let mut delivery = pin!(deliver_pieces(&disk, &inbox, id, work));
+            let (mut context, mut pieces) = (task::Context::from_waker(Waker::noop()), 0);
+            while delivery.as_mut().poll(&mut context).is_pending() {
+                pieces += usize::from(inbox.take().is_some());
+                flow.is_full.set(false);
+                thread::yield_now();
+            }
+            assert!(pieces > 10, "{pieces} pieces");
+            assert_eq!(disk.bookings.get(), if is_hurried { 0 } else { pieces });
+        }
     }
 
     #[test]

@@ -1,12 +1,12 @@
-//! A disk in memory for the unit tests of this folder. Cold operations succeed at once. Hot writes wait until the test
-//! completes them. Crashes are tested with the simulator's disk.
+//! A disk in memory for unit tests. Cold operations succeed at once. Hot writes wait until the test completes them.
+//! Crashes are tested with the simulator's disk.
 
 use crate::storage::device::block::{Block, Slice};
 use crate::storage::device::budgets::Chore;
-use crate::storage::device::disk::{ColdTask, Disk, OpenMode, WriteToken};
+use crate::storage::device::disk::{Aside, ColdTask, Disk, OpenMode, WriteToken};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -44,6 +44,10 @@ pub(crate) struct TestDisk {
     pub(crate) paused: Rc<Cell<Duration>>,
     /// A chore that 31 more shards are busy with.
     pub(crate) shared: Rc<Cell<Option<Chore>>>,
+    /// Number of pauses that were booked for that chore.
+    pub(crate) bookings: Rc<Cell<usize>>,
+    /// Computations get a thread, and each pause returns to the test that polls.
+    pub(crate) is_concurrent: bool,
     /// Number of cold reads so far.
     pub(crate) reads: Rc<Cell<usize>>,
     /// In every file, the byte at this offset cannot be read.
@@ -228,11 +232,26 @@ impl Disk for TestDisk {
     }
 
     fn book(&self, chore: Chore, pause: Duration) -> Duration {
-        31 * pause * u32::from(self.shared.get() == Some(chore))
+        let is_shared = self.shared.get() == Some(chore);
+        self.bookings.update(|count| count + usize::from(is_shared));
+        31 * pause * u32::from(is_shared)
     }
 
     async fn pause(&self, duration: Duration) -> io::Result<()> {
         self.paused.set(self.paused.get() + duration);
+        let mut waits = self.is_concurrent;
+        poll_fn(|_| match std::mem::take(&mut waits) {
+            true => Poll::Pending,
+            false => Poll::Ready(Ok(())),
+        })
+        .await
+    }
+
+    async fn aside(&self, work: Aside) -> io::Result<()> {
+        match self.is_concurrent {
+            true => drop(std::thread::spawn(work)),
+            false => work(),
+        }
         Ok(())
     }
 

@@ -124,8 +124,16 @@ fn a_node_that_starts_without_names_says_so_and_finds_its_peers_when_they_resolv
         return;
     };
     let mut load = Load::start(&cluster, Shape::default());
+    // The others must not know where it was, or they would dial it there.
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    for other in &mut cluster.nodes[1..] {
+        other.start();
+    }
+    load.advance(300);
     names.forget();
-    cluster.nodes[0].kill();
+    for other in &cluster.nodes[1..] {
+        demand_printed(other, &["M410", &by_name(&cluster.nodes[0]), "until"]);
+    }
     cluster.nodes[0].start();
     for other in &cluster.nodes[1..] {
         demand_printed(&cluster.nodes[0], &["M410", &by_name(other), "until"]);

@@ -43,6 +43,9 @@ impl Network {
                 self.look_up(io, wanted);
             }
         }
+        for wanted in self.links.take_unknown() {
+            self.look_up(io, wanted);
+        }
         loop {
             let next = self.resolved.borrow_mut().pop_front();
             let Some((wanted, found)) = next else { break };

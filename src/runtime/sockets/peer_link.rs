@@ -14,8 +14,8 @@
 //!
 //! The host name of a peer is looked up before every attempt, because the peer may have moved. But an attempt does not
 //! wait for the name service, which may be down as well. It uses the address found since the last attempt, or else the
-//! last address of the peer; the hello shows whether it is the right node. Only a peer that was never reached waits for
-//! its name.
+//! last address of the peer; the hello shows whether it is the right node. Only a peer that was never up waits for its
+//! name: that of a peer which has dialed first is looked up while it is connected.
 //!
 //! The back-off has jitter, so that nodes that lost each other at the same time do not all retry at the same time.
 
@@ -46,8 +46,10 @@ struct Link {
     back_off_ns: u64,
     /// The address of the current or last attempt.
     dialed: Option<SocketAddr>,
-    /// The last address at which it was reached.
+    /// The last address at which it was reached, or else the one that its name had while it was up.
     last: Option<SocketAddr>,
+    /// It came up by its own dial, and its name is still to be looked up.
+    lacks_address: bool,
     /// The address that its name resolved to since the last attempt.
     found: Option<SocketAddr>,
     /// Its name is being looked up.
@@ -160,7 +162,18 @@ impl PeerLinks {
         .collect()
     }
 
-    /// The last address at which the peer was reached.
+    /// Peers that have dialed this node and whose address it does not know, each once. The name service may be gone by
+    /// the time that they are lost.
+    pub(crate) fn take_unknown(&mut self) -> Vec<PeerAddress> {
+        let unknown = self.links.values_mut().filter_map(|link| {
+            let is_due = std::mem::take(&mut link.lacks_address)
+                && !std::mem::replace(&mut link.is_looked_up, true);
+            is_due.then(|| link.wanted.clone())
+        });
+        unknown.collect()
+    }
+
+    /// The last address that the peer is known to have had.
     pub(crate) fn last_address(&self, peer: PeerId) -> Option<SocketAddr> {
         self.links.get(&peer)?.last
     }
@@ -203,7 +216,10 @@ impl PeerLinks {
                 link.found = found;
                 LookedUp::ForLater
             }
-            State::Up(_) => LookedUp::ForNothing,
+            State::Up(_) => {
+                link.last = link.last.or(found);
+                LookedUp::ForNothing
+            }
         }
     }
 
@@ -250,6 +266,7 @@ impl PeerLinks {
         if link.state == State::Dialing(key) {
             link.last = link.dialed;
         }
+        link.lacks_address = link.last.is_none();
         let before = std::mem::replace(&mut link.state, State::Up(key)).connection();
         before.filter(|before| *before != key).map(Dropped)
     }
@@ -273,6 +290,7 @@ impl Link {
             back_off_ns: REDIAL_MIN_NS,
             dialed: None,
             last: None,
+            lacks_address: false,
             found: None,
             is_looked_up: false,
             is_new: true,
@@ -409,6 +427,20 @@ mod tests {
         assert_eq!(found, LookedUp::ForLater);
         let due = links.take_due(me, 10 * REDIAL_MAX_NS).remove(0);
         assert_eq!((due.at, due.wants_name), (Some(place(2)), true));
+    }
+
+    /// At a bootstrap either node may be the first to dial.
+    #[test]
+    fn a_peer_that_has_dialed_first_is_dialed_where_its_name_led_then() {
+        let mut links = links(&[2]);
+        let (peer, key) = (address(2).peer, Slots::new().insert(()));
+        links.on_up(peer, key);
+        assert_eq!(links.take_unknown(), [address(2)]);
+        links.on_looked_up(&address(2), Some(place(1)));
+        assert_eq!(links.take_unknown(), []);
+        links.on_down(peer, key, 0);
+        let due = links.take_due(NodeId::new(1), REDIAL_MAX_NS).remove(0);
+        assert_eq!((due.at, due.wants_name), (Some(place(1)), true));
     }
 
     #[test]

@@ -119,7 +119,17 @@ impl Trial {
         match self {
             Self::Principals => FIRST_WITH_PRINCIPALS,
             Self::BusyShards => FIRST_WITH_BUSY_SHARDS,
-            _ => 0,
+            Self::Mistake(_)
+            | Self::LargeState
+            | Self::Replacing
+            | Self::Moving
+            | Self::Deleting
+            | Self::Nodes
+            | Self::Recovery
+            | Self::Flips
+            | Self::OlderDisk
+            | Self::Rest
+            | Self::Heard => 0,
         }
     }
 

@@ -19,21 +19,25 @@
 //! The simulator replaces only [`runtime`]. The modules of this crate are public for Margay's own tests and simulator;
 //! programs should use [`Server`] only.
 
-pub mod admin;
-pub mod codes;
-mod command;
-pub mod config;
-pub mod limits;
-mod monitor;
-pub mod runtime;
 mod server;
 mod service;
-pub mod shard;
-pub mod storage;
 pub mod testing;
 
 #[doc(hidden)]
-pub use command::decisions as recovery;
+pub use margay_command::decisions as recovery;
+pub use margay_engine::{admin, codes, limits, shard, storage};
+pub use margay_node::{config, runtime};
+/// The allocator of the `margay` binary. Many small buffers are made on one core and freed on it again, which is what
+/// it is best at. A library cannot choose the allocator of a program, so name it in your server:
+///
+/// ```no_run
+/// #[global_allocator]
+/// static ALLOCATOR: margay::Allocator = margay::Allocator;
+///
+/// fn main() -> std::process::ExitCode {
+///     margay::Server::new().ready_machines().main()
+/// }
+/// ```
 pub use runtime::host::allocator::Allocator;
 pub use server::Server;
 

@@ -12,14 +12,14 @@
 //!
 //! For the speed of the `margay` binary, also name its [`Allocator`](crate::Allocator).
 
-use crate::admin::system::System;
-use crate::codes::Exit;
-use crate::command::Program;
-use crate::runtime::host::allocator;
-use crate::shard::trial_of;
-use crate::{command, service};
+use crate::service;
+use margay_command::Program;
+use margay_engine::admin::system::System;
+use margay_engine::codes::Exit;
+use margay_engine::shard::trial_of;
 use margay_json::Catalog;
 use margay_machine::{Operations, Registry};
+use margay_node::runtime::host::allocator;
 use margay_resources::ready_machines;
 use margay_wire::admin::system;
 use std::ffi::OsString;
@@ -88,6 +88,6 @@ impl Server {
             catalog: &self.catalog,
             version: self.version,
         };
-        command::main(arguments, program)
+        margay_command::main(arguments, program)
     }
 }

@@ -7,30 +7,31 @@
 mod preparation;
 
 use self::preparation::{Preparation, Publisher};
-use crate::codes::Code;
-use crate::command::{Start, describe_cluster};
-use crate::config::{Config, HttpTls, SecurityMode};
-use crate::limits;
-use crate::limits::monitor::HTTP_DESCRIPTORS;
-use crate::monitor::{Monitor, Protection, Setup};
-use crate::runtime::disk_probe::{self, DiskFacts, Hazard};
-use crate::runtime::host::certificates;
-use crate::runtime::host::service_manager::Notifier;
-use crate::runtime::probe;
-use crate::runtime::security::handshakes::Handshakes;
-use crate::runtime::{
+use margay_command::{Start, describe_cluster};
+use margay_engine::codes::Code;
+use margay_engine::limits;
+use margay_engine::limits::monitor::HTTP_DESCRIPTORS;
+use margay_engine::shard::{
+    BootError, BootPlace, NodeFacts, Process, Shard, boot, prepare, timeout_ticks,
+};
+use margay_engine::storage::manifest::ManifestError;
+use margay_engine::storage::node_manifest::NodeManifest;
+use margay_engine::storage::recovery::RecoveryError;
+use margay_engine::storage::{Disk, LogOptions, StorageError};
+use margay_machine::Registry;
+use margay_node::config::{Config, HttpTls, SecurityMode};
+use margay_node::monitor::{Monitor, Protection, Setup};
+use margay_node::runtime::disk_probe::{self, DiskFacts, Hazard};
+use margay_node::runtime::host::certificates;
+use margay_node::runtime::host::service_manager::Notifier;
+use margay_node::runtime::probe;
+use margay_node::runtime::security::handshakes::Handshakes;
+use margay_node::runtime::{
     CoreSeams, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, RuntimeError, Security,
     ShardCore, ShardPlacement, Shards, keep_off,
 };
-use crate::shard::{BootError, BootPlace, NodeFacts, Process, Shard, boot, prepare, timeout_ticks};
-use crate::storage::manifest::ManifestError;
-use crate::storage::node_manifest::NodeManifest;
-use crate::storage::recovery::RecoveryError;
-use crate::storage::{Disk, LogOptions, StorageError};
-use margay_machine::Registry;
 use margay_raft::Options;
 use margay_raft::options::Window;
-use margay_tls::ClientCertificates;
 use margay_types::{Incarnation, ProcessLife, ShardId};
 use margay_wire::admin::{Durability, IoSettings};
 use rustix::rand::{GetRandomFlags, getrandom};
@@ -142,18 +143,11 @@ fn secure(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeE
 
 /// Whom the HTTP port serves. `None` if it has no TLS.
 fn protection(config: &Config, security: &Security) -> Option<Protection> {
-    let (clients, allows_plain) = match config.security.as_ref()?.http {
-        HttpTls::Auto => (
-            ClientCertificates::Required,
-            security.mode == SecurityMode::Mixed,
-        ),
-        HttpTls::Server => (ClientCertificates::Ignored, false),
-        HttpTls::Off => return None,
-    };
+    let http = config.security.as_ref()?.http;
     Some(Protection {
         store: Arc::clone(&security.store),
-        clients,
-        allows_plain,
+        clients: http.client_certificates()?,
+        allows_plain: http == HttpTls::Auto && security.mode == SecurityMode::Mixed,
     })
 }
 

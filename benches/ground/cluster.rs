@@ -6,11 +6,11 @@
 //! ```
 
 use super::NullDisk;
-use margay::shard::{
+use margay_engine::shard::{
     BootPlace, Clock, ConnectionId, NodeFacts, Outbox, PeerAddress, PeerId, Process, Seams, Shard,
     SiblingMessage, boot, prepare,
 };
-use margay::storage::{LogOptions, Slice};
+use margay_engine::storage::{LogOptions, Slice};
 use margay_machine::{Command as _, CommandHeader, Registry};
 use margay_resources::bench::{Append, Bench};
 use margay_simulation::booting::write_blank;
@@ -372,7 +372,7 @@ impl Node {
             shard_count: 1,
         };
         let registry = margay_resources::ready_machines(Registry::new())
-            .machine::<margay::admin::system::System>(admin::system::MACHINE);
+            .machine::<margay_engine::admin::system::System>(admin::system::MACHINE);
         let mut shard = Shard::new(facts, registry, recovered, wires.clone(), clock.clone());
         shard.on_operator_open(CONNECTION);
         Self {

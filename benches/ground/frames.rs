@@ -1,6 +1,6 @@
 //! Bytes as they arrive from clients and leaders, and their decoding.
 
-use margay::storage::record::{self, RecordFields, RecordKind};
+use margay_engine::storage::record::{self, RecordFields, RecordKind};
 use margay_machine::{CommandHeader, CommandView};
 use margay_raft::{AppendEntries, EntryKind, Position, Round};
 use margay_types::{GroupId, Index, OperationId, ReplicaNumber, SequenceNumber, SessionId, Term};

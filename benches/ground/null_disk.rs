@@ -3,7 +3,7 @@
 //! Other writes are kept, except for zeros, because a log must be formatted and recovered before it can be measured.
 //! Every operation is complete at once. Cold tasks run only when the bench calls [`NullDisk::run_cold`].
 
-use margay::storage::{Block, ColdTask, Disk, OpenMode, Slice, WriteToken};
+use margay_engine::storage::{Block, ColdTask, Disk, OpenMode, Slice, WriteToken};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;

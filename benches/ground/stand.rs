@@ -1,9 +1,9 @@
 //! A log with groups, which is replaced before it is full. So a bench can append without end.
 
 use super::NullDisk;
-use margay::storage::payload::Created;
-use margay::storage::recovery::{Peers, RecoveryOptions, recover};
-use margay::storage::{Log, LogOptions, NewEntry, format_log};
+use margay_engine::storage::payload::Created;
+use margay_engine::storage::recovery::{Peers, RecoveryOptions, recover};
+use margay_engine::storage::{Log, LogOptions, NewEntry, format_log};
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_types::{GroupId, Incarnation, Index, LogTime, ProcessLife, ReplicaNumber, Term};
 use std::path::Path;
@@ -77,7 +77,7 @@ impl Stand {
         };
         let appended = self.log.append_entry(&entry, WriteId(*last));
         appended.expect("the log is renewed before it is full");
-        self.bytes += payload.len() + margay::storage::record::RECORD_HEADER_BYTES;
+        self.bytes += payload.len() + margay_engine::storage::record::RECORD_HEADER_BYTES;
     }
 
     /// Writes until everything that was appended is durable. Returns how many reports of durable entries the groups

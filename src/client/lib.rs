@@ -130,5 +130,5 @@ pub use margay_wire::client::{MalformedToken, QueryLevel, Token};
 mod fake_server;
 #[cfg(test)]
 mod loopback_tests;
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(test)]
 mod mutant_tests;

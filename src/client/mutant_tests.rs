@@ -1,7 +1,5 @@
 //! Checks that the client's own tests find bugs. Each rule is broken on purpose in a separate process, and the test
 //! there must fail.
-//!
-//! Only with the feature `mutants`: `cargo test -p margay-client --features mutants mutant`.
 
 use margay_types::mutant::{self, Guard, Mutant};
 

@@ -2,10 +2,10 @@
 
 use super::terminal::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, version};
 use super::verbs::Verb;
-use crate::codes::program;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser};
 use margay_client::tls::Choice;
+use margay_engine::codes::program;
 use std::ffi::OsString;
 
 /// A replicated state machine server for bare-metal Linux.

@@ -22,7 +22,6 @@ use crate::state::role::{Follower, RoleState};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Random, ReplicaNumber, Term};
 
@@ -196,7 +195,6 @@ impl Replica {
             configurations.insert(0, (Index::ZERO, Configuration::default()));
         }
         let hard_state = recovered.hard_state;
-        #[cfg(feature = "mutants")]
         let hard_state = hard_state.with_mutant();
         let mut replica = Self {
             number,
@@ -319,7 +317,6 @@ impl Replica {
     /// The process of a member was restarted. Everything that its old process had proven must be proven again, and its
     /// old requests need no answers. Call this before the first message from the new process.
     pub fn on_new_life(&mut self, member: ReplicaNumber) {
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::EarlierLifeUnnoticed) {
             return;
         }
@@ -436,7 +433,6 @@ impl Replica {
             return;
         }
         let is_durable = self.durability.is_durable(held.write);
-        #[cfg(feature = "mutants")]
         let is_durable = is_durable || held.is_vote() && mutant::is(Mutant::VoteNotDurable);
         if is_durable {
             let Held { to, message, .. } = held;

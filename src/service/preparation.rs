@@ -8,7 +8,7 @@
 //! A shard waits on its own thread before its loop runs, so the wait blocks nothing. If shard 0 ends without publishing
 //! the manifest, the others are told.
 
-use crate::storage::node_manifest::NodeManifest;
+use margay_engine::storage::node_manifest::NodeManifest;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 /// The progress of shard 0.

@@ -2,7 +2,7 @@
 
 use super::starter::{self, Starter};
 use crate::Server;
-use crate::codes::Code;
+use margay_engine::codes::Code;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};

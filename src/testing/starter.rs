@@ -4,7 +4,7 @@
 //! the test, while a cluster may serve several of them.
 
 use super::process::Process;
-use crate::runtime::Signals;
+use margay_node::runtime::Signals;
 use std::fs::OpenOptions;
 use std::io;
 use std::path::Path;

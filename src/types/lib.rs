@@ -24,7 +24,7 @@ extern crate std;
 pub mod checksum;
 mod history;
 mod identity;
-#[cfg(feature = "mutants")]
+#[doc(hidden)]
 pub mod mutant;
 mod number;
 mod overflow;

@@ -1,10 +1,9 @@
 //! Rules that a test breaks on purpose, one at a time: a test that cannot fail proves nothing.
 //!
-//! Only with the feature `mutants`, which no default turns on: without it neither this file nor any place that asks it
-//! is compiled. Each variant is asked at the one place of its rule:
+//! Tests are built with the feature `mutants`. Without it [`is`] is a constant `false`, and the compiler drops the
+//! wrong code. Each variant is asked at the one place of its rule:
 //!
 //! ```text
-//!   #[cfg(feature = "mutants")]
 //!   if mutant::is(Mutant::TornTailKept) { .. what a wrong implementation would do .. }
 //! ```
 //!
@@ -20,11 +19,13 @@
 //! cargo run --release -p margay-simulation --features mutants -- --mutant NAME --seeds A..B
 //! ```
 //!
-//! `.ci/mutants` runs the tests whose names contain `a_broken_rule`. It fails unless each variant is [`noticed`].
+//! The tests whose names contain `a_broken_rule` break the rules. `.ci/mutants` fails unless each variant was noticed.
 
-use core::sync::atomic::{AtomicU8, Ordering};
-use std::env;
-use std::process::Command;
+#[cfg(feature = "mutants")]
+mod choice;
+
+#[cfg(feature = "mutants")]
+pub use choice::{Guard, choose, demand_noticed, is, noticed};
 
 macro_rules! mutants {
     ($($(#[doc = $text:literal])* $variant:ident = $name:literal,)*) => {
@@ -332,115 +333,10 @@ impl Mutant {
     }
 }
 
-/// The environment was not asked yet.
-const UNASKED: u8 = u8::MAX;
-/// No rule is broken.
-const NONE: u8 = u8::MAX - 1;
-
-static CHOSEN: AtomicU8 = AtomicU8::new(UNASKED);
-
-/// Breaks this rule from now on, or none.
-pub fn choose(mutant: Option<Mutant>) {
-    let number = mutant.map_or(NONE, |mutant| mutant as u8);
-    CHOSEN.store(number, Ordering::Relaxed);
-}
-
-/// Is this rule broken?
-///
-/// # Panics
-/// When `MARGAY_MUTANT` is no mutant's name: a run that breaks nothing by mistake would prove nothing.
+/// Is this rule broken? Never, in a build without the feature `mutants`.
+#[cfg(not(feature = "mutants"))]
 #[must_use]
-pub fn is(mutant: Mutant) -> bool {
-    if CHOSEN.load(Ordering::Relaxed) == UNASKED {
-        choose(from_environment());
-    }
-    CHOSEN.load(Ordering::Relaxed) == mutant as u8
-}
-
-/// Does somebody notice? Each rule is broken in a process of its own, which runs one test of the calling program and
-/// must fail; and pass when no rule is broken. `script` goes to the test as `MARGAY_SCRIPT`.
-///
-/// # Panics
-/// When a test allows what it should notice, or fails anyway.
-pub fn demand_noticed<'a>(guards: impl IntoIterator<Item = Guard<'a>>) {
-    for guard in guards {
-        let Guard {
-            mutant,
-            test,
-            script,
-        } = guard;
-        assert!(
-            guard.passes(None),
-            "{test} {script} fails with no rule broken"
-        );
-        let is_allowed = guard.passes(Some(mutant));
-        assert!(!is_allowed, "{test} {script} allows {}", mutant.name());
-        noticed(mutant, &[test, script].join(" "));
-    }
-}
-
-/// Prints the line by which `.ci/mutants` knows that this rule was broken, and that a test failed for it.
-pub fn noticed(mutant: Mutant, by: &str) {
-    std::eprintln!("{mutant:?} is noticed by {by}");
-}
-
-/// A test that stands guard over a rule.
-#[derive(Clone, Copy, Debug)]
-pub struct Guard<'a> {
-    /// The rule.
-    pub mutant: Mutant,
-    /// The whole name of the test.
-    pub test: &'a str,
-    /// Which of its scripts it plays; empty when it has none.
-    pub script: &'a str,
-}
-
-impl Guard<'_> {
-    /// A test without scripts.
-    #[must_use]
-    pub const fn of(mutant: Mutant, test: &str) -> Guard<'_> {
-        Guard {
-            mutant,
-            test,
-            script: "",
-        }
-    }
-
-    fn passes(&self, broken: Option<Mutant>) -> bool {
-        let program = env::current_exe().expect("a test knows its own file");
-        let mut command = Command::new(program);
-        command
-            .args(["--exact", self.test])
-            .env_remove("MARGAY_MUTANT");
-        if !self.script.is_empty() {
-            command.env("MARGAY_SCRIPT", self.script);
-        }
-        command.envs(broken.map(|broken| ("MARGAY_MUTANT", broken.name())));
-        let output = command.output().expect("a test can be run");
-        output.status.success()
-    }
-}
-
-fn from_environment() -> Option<Mutant> {
-    let name = env::var("MARGAY_MUTANT").ok()?;
-    let mutant = Mutant::named(&name);
-    assert!(
-        mutant.is_some(),
-        "MARGAY_MUTANT is {name}; mutants are {:?}",
-        Mutant::ALL.map(Mutant::name)
-    );
-    mutant
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_broken_rule_is_found_by_its_name() {
-        for mutant in Mutant::ALL {
-            assert_eq!(Mutant::named(mutant.name()), Some(mutant));
-        }
-        assert_eq!(Mutant::named("none"), None);
-    }
+#[inline(always)]
+pub const fn is(_: Mutant) -> bool {
+    false
 }

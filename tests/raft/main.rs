@@ -2,7 +2,6 @@
 
 mod host;
 mod ledger;
-#[cfg(feature = "mutants")]
 mod mutants;
 mod scripts;
 mod simulation;

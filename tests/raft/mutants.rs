@@ -1,7 +1,5 @@
 //! Do scripts and seeds notice? Each rule of the core that can be broken on purpose is broken in a process of its own,
 //! which must fail.
-//!
-//! Only with the feature `mutants`: `cargo test -p margay-raft --features mutants --test protocol mutants`.
 
 use margay_types::mutant::{self, Guard, Mutant};
 

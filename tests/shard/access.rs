@@ -5,10 +5,10 @@ use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, lea
 use crate::machine::SESSIONS_MAX;
 use crate::program::Program;
 use crate::world::World;
-use margay::codes::Code;
-use margay::limits::AUDIT_WAITING_MAX;
-use margay::shard::Principal;
 use margay_client::Strategy;
+use margay_engine::codes::Code;
+use margay_engine::limits::AUDIT_WAITING_MAX;
+use margay_engine::shard::Principal;
 use margay_machine::{CommandHeader, SKIP};
 use margay_types::{ClientId, GroupId, Index, NodeId, OperationId, PrincipalId, Rules, SessionId};
 use margay_wire::admin::access::{AccessChange, Role};

@@ -3,8 +3,8 @@
 
 use crate::client::{Client, create, formed, group, keyspace, leader_of};
 use crate::world::World;
-use margay::storage::manifest::{ManifestCopy, ManifestKind};
-use margay::storage::node_manifest::NodeManifest;
+use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
+use margay_engine::storage::node_manifest::NodeManifest;
 use margay_simulation::disk_fault::FaultPlan;
 use margay_types::{GroupId, Index};
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal};

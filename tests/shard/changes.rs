@@ -7,7 +7,7 @@ use crate::recovering::recover;
 use crate::replacing::{self, replace_node};
 use crate::upgrades::finalize;
 use crate::world::World;
-use margay::codes::Code;
+use margay_engine::codes::Code;
 use margay_simulation::disk_fault::{Fate, Loss};
 use margay_types::{GroupId, Index, NodeId, Rules};
 use margay_wire::admin::{

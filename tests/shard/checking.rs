@@ -2,10 +2,10 @@
 
 use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::world::World;
-use margay::codes::Code;
-use margay::storage::Disk;
-use margay::storage::record::{RecordKind, RecordView};
-use margay::storage::segment::segment_path;
+use margay_engine::codes::Code;
+use margay_engine::storage::Disk;
+use margay_engine::storage::record::{RecordKind, RecordView};
+use margay_engine::storage::segment::segment_path;
 use margay_types::Index;
 use std::path::PathBuf;
 

@@ -2,7 +2,7 @@
 
 use crate::machine::{Count, Counted, Panic, Swarm};
 use crate::world::World;
-use margay::shard::ConnectionId;
+use margay_engine::shard::ConnectionId;
 use margay_machine::CommandHeader;
 use margay_types::{
     ClientId, GroupId, Index, OperationId, Rules, SequenceNumber, SessionId, ShardId,

@@ -3,9 +3,9 @@
 use crate::client::{Client, GROUP, Told, create, formed, group, keyspace, leader_of};
 use crate::replacing::{begin, finish};
 use crate::world::{World, log_options};
-use margay::codes::Code;
-use margay::limits::{RESERVE_SEGMENTS, STAMPS_PER_FRAME_MAX};
-use margay::storage::record::{RecordKind, RecordView};
+use margay_engine::codes::Code;
+use margay_engine::limits::{RESERVE_SEGMENTS, STAMPS_PER_FRAME_MAX};
+use margay_engine::storage::record::{RecordKind, RecordView};
 use margay_simulation::disk_fault::{Fate, Loss};
 use margay_types::{GroupId, Index, Rules, Stamp};
 use margay_wire::Splitter;

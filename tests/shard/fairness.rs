@@ -3,8 +3,8 @@
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::machine::{RUNNING, WAIT_NS, slow_down};
 use crate::world::{Turn, World};
-use margay::codes::Code;
-use margay::limits::{APPLY_BYTES_PER_TURN, GROUPS_AT_ONCE};
+use margay_engine::codes::Code;
+use margay_engine::limits::{APPLY_BYTES_PER_TURN, GROUPS_AT_ONCE};
 use margay_types::GroupId;
 use margay_wire::admin::StatusRequest;
 use margay_wire::client::QueryLevel;

@@ -2,8 +2,8 @@
 
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
 use crate::world::{World, log_options};
-use margay::codes::Code;
-use margay::limits::{FEED_BYTES_PER_SECOND, LOADS_FOR_FOLLOWERS_MAX};
+use margay_engine::codes::Code;
+use margay_engine::limits::{FEED_BYTES_PER_SECOND, LOADS_FOR_FOLLOWERS_MAX};
 use margay_types::{GroupId, Index, Rules};
 use margay_wire::admin::StatusRequest;
 

@@ -3,7 +3,7 @@
 use crate::client::{Client, GROUP, Told, formed, leader_of};
 use crate::recovering::{look, recover};
 use crate::world::World;
-use margay::storage::Disk;
+use margay_engine::storage::Disk;
 use margay_simulation::disk::VirtualDisk;
 use margay_types::GroupId;
 use margay_wire::client::QueryLevel;

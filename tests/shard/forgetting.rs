@@ -2,7 +2,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::world::World;
-use margay::codes::Code;
+use margay_engine::codes::Code;
 use margay_raft::Standing;
 use margay_simulation::disk_fault::{Fate, Loss};
 use margay_types::GroupId;

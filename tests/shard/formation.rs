@@ -2,7 +2,7 @@
 
 use crate::client::{Client, Told, create, formed, leader_of};
 use crate::world::World;
-use margay::limits::{MAP_CONFIRMATION_MS, WAITING_FOUNDERS_MAX};
+use margay_engine::limits::{MAP_CONFIRMATION_MS, WAITING_FOUNDERS_MAX};
 use margay_simulation::disk_fault::FaultPlan;
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{

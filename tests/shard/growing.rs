@@ -3,7 +3,7 @@
 use crate::client::{Client, GROUP, formed, group, leader_of};
 use crate::nodes::{change, demand_served, known};
 use crate::world::World;
-use margay::shard::ShardError;
+use margay_engine::shard::ShardError;
 use margay_types::GroupId;
 use margay_wire::admin::{
     ChangeRefusal, NodeChange, NodeEnd, NodeRefusal, NodeReplace, NodeReplaced, NodeState,

@@ -2,9 +2,9 @@
 
 use crate::client::{Client, GROUP, formed, formed_by, keyspace, leader_of};
 use crate::world::World;
-use margay::codes::Code;
-use margay::limits::{JOURNAL_COMMANDS_MAX, JOURNAL_LINES_MAX};
-use margay::shard::News;
+use margay_engine::codes::Code;
+use margay_engine::limits::{JOURNAL_COMMANDS_MAX, JOURNAL_LINES_MAX};
+use margay_engine::shard::News;
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{Intent, KeyspaceCreate, Raise, ReplicaReplace, UpgradeRequest};
 

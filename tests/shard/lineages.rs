@@ -3,7 +3,7 @@
 
 use crate::client::{Client, GROUP, Told, formed_by, leader_of};
 use crate::world::World;
-use margay::codes::Code;
+use margay_engine::codes::Code;
 use margay_raft::{Replica, Standing};
 use margay_simulation::disk::VirtualDisk;
 use margay_simulation::disk_fault::{Fate, Loss};

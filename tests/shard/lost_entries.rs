@@ -4,7 +4,7 @@ use crate::client::{Client, GROUP, formed_by, keyspace, leader_of};
 use crate::histories::{ask, reasons, run, survivor};
 use crate::shelf::{LARGE_BYTES, Shelves, view};
 use crate::world::World;
-use margay::codes::Code;
+use margay_engine::codes::Code;
 use margay_types::{GroupId, Index, Rules};
 use margay_wire::admin::{
     KeptReport, KeptRequest, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, LogsRequest,
@@ -145,7 +145,7 @@ fn no_keyspace_of_a_keeping_machine_is_made_under_rules_that_refuse_its_commands
 #[test]
 fn members_are_asked_for_all_entries_however_many_are_lost() {
     let mut shelves = Shelves::new(2, 1);
-    let many = u32::try_from(margay::limits::KEPT_IDS_MAX).unwrap() + 50;
+    let many = u32::try_from(margay_engine::limits::KEPT_IDS_MAX).unwrap() + 50;
     shelves.put_at_once(0..many, 10);
     let last = shelves.put(many, 10);
     shelves.churn(6);

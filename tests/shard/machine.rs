@@ -1,7 +1,7 @@
 //! The machine of these tests. It counts, and on request it returns long answers, takes long, or panics.
 
 use crate::stranger::Stranger;
-use margay::admin::system::System;
+use margay_engine::admin::system::System;
 use margay_machine::{
     Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Limits, Machine, Registry,
     Residual, TimerKey, View, operations,
@@ -64,9 +64,9 @@ fn take_time() {
     THREAD.set((ran_ns + COUNTING_NS.get() * percent / 100, slept + sleeps));
 }
 
-pub(crate) fn thread_time() -> margay::shard::ThreadTime {
+pub(crate) fn thread_time() -> margay_engine::shard::ThreadTime {
     let (ran_ns, sleep_count) = THREAD.get();
-    margay::shard::ThreadTime::new(ran_ns, sleep_count)
+    margay_engine::shard::ThreadTime::new(ran_ns, sleep_count)
 }
 
 /// How much time all machines have taken. The clocks of the nodes advance by it.

@@ -37,7 +37,6 @@ mod lineages;
 mod lost_entries;
 mod machine;
 mod moving;
-#[cfg(feature = "mutants")]
 mod mutants;
 mod nodes;
 mod overload;

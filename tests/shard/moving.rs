@@ -8,8 +8,8 @@ use crate::nodes::known;
 use crate::recovering::look;
 use crate::replacing::{begin, finish};
 use crate::world::World;
-use margay::shard::ReplicaView;
-use margay::storage::node_manifest::format_of;
+use margay_engine::shard::ReplicaView;
+use margay_engine::storage::node_manifest::format_of;
 use margay_raft::Configuration;
 use margay_simulation::disk_fault::{Fate, Loss};
 use margay_types::{
@@ -690,7 +690,7 @@ fn a_leader_that_an_operator_has_chosen_stays() {
     assert_eq!(ask(world, b), None);
     world.steps(10);
     assert_eq!(ask(world, b), Some(Transferred::Done));
-    world.steps(usize::try_from(margay::limits::HOMING_TICKS).unwrap() + 100);
+    world.steps(usize::try_from(margay_engine::limits::HOMING_TICKS).unwrap() + 100);
     assert_eq!(leader(world), Some(b));
     world.crash(c);
     world.steps(40);

@@ -1,7 +1,5 @@
 //! Checks that these schedules detect a broken rule. Each rule is broken on purpose in a separate process, which must
 //! fail.
-//!
-//! Needs the feature `mutants`: `cargo test -p margay --features mutants --test shard mutants`.
 
 use margay_types::mutant::{self, Guard, Mutant};
 

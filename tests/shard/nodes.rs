@@ -5,7 +5,7 @@ use crate::growing::join;
 use crate::recovering::recover;
 use crate::replacing::{begin, finish, replace_node};
 use crate::world::World;
-use margay::shard::ShardError;
+use margay_engine::shard::ShardError;
 use margay_simulation::disk_fault::{FaultPlan, Loss};
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{
@@ -238,7 +238,7 @@ fn a_draining_node_hands_over_and_gets_nothing_back_until_it_is_undrained() {
     let term =
         |world: &mut World| [1, 2, 3].map(|id| group(world, 0, GroupId::new(id)).unwrap().term);
     let before = term(&mut world);
-    let homing_steps = usize::try_from(margay::limits::HOMING_TICKS).unwrap() + 300;
+    let homing_steps = usize::try_from(margay_engine::limits::HOMING_TICKS).unwrap() + 300;
     world.steps(homing_steps);
     assert_eq!(term(&mut world), before);
     change(&mut world, NodeChange::Undrain(node)).unwrap();

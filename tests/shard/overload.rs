@@ -3,7 +3,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, group, leader_of};
 use crate::world::World;
-use margay::limits::{
+use margay_engine::limits::{
     COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX, PROPOSAL_MS_MAX, WAITERS_MAX,
     WAITING_READ_BYTES_MAX, WAITING_READ_MS, WAITING_READS_MAX,
 };

@@ -2,7 +2,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::world::World;
-use margay::limits::FEED_BYTES_PER_SECOND;
+use margay_engine::limits::FEED_BYTES_PER_SECOND;
 
 const LARGE: usize = 200 << 10;
 /// What feeds and streams may send in a tick.

@@ -2,8 +2,8 @@
 
 use crate::client::GROUP;
 use crate::world::World;
-use margay::shard::{ConnectionId, Principal};
 use margay_client::{Completion, Options, Protocol, ReadFrom, SessionKey, Strategy};
+use margay_engine::shard::{ConnectionId, Principal};
 use margay_types::{ClientId, Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello};
 use std::collections::{BTreeMap, BTreeSet};

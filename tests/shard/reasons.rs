@@ -3,8 +3,8 @@
 use crate::client::{Client, GROUP, formed, group, keyspace, leader_of};
 use crate::stranger::{Mended, Mistake, mend};
 use crate::world::World;
-use margay::codes::Code;
-use margay::storage::segment::{log_directory, segment_path};
+use margay_engine::codes::Code;
+use margay_engine::storage::segment::{log_directory, segment_path};
 use margay_types::GroupId;
 use margay_wire::admin::{KeyspaceCreate, StatusRequest};
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, keyspace, leader_of};
 use crate::recovering::look;
 use crate::world::World;
-use margay::storage::record::{RecordKind, RecordView};
+use margay_engine::storage::record::{RecordKind, RecordView};
 use margay_types::{GroupId, Incarnation, Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::Splitter;
 use margay_wire::admin::{

@@ -3,8 +3,8 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, group, keyspace, leader_of};
 use crate::world::World;
-use margay::codes::Code;
-use margay::limits::LOADS_MAX;
+use margay_engine::codes::Code;
+use margay_engine::limits::LOADS_MAX;
 use margay_simulation::disk_fault::FaultPlan;
 use margay_types::GroupId;
 use margay_wire::admin::{KeyspaceCreate, StatusRequest};

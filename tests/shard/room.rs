@@ -3,8 +3,8 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, formed_by, group, leader_of};
 use crate::world::World;
-use margay::limits::HOUSE_TICKS;
-use margay::storage::Room;
+use margay_engine::limits::HOUSE_TICKS;
+use margay_engine::storage::Room;
 use margay_types::{GroupId, Index, Rules};
 use margay_wire::refusal::Refusal;
 

@@ -2,8 +2,8 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, keyspace, leader_of};
 use crate::world::World;
-use margay::shard::ReplicaView;
-use margay::storage::record::{RecordKind, RecordView};
+use margay_engine::shard::ReplicaView;
+use margay_engine::storage::record::{RecordKind, RecordView};
 use margay_machine::{
     Answer, Apply, ApplyKept, Commit, Context, Digest, Keep, Live, Machine, Never, View, kept,
     operations,

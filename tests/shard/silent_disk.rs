@@ -2,7 +2,7 @@
 //! although they write nothing.
 
 use crate::client::{Client, formed, leader_of};
-use margay::codes::Code;
+use margay_engine::codes::Code;
 use margay_types::GroupId;
 use margay_wire::admin::StatusRequest;
 

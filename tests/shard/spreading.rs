@@ -3,7 +3,7 @@
 
 use crate::client::{formed, group, leader_of};
 use crate::world::World;
-use margay::limits::{HOMING_PAUSE_TICKS, HOMING_TICKS};
+use margay_engine::limits::{HOMING_PAUSE_TICKS, HOMING_TICKS};
 use margay_types::GroupId;
 
 /// Together with group 0, this is a multiple of the number of nodes.

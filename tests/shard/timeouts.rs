@@ -4,7 +4,7 @@ use crate::caller::node;
 use crate::changes::ask;
 use crate::client::{Client, GROUP, formed, formed_by, leader_of};
 use crate::world::World;
-use margay::limits::TICK_NS;
+use margay_engine::limits::TICK_NS;
 use margay_raft::Replica;
 use margay_types::{GroupId, Rules, Ticks};
 use margay_wire::admin::{

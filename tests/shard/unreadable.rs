@@ -2,7 +2,7 @@
 
 use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::world::{World, log_options};
-use margay::storage::segment::segment_path;
+use margay_engine::storage::segment::segment_path;
 use std::path::Path;
 
 /// Makes all segments of a node unreadable, except for blocks that are written later.

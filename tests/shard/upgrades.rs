@@ -3,8 +3,8 @@
 use crate::client::{Client, GROUP, Session, Told, formed, formed_by, group, keyspace, leader_of};
 use crate::stranger::{Mended, Mistake, mend};
 use crate::world::World;
-use margay::storage::manifest::{ManifestCopy, ManifestError, ManifestKind};
-use margay::storage::segment::{log_directory, segment_path};
+use margay_engine::storage::manifest::{ManifestCopy, ManifestError, ManifestKind};
+use margay_engine::storage::segment::{log_directory, segment_path};
 use margay_machine::Host;
 use margay_simulation::disk_fault::{Fault, FaultPlan};
 use margay_types::{GroupId, NodeId, Rules};

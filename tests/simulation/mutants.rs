@@ -1,9 +1,9 @@
 //! Does the simulator notice? Each rule is broken on the seed that found it first; somebody must
 //! complain.
 //!
-//! Only with the feature `mutants`. The seeds are in `noticed.txt`, which the simulator writes: `--find` tries seeds in
-//! order, short runs before long ones. Rules that no whole cluster shows have other tests; `.ci/mutants` runs them all,
-//! and fails for a rule that none of them notices.
+//! The seeds are in `noticed.txt`, which the simulator writes: `--find` tries seeds in
+//! order, short runs before long ones. Rules that no whole cluster shows have other tests; `.ci/mutants`
+//! fails for a rule that none of them notices.
 
 use margay_simulation::finder::{Noticed, complaint};
 use margay_types::mutant;

@@ -3,7 +3,7 @@
 
 use crate::workload::Workload;
 use crate::world::{World, directory, formatted, recovery_options, try_recover};
-use margay::storage::recovery::recover;
+use margay_engine::storage::recovery::recover;
 use margay_simulation::disk::VirtualDisk;
 use margay_simulation::disk_fault::{Fate, FaultPlan, Loss};
 use margay_types::Random;

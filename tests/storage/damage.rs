@@ -4,9 +4,9 @@
 use crate::model::Model;
 use crate::workload::Workload;
 use crate::world::{World, created, directory, found, recovery_options, try_recover};
-use margay::storage::recovery::{GroupStatus, Peers, RecoveryError, recover};
-use margay::storage::segment::segment_path;
-use margay::storage::{NewEntry, StorageError};
+use margay_engine::storage::recovery::{GroupStatus, Peers, RecoveryError, recover};
+use margay_engine::storage::segment::segment_path;
+use margay_engine::storage::{NewEntry, StorageError};
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::disk::VirtualDisk;
 use margay_simulation::disk_fault::{Fate, Fault, FaultPlan, Loss};
@@ -187,7 +187,7 @@ fn a_cluster_of_one_refuses_damage_and_names_it() {
             .then_some(damaged)
     });
     let damaged = damaged.expect("some segment holds something at its third block");
-    let options = margay::storage::recovery::RecoveryOptions {
+    let options = margay_engine::storage::recovery::RecoveryOptions {
         peers: Peers::None,
         ..recovery_options(2)
     };

@@ -1,13 +1,13 @@
 //! Clients may write any bytes. These must never be taken for a part of the log, wherever they are stored.
 
 use crate::world::{created, recovery_options};
-use margay::shard::{Process, prepare};
-use margay::storage::batch::{BatchHeader, HeaderHash, SegmentName};
-use margay::storage::log_manifest::LogManifest;
-use margay::storage::manifest::{ManifestCopy, ManifestKind};
-use margay::storage::recovery::{Recovered, recover};
-use margay::storage::segment::{log_directory, segment_path};
-use margay::storage::{LogOptions, NewEntry};
+use margay_engine::shard::{Process, prepare};
+use margay_engine::storage::batch::{BatchHeader, HeaderHash, SegmentName};
+use margay_engine::storage::log_manifest::LogManifest;
+use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
+use margay_engine::storage::recovery::{Recovered, recover};
+use margay_engine::storage::segment::{log_directory, segment_path};
+use margay_engine::storage::{LogOptions, NewEntry};
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::booting::write_blank;
 use margay_simulation::disk::{DiskOptions, VirtualDisk};
@@ -16,7 +16,7 @@ use margay_types::{GroupId, Incarnation, Index, LogTime, ProcessLife, ReplicaNum
 use std::path::Path;
 
 const GROUP: GroupId = GroupId::new(3);
-const UNIT: usize = margay::limits::WRITE_UNIT_BYTES;
+const UNIT: usize = margay_engine::limits::WRITE_UNIT_BYTES;
 
 /// Recovers the log of the first shard of a node.
 fn start(disk: &VirtualDisk, life: u64) -> Recovered<VirtualDisk> {

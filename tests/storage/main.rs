@@ -14,7 +14,6 @@ mod damage;
 mod forgery;
 #[path = "model.rs"]
 mod model;
-#[cfg(feature = "mutants")]
 #[path = "mutants.rs"]
 mod mutants;
 #[path = "rare_damage.rs"]

@@ -1,7 +1,7 @@
 //! The operations that a log received, and how many of them it has acknowledged. A recovered log must have the state
 //! after some prefix of the operations, and the prefix must include all that were acknowledged.
 
-use margay::storage::recovery::{GroupStatus, RecoveredGroup, RecoveryReport};
+use margay_engine::storage::recovery::{GroupStatus, RecoveredGroup, RecoveryReport};
 use margay_raft::{HardState, Position};
 use margay_types::{GroupId, Index, ReplicaNumber, Term};
 use std::collections::{BTreeMap, BTreeSet};

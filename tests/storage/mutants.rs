@@ -1,6 +1,4 @@
 //! Checks that power cuts detect a broken rule. The rule is broken on purpose in a separate process, which must fail.
-//!
-//! Needs the feature `mutants`: `cargo test -p margay --features mutants --test storage mutants`.
 
 use margay_types::mutant::{self, Guard, Mutant};
 

@@ -1,11 +1,11 @@
 //! Damage in places that the workloads seldom have.
 
 use crate::world::{created, directory, formatted, found, options, recovery_options};
-use margay::storage::payload::{CheckpointPointer, Tail};
-use margay::storage::record::{RECORD_ALIGNMENT, RecordKind, RecordView};
-use margay::storage::recovery::{GroupStatus, Recovered, RecoveryOptions, recover};
-use margay::storage::segment::segment_path;
-use margay::storage::{Log, LogOptions, NewEntry};
+use margay_engine::storage::payload::{CheckpointPointer, Tail};
+use margay_engine::storage::record::{RECORD_ALIGNMENT, RecordKind, RecordView};
+use margay_engine::storage::recovery::{GroupStatus, Recovered, RecoveryOptions, recover};
+use margay_engine::storage::segment::segment_path;
+use margay_engine::storage::{Log, LogOptions, NewEntry};
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::disk::VirtualDisk;
 use margay_simulation::disk_fault::{Fate, Loss};

@@ -1,11 +1,11 @@
 //! Segments that were freed, or never used, and cannot be read at the next start.
 
 use crate::world::{created, directory, formatted, try_recover};
-use margay::storage::NewEntry;
-use margay::storage::log::Log;
-use margay::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
-use margay::storage::recovery::GroupStatus;
-use margay::storage::segment::segment_path;
+use margay_engine::storage::NewEntry;
+use margay_engine::storage::log::Log;
+use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
+use margay_engine::storage::recovery::GroupStatus;
+use margay_engine::storage::segment::segment_path;
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::disk::VirtualDisk;
 use margay_simulation::disk_fault::{Fate, Loss};

@@ -4,11 +4,11 @@
 use crate::model::Model;
 use crate::workload::Workload;
 use crate::world::{World, created, directory, found, options, try_recover};
-use margay::storage::log_manifest::LogManifest;
-use margay::storage::manifest::{ManifestCopy, ManifestKind};
-use margay::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
-use margay::storage::recovery::{GroupStatus, RecoveryError};
-use margay::storage::{Log, NewEntry};
+use margay_engine::storage::log_manifest::LogManifest;
+use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
+use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
+use margay_engine::storage::recovery::{GroupStatus, RecoveryError};
+use margay_engine::storage::{Log, NewEntry};
 use margay_raft::{EntryKind, HardState, Position, WriteId};
 use margay_simulation::disk::VirtualDisk;
 use margay_simulation::disk_fault::{Fate, Fault, FaultPlan, Loss};
@@ -280,6 +280,6 @@ fn append(log: &mut Log<VirtualDisk>, index: u64, write: WriteId) {
 const GROUP: GroupId = GroupId::new(7);
 
 async fn free(disk: &VirtualDisk) -> u64 {
-    use margay::storage::Disk;
+    use margay_engine::storage::Disk;
     disk.free_bytes(&directory()).await.unwrap()
 }

@@ -3,7 +3,7 @@
 
 use crate::model::Told;
 use crate::world::{World, created};
-use margay::storage::NewEntry;
+use margay_engine::storage::NewEntry;
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::disk_fault::{Fate, Loss};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Term};

@@ -6,10 +6,10 @@
 
 use crate::model::Told;
 use crate::world::{World, created};
-use margay::limits::SEGMENTS_BEFORE_CHECKPOINT;
-use margay::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
-use margay::storage::record::{RecordFields, RecordKind, RecordView, encode};
-use margay::storage::{Loaded, NewEntry, StorageError};
+use margay_engine::limits::SEGMENTS_BEFORE_CHECKPOINT;
+use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
+use margay_engine::storage::record::{RecordFields, RecordKind, RecordView, encode};
+use margay_engine::storage::{Loaded, NewEntry, StorageError};
 use margay_raft::{EntryKind, HardState, Position, Standing, WriteId};
 use margay_types::{GroupId, Index, LogTime, Random, ReplicaNumber, Term};
 use std::collections::BTreeMap;

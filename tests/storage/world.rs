@@ -2,16 +2,16 @@
 
 use crate::model::{Found, Model, Payload, Told};
 use crate::workload::chunk_bytes;
-use margay::limits;
-use margay::storage::log::Log;
-use margay::storage::options::{LogOptions, Sequence};
-use margay::storage::payload::Created;
-use margay::storage::record::records;
-use margay::storage::recovery::recover;
-use margay::storage::recovery::{
+use margay_engine::limits;
+use margay_engine::storage::log::Log;
+use margay_engine::storage::options::{LogOptions, Sequence};
+use margay_engine::storage::payload::Created;
+use margay_engine::storage::record::records;
+use margay_engine::storage::recovery::recover;
+use margay_engine::storage::recovery::{
     GroupStatus, Peers, Recovered, RecoveredGroup, RecoveryError, RecoveryOptions,
 };
-use margay::storage::{Disk, StorageError, format_log};
+use margay_engine::storage::{Disk, StorageError, format_log};
 use margay_simulation::disk::{DiskOptions, VirtualDisk};
 use margay_types::{GroupId, Incarnation, Index, ProcessLife, ReplicaNumber, Term};
 use std::collections::{BTreeMap, VecDeque};

@@ -4,9 +4,9 @@
 use crate::source::{Finding, Source, demand_nothing, rust_files, words};
 
 /// The table.
-const TABLE: &str = "src/codes.rs";
+const TABLE: &str = "src/engine/codes.rs";
 /// What is told about each code.
-const EXPLANATIONS: &str = "src/codes/explanation/";
+const EXPLANATIONS: &str = "src/engine/codes/explanation/";
 /// What an explanation says when nothing raises its code.
 const NOT_RAISED: &str = "does not raise";
 
@@ -93,7 +93,7 @@ fn is_raised(name: &str, production: &[&Source]) -> bool {
     let word = format!("Code::{name}");
     let mut outside = production
         .iter()
-        .filter(|source| !source.is_in(&[TABLE, "src/codes/"]) && !source.is_test());
+        .filter(|source| !source.is_in(&[TABLE, "src/engine/codes/"]) && !source.is_test());
     outside.any(|source| {
         source.code.contains("codes::") && words(&source.code, &word).next().is_some()
     })
@@ -154,7 +154,7 @@ fn a_code_whose_explanation_is_untrue_is_found() {
     );
     let text = "const ONE_OF: Explanation = E {\n done: \"it does not \\\n raise it\" };\n\
                 const OTHER: Explanation = E { done: \"-\" };\n";
-    let explained = Source::new("src/codes/explanation/a.rs", text);
+    let explained = Source::new("src/engine/codes/explanation/a.rs", text);
     let raising = Source::new(
         "src/a.rs",
         "use crate::codes::Code; Code::Other; Code::OneOff;",

@@ -16,13 +16,13 @@ const WALL_CLOCK: &str = "no wall clock decides anything of a group; it names fo
 const CONFINED: [Confined; 13] = [
     Confined {
         word: "glommio::",
-        places: &["src/runtime/", "src/client/drivers/glommio.rs"],
+        places: &["src/node/runtime/", "src/client/drivers/glommio.rs"],
         reason: "executors are the runtime's; the client has a driver for users of glommio",
     },
     Confined {
         word: "io_uring::",
         places: &[
-            "src/runtime/",
+            "src/node/runtime/",
             "loadgen/host/floor.rs",
             "tuning/bare_append/",
         ],
@@ -31,13 +31,13 @@ const CONFINED: [Confined; 13] = [
     Confined {
         word: "std::fs",
         places: &[
-            "src/runtime/",
+            "src/node/runtime/",
             "src/command/",
-            "src/config/",
-            "src/build.rs",
+            "src/node/config/",
             "src/tls/files.rs",
             "src/tls/tests.rs",
             "src/testing/",
+            "src/types/mutant/choice.rs",
             "loadgen/",
             "tests/",
             "tuning/bare_append/",
@@ -48,10 +48,10 @@ const CONFINED: [Confined; 13] = [
     Confined {
         word: "std::net",
         places: &[
-            "src/runtime/",
+            "src/node/runtime/",
             "src/command/",
             "src/client/drivers/epoll.rs",
-            "src/monitor/",
+            "src/node/monitor/",
             "src/doors/",
             "src/client/look_up.rs",
             "src/client/operator/",
@@ -66,7 +66,7 @@ const CONFINED: [Confined; 13] = [
     Confined {
         word: "Instant::now",
         places: &[
-            "src/runtime/clock.rs",
+            "src/node/runtime/clock.rs",
             "src/machine/testing/law.rs",
             "src/machine/tests/mistakes.rs",
             "src/client/examples/",
@@ -96,7 +96,7 @@ const CONFINED: [Confined; 13] = [
     },
     Confined {
         word: "ClockId::Realtime",
-        places: &["loadgen/reports/directory.rs", "src/runtime/clock.rs"],
+        places: &["loadgen/reports/directory.rs", "src/node/runtime/clock.rs"],
         reason: WALL_CLOCK,
     },
     Confined {
@@ -112,7 +112,7 @@ const CONFINED: [Confined; 13] = [
     Confined {
         word: "clock_gettime",
         places: &[
-            "src/runtime/clock.rs",
+            "src/node/runtime/clock.rs",
             "src/client/clock.rs",
             "loadgen/reports/directory.rs",
         ],
@@ -121,7 +121,7 @@ const CONFINED: [Confined; 13] = [
     Confined {
         word: "tokio",
         places: &[
-            "src/monitor/",
+            "src/node/monitor/",
             "src/client/lib.rs",
             "src/client/asynchronous/",
             "src/client/drivers/tokio/",
@@ -145,12 +145,12 @@ const CONFINED: [Confined; 13] = [
         places: &[
             "src/types/checksum.rs",
             "src/machine/shared/prefetch.rs",
-            "src/storage/device/block.rs",
-            "src/runtime/kernel/ring.rs",
-            "src/runtime/kernel/buffers.rs",
-            "src/runtime/kernel/priority.rs",
-            "src/runtime/sockets/silence.rs",
-            "src/runtime/host/allocator.rs",
+            "src/engine/storage/device/block.rs",
+            "src/node/runtime/kernel/ring.rs",
+            "src/node/runtime/kernel/buffers.rs",
+            "src/node/runtime/kernel/priority.rs",
+            "src/node/runtime/sockets/silence.rs",
+            "src/node/runtime/host/allocator.rs",
             "loadgen/host/floor.rs",
             "tests/fuzz/decoders/allocator.rs",
             "tuning/bare_append/ring.rs",
@@ -200,7 +200,7 @@ fn every_confined_word_is_found_elsewhere_and_only_in_code() {
 fn a_confined_word_is_left_alone_in_its_place() {
     let text = "use std::fs; use glommio::X;";
     assert_eq!(
-        confined_words(&Source::new("src/runtime/disk.rs", text)),
+        confined_words(&Source::new("src/node/runtime/disk.rs", text)),
         []
     );
 }

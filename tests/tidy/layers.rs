@@ -7,9 +7,9 @@
 //!                raft, machine, wire, ... ──> types
 //! ```
 //!
-//! A module is a folder or file right under `src`, or `loadgen`. Imports are seen as paths in the code
-//! (`crate::shard`, `margay_raft`, `super::super::wire`) and as dependencies of manifests. A module that does
-//! not exist yet breaks no rule.
+//! A module is a folder or file right under `src`, `src/engine` or `src/node`, or `loadgen`. Imports are seen as paths
+//! in the code (`crate::shard`, `margay_engine::shard`, `margay_raft`, `super::super::wire`) and as dependencies of
+//! manifests. A module that does not exist yet breaks no rule.
 
 use crate::source::{Finding, Source, demand_nothing, manifest_files, rust_files, words};
 
@@ -20,7 +20,10 @@ struct Layer {
 }
 
 /// Where everything may be named: the table of contents, the binary, and what makes a node of all parts.
-const ROOTS: [&str; 5] = ["build", "lib", "main", "server", "service"];
+const ROOTS: [&str; 5] = ["lib", "main", "mutant_tests", "server", "service"];
+
+/// Crates that hold several modules of the table. What is imported from them counts by its module.
+const HOLDERS: [&str; 2] = ["engine", "node"];
 
 /// What every module of the library may import: a code and an exit code stand in one place, so whoever notices a
 /// situation names it there instead of copying its number. The module imports nothing, so no arrow can turn round.
@@ -82,7 +85,11 @@ const LAYERS: [Layer; 21] = [
     layer(
         "simulation",
         &[
-            "margay",
+            "admin",
+            "shard",
+            "storage",
+            "limits",
+            "command",
             "raft",
             "machine",
             "resources",
@@ -157,7 +164,7 @@ fn module_of(path: &str) -> Option<&str> {
         return Some("loadgen");
     }
     let inside = path.strip_prefix("src/")?;
-    let name = inside.split('/').next().unwrap_or(inside);
+    let name = inside.split('/').find(|name| !HOLDERS.contains(name))?;
     Some(name.strip_suffix(".rs").unwrap_or(name))
 }
 
@@ -208,7 +215,8 @@ fn imports(source: &Source) -> Vec<(usize, String)> {
         found.push((line_of(&source.code, at), name));
     }
     let inside_library = row_is_module(&source.path);
-    for root in roots_named(source).filter(|_| inside_library) {
+    let own_roots = roots_named(source).filter(|_| inside_library);
+    for root in own_roots.chain(holders_named(&source.code)) {
         for name in names_behind(&source.code[root..]) {
             if row(&name).is_some() || ROOTS.contains(&name.as_str()) {
                 found.push((line_of(&source.code, root), name));
@@ -220,9 +228,10 @@ fn imports(source: &Source) -> Vec<(usize, String)> {
     found
 }
 
-/// Is the file a module of the root package, so that `crate::` means the library?
+/// Does the file share its crate with other modules of the table, which `crate::` leads to?
 fn row_is_module(path: &str) -> bool {
-    const CRATES: [&str; 10] = [
+    const CRATES: [&str; 11] = [
+        "command",
         "json",
         "types",
         "raft",
@@ -252,9 +261,20 @@ fn crates_named(code: &str) -> Vec<(usize, String)> {
     found
 }
 
+/// Places behind `margay_engine::` and `margay_node::`.
+fn holders_named(code: &str) -> Vec<usize> {
+    let places_behind = |holder| {
+        let root = format!("margay_{holder}::");
+        let places = words(code, &root).map(|at| at + root.len());
+        places.collect::<Vec<_>>()
+    };
+    HOLDERS.iter().flat_map(places_behind).collect()
+}
+
 /// Places behind `crate::`, and behind as many `super::` as lead out of the module.
 fn roots_named(source: &Source) -> impl Iterator<Item = usize> + '_ {
-    let depth = source.path.matches('/').count() - usize::from(source.path.ends_with("/mod.rs"));
+    let folders = source.path.split('/').filter(|it| !HOLDERS.contains(it));
+    let depth = folders.count() - 1 - usize::from(source.path.ends_with("/mod.rs"));
     let climb = "super::".repeat(depth.max(1));
     let direct = words(&source.code, "crate::").map(|at| at + "crate::".len());
     let climbed: Vec<usize> = source
@@ -357,10 +377,10 @@ fn an_import_against_the_arrows_is_found_however_it_is_written() {
         "use super::super::runtime::Ring;",
         "use margay_client::Session;",
     ] {
-        let findings = imports_of_file(&Source::new("src/storage/log.rs", text));
+        let findings = imports_of_file(&Source::new("src/engine/storage/log.rs", text));
         assert_eq!(findings.len(), 1, "{text}: {findings:?}");
     }
-    let folder = Source::new("src/storage/mod.rs", "use super::shard::Event;");
+    let folder = Source::new("src/engine/storage/mod.rs", "use super::shard::Event;");
     assert_eq!(imports_of_file(&folder).len(), 1);
 }
 
@@ -369,7 +389,7 @@ fn an_import_along_the_arrows_is_left_alone() {
     let text =
         "use crate::limits::X; use super::block::B; use margay_raft::Term; // crate::runtime";
     assert_eq!(
-        imports_of_file(&Source::new("src/storage/log.rs", text)),
+        imports_of_file(&Source::new("src/engine/storage/log.rs", text)),
         []
     );
     let own = Source::new("src/raft/role.rs", "use crate::storage::X;");
@@ -378,7 +398,7 @@ fn an_import_along_the_arrows_is_left_alone() {
 
 #[test]
 fn a_grant_holds_for_its_file_or_folder_and_nowhere_else() {
-    let text = "use crate::storage::X;";
+    let text = "use margay_engine::storage::X;";
     let found = |path| imports_of_file(&Source::new(path, text)).len();
     assert_eq!(found("src/command/local/identity.rs"), 0);
     assert_eq!(found("src/command/verbs/inspect/verify.rs"), 0);
@@ -390,7 +410,7 @@ fn a_grant_holds_for_its_file_or_folder_and_nowhere_else() {
 fn a_leaf_may_be_imported_anywhere_and_imports_nothing() {
     let text = "use crate::codes::Code;";
     assert_eq!(
-        imports_of_file(&Source::new("src/shard/health.rs", text)),
+        imports_of_file(&Source::new("src/engine/shard/health.rs", text)),
         []
     );
     for leaf in LEAVES {

@@ -14,7 +14,7 @@ const COMMENT_COLUMNS_MAX: usize = 120;
 
 /// Files that may be longer: path, lines, reason. The numbers only ever fall.
 const LONG_FILES: [(&str, usize, &str); 1] = [(
-    "src/storage/log/log_tests.rs",
+    "src/engine/storage/log/log_tests.rs",
     854,
     "every path of the log is driven over the same small disk",
 )];

@@ -47,7 +47,7 @@ fn a_question_changes_nothing() {
 
 #[test]
 fn a_question_that_changes_something_is_found() {
-    let found = |text| changing_questions(&Source::new("src/storage/log.rs", text)).len();
+    let found = |text| changing_questions(&Source::new("src/engine/storage/log.rs", text)).len();
     assert_eq!(found("fn has_room(&mut self) -> bool { true }"), 1);
     assert_eq!(
         found("fn may_go<T>(\n    &mut self,\n) -> bool { true }"),

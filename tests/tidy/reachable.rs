@@ -3,11 +3,16 @@
 use crate::source::{Finding, Source, demand_nothing, manifest_files, rust_files};
 
 /// Modules whose seams stand in the tree before the module does; left alone until `lib.rs` declares them.
-const LANDING: [&str; 4] = ["src/admin/", "src/runtime/", "src/shard/", "src/storage/"];
+const LANDING: [&str; 4] = [
+    "src/engine/admin/",
+    "src/node/runtime/",
+    "src/engine/shard/",
+    "src/engine/storage/",
+];
 
 /// Files that a manifest names or that Cargo finds by itself.
 fn roots(manifests: &[Source]) -> Vec<String> {
-    let mut roots = ["src/lib.rs", "src/main.rs", "src/build.rs"]
+    let mut roots = ["src/lib.rs", "src/main.rs", "src/command/build.rs"]
         .map(str::to_owned)
         .to_vec();
     for manifest in manifests {

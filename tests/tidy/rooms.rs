@@ -38,7 +38,8 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 58] = [
+const ROOMS: [Room; 59] = [
+    room("command", "build", &[]),
     room("command", "arguments", &["verbs", "terminal"]),
     room("command", "verbs", &["cluster", "local", "terminal"]),
     room("command", "cluster", &["terminal"]),
@@ -236,8 +237,9 @@ struct Arrow<'a> {
 }
 
 /// Folders that are crates of their own: there, `crate::` is the folder, and `lib.rs` or `main.rs` its contents.
-const CRATES: [&str; 8] = [
+const CRATES: [&str; 9] = [
     "client",
+    "command",
     "loadgen",
     "machine",
     "raft",
@@ -247,10 +249,11 @@ const CRATES: [&str; 8] = [
     "wire",
 ];
 
-/// The path of a file's module, under `src`: `command/verbs/dev` for its `mod.rs`.
+/// The path of a file's module, under `src`, `src/engine` or `src/node`: `command/verbs/dev` for its `mod.rs`.
 fn module_of(path: &str) -> Option<&str> {
     let name = path.strip_suffix(".rs")?;
-    let name = match name.strip_prefix("src/") {
+    let tops = ["src/engine/", "src/node/", "src/"];
+    let name = match tops.iter().find_map(|top| name.strip_prefix(top)) {
         Some(name) => name,
         None => name.starts_with("loadgen/").then_some(name)?,
     };
@@ -496,15 +499,15 @@ fn an_import_against_the_order_is_found_however_it_is_written() {
     ]);
     let found = |path, text| against_the_table(&Source::new(path, text), &files).len();
     for text in [
-        "use crate::command::verbs::dev::Dev;",
-        "use crate::{codes::Code, command::{terminal, verbs::Verb}};",
+        "use crate::verbs::dev::Dev;",
+        "use crate::{terminal::{self, table}, verbs::Verb};",
         "use super::super::verbs::Verb;",
-        "fn f() { crate::command::verbs::go() }",
-        "use crate::command::Program;",
+        "fn f() { crate::verbs::go() }",
+        "use crate::Program;",
     ] {
         assert_eq!(found("src/command/terminal/table.rs", text), 1, "{text}");
     }
-    let good = "use crate::command::terminal::table; pub(in crate::command) mod a;";
+    let good = "use crate::terminal::table; pub(in crate::verbs) mod a;";
     assert_eq!(found("src/command/verbs/dev/mod.rs", good), 0);
     assert_eq!(
         found("src/command/verbs/dev/mod.rs", "use super::format::F;"),
@@ -514,7 +517,7 @@ fn an_import_against_the_order_is_found_however_it_is_written() {
         found("src/command/verbs/format.rs", "use super::dev::Dev;"),
         1
     );
-    let test = "\nmod tests {\nuse crate::command::verbs::Verb;\n}";
+    let test = "\nmod tests {\nuse crate::verbs::Verb;\n}";
     assert_eq!(found("src/command/terminal/table.rs", test), 0);
     assert_eq!(found("src/command/attic.rs", ""), 1, "a room without a row");
 }

@@ -1,6 +1,6 @@
 //! The state of a subject of the shard is private to it, so all that can change it is in one file or folder.
 //!
-//! Whatever lies directly in `src/shard` is a subject, unless [`PARTS`] names it. The compiler enforces visibility;
+//! Whatever lies directly in `shard` is a subject, unless [`PARTS`] names it. The compiler enforces visibility;
 //! this rule sees to it that nobody widens it, or goes round it with a loose field in one of the [`HOLDERS`].
 
 use crate::source::{Finding, Source, demand_nothing, rust_files};
@@ -56,7 +56,7 @@ fn opened(line: &str, is_root: bool) -> Option<&str> {
 }
 
 fn open_state(source: &Source) -> Vec<Finding> {
-    let Some(inside) = source.path.strip_prefix("src/shard/") else {
+    let Some(inside) = source.path.strip_prefix("src/engine/shard/") else {
         return Vec::new();
     };
     let (subject, file) = inside.split_once('/').unwrap_or((inside, "mod.rs"));
@@ -105,7 +105,9 @@ fn the_state_of_a_subject_is_private_to_it() {
 #[test]
 fn every_struct_that_the_tables_name_is_there() {
     let is_there = |name: &str| {
-        let mut sources = rust_files().iter().filter(|it| it.is_in(&["src/shard/"]));
+        let mut sources = rust_files()
+            .iter()
+            .filter(|it| it.is_in(&["src/engine/shard/"]));
         let declared = [format!("struct {name} "), format!("struct {name}<")];
         sources.any(|source| declared.iter().any(|it| source.code.contains(it)))
     };
@@ -119,19 +121,40 @@ fn open_state_is_found() {
     let found = |path: &str, text: &str| open_state(&Source::new(path, text)).len();
     let with = |visibility: &str| format!("struct Scrub {{\n    {visibility}next_ns: u64,\n}}");
     for visibility in ["pub ", "pub(crate) ", "pub(in crate::shard) "] {
-        assert_eq!(found("src/shard/repair/scrub.rs", &with(visibility)), 1);
-        assert_eq!(found("src/shard/links/peers.rs", &with(visibility)), 0);
+        assert_eq!(
+            found("src/engine/shard/repair/scrub.rs", &with(visibility)),
+            1
+        );
+        assert_eq!(
+            found("src/engine/shard/links/peers.rs", &with(visibility)),
+            0
+        );
     }
-    assert_eq!(found("src/shard/repair/scrub.rs", &with("")), 0);
-    assert_eq!(found("src/shard/repair/scrub.rs", &with("pub(super) ")), 0);
-    assert_eq!(found("src/shard/repair/mod.rs", &with("pub(super) ")), 1);
-    assert_eq!(found("src/shard/new_subject.rs", &with("pub(super) ")), 1);
+    assert_eq!(found("src/engine/shard/repair/scrub.rs", &with("")), 0);
     assert_eq!(
-        found("src/shard/space.rs", "struct Free(u8, pub(crate) bool);"),
+        found("src/engine/shard/repair/scrub.rs", &with("pub(super) ")),
+        0
+    );
+    assert_eq!(
+        found("src/engine/shard/repair/mod.rs", &with("pub(super) ")),
         1
     );
     assert_eq!(
-        found("src/shard/space.rs", "pub(crate) fn check(log: &Log) {}"),
+        found("src/engine/shard/new_subject.rs", &with("pub(super) ")),
+        1
+    );
+    assert_eq!(
+        found(
+            "src/engine/shard/space.rs",
+            "struct Free(u8, pub(crate) bool);"
+        ),
+        1
+    );
+    assert_eq!(
+        found(
+            "src/engine/shard/space.rs",
+            "pub(crate) fn check(log: &Log) {}"
+        ),
         0
     );
 }
@@ -140,7 +163,7 @@ fn open_state_is_found() {
 fn a_loose_field_of_a_holder_is_found() {
     let found = |field: &str| {
         let text = format!("pub struct Shard<S> {{\n    pub(crate) {field},\n}}");
-        open_state(&Source::new("src/shard/shard.rs", &text)).len()
+        open_state(&Source::new("src/engine/shard/shard.rs", &text)).len()
     };
     assert_eq!(found("places: Vec<Placed>"), 1);
     assert_eq!(found("is_draining: bool"), 1);

@@ -295,7 +295,6 @@ impl Protocol {
         session.bound_ns = self.now_ns;
         let is_new = session.bindings == 0;
         session.sequencer.rewind_all();
-        #[cfg(feature = "mutants")]
         session
             .sequencer
             .mistake_next(attached.session, attached.next);

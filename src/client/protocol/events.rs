@@ -16,7 +16,6 @@ use crate::protocol::state::inbox::{HeldEvent, copy_in};
 use crate::protocol::state::reading::Reader;
 use crate::protocol::state::sequencer::Due;
 use crate::protocol::state::session::{Binding, Session};
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, NodeId, Rules, SequenceNumber};
 use margay_wire::client::{self, Answer, Attachment, Listen, Receipt, Response};
@@ -154,7 +153,6 @@ impl Protocol {
         // An earlier binding on this connection may still send others.
         let is_next = (event.number.saturating_sub(lost)..=event.number)
             .contains(&(session.events_received + 1));
-        #[cfg(feature = "mutants")]
         let is_next = is_next || mutant::is(Mutant::EventsTwice);
         if !is_next || event.number == u64::MAX {
             // The one before it was dropped on its way, and would never be sent again.
@@ -219,7 +217,6 @@ impl Protocol {
 /// What a session says when it listens through some attachment, and the number of that request.
 fn listen_of(key: SessionKey, session: &Session) -> (impl Fn(Attachment) -> Listen + use<>, u64) {
     let (binding, received) = (session.bindings, session.events_received);
-    #[cfg(feature = "mutants")]
     let received = received.saturating_sub(mutant::is(Mutant::EventsTwice).into());
     let count = SequenceNumber::new(binding.into());
     let number = Number::of_session(key, session, Kind::Listen, count).pack();
@@ -251,7 +248,6 @@ fn next_of(session: &Session, stream: Stream) -> Option<Next> {
         return (has_ended && answered.is_some()).then_some(Next::Command);
     };
     let is_free = answered.is_some() || event.before <= session.sequencer.acknowledged_below();
-    #[cfg(feature = "mutants")]
     let is_free = is_free || mutant::is(Mutant::EventBeforeAnswer);
     (is_free || has_ended).then_some(Next::Event)
 }

@@ -2,7 +2,6 @@
 
 use super::Protocol;
 use crate::protocol::state::session::Session;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
 use std::collections::BTreeMap;
@@ -72,7 +71,6 @@ impl Protocol {
 
     /// The index that answers from a group must reflect. `recovery` is that of the asking session, if there is one.
     pub(super) fn floor(&self, group: GroupId, recovery: Option<u32>) -> Index {
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::TokenIgnored) {
             return Index::ZERO;
         }

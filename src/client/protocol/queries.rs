@@ -9,7 +9,6 @@ use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
 use crate::protocol::state::query::Form;
 use crate::protocol::state::session::Binding;
 use crate::strategy::ReadAt;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber};
 use margay_wire::Refusal;
@@ -168,7 +167,6 @@ impl Protocol {
             return Route::Wait;
         }
         let seen = session.seen;
-        #[cfg(feature = "mutants")]
         let seen = match mutant::is(Mutant::ReadGoesBack) {
             true => Index::ZERO,
             false => seen,

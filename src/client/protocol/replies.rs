@@ -8,7 +8,6 @@ use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
 use crate::protocol::state::inbox::HeldAnswer;
 use crate::protocol::state::query::Form;
 use crate::strategy::ReadAt;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, SequenceNumber};
 use margay_wire::client::{Answer, Response, ResponseHead};
@@ -61,7 +60,6 @@ impl Protocol {
             return;
         };
         let goes_back = index < session.answered;
-        #[cfg(feature = "mutants")]
         let goes_back = goes_back && !mutant::is(Mutant::ReadGoesBack);
         if goes_back {
             return self.repeat_query_later(key, 0);

@@ -7,10 +7,10 @@ use super::map::read_map;
 use super::named_node::node_name;
 use super::operator_failure::{Named, operator_failure};
 use super::unanswered::Unanswered;
-use crate::codes::{Code, Exit, Failure};
-use crate::command::terminal::{Console, Globals, Outcome, Progress, counted, rough_size, table};
+use crate::terminal::{Console, Globals, Outcome, Progress, counted, rough_size, table};
 use clap::Args;
 use margay_client::operator::{Deadline, Question, ask_cluster};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::NodeId;
 use margay_wire::Refusal;
 use margay_wire::admin::{

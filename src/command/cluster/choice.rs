@@ -3,9 +3,9 @@
 use super::map::read_map;
 use super::operator_failure::{Named, operator_failure};
 use super::parallel::at_once;
-use crate::codes::{Code, Failure};
-use crate::command::terminal::{Console, Globals};
+use crate::terminal::{Console, Globals};
 use margay_client::operator::{ChoiceError, Sighting, choose_cluster, node_info};
+use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{Formation, MapNode, NodeInfo};
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! Converts errors of the client into errors with codes.
 
 use super::operator_failure::{refused, tls_failure};
-use crate::codes::{Code, Failure};
 use margay_client::blocking::Client;
 use margay_client::tls::is_refusal;
 use margay_client::{ClientError, SubmitError};
+use margay_engine::codes::{Code, Failure};
 use margay_wire::Refusal;
 
 /// Like [`client_failure`], for a call of this client. A timeout names the nodes that the client cannot reach.

@@ -2,7 +2,7 @@
 //! may live in memory.
 
 use super::survey::Survey;
-use crate::codes::Code;
+use margay_engine::codes::Code;
 use margay_wire::admin::{Durability, IoSettings, MapNode};
 use serde::Serialize;
 use std::fmt;

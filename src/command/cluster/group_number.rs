@@ -1,6 +1,6 @@
 //! Checks a number of a group that an operator has typed.
 
-use crate::codes::{Code, Failure};
+use margay_engine::codes::{Code, Failure};
 use margay_types::GroupId;
 use margay_wire::admin::Map;
 

@@ -2,11 +2,11 @@
 
 use super::client_failure::{call_failure, client_failure};
 use super::operator_failure::{Named, operator_failure};
-use crate::codes::{Code, Failure};
-use crate::command::terminal::{Console, Globals};
+use crate::terminal::{Console, Globals};
 use margay_client::operator::{Deadline, PAUSE, keyspace_list, slot_map};
 use margay_client::sync::{self, Client};
 use margay_client::{ClientError, Machine, Options, Refusal};
+use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{Keyspace, SlotMap, Slots};
 
 /// The keyspace with this name.

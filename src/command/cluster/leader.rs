@@ -4,9 +4,9 @@ use super::named_node::node_names;
 use super::operator_failure::{Named, operator_failure};
 use super::restores::groups_being_restored;
 use super::unanswered::Unanswered;
-use crate::codes::{Code, Failure};
-use crate::command::terminal::Globals;
+use crate::terminal::Globals;
 use margay_client::operator::{self, Deadline, OperatorError, Question};
+use margay_engine::codes::{Code, Failure};
 use margay_types::GroupId;
 use margay_wire::Refusal;
 use margay_wire::admin::Map;
@@ -67,7 +67,7 @@ fn unanswered(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples;
+    use crate::cluster::samples;
 
     #[test]
     fn a_group_without_a_leader_is_named_with_its_members_and_nothing_is_to_be_deleted() {

@@ -6,8 +6,8 @@
 use super::logs::logs_of;
 use super::named_node::node_names;
 use super::parallel::at_once;
-use crate::codes::program;
 use margay_client::operator::{Deadline, ask, locate};
+use margay_engine::codes::program;
 use margay_types::{NodeId, Rules};
 use margay_wire::admin::{MachineOffer, Map, MapNode, Upgrade, UpgradeRequest};
 use std::collections::BTreeSet;
@@ -135,7 +135,7 @@ fn offer<'a>(told: &'a Upgrade, machine: &str) -> Option<&'a MachineOffer> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples;
+    use crate::cluster::samples;
 
     fn three_nodes() -> Map {
         let mut map = samples::map(&[0]);

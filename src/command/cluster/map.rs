@@ -1,9 +1,9 @@
 //! Reads the map of a cluster.
 
 use super::operator_failure::{Named, operator_failure};
-use crate::codes::Failure;
-use crate::command::terminal::Globals;
+use crate::terminal::Globals;
 use margay_client::operator::{Deadline, ask_cluster};
+use margay_engine::codes::Failure;
 use margay_wire::admin::{Map, MapRequest};
 
 /// The map, from the first endpoint that has one.

@@ -43,7 +43,7 @@ pub(crate) use map::read_map;
 pub(crate) use named_node::{NamedNode, demand_one_machine, node_at, node_name, node_names};
 pub(crate) use operator_failure::{Named, operator_failure};
 pub(crate) use overview::{NodeOverview, Overview, UNTOLD, leader_cell, member_word};
-pub(crate) use page::describe_cluster;
+pub use page::describe_cluster;
 pub(crate) use parallel::at_once;
 pub(crate) use reason::{Reason, reasons, rows};
 pub(crate) use replacing::{Patience, ReplicaPlace};

@@ -1,8 +1,8 @@
 //! A node as operators name it, by number or by address, and as it is shown to them, with both.
 
-use crate::codes::{Code, Failure};
 use margay_client::input::Endpoint;
 use margay_client::operator::node_info;
+use margay_engine::codes::{Code, Failure};
 use margay_types::NodeId;
 use margay_wire::admin::{Map, MapNode};
 use std::fmt;
@@ -135,7 +135,7 @@ pub(super) fn with_addresses(map: &Map, text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples::{TWO, map};
+    use crate::cluster::samples::{TWO, map};
 
     fn named(text: &str) -> NamedNode {
         text.parse().expect("it names a node")

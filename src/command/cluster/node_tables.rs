@@ -3,8 +3,8 @@
 use super::changes;
 use super::named_node::node_at;
 use super::operator_failure::{Named, operator_failure};
-use crate::codes::{Code, Failure};
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
+use margay_engine::codes::{Code, Failure};
 use margay_types::{Incarnation, Rules};
 use margay_wire::Refusal;
 use margay_wire::admin::{
@@ -185,7 +185,7 @@ pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples::map;
+    use crate::cluster::samples::map;
     use margay_types::{Ballot, History, Index, Revision};
     use margay_wire::admin::NodeEnd;
 

@@ -1,8 +1,8 @@
 //! Converts errors of operators' requests into errors with codes.
 
-use crate::codes::{Code, Failure};
 use margay_client::operator::OperatorError;
 use margay_client::tls::is_refusal;
+use margay_engine::codes::{Code, Failure};
 use margay_wire::Refusal;
 
 /// The option that names the nodes. The remedy mentions it.

@@ -4,10 +4,10 @@ use super::groups::GroupOverview;
 use super::overview::Overview;
 use super::reason::{Reason, rows};
 use super::survey::Survey;
-use crate::codes::{Code, program};
-use crate::limits::monitor::{PAGE_CHANGES_TIME, PAGE_REASONS_MAX, PAGE_SURVEY_TIME};
-use crate::monitor::Description;
 use margay_client::operator::{Deadline, ask_cluster};
+use margay_engine::codes::{Code, program};
+use margay_engine::limits::monitor::{PAGE_CHANGES_TIME, PAGE_REASONS_MAX, PAGE_SURVEY_TIME};
+use margay_node::monitor::Description;
 use margay_types::{ClusterId, NodeId};
 use margay_wire::admin::ChangeListRequest;
 use serde_json::{Map, Value, json};
@@ -17,10 +17,7 @@ use std::collections::BTreeMap;
 ///
 /// # Errors
 /// Why no node has described this cluster.
-pub(crate) fn describe_cluster(
-    cluster: ClusterId,
-    endpoints: &[String],
-) -> Result<Description, String> {
+pub fn describe_cluster(cluster: ClusterId, endpoints: &[String]) -> Result<Description, String> {
     let survey = Survey::of(endpoints, Deadline::after(PAGE_SURVEY_TIME));
     let survey = survey.map_err(|failure| failure.summary())?;
     if survey.map.cluster != cluster {

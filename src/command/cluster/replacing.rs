@@ -5,9 +5,9 @@
 use super::leader::ask_leader;
 use super::named_node::node_name;
 use super::unanswered::Unanswered;
-use crate::codes::{Code, Failure};
-use crate::command::terminal::Globals;
+use crate::terminal::Globals;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
 use margay_wire::admin::{Intent, Map, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 use std::time::Duration;
@@ -195,8 +195,8 @@ fn progress(seen: Replacement) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::arguments::Arguments;
-    use crate::command::cluster::samples::{TWO, map};
+    use crate::arguments::Arguments;
+    use crate::cluster::samples::{TWO, map};
     use clap::Parser;
 
     #[test]
@@ -225,7 +225,7 @@ mod tests {
         ] {
             let failure = place.refused(refusal);
             assert!(failure.to_string().contains("node 2 (n2:7400)"));
-            assert_eq!(failure.exit(), crate::codes::Exit::Refused);
+            assert_eq!(failure.exit(), margay_engine::codes::Exit::Refused);
             assert!(failure.to_string().contains(words), "{failure}");
         }
     }

@@ -2,9 +2,9 @@
 
 use super::groups::GroupOverview;
 use super::survey::Survey;
-use crate::codes::Code;
-use crate::command::terminal::Globals;
+use crate::terminal::Globals;
 use margay_client::operator::Deadline;
+use margay_engine::codes::Code;
 use margay_types::{GroupId, NodeId};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub(crate) fn awaits_restore(survey: &Survey, group: &GroupOverview<'_>) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples::{ONE, Seen, TWO, group, survey, up};
+    use crate::cluster::samples::{ONE, Seen, TWO, group, survey, up};
     use margay_wire::admin::{HealthReason, ReplicaRole};
 
     fn node(node: NodeId, role: ReplicaRole, says: bool) -> Seen {

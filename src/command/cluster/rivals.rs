@@ -4,8 +4,8 @@
 //! of both can tell.
 
 use super::node_tables::fetch_table;
-use crate::codes::Code;
 use margay_client::operator::Deadline;
+use margay_engine::codes::Code;
 use margay_types::{ClusterId, History};
 use std::cmp::Ordering;
 

@@ -1,7 +1,7 @@
 //! Small clusters for the tests of what is derived from a survey.
 
 use super::survey::Survey;
-use crate::codes::{Code, Failure};
+use margay_engine::codes::{Code, Failure};
 use margay_types::{
     ClusterId, GroupId, Incarnation, Index, NodeId, ProcessLife, ReplicaNumber, ShardId, Term,
 };

@@ -2,9 +2,9 @@
 
 use super::parallel::at_once;
 use super::survey::Survey;
-use crate::codes::{Code, Failure};
-use crate::command::terminal::{counted, date, time};
+use crate::terminal::{counted, date, time};
 use margay_client::operator::{Deadline, OperatorError, ask};
+use margay_engine::codes::{Code, Failure};
 use margay_types::Rules;
 use margay_wire::Refusal;
 use margay_wire::admin::security::{PlainSpeaker, SecurityReport, SecurityRequest};

@@ -15,8 +15,8 @@
 use super::operator_failure::{Named, operator_failure};
 use super::parallel::at_once;
 use super::rivals::{Rival, history_at, judge};
-use crate::codes::{Code, Failure};
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster, locate};
+use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
     Formation, Map, MapNode, MapRequest, NodeInfoRequest, Status, StatusRequest, is_elsewhere,

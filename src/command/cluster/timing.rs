@@ -2,7 +2,7 @@
 
 use super::parallel::at_once;
 use super::survey::Survey;
-use crate::command::terminal::time;
+use crate::terminal::time;
 use margay_client::operator::{Deadline, ask};
 use margay_wire::admin::{Leases, MapNode, TimingRequest};
 use serde::Serialize;

@@ -1,6 +1,6 @@
 //! Why a question to the leader of a group has failed.
 
-use crate::codes::{Code, Failure};
+use margay_engine::codes::{Code, Failure};
 use margay_types::GroupId;
 
 /// Why the leader of a group has given no answer.

@@ -5,9 +5,9 @@
 //!   NAME.crt  NAME.key    a node, or a client
 //! ```
 
-use crate::codes::{Code, Failure};
-use crate::command::terminal::file_failure;
-use crate::config::Config;
+use crate::terminal::file_failure;
+use margay_engine::codes::{Code, Failure};
+use margay_node::config::Config;
 use margay_tls::issue::{Authority, IssueError, Issued, valid_for};
 use std::fs::{DirBuilder, Permissions};
 use std::io::{self, Write};

@@ -13,7 +13,7 @@
 //! Everything else is foreign, such as a core dump, notes or `nohup.out`. It is reported at each start, and not
 //! changed.
 
-use crate::codes::{Code, Failure};
+use margay_engine::codes::{Code, Failure};
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, open, statx};
 use rustix::io::Errno;
 use std::fs;

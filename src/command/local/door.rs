@@ -1,10 +1,10 @@
 //! What the gateway and the etcd door share: who may reach them, and how they begin and stop.
 
 use super::runtime_failure;
-use crate::codes::{Code, Failure};
-use crate::command::terminal::file_failure;
-use crate::runtime::Signals;
+use crate::terminal::file_failure;
 use clap::Args;
+use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::Signals;
 use margay_tls::{Files, Store, Usage};
 use std::cell::Cell;
 use std::net::{SocketAddr, TcpListener};
@@ -75,7 +75,7 @@ impl Admission {
         let store = self.certificates()?;
         let followed = store
             .iter()
-            .try_for_each(crate::runtime::host::certificates::follow);
+            .try_for_each(margay_node::runtime::host::certificates::follow);
         followed.map(|()| store).map_err(runtime_failure)
     }
 

@@ -2,11 +2,11 @@
 //! writes a blank one.
 
 use super::data_directory::{MANIFEST_FILES, failed};
-use crate::codes::{Code, Failure};
-use crate::storage::manifest::{
+use margay_engine::codes::{Code, Failure};
+use margay_engine::storage::manifest::{
     ManifestCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose,
 };
-use crate::storage::node_manifest::NodeManifest;
+use margay_engine::storage::node_manifest::NodeManifest;
 use margay_types::Incarnation;
 use margay_wire::admin::{KeptNodes, NodeEnd};
 use margay_wire::genesis::Genesis;

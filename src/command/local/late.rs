@@ -13,11 +13,11 @@
 
 use super::data_directory::demand_formatted;
 use super::runtime_failure;
-use crate::codes::{Code, Failure};
-use crate::command::terminal::Globals;
-use crate::runtime::host::service_manager;
-use crate::runtime::limits::{ADDRESS_PATIENCE, SERVICE_PATIENCE};
-use crate::runtime::{DirectoryLock, Signals};
+use crate::terminal::Globals;
+use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::host::service_manager;
+use margay_node::runtime::limits::{ADDRESS_PATIENCE, SERVICE_PATIENCE};
+use margay_node::runtime::{DirectoryLock, Signals};
 use std::fs;
 use std::io::{ErrorKind, IsTerminal, stderr};
 use std::net::{SocketAddr, UdpSocket};

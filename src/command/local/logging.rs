@@ -2,8 +2,8 @@
 //!
 //! Under a service manager, each line is an object for log collectors. On a terminal, it is a line for people.
 
-use crate::command::terminal::Globals;
-use crate::runtime::host::service_manager;
+use crate::terminal::Globals;
+use margay_node::runtime::host::service_manager;
 use std::io::{self, IsTerminal};
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::WorkerGuard;

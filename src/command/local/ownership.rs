@@ -1,8 +1,8 @@
 //! Who owns the files of a node. What root creates in the directory of a service, the service cannot open.
 
 use super::data_directory::{LOST_AND_FOUND, failed, is_ours};
-use crate::codes::{Code, Failure};
-use crate::command::terminal::shell_word::quoted;
+use crate::terminal::shell_word::quoted;
+use margay_engine::codes::{Code, Failure};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 use std::fs;

@@ -4,7 +4,7 @@
 //! process that asks for it. However, the kernel watches the *thread* that started the process. So that must be the
 //! main thread, which lives as long as its process.
 
-use crate::codes::{Code, Failure};
+use margay_engine::codes::{Code, Failure};
 use rustix::process::{Pid, Signal, getpid, getppid, set_parent_process_death_signal};
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -1,10 +1,10 @@
 //! Determines where the shards of a node run, or why they cannot. A start and a check of the settings use the same
 //! code.
 
-use crate::codes::{Code, Failure};
-use crate::command::terminal::counted;
-use crate::config::Cores;
-use crate::runtime::{HostCores, ShardPlacement};
+use crate::terminal::counted;
+use margay_engine::codes::{Code, Failure};
+use margay_node::config::Cores;
+use margay_node::runtime::{HostCores, ShardPlacement};
 
 /// Why the configured cores do not fit this machine or this directory.
 #[derive(Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ pub(crate) fn crowding(cores: &Cores, host: &HostCores, shard_count: usize) -> O
 const CORES_PER_HELPER_CORE: usize = 8;
 
 /// Most shards of a node.
-const SHARDS_MAX: usize = crate::limits::SHARDS_MAX as usize;
+const SHARDS_MAX: usize = margay_engine::limits::SHARDS_MAX as usize;
 
 fn demand_count(count: usize, made_for: Option<usize>) -> Result<(), Misplaced> {
     if count == 0 || count > SHARDS_MAX {

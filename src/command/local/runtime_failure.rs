@@ -1,8 +1,8 @@
 //! Converts errors of the runtime into errors with codes.
 
 use super::data_directory::failed;
-use crate::codes::{Code, Failure};
-use crate::runtime::RuntimeError;
+use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::RuntimeError;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 

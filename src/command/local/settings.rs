@@ -1,9 +1,9 @@
 //! Builds the configuration of the node from the command line and its other sources.
 
-use crate::codes::{Code, Failure};
-use crate::command::terminal::{Console, Globals};
-use crate::config::{Config, Layers, SETTINGS};
+use crate::terminal::{Console, Globals};
 use clap::Args;
+use margay_engine::codes::{Code, Failure};
+use margay_node::config::{Config, Layers, SETTINGS};
 
 /// Options that give settings: those of a server, and of whoever looks at what a server would be told.
 #[derive(Args, Clone, Debug)]

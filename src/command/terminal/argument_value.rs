@@ -1,8 +1,8 @@
 //! Reads the values of options. This is done before any node is asked, so that a typing error never reaches a cluster.
 
-use crate::codes::{Code, Exit};
-use crate::config::distance;
 use margay_client::input;
+use margay_engine::codes::{Code, Exit};
+use margay_node::config::distance;
 use margay_wire::genesis::check_name;
 use std::time::Duration;
 

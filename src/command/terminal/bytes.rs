@@ -4,9 +4,9 @@
 //! that different bytes never look the same. `--escaped` reads these back.
 
 use super::shell_word;
-use crate::codes::{Code, Failure};
-use crate::limits::COMMAND_BYTES_MAX;
 use clap::Args;
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::COMMAND_BYTES_MAX;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};

@@ -1,7 +1,7 @@
 //! The output of verbs: results go to standard output, everything else to standard error.
 
 use super::globals::{Color, Globals, Output};
-use crate::codes::{Code, Exit, Failure};
+use margay_engine::codes::{Code, Exit, Failure};
 use serde::Serialize;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -13,7 +13,7 @@ mod text;
 mod tls;
 mod version;
 
-use crate::codes::{Exit, Failure};
+use margay_engine::codes::{Exit, Failure};
 
 pub(crate) use bytes::Writing;
 pub(crate) use console::{Console, print_error_object};

@@ -2,8 +2,8 @@
 
 use super::console::{Console, ErrorReport};
 use super::globals::Output;
-use crate::codes::Failure;
 use margay_client::operator::Deadline;
+use margay_engine::codes::Failure;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::tcgetwinsize;
 use serde::Serialize;

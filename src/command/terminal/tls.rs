@@ -1,8 +1,8 @@
 //! The options with which a verb proves who it is.
 
-use crate::codes::{Code, Failure};
 use clap::Args;
 use margay_client::tls::{self, Choice, ChoiceError, FileError, Mode};
+use margay_engine::codes::{Code, Failure};
 use std::path::PathBuf;
 
 #[derive(Args, Clone, Debug, Default)]

@@ -24,8 +24,9 @@ pub(crate) fn version() -> &'static str {
     })
 }
 
-/// The commit in the path of the sources, if Cargo checked them out.
+/// The commit in the path of this crate, `src/command`, if Cargo checked the sources out.
 fn checked_out(sources: &Path) -> Option<&str> {
+    let sources = sources.parent()?.parent()?;
     let checkouts = sources.parent()?.parent()?;
     let commit = sources.file_name()?.to_str()?;
     checkouts.ends_with(CHECKOUTS).then_some(commit)
@@ -38,9 +39,9 @@ mod tests {
     #[test]
     fn a_folder_is_called_by_its_commit_only_among_checkouts_of_cargo() {
         let commit = |folder| checked_out(Path::new(folder));
-        let checkout = "/home/me/.cargo/git/checkouts/margay-c774d914f8a7c956/4be1c02";
+        let checkout = "/home/me/.cargo/git/checkouts/margay-c774d914f8a7c956/4be1c02/src/command";
         assert_eq!(commit(checkout), Some("4be1c02"));
-        assert_eq!(commit("/home/me/git/margay"), None);
+        assert_eq!(commit("/home/me/git/margay/src/command"), None);
         assert_eq!(commit("/"), None);
     }
 }

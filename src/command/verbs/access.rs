@@ -3,13 +3,13 @@
 //! Each node goes by its own copy of the grants. So a change waits until all nodes have it, and names those that do
 //! not.
 
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::cluster::{
+use crate::cluster::{
     Named, SecurityOverview, Survey, at_once, node_names, older_rules, operator_failure,
 };
-use crate::command::terminal::{Console, Globals, Outcome, argument_value, table};
+use crate::terminal::{Console, Globals, Outcome, argument_value, table};
 use clap::{Args, Subcommand};
 use margay_client::operator::{Deadline, OperatorError, PAUSE, ask, ask_cluster};
+use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_types::NodeId;
 use margay_wire::Refusal;
 use margay_wire::admin::access::{

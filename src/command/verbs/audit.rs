@@ -1,10 +1,10 @@
 //! `margay audit`: shows who has done which operator's action, when and from where.
 
-use crate::codes::Exit;
-use crate::command::cluster::{Named, older_rules, operator_failure};
-use crate::command::terminal::{Console, Globals, Outcome, date, table};
+use crate::cluster::{Named, older_rules, operator_failure};
+use crate::terminal::{Console, Globals, Outcome, date, table};
 use clap::Args;
 use margay_client::operator::{Deadline, ask_cluster};
+use margay_engine::codes::Exit;
 use margay_wire::admin::audit::{AuditRecord, AuditRequest};
 use serde::Serialize;
 

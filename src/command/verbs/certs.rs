@@ -1,10 +1,10 @@
 //! `margay certs`: makes an authority, and the certificates of nodes and clients.
 
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
-use crate::command::terminal::shell_word::quoted;
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
+use crate::terminal::shell_word::quoted;
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand, value_parser};
+use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_tls::issue::Issued;
 use margay_tls::{Credentials, Files, Usage};
 use serde::Serialize;

@@ -1,10 +1,10 @@
 //! `margay change`: lists the changes of members that the cluster is carrying out, or cancels one.
 
-use crate::codes::Exit;
-use crate::command::cluster::changes::{self, Pace, ReportMove};
-use crate::command::cluster::with_members;
-use crate::command::terminal::{Console, Globals, Outcome, counted, rough_size, table};
+use crate::cluster::changes::{self, Pace, ReportMove};
+use crate::cluster::with_members;
+use crate::terminal::{Console, Globals, Outcome, counted, rough_size, table};
 use clap::{Args, Subcommand};
+use margay_engine::codes::Exit;
 use margay_wire::admin::{self, Cause, ChangeRequest, Intent, Order};
 use serde::Serialize;
 

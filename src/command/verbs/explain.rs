@@ -1,9 +1,9 @@
 //! `margay explain`: what a code means and what to do about it. It needs no network, because that may be what is
 //! broken.
 
-use crate::codes::{Code, Exit, Explanation, program};
-use crate::command::terminal::{Console, Outcome, argument_value, paragraphs, table};
+use crate::terminal::{Console, Outcome, argument_value, paragraphs, table};
 use clap::Args;
+use margay_engine::codes::{Code, Exit, Explanation, program};
 use serde::Serialize;
 
 /// Explain the code of an error: what it means, and what to do
@@ -117,9 +117,9 @@ fn list_text() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::arguments::Arguments;
-    use crate::config::SETTINGS;
+    use crate::arguments::Arguments;
     use clap::{Command, CommandFactory};
+    use margay_node::config::SETTINGS;
 
     /// Columns of `margay status` to which a text may refer.
     const COLUMNS: [&str; 4] = ["LAG", "REPLICAS", "SESSIONS", "SPACE"];

@@ -3,14 +3,14 @@
 //! The node incarnation is drawn here and identifies this directory forever. If a node loses its disk, the directory is
 //! formatted again and becomes another node. So it can never vote against a promise of the old one.
 
-use crate::codes::{Exit, Failure};
-use crate::command::local::data_directory::{
+use crate::local::data_directory::{
     LOCK_FILE, MANIFEST_FILES, UNFINISHED_FILE, demand_direct_io, demand_empty, failed,
 };
-use crate::command::local::{identity, ownership, runtime_failure, settings};
-use crate::command::terminal::{Console, Globals, Outcome};
-use crate::runtime::DirectoryLock;
+use crate::local::{identity, ownership, runtime_failure, settings};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
+use margay_engine::codes::{Exit, Failure};
+use margay_node::runtime::DirectoryLock;
 use margay_types::Incarnation;
 use rustix::rand::{GetRandomFlags, getrandom};
 use serde::Serialize;

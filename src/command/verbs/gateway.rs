@@ -1,14 +1,14 @@
 //! `margay gateway`: serves the described machines as JSON over HTTP and WebSockets, until it is asked to stop.
 
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::cluster::{choose, client_failure};
-use crate::command::local::door::{self, Admission};
-use crate::command::local::logging;
-use crate::command::terminal::{Console, Globals, Outcome, argument_value, version};
-use crate::runtime::host::{probe, service_manager};
+use crate::cluster::{choose, client_failure};
+use crate::local::door::{self, Admission};
+use crate::local::logging;
+use crate::terminal::{Console, Globals, Outcome, argument_value, version};
 use clap::Args;
 use margay_doors::gateway::{self, Settings};
+use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
+use margay_node::runtime::host::{probe, service_manager};
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -11,11 +11,11 @@
 //! Each check, including the last one, has its own timeout, so a node that answers is never reported as silent for lack
 //! of time.
 
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::cluster::{Overview, Reason, Survey, rows};
-use crate::command::terminal::{Console, Globals, Outcome, columns, counted};
+use crate::cluster::{Overview, Reason, Survey, rows};
+use crate::terminal::{Console, Globals, Outcome, columns, counted};
 use clap::Args;
 use margay_client::operator::{Deadline, PAUSE};
+use margay_engine::codes::{Code, Exit, Failure, program};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -142,7 +142,7 @@ fn text(report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples::{ONE, TWO, down, group, survey, up};
+    use crate::cluster::samples::{ONE, TWO, down, group, survey, up};
     use margay_wire::admin::ReplicaRole;
 
     fn report(follower_is_up: bool) -> Report {

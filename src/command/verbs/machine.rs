@@ -1,8 +1,8 @@
 //! `margay machine`: the machines of this binary, and what they can do. It asks no cluster.
 
-use crate::codes::{Code, Exit, Failure};
-use crate::command::terminal::{Console, Outcome, table};
+use crate::terminal::{Console, Outcome, table};
 use clap::{Args, Subcommand};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_json::{Catalog, Description, Kind, Mistake, outline};
 use margay_machine::Registry;
 use serde::Serialize;

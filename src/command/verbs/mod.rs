@@ -39,26 +39,27 @@ mod session;
 mod status;
 mod upgrade;
 
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Subcommand;
 
 pub(crate) use inspect::Judge;
 pub use recover::decisions;
-pub(crate) use run::{Serve, Start};
+pub(crate) use run::Serve;
+pub use run::Start;
 
 /// The functions that need the machines of this binary.
 #[derive(Clone, Copy)]
-pub(crate) struct Program<'a> {
+pub struct Program<'a> {
     /// Runs the shards.
-    pub(crate) serve: &'a Serve<'a>,
+    pub serve: &'a Serve<'a>,
     /// Checks whether this binary can run a group.
-    pub(crate) judge: &'a Judge<'a>,
+    pub judge: &'a Judge<'a>,
     /// The machines themselves, for the backup of a stopped node.
-    pub(crate) machines: &'a margay_machine::Registry,
+    pub machines: &'a margay_machine::Registry,
     /// Their descriptions.
-    pub(crate) catalog: &'a margay_json::Catalog,
+    pub catalog: &'a margay_json::Catalog,
     /// The version of the application, if it has one.
-    pub(crate) version: Option<&'static str>,
+    pub version: Option<&'static str>,
 }
 
 /// What to do.

@@ -5,24 +5,22 @@
 //! ```
 //!
 //! All checks come before the first write. A blank node listens and waits for a bootstrap; it never forms a cluster by
-//! itself. The shards are started by the creator of the [`Server`], which knows the machines.
-//!
-//! [`Server`]: crate::Server
+//! itself. The shards are started by `margay::Server`, which knows the machines.
 
-use crate::codes::{Code, Exit, Failure};
-use crate::command::local::data_directory::{LOCK_FILE, demand_direct_io, demand_formatted};
-use crate::command::local::identity::{self, made_for};
-use crate::command::local::late::Patience;
-use crate::command::local::placement::{crowding, placements};
-use crate::command::local::settings::{self, SettingOptions};
-use crate::command::local::{certificates, logging, ownership, runtime_failure};
-use crate::command::terminal::{Console, Globals, Outcome, file_failure, version};
-use crate::config::{Config, SecurityConfig, SecurityMode};
-use crate::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacement, Signals};
-use crate::runtime::{Security, huge_pages, probe};
-use crate::storage::node_manifest::NodeManifest;
+use crate::local::data_directory::{LOCK_FILE, demand_direct_io, demand_formatted};
+use crate::local::identity::{self, made_for};
+use crate::local::late::Patience;
+use crate::local::placement::{crowding, placements};
+use crate::local::settings::{self, SettingOptions};
+use crate::local::{certificates, logging, ownership, runtime_failure};
+use crate::terminal::{Console, Globals, Outcome, file_failure, version};
 use clap::Args;
 use margay_client::tls::{self, FileError, Tls};
+use margay_engine::codes::{Code, Exit, Failure};
+use margay_engine::storage::node_manifest::NodeManifest;
+use margay_node::config::{Config, SecurityConfig, SecurityMode};
+use margay_node::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacement, Signals};
+use margay_node::runtime::{Security, huge_pages, probe};
 use std::sync::Arc;
 
 /// Run a node, until it is told to stop
@@ -37,19 +35,19 @@ pub(crate) type Serve<'a> = dyn Fn(Start) -> Result<Option<Code>, RuntimeError> 
 
 /// A node that is ready to start: its directory was checked, and is locked by this process.
 #[derive(Debug)]
-pub(crate) struct Start {
+pub struct Start {
     /// The configuration of the node.
-    pub(crate) config: Config,
+    pub config: Config,
     /// The identity of the node.
-    pub(crate) node: NodeManifest,
+    pub node: NodeManifest,
     /// The placement of each shard.
-    pub(crate) shards: Vec<ShardPlacement>,
+    pub shards: Vec<ShardPlacement>,
     /// The signals that stop the node in an orderly way. They are blocked since the verb started.
-    pub(crate) signals: Signals,
+    pub signals: Signals,
     /// Keeps other processes from using the directory while it exists.
-    pub(crate) lock: DirectoryLock,
+    pub lock: DirectoryLock,
     /// `None` without TLS.
-    pub(crate) security: Option<Arc<Security>>,
+    pub security: Option<Arc<Security>>,
 }
 
 impl Run {
@@ -114,9 +112,9 @@ impl Run {
 fn secure(config: &SecurityConfig) -> Result<Arc<Security>, FileError> {
     let security = Security::new(config)?;
     let own = Tls::of_node(Arc::clone(&security.store));
-    tls::set_default(Some(match config.mode {
-        SecurityMode::Mixed => own.or_plain(),
-        SecurityMode::Required => own,
+    tls::set_default(Some(match config.mode == SecurityMode::Mixed {
+        true => own.or_plain(),
+        false => own,
     }));
     Ok(Arc::new(security))
 }

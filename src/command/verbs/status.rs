@@ -5,13 +5,11 @@
 //!
 //! To add a new fact, change `shard/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{
-    NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows,
-};
-use crate::command::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
+use crate::cluster::{NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows};
+use crate::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
 use clap::Args;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Exit, Failure};
 use serde::Serialize;
 use std::time::Duration;
 

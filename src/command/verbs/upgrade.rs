@@ -3,13 +3,11 @@
 //! Before `finalize`, nodes write nothing that older binaries cannot read. So each node can go back to its previous
 //! binary.
 
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::cluster::{
-    Named, NamedNode, at_once, logs_of, node_name, node_names, operator_failure,
-};
-use crate::command::terminal::{Console, Globals, Outcome, table};
+use crate::cluster::{Named, NamedNode, at_once, logs_of, node_name, node_names, operator_failure};
+use crate::terminal::{Console, Globals, Outcome, table};
 use clap::{Args, Subcommand};
 use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster, locate, newest_rules};
+use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_types::{GroupId, NodeId, Rules};
 use margay_wire::admin::{
     LogsReport, MachineOffer, Map, MapNode, MapRequest, Raise, Upgrade as Versions, UpgradeRequest,

@@ -1,7 +1,7 @@
 //! Tests what `upgrade` makes of the versions of the nodes.
 
 use super::*;
-use crate::command::cluster::samples;
+use crate::cluster::samples;
 
 /// Two nodes with the newest rules, whose binaries have these versions of the machine `map`, if they have it.
 fn survey(offers: [Option<u32>; 2]) -> Survey {

@@ -21,7 +21,6 @@ use crate::shared::session_map::Slot;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use margay_types::SessionId;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 
 impl Host {
@@ -55,7 +54,6 @@ impl Host {
             self.bound_events(entry, slot, &mut answers.effects.side);
         }
         match self.sessions.at(slot).standing(command.sequence) {
-            #[cfg(feature = "mutants")]
             Standing::Duplicate if mutant::is(Mutant::DuplicateExecuted) => {
                 let event_counter = self.sessions.at(slot).event_counter;
                 let code =

@@ -19,7 +19,6 @@ use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use margay_types::OperationId;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 
 impl Host {
@@ -151,7 +150,6 @@ impl Host {
     pub fn reinstate(&mut self, entry: &KeepingEntry<'_>) -> Result<(), Stopped> {
         let (index, operation) = (entry.index, entry.command.operation);
         let next = self.next_to_reinstate().map(|it| (it.index, it.checksum));
-        #[cfg(feature = "mutants")]
         let next = match mutant::is(Mutant::EntryOfOtherHistory) {
             true => next.map(|(index, _)| (index, entry.checksum)),
             false => next,

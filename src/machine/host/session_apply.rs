@@ -14,7 +14,6 @@ use crate::results::answers::{Answers, HostAnswer, Recipient};
 use crate::results::code::Code;
 use crate::sessions::session_table::{End, Opened};
 use crate::shared::session_map::Slot;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Rules, SequenceNumber, SessionId};
 
@@ -127,7 +126,6 @@ impl Host {
             return Ok(Code::Output);
         }
         if let Some(session) = self.revoked_by(sessions) {
-            #[cfg(feature = "mutants")]
             if let Some(slot) = self.sessions.find(session)
                 && mutant::is(Mutant::RevokedEndsAtOnce)
             {
@@ -140,7 +138,6 @@ impl Host {
                 continue;
             };
             let is_expired = self.sessions.is_expired(slot, entry.time);
-            #[cfg(feature = "mutants")]
             let is_expired = is_expired || mutant::is(Mutant::ExpiresAlthoughHeard);
             if is_expired {
                 self.end(entry, slot, End::Expired, answers)?;
@@ -155,7 +152,6 @@ impl Host {
         entry: Entry,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::SessionsOutliveRestore) {
             return Ok(());
         }

@@ -22,7 +22,6 @@ use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, LogTime, Overflow, PrincipalId, SessionId};
 
@@ -94,7 +93,6 @@ impl KnownEvents {
                     place.insert((time, Arc::from(kept)))
                 }
             };
-            #[cfg(feature = "mutants")]
             if mutant::is(Mutant::EventsNotRestored) {
                 continue;
             }
@@ -171,11 +169,9 @@ impl Supplement {
                 return Err(DecodeError);
             }
             last = rank;
-            #[cfg(feature = "mutants")]
             if mutant::is(Mutant::TimersNotRestored) {
                 continue;
             }
-            #[cfg(feature = "mutants")]
             let timer = match mutant::is(Mutant::TimerTwiceAfterRestart) {
                 true => Timer {
                     deadline: LogTime::new(timer.deadline.number().saturating_sub(timer.period_ns)),

@@ -7,7 +7,6 @@ use crate::interface::operations::{Call, Unfit};
 use crate::kept::entry::Live;
 use crate::kept::handle::Keep;
 use alloc::vec::Vec;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 
 #[inline]
@@ -87,7 +86,6 @@ pub fn raise<M: Machine>(
     options: M::Options,
     anew: impl FnOnce(M, M::Options) -> M,
 ) -> M {
-    #[cfg(feature = "mutants")]
     let keeps = keeps && !mutant::is(Mutant::RaiseDropsHandles);
     if !keeps {
         return anew(machine, options);

@@ -4,7 +4,6 @@
 
 use crate::shared;
 use margay_types::LogTime;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 
 /// The name of a timer, chosen by the machine. By convention: a kind, and a number within that kind.
@@ -106,7 +105,6 @@ impl Timers {
     /// Takes the next timer that is due, with the number of its deadlines that have passed. One that repeats is set
     /// again, for the first deadline of its phase that lies ahead.
     pub(crate) fn take_due(&mut self, now: LogTime) -> Option<(Timer, u64)> {
-        #[cfg(feature = "mutants")]
         let now = match mutant::is(Mutant::TimerFiresEarly) {
             true => now.plus_ns(20_000_000),
             false => now,
@@ -121,7 +119,6 @@ impl Timers {
         let deadline = timer
             .deadline
             .plus_ns(periods.saturating_mul(timer.period_ns));
-        #[cfg(feature = "mutants")]
         let deadline = match mutant::is(Mutant::RepeatDrifts) {
             true => now.plus_ns(timer.period_ns),
             false => deadline,

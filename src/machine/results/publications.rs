@@ -8,6 +8,7 @@ use crate::shared::session_map::Slot;
 use alloc::vec::Vec;
 use core::ops::Range;
 use margay_types::SessionId;
+use margay_types::mutant::{self, Mutant};
 
 /// An event on its way to one session.
 #[derive(Clone, Debug)]
@@ -57,14 +58,9 @@ impl Publications {
 
     /// Forgets the entry before, which may have ended in a panic.
     pub(crate) fn clear(&mut self) {
-        #[cfg(feature = "mutants")]
-        let left = match margay_types::mutant::is(margay_types::mutant::Mutant::SkippedPublishes) {
-            true => self.waiting.clone(),
-            false => Vec::new(),
-        };
-        self.waiting.clear();
-        #[cfg(feature = "mutants")]
-        self.waiting.extend(left);
+        if !mutant::is(Mutant::SkippedPublishes) {
+            self.waiting.clear();
+        }
         self.count = 0;
         self.missed = None;
         self.numbered.clear();

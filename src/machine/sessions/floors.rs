@@ -5,7 +5,6 @@
 
 use crate::sessions::session::Session;
 use margay_types::LogTime;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 
 /// Lower limits of the times from which the timeouts of sessions count.
@@ -25,7 +24,6 @@ impl Floors {
             // Nobody waits for its client to find the new leader.
             return refreshed;
         }
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::TermsExtendForEver) {
             return refreshed.max(self.extended);
         }
@@ -46,7 +44,6 @@ impl Floors {
     /// All sessions count as heard from.
     pub(crate) fn refresh_all(&mut self, now: LogTime) {
         assert!(self.latest() <= now, "{self:?} are later than {now}");
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::NewTermRefreshesNobody) {
             return;
         }

@@ -21,7 +21,6 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use margay_types::Overflow;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{ClientId, Index, LogTime, SequenceNumber, SessionId};
 
@@ -293,7 +292,6 @@ impl Session {
     /// Drops the outputs below `below`, and says how many bytes that freed.
     #[inline(always)]
     pub(crate) fn acknowledge(&mut self, below: SequenceNumber) -> u64 {
-        #[cfg(feature = "mutants")]
         let below = if mutant::is(Mutant::OutputsDroppedEarly) {
             self.applied().next()
         } else {

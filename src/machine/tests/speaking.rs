@@ -540,7 +540,6 @@ fn a_host_that_has_carried_out_a_skipped_callback_stops() {
     assert_eq!(late.unwrap_err().reason, StopReason::SkipCameLate);
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn a_broken_rule_of_events_or_timers_turns_its_schedule_red() {
     use margay_types::mutant::{self, Guard, Mutant};

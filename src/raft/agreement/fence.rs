@@ -39,7 +39,6 @@ use crate::state::quorum;
 use crate::state::role::RoleState;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber};
 
@@ -74,7 +73,6 @@ impl Replica {
     }
 
     pub(crate) fn is_whole(&self) -> bool {
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::FencedVotes) {
             return true;
         }
@@ -84,7 +82,6 @@ impl Replica {
     /// There is proof that this replica forgot something. Its promises count no more, and those on their way do not
     /// leave.
     pub(crate) fn become_fenced(&mut self, evidence: Evidence, effects: &mut Vec<Effect>) {
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::ProofIgnored) {
             return;
         }
@@ -154,7 +151,6 @@ impl Replica {
         };
         progress.set_readmission(index);
         let holds_all = progress.match_index() >= index;
-        #[cfg(feature = "mutants")]
         let holds_all = holds_all || mutant::is(Mutant::WholeTooEarly);
         if holds_all {
             let readmission = Readmission { term, index };
@@ -186,7 +182,6 @@ impl Replica {
     ) {
         let follows = it.term == self.hard_state.term && self.leader() == Some(from);
         let holds_all = self.proven().min(self.durability.durable_index()) >= it.index;
-        #[cfg(feature = "mutants")]
         let holds_all = holds_all || mutant::is(Mutant::WholeTooEarly);
         let is_ready = follows && holds_all && self.has_heard_all_voters();
         if self.hard_state.standing != Standing::Fenced || !is_ready {

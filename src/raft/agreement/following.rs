@@ -27,7 +27,6 @@ use crate::interface::message::{
 use crate::replica::{Applies, Replica};
 use crate::state::role::RoleState;
 use alloc::vec::Vec;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Ticks};
 
@@ -163,7 +162,6 @@ impl Replica {
     /// Commits what the leader says is committed, as far as the logs are proven to agree.
     pub(crate) fn commit_up_to(&mut self, index: Index, effects: &mut Vec<Effect>) {
         let proven = self.proven();
-        #[cfg(feature = "mutants")]
         let proven = if mutant::is(Mutant::CommitPastProof) {
             self.log.last_index()
         } else {
@@ -251,7 +249,6 @@ impl Replica {
         };
         self.store(entries.get(new..taken).unwrap_or(&[]), effects);
         let last = append.previous.index.plus(taken as u64);
-        #[cfg(feature = "mutants")]
         self.truncate_behind(last, effects);
         if let RoleState::Follower(follower) = &mut self.role {
             follower.proven = follower.proven.max(last);
@@ -270,7 +267,6 @@ impl Replica {
         (last, intake): (Index, Intake),
         effects: &mut Vec<Effect>,
     ) {
-        #[cfg(feature = "mutants")]
         let last = if mutant::is(Mutant::MatchFromLastIndex) {
             self.log.last_index()
         } else {
@@ -290,7 +286,6 @@ impl Replica {
         let accepted = AppendOutcome::Accepted { proven: last };
         let response = Message::AppendResponse(self.append_response(accepted, append.round));
         let is_durable = durable_index >= last;
-        #[cfg(feature = "mutants")]
         let is_durable = is_durable || mutant::is(Mutant::AcknowledgedBeforeWrite);
         if is_durable {
             self.send(from, response, effects);
@@ -302,7 +297,6 @@ impl Replica {
     /// Do the logs agree up to here? Entries below the floor are committed, so they agree with every leader that has
     /// the same history.
     fn agrees_at(&self, previous: Position) -> bool {
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::AppendWithoutCheck) && previous.index <= self.log.last_index() {
             return true;
         }
@@ -375,7 +369,6 @@ impl Replica {
     }
 
     /// What no follower may do: an append of its leader's takes everything behind it away.
-    #[cfg(feature = "mutants")]
     fn truncate_behind(&mut self, last: Index, effects: &mut Vec<Effect>) {
         let kept = last.max(self.commit_index);
         if !mutant::is(Mutant::StaleAppendTruncates) || kept >= self.log.last_index() {

@@ -27,7 +27,6 @@ use crate::state::quorum;
 use crate::state::role::RoleState;
 use alloc::vec::Vec;
 use core::fmt;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Revision};
 
@@ -234,7 +233,6 @@ impl Replica {
             ..current.clone()
         };
         let greatest = current.greatest();
-        #[cfg(feature = "mutants")]
         let greatest = match mutant::is(Mutant::NumberUsedAgain) {
             true => ReplicaNumber::new(0),
             false => greatest,

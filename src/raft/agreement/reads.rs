@@ -20,7 +20,6 @@ use crate::state::quorum;
 use crate::state::role::RoleState;
 use crate::state::waiting_reads::{Asker, LeaderReads, UnderWay, refused};
 use alloc::vec::Vec;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber};
 
@@ -35,7 +34,6 @@ impl Replica {
                 effects.push(refused(read, ReadRefusal::LeadershipLost));
             }
             RoleState::Leader(leader) => leader.reads.push(Asker::Host(read)),
-            #[cfg(feature = "mutants")]
             RoleState::Follower(_) if mutant::is(Mutant::FollowerReadsOwnCommit) => {
                 let index = self.commit_index;
                 effects.push(Effect::ReadReady { read, index });
@@ -111,7 +109,6 @@ impl Replica {
     /// Reads that arrived get a round, unless one is under way: then they share the next.
     pub(crate) fn start_read_round(&mut self, effects: &mut Vec<Effect>) {
         let has_committed = self.has_committed_in_term();
-        #[cfg(feature = "mutants")]
         let has_committed = has_committed || mutant::is(Mutant::ReadBeforeOwnTerm);
         if !has_committed {
             return;
@@ -124,7 +121,6 @@ impl Replica {
             return;
         }
         let round = Round(leader.round.0 + 1);
-        #[cfg(feature = "mutants")]
         let round = if mutant::is(Mutant::ReadByEarlierRound) {
             leader.round
         } else {

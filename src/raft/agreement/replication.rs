@@ -31,7 +31,6 @@ use crate::state::progress::{Heard, Progress, Way};
 use crate::state::quorum;
 use crate::state::role::{Leader, RoleState};
 use alloc::vec::Vec;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Term};
 
@@ -269,7 +268,6 @@ impl Replica {
             "a quorum has {reached}, and {last_index} is last"
         );
         let is_own_term = self.log.term_at(reached) == Some(self.hard_state.term);
-        #[cfg(feature = "mutants")]
         let is_own_term = is_own_term || mutant::is(Mutant::OldTermByCounting);
         let is_founding = || matches!(self.configurations.as_slice(), [(Index::ZERO, _)]);
         match is_own_term {
@@ -329,7 +327,6 @@ fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<R
     if !progress.can_send(options.window) {
         return None;
     }
-    #[cfg(feature = "mutants")]
     if mutant::is(Mutant::FloorIgnored) && progress.next_index() <= log.floor().index {
         progress.become_probe(log.floor().index.next());
     }

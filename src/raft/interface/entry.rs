@@ -1,6 +1,5 @@
 //! Entries as the core sees them: a position, a kind and a size. The host keeps their bytes.
 
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Term};
 
@@ -158,7 +157,6 @@ pub struct HardState {
     pub standing: Standing,
 }
 
-#[cfg(feature = "mutants")]
 impl HardState {
     /// What a replica finds on its disk when it ignores that it forgot something.
     pub(crate) fn with_mutant(self) -> Self {

@@ -38,7 +38,6 @@ use crate::state::durability::STALLED_WRITE_ELECTIONS;
 use crate::state::quorum::Tally;
 use crate::state::role::RoleState;
 use alloc::vec::Vec;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{ReplicaNumber, Term};
 
@@ -134,7 +133,6 @@ impl Replica {
             Some(chosen) => chosen == from,
             None => self.leader().is_none(),
         };
-        #[cfg(feature = "mutants")]
         let is_free = is_free || mutant::is(Mutant::TwoVotesInOneTerm);
         let granted = request.term == self.hard_state.term
             && self.is_reached_by(request.last)
@@ -242,7 +240,6 @@ impl Replica {
             own.term <= self.hard_state.term,
             "{own:?} is of a term to come"
         );
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::VoteForShorterLog) {
             return true;
         }
@@ -252,7 +249,6 @@ impl Replica {
     /// Does a configuration that it knows have this replica? A new one stores and acknowledges entries, but has no vote
     /// until it has the entry that added it. Nor has a former member, which knows that the others go on without it.
     fn is_named(&self) -> bool {
-        #[cfg(feature = "mutants")]
         if mutant::is(Mutant::UnnamedVotes) {
             return true;
         }

@@ -11,7 +11,6 @@ use crate::replica::Replica;
 use crate::state::quorum;
 use crate::state::role::RoleState;
 use margay_types::Ticks;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 
 impl Replica {
@@ -32,7 +31,6 @@ impl Replica {
             return 0;
         };
         let is_given_up = leader.has_sent_timeout_now;
-        #[cfg(feature = "mutants")]
         let is_given_up = is_given_up && !mutant::is(Mutant::LeaseAfterTimeoutNow);
         // A change may leave one voter, which waits for nobody.
         let configuration = self.configuration();

@@ -20,7 +20,6 @@ pub(crate) struct Held {
     pub(crate) message: Message,
 }
 
-#[cfg(feature = "mutants")]
 impl Held {
     pub(crate) fn is_vote(&self) -> bool {
         matches!(

@@ -2,7 +2,6 @@
 
 use crate::interface::configuration::{Configuration, Member, VOTERS_MAX};
 use margay_types::ReplicaNumber;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 
 /// The state of an election.
@@ -71,7 +70,6 @@ pub(crate) fn reached_by_most(each: impl Iterator<Item = u64>) -> u64 {
     numbers.sort_unstable();
     // Of n sorted upwards, the one at (n - 1) / 2 is reached by itself and all behind it: n / 2 + 1 of them.
     let at = count.saturating_sub(1) / 2;
-    #[cfg(feature = "mutants")]
     let at = if mutant::is(Mutant::QuorumOfHalf) {
         count.saturating_sub((count / 2).max(1))
     } else {

@@ -4,7 +4,7 @@
 //! replicas still holds the entries.
 
 use crate::network::Place;
-use margay::shard::ReplicaView;
+use margay_engine::shard::ReplicaView;
 use margay_types::{GroupId, Index, ReplicaNumber};
 use std::collections::{BTreeMap, BTreeSet};
 

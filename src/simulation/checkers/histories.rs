@@ -7,7 +7,7 @@
 use crate::checkers::agreement::Agreement;
 use crate::network::Place;
 use crate::node::node::Node;
-use margay::shard::ReplicaView;
+use margay_engine::shard::ReplicaView;
 use margay_raft::{EntryKind, Lineage};
 use margay_types::{GroupId, History, Index, ReplicaNumber, Stamp};
 use std::collections::{BTreeMap, BTreeSet};

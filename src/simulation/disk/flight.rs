@@ -1,7 +1,7 @@
 //! A write in flight: how it will end, and what the log is told then.
 
 use crate::disk::names::FileId;
-use margay::storage::disk::WriteToken;
+use margay_engine::storage::disk::WriteToken;
 use margay_types::ShardId;
 use std::io;
 use std::time::Duration;

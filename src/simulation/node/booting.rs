@@ -1,10 +1,10 @@
 //! What a simulated node does before it serves: it formats its disk and recovers its shards.
 
 use crate::disk::virtual_disk::VirtualDisk;
-use margay::shard::{BootError, BootPlace, Process, RecoveredShard, boot, prepare};
-use margay::storage::manifest::{ManifestCopy, ManifestKind};
-use margay::storage::node_manifest::NodeManifest;
-use margay::storage::{Block, Disk, LogOptions, OpenMode};
+use margay_engine::shard::{BootError, BootPlace, Process, RecoveredShard, boot, prepare};
+use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
+use margay_engine::storage::node_manifest::NodeManifest;
+use margay_engine::storage::{Block, Disk, LogOptions, OpenMode};
 use margay_types::{Incarnation, ShardId};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! What the process of a simulated node knows about itself.
 
 use crate::node::node::Node;
-use margay::shard::NodeFacts;
+use margay_engine::shard::NodeFacts;
 use margay_types::ShardId;
 use margay_wire::admin::{Durability, IoSettings};
 
@@ -27,7 +27,7 @@ impl Node {
             homing_ticks: match self.process_life().number() % 3 {
                 0 => 30,
                 1 => 300,
-                _ => margay::limits::HOMING_TICKS,
+                _ => margay_engine::limits::HOMING_TICKS,
             },
             seed: self.seed
                 ^ self

@@ -1,7 +1,7 @@
 //! What arrives at a shard: frames, and news of connections.
 
 use crate::node::seams::VirtualSeams;
-use margay::shard::{ConnectionId, PeerId, Principal, Shard};
+use margay_engine::shard::{ConnectionId, PeerId, Principal, Shard};
 use margay_types::ProcessLife;
 use margay_wire::{AnyFrame, AnyKind};
 

@@ -1,7 +1,7 @@
 //! Mailboxes between the shards of a node. Each pair keeps its order. Letters are late, as they are when a core is
 //! busy.
 
-use margay::shard::SiblingMessage;
+use margay_engine::shard::SiblingMessage;
 use margay_types::{Random, ShardId};
 use std::collections::{BTreeMap, VecDeque};
 

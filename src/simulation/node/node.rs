@@ -19,10 +19,10 @@ use crate::node::mailboxes::Mailboxes;
 use crate::node::seams::{Outgoing, VirtualClock, VirtualOutbox, VirtualSeams};
 use crate::node::sockets::Sockets;
 use crate::node::work::Work;
-use margay::shard::{
+use margay_engine::shard::{
     BootError, PeerId, Principal, Process, RecoveredShard, ReplicaView, Shard, ShardError,
 };
-use margay::storage::{Disk, LogOptions, Room};
+use margay_engine::storage::{Disk, LogOptions, Room};
 use margay_machine::Registry;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
 use std::cell::RefCell;
@@ -296,7 +296,7 @@ impl Node {
 
     /// The peers that each of its shards wants connections to.
     #[must_use]
-    pub fn wanted(&self) -> Vec<Rc<[margay::shard::PeerAddress]>> {
+    pub fn wanted(&self) -> Vec<Rc<[margay_engine::shard::PeerAddress]>> {
         self.outboxes.iter().map(VirtualOutbox::wanted).collect()
     }
 

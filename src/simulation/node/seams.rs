@@ -1,8 +1,10 @@
 //! The seams of a simulated shard: a virtual disk, a virtual clock and a virtual network.
 
 use crate::disk::virtual_disk::VirtualDisk;
-use margay::shard::{Clock, ConnectionId, Outbox, PeerAddress, PeerId, Seams, SiblingMessage};
-use margay::storage::Slice;
+use margay_engine::shard::{
+    Clock, ConnectionId, Outbox, PeerAddress, PeerId, Seams, SiblingMessage,
+};
+use margay_engine::storage::Slice;
 use margay_types::ShardId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -50,7 +52,7 @@ pub struct Outgoing {
     /// Messages for other shards of the same node.
     pub siblings: Vec<(ShardId, SiblingMessage)>,
     /// Lines for the log of the process.
-    pub news: Vec<margay::shard::News>,
+    pub news: Vec<margay_engine::shard::News>,
 }
 
 /// What the shard sent and the world has not taken yet, and the state of its links.

@@ -5,7 +5,7 @@
 
 use crate::network::ConnectionNumber;
 use crate::node::input::{Input, WholeFrame};
-use margay::shard::{ConnectionId, PeerAddress, PeerId};
+use margay_engine::shard::{ConnectionId, PeerAddress, PeerId};
 use margay_types::{ClusterId, Incarnation, ProcessLife, ShardId};
 use margay_wire::hello::HELLO_BYTES;
 use margay_wire::{Code, Hello, HelloKind, Splitter};

@@ -1,7 +1,7 @@
 //! Whether a node could lose something more without an operator.
 
 use crate::node::node::Node;
-use margay::shard::{ReplicaView, Shard};
+use margay_engine::shard::{ReplicaView, Shard};
 use margay_types::GroupId;
 
 impl Node {

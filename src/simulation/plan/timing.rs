@@ -6,7 +6,7 @@ use crate::plan::options::RunOptions;
 use crate::plan::rulebook::Rulebook;
 use crate::users::errand::Errand;
 use crate::users::operator::Operator;
-use margay::limits::LEASE_PERCENT;
+use margay_engine::limits::LEASE_PERCENT;
 use margay_types::{Random, Rules};
 use margay_wire::admin::ClusterSetting;
 

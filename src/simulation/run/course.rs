@@ -9,7 +9,7 @@ use crate::run::making::make_world;
 use crate::trace::Trace;
 use crate::users::history::Readings;
 use crate::world::world::World;
-use margay::shard::Shard;
+use margay_engine::shard::Shard;
 use margay_raft::EntryKind;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -14,7 +14,7 @@ use crate::network::Place;
 use crate::node::node::Node;
 use crate::users::errand::Errand;
 use crate::world::world::World;
-use margay::shard::Shard;
+use margay_engine::shard::Shard;
 use margay_raft::Standing;
 use margay_types::{GroupId, Index, ReplicaNumber};
 use std::collections::BTreeMap;

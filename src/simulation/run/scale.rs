@@ -17,7 +17,7 @@ use crate::trace::Trace;
 use crate::users::errand::Errand;
 use crate::users::operator::Operator;
 use crate::world::world::World;
-use margay::limits::GROUPS_PER_KEYSPACE_MAX;
+use margay_engine::limits::GROUPS_PER_KEYSPACE_MAX;
 use margay_types::{GroupId, Random, Rules};
 use margay_wire::admin::{
     KeyspaceCreate, KnownNodesRequest, MapRequest, NodeChange, NodeChangeRequest, NodeChanged,

@@ -8,8 +8,8 @@ use crate::faults::mistaken::MISTAKEN;
 use crate::network::Place;
 use crate::users::moving::Moving;
 use crate::users::reshaping::Reshaping;
-use margay::codes::Code;
-use margay::limits::REPLICAS_DEFAULT;
+use margay_engine::codes::Code;
+use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::WireError;
 use margay_wire::admin::{

@@ -5,7 +5,7 @@ use crate::disk::fault::{Fate, Loss};
 use crate::faults::succession::{Act, Cast, Succession};
 use crate::network::Place;
 use crate::world::world::World;
-use margay::shard::ReplicaView;
+use margay_engine::shard::ReplicaView;
 use margay_types::{GroupId, Index, Term};
 
 const MS: u64 = 1_000_000;

@@ -9,10 +9,10 @@ use crate::disk::fault::{Fate, Loss};
 use crate::faults::flip::Flip;
 use crate::network::Place;
 use crate::world::world::{Repair, World};
-use margay::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
-use margay::storage::Disk;
-use margay::storage::batch::BatchHeader;
-use margay::storage::segment::segment_path;
+use margay_engine::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
+use margay_engine::storage::Disk;
+use margay_engine::storage::batch::BatchHeader;
+use margay_engine::storage::segment::segment_path;
 use std::path::Path;
 
 const MS: u64 = 1_000_000;

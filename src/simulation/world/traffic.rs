@@ -6,7 +6,7 @@ use crate::node::input::Input;
 use crate::node::seams::Outgoing;
 use crate::node::sockets::Own;
 use crate::world::world::World;
-use margay::shard::PeerAddress;
+use margay_engine::shard::PeerAddress;
 use margay_types::{ClusterId, ShardId};
 
 /// How long a shard waits before it dials a peer again.

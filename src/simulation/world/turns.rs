@@ -8,7 +8,7 @@ use crate::node::node::Phase;
 use crate::users::herald::{HERALD, Herald};
 use crate::users::keepers::Keeper;
 use crate::world::world::{Repair, World};
-use margay::admin::system::System;
+use margay_engine::admin::system::System;
 use margay_machine::Registry;
 use margay_wire::admin::system::MACHINE;
 

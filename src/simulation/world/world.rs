@@ -17,7 +17,7 @@ use crate::trace::Trace;
 use crate::users::client::{Client, Offered};
 use crate::users::history::History;
 use crate::users::operator::Operator;
-use margay::shard::{PeerId, ReplicaView};
+use margay_engine::shard::{PeerId, ReplicaView};
 use margay_raft::Role;
 use margay_types::{GroupId, Incarnation, Index, Random, Rules, ShardId, Term};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,14 +1,14 @@
 //! What tests read from the disk of a node, and what they do to it while the node is down.
 
 use super::node::{Node, data, log_options};
-use margay::storage::log_manifest::LOG_DIRECTORY_PREFIX;
-use margay::storage::manifest::{ManifestFiles, ManifestKind};
-use margay::storage::node_manifest::NodeManifest;
-use margay::storage::options::Sequence;
-use margay::storage::payload::Created;
-use margay::storage::record::{RECORD_ALIGNMENT, RecordView};
-use margay::storage::recovery::{Peers, RecoveryOptions, recover};
-use margay::storage::{Disk, Log, StorageError};
+use margay_engine::storage::log_manifest::LOG_DIRECTORY_PREFIX;
+use margay_engine::storage::manifest::{ManifestFiles, ManifestKind};
+use margay_engine::storage::node_manifest::NodeManifest;
+use margay_engine::storage::options::Sequence;
+use margay_engine::storage::payload::Created;
+use margay_engine::storage::record::{RECORD_ALIGNMENT, RecordView};
+use margay_engine::storage::recovery::{Peers, RecoveryOptions, recover};
+use margay_engine::storage::{Disk, Log, StorageError};
 use margay_simulation::disk::VirtualDisk;
 use margay_types::{GroupId, ProcessLife, ReplicaNumber};
 use std::collections::BTreeMap;

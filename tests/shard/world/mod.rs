@@ -5,7 +5,7 @@ mod node;
 mod seams;
 
 use crate::machine;
-use margay::shard::{ConnectionId, Shard};
+use margay_engine::shard::{ConnectionId, Shard};
 use margay_simulation::disk_fault::{Fate, Loss};
 use margay_types::Rules;
 use margay_wire::Splitter;

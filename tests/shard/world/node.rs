@@ -2,10 +2,10 @@
 
 use super::seams::{Put, TestClock, TestOutbox, TestSeams};
 use crate::machine;
-use margay::shard::{
+use margay_engine::shard::{
     BootPlace, ConnectionId, NodeFacts, PeerId, Process, Shard, ShardError, boot, prepare,
 };
-use margay::storage::LogOptions;
+use margay_engine::storage::LogOptions;
 use margay_simulation::booting::write_blank;
 use margay_simulation::disk::{Completion, DiskOptions, VirtualDisk};
 use margay_simulation::disk_fault::{Fate, Loss};
@@ -201,7 +201,7 @@ impl Node {
             raft: margay_raft::Options::default(),
             election_timeout_min: margay_types::Ticks::new(0),
             is_bare_metal: false,
-            homing_ticks: margay::limits::HOMING_TICKS,
+            homing_ticks: margay_engine::limits::HOMING_TICKS,
             seed: life.number() * 7919,
             shard: ShardId::FIRST,
             shard_count: 1,

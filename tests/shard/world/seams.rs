@@ -1,7 +1,9 @@
 //! What a shard has around it in these tests: a clock that is set, and an outbox that the world empties.
 
-use margay::shard::{Clock, ConnectionId, Outbox, PeerAddress, PeerId, Seams, SiblingMessage};
-use margay::storage::Slice;
+use margay_engine::shard::{
+    Clock, ConnectionId, Outbox, PeerAddress, PeerId, Seams, SiblingMessage,
+};
+use margay_engine::storage::Slice;
 use margay_simulation::disk::VirtualDisk;
 use margay_types::ShardId;
 use std::cell::{Cell, RefCell};
@@ -33,7 +35,7 @@ impl Clock for TestClock {
         crate::machine::wait_for_processor()
     }
 
-    fn thread_time(&self) -> Option<margay::shard::ThreadTime> {
+    fn thread_time(&self) -> Option<margay_engine::shard::ThreadTime> {
         Some(crate::machine::thread_time())
     }
 }

@@ -1,7 +1,6 @@
 //! What the log has confirmed of a session's life, by the clock of the client.
 
 use crate::strategy::Renewal;
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use std::collections::VecDeque;
 
@@ -12,7 +11,6 @@ const SENT_MAX: usize = 16;
 /// drift, and gives the program time to stop.
 pub(crate) fn suspension_ns(confirmed_ns: u64, timeout_ms: u32) -> u64 {
     let timeout_ns = u64::from(timeout_ms) * 1_000_000;
-    #[cfg(feature = "mutants")]
     if mutant::is(Mutant::SuspendedLate) {
         return confirmed_ns + 2 * timeout_ns;
     }

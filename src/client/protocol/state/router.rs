@@ -7,7 +7,6 @@
 //!   hint(term >= known) ──> leader known ──unreachable, "not me"──> unknown: members[cursor], cursor + 1, ...
 //! ```
 
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, NodeId, ShardId, Term};
 use margay_wire::admin::{ClusterMap, Map, MapGroup, MapNode, SlotMap};
@@ -86,7 +85,6 @@ impl Router {
         let known = self.map();
         let is_newer = known.is_none_or(|known| known.version < map.version);
         let is_older = known.is_some_and(|known| known.version > map.version);
-        #[cfg(feature = "mutants")]
         let is_older = is_older && !mutant::is(Mutant::OlderMapTaken);
         if is_older {
             return false;

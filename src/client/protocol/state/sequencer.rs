@@ -21,10 +21,8 @@
 //! * Buffers of payloads are reused: after the warm-up, only large commands allocate.
 
 use crate::protocol::state::buffers::Buffers;
-#[cfg(feature = "mutants")]
 use margay_machine::CommandView;
 use margay_machine::{CommandHeader, SKIP};
-#[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, OperationId, SequenceNumber, SessionId};
 use margay_wire::Refusal;
@@ -195,7 +193,6 @@ impl Sequencer {
         };
         let sequence = SequenceNumber::new(self.send_from + skipped as u64);
         let below = self.acknowledged_below();
-        #[cfg(feature = "mutants")]
         let below = if mutant::is(Mutant::AcknowledgedUnreceived) {
             sequence
         } else {
@@ -229,7 +226,6 @@ impl Sequencer {
 
     /// Two bugs that a client must not have when its group says which number it expects next: to assume that all
     /// earlier commands were sent, and to renumber the unanswered ones from there.
-    #[cfg(feature = "mutants")]
     pub(crate) fn mistake_next(&mut self, session: SessionId, next: SequenceNumber) {
         if mutant::is(Mutant::UnansweredNotRepeated) {
             self.send_from = self.send_from.max(next.number());

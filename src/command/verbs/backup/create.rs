@@ -4,10 +4,10 @@ use super::files::unwritten;
 use super::pace::{self, Pace};
 use super::target::Target;
 use super::{report, running, stopped};
-use crate::codes::{Exit, Failure, program};
-use crate::command::terminal::{Console, Globals, Outcome, argument_value};
-use crate::command::verbs::inspect::StoppedNode;
+use crate::terminal::{Console, Globals, Outcome, argument_value};
+use crate::verbs::inspect::StoppedNode;
 use clap::Args;
+use margay_engine::codes::{Exit, Failure, program};
 use margay_machine::Registry;
 use std::path::{Path, PathBuf};
 

@@ -2,9 +2,9 @@
 
 use super::manifest::{SavedFile, damaged};
 use super::pace::Pace;
-use crate::codes::{Code, Failure};
-use crate::limits::{CHECKPOINT_CHUNK_BYTES, RECORD_BYTES_MAX};
-use crate::storage::record::{self, RECORD_HEADER_BYTES, RecordView};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::{CHECKPOINT_CHUNK_BYTES, RECORD_BYTES_MAX};
+use margay_engine::storage::record::{self, RECORD_HEADER_BYTES, RecordView};
 use margay_machine::{Sink, Stream};
 use rustix::fs::{Advice, fadvise};
 use std::cell::Cell;

@@ -3,9 +3,9 @@
 use super::nodes::Nodes;
 use super::pace::{Pace, SHORT_PAUSE, Setback};
 use super::plan::Source;
-use crate::codes::{Code, Failure};
-use crate::limits::CHECKPOINT_CHUNK_BYTES;
 use margay_client::operator::{Deadline, OperatorError, PAUSE};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::CHECKPOINT_CHUNK_BYTES;
 use margay_types::{GroupId, NodeId};
 use margay_wire::Refusal;
 use margay_wire::admin::backup::{Blob, RestoreAction, RestoreStage, RestoreStep};

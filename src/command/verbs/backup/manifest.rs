@@ -10,7 +10,7 @@
 //! Every later format keeps the two files of the manifest and its key `format`, so that a newer backup can be told
 //! from a damaged one.
 
-use crate::codes::{Code, Failure};
+use margay_engine::codes::{Code, Failure};
 use margay_types::GroupId;
 use margay_wire::admin::Slots;
 use serde::{Deserialize, Serialize};

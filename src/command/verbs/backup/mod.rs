@@ -24,7 +24,7 @@ mod stopped;
 mod target;
 mod verify;
 
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 use margay_machine::Registry;
 

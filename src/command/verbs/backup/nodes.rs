@@ -1,9 +1,9 @@
 //! The nodes of a cluster, each with a connection that is kept for many requests.
 
-use crate::codes::Failure;
-use crate::command::cluster::{read_map, with_members};
-use crate::command::terminal::Globals;
+use crate::cluster::{read_map, with_members};
+use crate::terminal::Globals;
 use margay_client::operator::{Deadline, Line, OperatorError, Question, keyspace_list, locate};
+use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{Keyspace, Map, NodeInfoRequest};
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! The speed of a backup or restore, its progress bar, and what ends it early.
 
-use crate::codes::{Code, Failure};
-use crate::command::terminal::{Console, Progress, exact_size, rough_size};
-use crate::limits::BACKUP_RATE_MIN;
+use crate::terminal::{Console, Progress, exact_size, rough_size};
 use margay_client::input;
 use margay_client::operator::{Deadline, PAUSE};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::BACKUP_RATE_MIN;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use std::sync::Arc;

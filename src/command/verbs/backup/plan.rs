@@ -2,7 +2,7 @@
 
 use super::manifest::{Keys, Manifest, SavedGroup, SavedKeyspace, damaged};
 use super::pace::Pace;
-use crate::codes::{Code, Failure};
+use margay_engine::codes::{Code, Failure};
 use margay_machine::Outline;
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
 //! What `backup create` and `backup verify` print about a backup.
 
 use super::manifest::{Manifest, SavedGroup, SavedKeyspace};
-use crate::command::terminal::{Console, counted, rough_size, table};
+use crate::terminal::{Console, counted, rough_size, table};
 use serde::Serialize;
 use std::path::Path;
 

@@ -6,8 +6,8 @@
 use super::files::{Records, demand_unchanged, stream};
 use super::manifest::{SavedGroup, damaged};
 use super::pace::{Pace, Setback};
-use crate::codes::{Code, Failure};
-use crate::limits::{CHECKPOINT_CHUNK_BYTES, KEPT_PIECE_BYTES};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::{CHECKPOINT_CHUNK_BYTES, KEPT_PIECE_BYTES};
 use margay_machine::{LiveEntry, Outline, Sink};
 use margay_types::GroupId;
 use std::path::Path;

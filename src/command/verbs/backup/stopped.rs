@@ -6,11 +6,11 @@
 use super::manifest::{Keys, Manifest, SavedGroup, SavedKeyspace};
 use super::pace::{Pace, Setback};
 use super::target::{GroupFiles, Target};
-use crate::codes::{Code, Failure};
-use crate::command::verbs::inspect::{FoundReplica, StoppedNode};
-use crate::shard::{Replay, StoredReplica};
-use crate::storage::EntryId;
-use crate::storage::recovery::GroupStatus;
+use crate::verbs::inspect::{FoundReplica, StoppedNode};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::shard::{Replay, StoredReplica};
+use margay_engine::storage::EntryId;
+use margay_engine::storage::recovery::GroupStatus;
 use margay_machine::{Host, LiveEntry, LiveSet, Registry, guard};
 use margay_types::{GroupId, Index, OperationId};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, SpreadKeyspaces, SystemQuery};

@@ -5,7 +5,7 @@
 use super::files::{Writer, unwritten};
 use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup};
 use super::pace::Pace;
-use crate::codes::Failure;
+use margay_engine::codes::Failure;
 use margay_types::GroupId;
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};

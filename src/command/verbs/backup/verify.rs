@@ -3,9 +3,9 @@
 use super::manifest::Manifest;
 use super::pace::Pace;
 use super::report;
-use crate::codes::Exit;
-use crate::command::terminal::{Console, Outcome};
+use crate::terminal::{Console, Outcome};
 use clap::Args;
+use margay_engine::codes::Exit;
 use std::path::PathBuf;
 
 /// Check that a backup is whole, and show what it has; needs no cluster

@@ -4,8 +4,8 @@
 //! milliseconds would be hit only sometimes. Here, a rival comes at exactly the worst moment.
 
 use super::*;
-use crate::command::arguments::Arguments;
-use crate::command::terminal::Console;
+use crate::arguments::Arguments;
+use crate::terminal::Console;
 use clap::Parser;
 use margay_client::operator::{Claim, Claimed};
 use margay_types::{Incarnation, Index, NodeId, ProcessLife, Term};

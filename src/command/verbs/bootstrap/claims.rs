@@ -13,9 +13,9 @@
 
 use super::candidate::{Candidate, insist};
 use super::conflict::{Rival, conflict};
-use crate::codes::{Code, Failure};
-use crate::command::cluster::{Named, operator_failure};
+use crate::cluster::{Named, operator_failure};
 use margay_client::operator::{Claim, Claimed, Deadline, OperatorError, PAUSE, ask};
+use margay_engine::codes::{Code, Failure};
 use margay_wire::Refusal;
 use margay_wire::genesis::Genesis;
 use std::time::Duration;

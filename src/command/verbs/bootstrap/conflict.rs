@@ -4,10 +4,10 @@
 //! the right cluster. The nodes with the genesis of the attempt that lost are not, because their cluster never existed.
 
 use super::candidate::Candidate;
-use crate::codes::{Code, Failure};
-use crate::command::cluster::node_names;
+use crate::cluster::node_names;
 use margay_client::input::Endpoint;
 use margay_client::operator;
+use margay_engine::codes::{Code, Failure};
 use margay_types::ClusterId;
 use margay_wire::admin::{Formation, Map, MapNode};
 use margay_wire::genesis::Genesis;

@@ -15,15 +15,15 @@ mod candidate;
 mod claims;
 mod conflict;
 
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Named, demand_one_machine, node_at, operator_failure};
-use crate::command::terminal::{Console, Globals, Outcome, argument_value};
+use crate::cluster::{Named, demand_one_machine, node_at, operator_failure};
+use crate::terminal::{Console, Globals, Outcome, argument_value};
 use candidate::{Candidate, insist};
 use claims::{claim, let_go};
 use clap::Args;
 use conflict::{Rival, conflict};
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, OperatorError, PAUSE, ask, newest_rules};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{ClusterId, GroupId, NodeId, Rules};
 use margay_wire::admin::{
     Bootstrap as Form, BootstrapAnswer, Formation, MapRequest, NodeInfoRequest,

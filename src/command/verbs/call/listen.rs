@@ -1,11 +1,11 @@
 //! `margay listen`: opens a session, and prints its events.
 
 use super::target::{Target, read_input};
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::terminal::{Console, Globals, Outcome, has_reader};
+use crate::terminal::{Console, Globals, Outcome, has_reader};
 use clap::Args;
 use margay_client::EventError;
 use margay_client::encoded::Until;
+use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
 use serde::Serialize;
 use serde_json::Value;

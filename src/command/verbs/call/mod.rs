@@ -5,11 +5,11 @@ mod target;
 
 pub(super) use listen::Listen;
 
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, ValueEnum};
 use margay_client::encoded::Until;
 use margay_client::{QueryLevel, Token, TokenError};
+use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::{Catalog, Kind};
 use serde::Serialize;
 use serde_json::Value;
@@ -147,7 +147,7 @@ impl Query {
 }
 
 fn print(console: &Console, connected: &Connected, output: String, received: Option<bool>) {
-    let is_for_programs = console.output() == crate::command::terminal::Output::Json;
+    let is_for_programs = console.output() == crate::terminal::Output::Json;
     let token = is_for_programs.then(|| connected.session.token().ok());
     let report = Report {
         schema: 1,

@@ -1,13 +1,13 @@
 //! The group that a call goes to, and the description of its machine.
 
-use crate::codes::{Code, Failure};
-use crate::command::cluster::{call_failure, keyspaces};
-use crate::command::terminal::{Console, Globals, Writing, argument_value, text_of};
+use crate::cluster::{call_failure, keyspaces};
+use crate::terminal::{Console, Globals, Writing, argument_value, text_of};
 use clap::Args;
 use margay_client::encoded::{AnyMachine, Until};
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Session};
 use margay_client::{ClientError, Fate, Options, Refusal};
+use margay_engine::codes::{Code, Failure};
 use margay_json::{Catalog, Description, Kind, Mistake, Operation};
 use serde_json::Value;
 use std::ffi::OsString;

@@ -1,10 +1,10 @@
 //! What `check config` finds in the certificates of a node.
 
-use crate::codes::Code;
-use crate::command::local::identity;
-use crate::config::{Config, Layers, Problem, Subject};
-use crate::runtime::limits::EXPIRY_NOTICE;
-use crate::runtime::security::{expiry_in_words, missing_host_in_words};
+use crate::local::identity;
+use margay_engine::codes::Code;
+use margay_node::config::{Config, Layers, Problem, Subject};
+use margay_node::runtime::limits::EXPIRY_NOTICE;
+use margay_node::runtime::security::{expiry_in_words, missing_host_in_words};
 use margay_tls::{Credentials, Usage};
 
 /// A file that a start would refuse; or else a missing host, and an expiry that is near.

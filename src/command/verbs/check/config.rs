@@ -8,19 +8,19 @@
 //! out whether the port is free, and `margay inspect verify` checks the logs. Certificates are always read.
 
 use super::certificates;
-use crate::codes::{Code, Exit, program};
-use crate::command::local::certificates::warnings;
-use crate::command::local::data_directory::{demand_formatted, has_manifest};
-use crate::command::local::identity::{self, made_for};
-use crate::command::local::ownership;
-use crate::command::local::placement::placements;
-use crate::command::local::settings::{self, SettingOptions};
-use crate::command::terminal::{Console, Globals, table};
-use crate::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
-use crate::limits::monitor::HTTP_DESCRIPTORS;
-use crate::runtime::HostCores;
-use crate::runtime::probe::{demand_locked_memory, descriptor_shares_beside, process_limits};
+use crate::local::certificates::warnings;
+use crate::local::data_directory::{demand_formatted, has_manifest};
+use crate::local::identity::{self, made_for};
+use crate::local::ownership;
+use crate::local::placement::placements;
+use crate::local::settings::{self, SettingOptions};
+use crate::terminal::{Console, Globals, table};
 use clap::Args;
+use margay_engine::codes::{Code, Exit, program};
+use margay_engine::limits::monitor::HTTP_DESCRIPTORS;
+use margay_node::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
+use margay_node::runtime::HostCores;
+use margay_node::runtime::probe::{demand_locked_memory, descriptor_shares_beside, process_limits};
 use serde::Serialize;
 use std::collections::BTreeSet;
 

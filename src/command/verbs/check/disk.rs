@@ -2,15 +2,15 @@
 
 use super::report::{EXIT_CODES, Report};
 use super::subject::{profile, this_host};
-use crate::codes::{Code, Failure};
-use crate::command::local::data_directory::failed;
-use crate::command::local::runtime_failure;
-use crate::command::local::settings::{self, SettingOptions};
-use crate::command::terminal::{Console, Globals, Outcome};
-use crate::config::Fact;
-use crate::runtime::RuntimeError;
-use crate::runtime::disk_probe::{self, DiskFacts};
+use crate::local::data_directory::failed;
+use crate::local::runtime_failure;
+use crate::local::settings::{self, SettingOptions};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
+use margay_engine::codes::{Code, Failure};
+use margay_node::config::Fact;
+use margay_node::runtime::RuntimeError;
+use margay_node::runtime::disk_probe::{self, DiskFacts};
 use serde::Serialize;
 use std::path::Path;
 

@@ -2,11 +2,11 @@
 
 use super::report::{EXIT_CODES, Report, Verdict};
 use super::subject::{profile, this_host};
-use crate::command::local::settings::{self, SettingOptions};
-use crate::command::terminal::shell_word::quoted;
-use crate::command::terminal::{Console, Globals, Outcome};
-use crate::runtime::probe::require_io_uring;
+use crate::local::settings::{self, SettingOptions};
+use crate::terminal::shell_word::quoted;
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
+use margay_node::runtime::probe::require_io_uring;
 use serde::Serialize;
 
 /// Compare this host with what a profile expects; changes nothing

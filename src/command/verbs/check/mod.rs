@@ -10,7 +10,7 @@ mod host;
 mod report;
 mod subject;
 
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
 /// Check the settings, the host or the disk of a node, without starting it

@@ -1,9 +1,9 @@
 //! The comparison of a host with a profile: a row for each expectation, and the verdict.
 
-use crate::codes::Exit;
-use crate::command::terminal::{columns, table};
-use crate::config::{Expectation, Fact, Profile, Severity};
-use crate::runtime::host::survey::{Fix, Host, Reading};
+use crate::terminal::{columns, table};
+use margay_engine::codes::Exit;
+use margay_node::config::{Expectation, Fact, Profile, Severity};
+use margay_node::runtime::host::survey::{Fix, Host, Reading};
 use serde::Serialize;
 
 /// The end of the help of both verbs.

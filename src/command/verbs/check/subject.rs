@@ -1,12 +1,12 @@
 //! What `check host` and `check disk` look at: this host, as a node with the given settings would use it.
 
-use crate::codes::Failure;
-use crate::command::local::data_directory::{failed, has_manifest};
-use crate::command::local::identity::{self, made_for};
-use crate::command::local::placement::placements;
-use crate::config::{Config, Layers, Profile};
-use crate::runtime::host::survey::{Host, Root};
-use crate::runtime::{HostCores, ShardPlacement};
+use crate::local::data_directory::{failed, has_manifest};
+use crate::local::identity::{self, made_for};
+use crate::local::placement::placements;
+use margay_engine::codes::Failure;
+use margay_node::config::{Config, Layers, Profile};
+use margay_node::runtime::host::survey::{Host, Root};
+use margay_node::runtime::{HostCores, ShardPlacement};
 use std::io::{self, ErrorKind};
 use std::path::{self, Path, PathBuf};
 

@@ -1,9 +1,9 @@
 //! `margay config get|set|unset`: the settings of the cluster, which group 0 keeps for all nodes.
 
-use crate::codes::Failure;
-use crate::command::cluster::changes;
-use crate::command::terminal::{Console, Globals, argument_value, table, time};
+use crate::cluster::changes;
+use crate::terminal::{Console, Globals, argument_value, table, time};
 use clap::Args;
+use margay_engine::codes::Failure;
 use margay_wire::admin::{ClusterSetting, SettingsRequest};
 use serde::Serialize;
 

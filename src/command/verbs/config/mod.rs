@@ -3,11 +3,11 @@
 
 mod cluster;
 
-use crate::codes::{Exit, Failure};
-use crate::command::local::settings::SettingOptions;
-use crate::command::terminal::{Console, Globals, Outcome, table};
-use crate::config::{self, Layers, Problems, Restart, SETTINGS, Setting, Source};
+use crate::local::settings::SettingOptions;
+use crate::terminal::{Console, Globals, Outcome, table};
 use clap::{Args, Subcommand};
+use margay_engine::codes::{Exit, Failure};
+use margay_node::config::{self, Layers, Problems, Restart, SETTINGS, Setting, Source};
 use serde::Serialize;
 
 /// Show the settings of a node, or change those of the cluster

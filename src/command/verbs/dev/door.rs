@@ -1,9 +1,9 @@
 //! The etcd door of `dev`. It runs on a thread, because it has nothing that could outlive `dev`.
 
-use crate::codes::Failure;
-use crate::command::terminal::Globals;
-use crate::command::verbs::etcd::options::DoorOptions;
-use crate::command::verbs::etcd::{open, serve_failure};
+use crate::terminal::Globals;
+use crate::verbs::etcd::options::DoorOptions;
+use crate::verbs::etcd::{open, serve_failure};
+use margay_engine::codes::Failure;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;

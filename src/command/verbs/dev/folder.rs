@@ -11,11 +11,11 @@
 //! A folder that is not empty and has no `dev.json` is not changed, because it belongs to something else.
 
 use super::super::format::{draw, format};
-use crate::codes::{Code, Failure};
-use crate::command::local::data_directory::{demand_empty, demand_formatted, failed};
-use crate::command::local::{identity, runtime_failure};
-use crate::command::terminal::counted;
-use crate::runtime::DirectoryLock;
+use crate::local::data_directory::{demand_empty, demand_formatted, failed};
+use crate::local::{identity, runtime_failure};
+use crate::terminal::counted;
+use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::DirectoryLock;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
 use std::fs;

@@ -11,7 +11,8 @@ const THREE: Wish<'static> = Wish {
 
 /// A directory on a disk. This uses the build's own folder, because `/tmp` may be in memory.
 fn parent() -> TempDir {
-    tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR").to_owned() + "/target").expect("it is writable")
+    tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR").to_owned() + "/../../target")
+        .expect("it is writable")
 }
 
 fn refused(wish: Wish<'_>) -> Failure {

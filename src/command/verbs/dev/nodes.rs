@@ -4,13 +4,13 @@
 //! drops this, they are killed. If `dev` itself is killed, the kernel kills them.
 
 use super::folder::DevPlace;
-use crate::codes::{Code, Failure};
-use crate::command::local::data_directory::failed;
-use crate::command::local::parent;
-use crate::command::terminal::Globals;
-use crate::command::terminal::shell_word::quoted;
-use crate::runtime::Signals;
+use crate::local::data_directory::failed;
+use crate::local::parent;
+use crate::terminal::Globals;
+use crate::terminal::shell_word::quoted;
 use margay_client::operator::{Deadline, PAUSE};
+use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::Signals;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -1,6 +1,6 @@
 //! The keyspaces that `dev` makes for the machines of the binary's author, and the calls that it suggests.
 
-use crate::command::terminal::shell_word;
+use crate::terminal::shell_word;
 use margay_json::{Catalog, Kind};
 
 /// The described ones of these machines. Their keyspaces get their names. Scripts that were written for the others

@@ -1,11 +1,11 @@
 //! The certificates of `dev --tls`. Those that its folder has are kept, so clients go on working after a new start.
 
 use super::folder::DevPlace;
-use crate::codes::{Code, Failure};
-use crate::command::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
-use crate::command::terminal::shell_word::quoted;
-use crate::command::terminal::{Globals, file_failure};
+use crate::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
+use crate::terminal::shell_word::quoted;
+use crate::terminal::{Globals, file_failure};
 use margay_client::tls::{self, Choice, Mode, Tls};
+use margay_engine::codes::{Code, Failure};
 use serde::Serialize;
 use std::path::{Path, absolute};
 

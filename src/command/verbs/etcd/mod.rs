@@ -9,15 +9,15 @@
 pub(super) mod options;
 mod store;
 
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::cluster::{choose, client_failure};
-use crate::command::local::{door, logging};
-use crate::command::terminal::{Console, Globals, Outcome, version};
-use crate::runtime::host::service_manager;
+use crate::cluster::{choose, client_failure};
+use crate::local::{door, logging};
+use crate::terminal::{Console, Globals, Outcome, version};
 use clap::Args;
 use margay_client::ClientError;
 use margay_client::operator::{Deadline, PAUSE};
 use margay_doors::etcd::{Door, Settings};
+use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_node::runtime::host::service_manager;
 use margay_tls::Store;
 use options::DoorOptions;
 use std::io;

@@ -1,9 +1,9 @@
 //! The options of a door, which `etcd`, `dev --etcd` and `generate systemd --etcd` share.
 
-use crate::codes::Failure;
-use crate::command::local::door::{self, Admission};
-use crate::command::terminal::argument_value;
+use crate::local::door::{self, Admission};
+use crate::terminal::argument_value;
 use clap::Args;
+use margay_engine::codes::Failure;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Finds the keyspace of a door, and creates it if it is missing.
 
-use crate::codes::{Code, Failure};
-use crate::command::cluster::{MachineOffers, Named, operator_failure, read_map};
-use crate::command::terminal::{Globals, counted};
+use crate::cluster::{MachineOffers, Named, operator_failure, read_map};
+use crate::terminal::{Globals, counted};
 use margay_client::operator::{keyspace_create, keyspace_list};
+use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal};
 
 /// The machine that has etcd's model of data.

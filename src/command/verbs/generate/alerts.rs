@@ -1,10 +1,10 @@
 //! `margay generate alerts`: alerting rules for Prometheus, over the table of metrics.
 
-use crate::codes::{Exit, program};
-use crate::command::terminal::{Console, Outcome, argument_value};
-use crate::monitor::table::{self, Metric};
+use crate::terminal::{Console, Outcome, argument_value};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use margay_engine::codes::{Exit, program};
+use margay_node::monitor::table::{self, Metric};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! `margay generate completion`: a script that completes verbs and options in a shell.
 
-use crate::codes::program;
-use crate::command::terminal::shell_word::quoted;
+use crate::terminal::shell_word::quoted;
 use clap::{Args, Command};
 use clap_complete::Shell;
+use margay_engine::codes::program;
 
 /// Print the script that completes this program's commands in a shell
 #[derive(Args, Debug)]

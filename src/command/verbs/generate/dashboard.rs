@@ -1,9 +1,9 @@
 //! `margay generate dashboard`: a dashboard for Grafana, with a panel for each row of the table of metrics.
 
-use crate::codes::Exit;
-use crate::command::terminal::{Console, Outcome};
-use crate::monitor::table::{INFO, METRICS, Metric, Source};
+use crate::terminal::{Console, Outcome};
 use clap::Args;
+use margay_engine::codes::Exit;
+use margay_node::monitor::table::{INFO, METRICS, Metric, Source};
 use serde_json::{Value, json};
 
 /// Panels in a line, and the size of each in Grafana's grid.

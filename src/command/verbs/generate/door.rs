@@ -2,11 +2,11 @@
 
 use super::unit::{UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_targets};
 use super::unit_word::{absolute, argument, program};
-use crate::codes::{Code, Failure};
-use crate::command::terminal::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals};
-use crate::command::verbs::etcd::options::DoorOptions;
+use crate::terminal::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals};
+use crate::verbs::etcd::options::DoorOptions;
 use clap::Args;
 use margay_client::tls::Mode;
+use margay_engine::codes::{Code, Failure};
 use std::env::var_os;
 
 /// The options for the unit of a door.

@@ -1,7 +1,7 @@
 //! `margay generate man`: manual pages, with the texts of `--help`.
 
-use crate::codes::{Code, Failure};
 use clap::{Args, Command};
+use margay_engine::codes::{Code, Failure};
 use std::fs;
 use std::path::PathBuf;
 

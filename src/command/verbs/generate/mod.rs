@@ -12,9 +12,9 @@ mod systemd;
 mod unit;
 mod unit_word;
 
-use crate::codes::{Exit, program};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Command, Subcommand};
+use margay_engine::codes::{Exit, program};
 use serde::Serialize;
 
 /// Print a file for another program, such as a unit for systemd, or write a new project

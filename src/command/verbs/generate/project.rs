@@ -1,8 +1,8 @@
 //! `margay generate project`: a copy of `tests/template` under the user's name.
 
-use crate::codes::{Code, Failure};
-use crate::command::terminal::shell_word;
+use crate::terminal::shell_word;
 use clap::Args;
+use margay_engine::codes::{Code, Failure};
 use std::fs;
 use std::path::PathBuf;
 

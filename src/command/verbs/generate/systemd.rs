@@ -2,13 +2,13 @@
 
 use super::unit::{UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_targets};
 use super::unit_word::{self, absolute, argument, word};
-use crate::codes::{Code, Failure, program};
-use crate::command::local::settings::{self, SettingOptions};
-use crate::command::terminal::shell_word::quoted;
-use crate::command::terminal::{Console, Globals};
-use crate::config::{Config, Layers, Profile, SETTINGS, SecurityConfig, Source};
+use crate::local::settings::{self, SettingOptions};
+use crate::terminal::shell_word::quoted;
+use crate::terminal::{Console, Globals};
 use clap::Args;
 use margay_client::tls::Choice;
+use margay_engine::codes::{Code, Failure, program};
+use margay_node::config::{Config, Layers, Profile, SETTINGS, SecurityConfig, Source};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
 //! What the units of a node and of a door have in common.
 
 use super::unit_word::word;
-use crate::codes::{Failure, program};
+use margay_engine::codes::{Failure, program};
 use std::path::Path;
 
 /// Ports below this one take a capability.

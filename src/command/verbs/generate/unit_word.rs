@@ -1,6 +1,6 @@
 //! Words and paths as a unit of systemd needs them: see `systemd.syntax(7)`.
 
-use crate::codes::{Code, Failure};
+use margay_engine::codes::{Code, Failure};
 use std::path::{self, Component, Path};
 
 /// A word in a list, such as a path or an assignment of `Environment=`.

@@ -1,10 +1,10 @@
 //! `margay group acknowledge`: ends the reasons in `health` that say what a replica may have lost.
 
-use crate::codes::{Code, Exit};
-use crate::command::cluster::{Named, Survey, demand_known, node_names, operator_failure};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::cluster::{Named, Survey, demand_known, node_names, operator_failure};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::{Deadline, ask};
+use margay_engine::codes::{Code, Exit};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{GroupAcknowledge, HealthReason};
 use serde::Serialize;

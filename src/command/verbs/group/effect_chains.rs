@@ -4,7 +4,7 @@
 //! index, or an earlier sample. While they apply entries, there may be no common index for a moment, so they are asked
 //! again.
 
-use crate::command::cluster::Survey;
+use crate::cluster::Survey;
 use margay_client::operator::{Deadline, PAUSE, ask};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{Chain, ChainLink, ChainRequest, GroupStatus};

@@ -1,7 +1,7 @@
 //! The entries that the machine of a group keeps. A command type whose oldest entry never changes may be a leak.
 
-use crate::command::cluster::{Survey, at_once};
-use crate::command::terminal::{rough_size, table};
+use crate::cluster::{Survey, at_once};
+use crate::terminal::{rough_size, table};
 use margay_client::operator::{Deadline, ask};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{KeptReport, KeptRequest};

@@ -9,13 +9,11 @@ mod show;
 mod skip;
 mod transfer;
 
-use crate::codes::{Exit, Failure};
-use crate::command::cluster::{
-    GroupOverview, GroupSummary, Survey, UNTOLD, keyspaces, leader_cell,
-};
-use crate::command::terminal::{Console, Globals, Outcome, argument_value, table};
+use crate::cluster::{GroupOverview, GroupSummary, Survey, UNTOLD, keyspaces, leader_cell};
+use crate::terminal::{Console, Globals, Outcome, argument_value, table};
 use clap::{Args, Subcommand};
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Exit, Failure};
 use replace::Replace;
 use serde::Serialize;
 use show::Show;
@@ -149,7 +147,7 @@ fn row(group: &ReportGroup) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples::{ONE, TWO, group, keyspace, survey, up};
+    use crate::cluster::samples::{ONE, TWO, group, keyspace, survey, up};
     use margay_wire::admin::ReplicaRole;
 
     fn sample() -> Survey {

@@ -1,8 +1,8 @@
 //! `margay group move` and `margay group rebalance`: replicas go to other nodes.
 
-use crate::command::cluster::changes::{Errand, Pace};
-use crate::command::cluster::{NamedNode, node_name, read_map};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::cluster::changes::{Errand, Pace};
+use crate::cluster::{NamedNode, node_name, read_map};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_types::GroupId;
 use margay_wire::admin::{Cause, Order};

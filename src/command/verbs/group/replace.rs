@@ -1,10 +1,10 @@
 //! `margay group replace`: gives a node a new replica of a group in the place of the one that it has.
 
-use crate::codes::{Code, Exit};
-use crate::command::cluster::{NamedNode, Patience, ReplicaPlace, node_at, read_map};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::cluster::{NamedNode, Patience, ReplicaPlace, node_at, read_map};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Exit};
 use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::Replacement;
 use serde::Serialize;

@@ -3,14 +3,14 @@
 
 use super::effect_chains::{Chains, Verdict};
 use super::kept::{Kept, Live};
-use crate::codes::{Code, Exit};
-use crate::command::cluster::{
+use crate::cluster::{
     GroupOverview, GroupSummary, MemberOverview, Reason, Survey, UNTOLD, demand_known, member_word,
     node_at, reasons, rows,
 };
-use crate::command::terminal::{Console, Globals, Outcome, columns, counted, table, time};
+use crate::terminal::{Console, Globals, Outcome, columns, counted, table, time};
 use clap::Args;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Exit};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{GroupStatus, ReplicaRole};
 use serde::Serialize;

@@ -1,8 +1,8 @@
 //! Tests how a group is shown to people and to programs.
 
 use super::*;
-use crate::codes::Exit;
-use crate::command::cluster::samples::{ONE, Seen, TWO, down, group, keyspace, map, survey, up};
+use crate::cluster::samples::{ONE, Seen, TWO, down, group, keyspace, map, survey, up};
+use margay_engine::codes::Exit;
 use margay_wire::admin::{KeptReport, LiveCommands};
 
 fn leader() -> GroupStatus {

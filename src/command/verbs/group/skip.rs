@@ -1,11 +1,11 @@
 //! `margay group skip`: skips the callback that stops a group's machine on all nodes.
 
 use super::kept::Kept;
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Survey, ask_leader, demand_known, node_name, read_map};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::cluster::{Survey, ask_leader, demand_known, node_name, read_map};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::{Deadline, PAUSE};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::{GroupSkip, Intent, Map, SkipState};
 use serde::Serialize;

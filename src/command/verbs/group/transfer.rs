@@ -1,10 +1,10 @@
 //! `margay group transfer`: lets another voter lead a group.
 
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{NamedNode, ask_leader, node_at, node_name, read_map};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::cluster::{NamedNode, ask_leader, node_at, node_name, read_map};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::GroupId;
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};
 use serde::Serialize;

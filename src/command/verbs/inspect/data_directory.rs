@@ -3,17 +3,17 @@
 use super::footprint::Footprint;
 use super::read_only_disk::{ReadOnlyDisk, run};
 use super::refusal::{changing, demand_readable, in_use, newer, no_node, one_log, unreadable};
-use crate::codes::{Code, Failure};
-use crate::command::local::data_directory::{MANIFEST_FILES, demand_formatted, failed};
-use crate::command::terminal::Console;
-use crate::runtime::DirectoryLock;
-use crate::storage::Disk;
-use crate::storage::log_manifest::{LOG_DIRECTORY_PREFIX, LogManifest};
-use crate::storage::manifest::{
+use crate::local::data_directory::{MANIFEST_FILES, demand_formatted, failed};
+use crate::terminal::Console;
+use margay_engine::codes::{Code, Failure};
+use margay_engine::storage::Disk;
+use margay_engine::storage::log_manifest::{LOG_DIRECTORY_PREFIX, LogManifest};
+use margay_engine::storage::manifest::{
     FoundCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose, read_copies,
 };
-use crate::storage::node_manifest::NodeManifest;
-use crate::storage::segment::log_directory;
+use margay_engine::storage::node_manifest::NodeManifest;
+use margay_engine::storage::segment::log_directory;
+use margay_node::runtime::DirectoryLock;
 use margay_wire::admin::{KeptNodes, NodeEnd};
 use std::path::{Path, PathBuf};
 

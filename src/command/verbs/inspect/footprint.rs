@@ -4,7 +4,7 @@
 //! progress, is noticed because times and sizes of files change.
 
 use super::read_only_disk::{ReadOnlyDisk, run};
-use crate::storage::Disk;
+use margay_engine::storage::Disk;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -9,12 +9,12 @@ use super::manifest_view::{neither, unusable};
 use super::place::Place;
 use super::read_only_disk::run;
 use super::refusal::{demand_readable, unreadable};
-use crate::codes::{Exit, Failure};
-use crate::command::terminal::{Console, Globals, Outcome};
-use crate::storage::log_manifest::LogManifest;
-use crate::storage::recovery::inspecting::outline::{BatchPlace, Fate, Outline, ReadBatch};
-use crate::storage::recovery::reading::window::Window;
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
+use margay_engine::codes::{Exit, Failure};
+use margay_engine::storage::log_manifest::LogManifest;
+use margay_engine::storage::recovery::inspecting::outline::{BatchPlace, Fate, Outline, ReadBatch};
+use margay_engine::storage::recovery::reading::window::Window;
 use std::io::{self, BufWriter, Write, stderr, stdout};
 
 /// Show the log, batch by batch

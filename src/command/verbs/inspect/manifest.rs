@@ -6,10 +6,10 @@ use super::manifest_view::{
 };
 use super::place::Place;
 use super::table_view::TableView;
-use crate::codes::Exit;
-use crate::command::terminal::{Console, Globals, Outcome};
-use crate::storage::node_manifest::NodeManifest;
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
+use margay_engine::codes::Exit;
+use margay_engine::storage::node_manifest::NodeManifest;
 use serde::Serialize;
 
 /// Show which node this is, and the segments of its logs

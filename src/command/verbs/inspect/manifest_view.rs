@@ -1,11 +1,11 @@
 //! Shows manifests and segments in the same way for all verbs.
 
 use super::data_directory::FoundManifest;
-use crate::codes::{Code, Failure};
-use crate::command::terminal::table;
-use crate::storage::log_manifest::SegmentEntry;
-use crate::storage::manifest::{FoundCopy, ManifestError};
-use crate::storage::recovery::judging::chain::{LiveSegment, Look};
+use crate::terminal::table;
+use margay_engine::codes::{Code, Failure};
+use margay_engine::storage::log_manifest::SegmentEntry;
+use margay_engine::storage::manifest::{FoundCopy, ManifestError};
+use margay_engine::storage::recovery::judging::chain::{LiveSegment, Look};
 use serde::Serialize;
 use std::path::Path;
 
@@ -237,7 +237,7 @@ fn hex(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::manifest::ManifestCopy;
+    use margay_engine::storage::manifest::ManifestCopy;
     use std::path::PathBuf;
 
     fn found(

@@ -27,7 +27,7 @@ mod table_view;
 mod verdict;
 mod verify;
 
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
 pub(crate) use replicas::{FoundReplica, StoppedNode};

@@ -1,10 +1,10 @@
 //! Finds the data directory for `inspect`.
 
 use super::data_directory::DataDirectory;
-use crate::codes::Failure;
-use crate::command::local::settings;
-use crate::command::terminal::{Console, Globals};
+use crate::local::settings;
+use crate::terminal::{Console, Globals};
 use clap::Args;
+use margay_engine::codes::Failure;
 
 /// Where to look.
 #[derive(Args, Debug)]

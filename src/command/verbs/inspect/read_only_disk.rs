@@ -6,7 +6,7 @@
 //! A missing file is a finding, but a file without permission to read is not. Storage treats both as lost. So the disk
 //! remembers what it could not open, and callers check that before they trust the result.
 
-use crate::storage::{Block, ColdTask, Disk, OpenMode, Slice, WriteToken};
+use margay_engine::storage::{Block, ColdTask, Disk, OpenMode, Slice, WriteToken};
 use rustix::fs::{CWD, Mode, OFlags, openat, statvfs};
 use rustix::io::Errno;
 use std::cell::RefCell;

@@ -1,11 +1,11 @@
 //! The errors for data directories that cannot be inspected, with texts for users who only want to look.
 
 use super::read_only_disk::ReadOnlyDisk;
-use crate::codes::{Code, Failure};
-use crate::command::local::data_directory::failed;
-use crate::storage::StorageError;
-use crate::storage::manifest::ManifestError;
-use crate::storage::segment::SegmentError;
+use crate::local::data_directory::failed;
+use margay_engine::codes::{Code, Failure};
+use margay_engine::storage::StorageError;
+use margay_engine::storage::manifest::ManifestError;
+use margay_engine::storage::segment::SegmentError;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -86,7 +86,11 @@ pub(super) fn unreadable(directory: &Path, error: &StorageError) -> Failure {
         StorageError::Segment {
             cause: SegmentError::Newer { found },
             ..
-        } => newer(directory, *found, crate::storage::segment::SEGMENT_FORMAT),
+        } => newer(
+            directory,
+            *found,
+            margay_engine::storage::segment::SEGMENT_FORMAT,
+        ),
         StorageError::Manifest {
             directory,
             cause: ManifestError::Newer { found, known },

@@ -2,7 +2,7 @@
 
 use super::data_directory::FoundManifest;
 use super::manifest_view::CopiesView;
-use crate::command::terminal::table;
+use crate::terminal::table;
 use margay_wire::admin::{KeptNodes, NodeRow};
 use serde::Serialize;
 

@@ -2,13 +2,13 @@
 
 use super::data_directory::LogDirectory;
 use super::manifest_view::{CopiesView, SegmentView, counted, or_dash, segment_name, size, span};
-use crate::command::cluster::entries_in_words;
-use crate::command::terminal::table;
-use crate::storage::EntryId;
-use crate::storage::recovery::inspecting::flaws::{Flaw, FlawKind};
-use crate::storage::recovery::inspecting::outline::{Fate, Outline};
-use crate::storage::recovery::reading::runs::BadRecords;
-use crate::storage::recovery::{FoundCheckpoint, GroupStatus, RecoveredGroup};
+use crate::cluster::entries_in_words;
+use crate::terminal::table;
+use margay_engine::storage::EntryId;
+use margay_engine::storage::recovery::inspecting::flaws::{Flaw, FlawKind};
+use margay_engine::storage::recovery::inspecting::outline::{Fate, Outline};
+use margay_engine::storage::recovery::reading::runs::BadRecords;
+use margay_engine::storage::recovery::{FoundCheckpoint, GroupStatus, RecoveredGroup};
 use margay_types::{GroupId, Index};
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! `margay keyspace alter`: gives the groups of a keyspace more or fewer replicas.
 
-use crate::command::cluster::changes::{Errand, Pace};
-use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted};
+use crate::cluster::changes::{Errand, Pace};
+use crate::terminal::{Console, Globals, Outcome, argument_value, counted};
 use clap::{ArgGroup, Args};
 use margay_wire::admin::{Cause, Order};
 

@@ -2,12 +2,12 @@
 
 use super::options;
 use super::report::ReportKeyspace;
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::cluster::{MachineOffers, Named, operator_failure, read_map};
-use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted};
-use crate::limits::GROUPS_PER_KEYSPACE_MAX;
+use crate::cluster::{MachineOffers, Named, operator_failure, read_map};
+use crate::terminal::{Console, Globals, Outcome, argument_value, counted};
 use clap::Args;
 use margay_client::operator;
+use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_engine::limits::GROUPS_PER_KEYSPACE_MAX;
 use margay_json::Catalog;
 use margay_types::Rules;
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, SpreadCreated};

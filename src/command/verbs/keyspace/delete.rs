@@ -1,11 +1,11 @@
 //! `margay keyspace delete`: deletes a keyspace with everything in it. Repeating it is safe.
 
 use super::report::ReportKeyspace;
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{Named, Survey, at_once, node_at, operator_failure};
-use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted};
+use crate::cluster::{Named, Survey, at_once, node_at, operator_failure};
+use crate::terminal::{Console, Globals, Outcome, argument_value, counted};
 use clap::Args;
 use margay_client::operator::{self, Deadline, PAUSE, ask};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
     GroupStatus, Keyspace, KeyspaceDelete, KeyspaceDeleted, MapNode, StatusRequest,

@@ -1,8 +1,8 @@
 //! The options of a described machine, from `NAME=VALUE` or from a file of TOML or JSON.
 
-use crate::codes::{Code, Failure};
-use crate::command::terminal::text_of;
+use crate::terminal::text_of;
 use margay_client::input::size;
+use margay_engine::codes::{Code, Failure};
 use margay_json::{Description, Mistake};
 use serde_json::{Map, Value};
 use std::path::Path;

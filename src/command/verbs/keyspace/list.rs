@@ -1,11 +1,11 @@
 //! `margay keyspace list`: lists all keyspaces.
 
 use super::report::ReportKeyspace;
-use crate::codes::Exit;
-use crate::command::cluster::{Named, operator_failure};
-use crate::command::terminal::{Console, Globals, Outcome, table};
+use crate::cluster::{Named, operator_failure};
+use crate::terminal::{Console, Globals, Outcome, table};
 use clap::Args;
 use margay_client::operator;
+use margay_engine::codes::Exit;
 use serde::Serialize;
 
 /// List all keyspaces

@@ -10,7 +10,7 @@ mod options;
 mod report;
 mod show;
 
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 use margay_json::Catalog;
 

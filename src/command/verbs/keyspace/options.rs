@@ -1,9 +1,9 @@
 //! The options of a machine on the command line: by name, or as a file.
 
 use super::described;
-use crate::codes::{Code, Failure};
-use crate::command::terminal::{Console, exact_size, text_of};
+use crate::terminal::{Console, exact_size, text_of};
 use margay_client::input::size;
+use margay_engine::codes::{Code, Failure};
 use margay_json::Catalog;
 use margay_resources::options::{NamedOption, Unit, named_options, options_bytes};
 use std::ffi::{OsStr, OsString};

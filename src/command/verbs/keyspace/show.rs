@@ -5,16 +5,14 @@
 
 use super::described;
 use super::options::shown;
-use crate::codes::Exit;
-use crate::command::cluster::{
-    GroupOverview, Named, Survey, keyspaces, leader_cell, operator_failure,
-};
-use crate::command::terminal::{Console, Globals, Outcome, argument_value, counted, table};
+use crate::cluster::{GroupOverview, Named, Survey, keyspaces, leader_cell, operator_failure};
+use crate::terminal::{Console, Globals, Outcome, argument_value, counted, table};
 use clap::Args;
 use margay_client::Options;
 use margay_client::encoded::MachineNames;
 use margay_client::operator::{Deadline, OperatorError, ask_cluster, keyspace_list, slot_map};
 use margay_client::sync::Client;
+use margay_engine::codes::Exit;
 use margay_json::Catalog;
 use margay_resources::options::named_options;
 use margay_types::GroupId;

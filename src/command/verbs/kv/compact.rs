@@ -1,9 +1,9 @@
 //! `margay kv compact`: gives up the history of a keyspace with the machine `kv`.
 
 use super::store::{Handle, Store};
-use crate::codes::Exit;
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, value_parser};
+use margay_engine::codes::Exit;
 use serde::Serialize;
 
 /// Give up old revisions, to free their room (machine `kv`)

@@ -5,11 +5,11 @@
 
 use super::key::Key;
 use super::store::{Handle, PrintToken, Store, text_or_token};
-use crate::codes::{Code, Exit, Failure};
-use crate::command::terminal::{Console, Globals, Outcome, counted};
+use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::{Args, value_parser};
 use margay_client::sync::{OwnSession, Session};
 use margay_client::{ClientError, QueryLevel};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_resources::kv::{Keys, Txn};
 use margay_resources::map::{self, CompareAndDelete, ComparedDelete, List, Map};
 use serde::Serialize;

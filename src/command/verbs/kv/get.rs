@@ -3,9 +3,9 @@
 use super::key::Key;
 use super::reading::Reading;
 use super::store::{Handle, Store};
-use crate::codes::Exit;
-use crate::command::terminal::{Console, Globals, Outcome, Output};
+use crate::terminal::{Console, Globals, Outcome, Output};
 use clap::Args;
+use margay_engine::codes::Exit;
 use margay_resources::kv::{Keys, Range};
 use margay_resources::map;
 use serde::Serialize;

@@ -1,8 +1,8 @@
 //! One key of a keyspace, as `get` and `delete` take it.
 
-use crate::codes::Failure;
-use crate::command::terminal::Writing;
+use crate::terminal::Writing;
 use clap::Args;
+use margay_engine::codes::Failure;
 use std::ffi::OsString;
 
 /// A key, and how it is written.

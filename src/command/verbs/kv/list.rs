@@ -6,11 +6,11 @@
 use super::reading::Reading;
 use super::revisions::{Known, Revisions};
 use super::store::{Handle, Store};
-use crate::codes::{Exit, Failure};
-use crate::command::terminal::{Console, Globals, Outcome, Output, Writing, table};
+use crate::terminal::{Console, Globals, Outcome, Output, Writing, table};
 use clap::Args;
 use margay_client::QueryLevel;
 use margay_client::sync::{Keyspace, Session};
+use margay_engine::codes::{Exit, Failure};
 use margay_resources::kv::{At, Keys, Range};
 use margay_resources::map::{List as Ask, Listed, Map};
 use serde::Serialize;

@@ -17,7 +17,7 @@ mod revisions;
 mod store;
 mod watch;
 
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
 /// Read, write and watch keys and values

@@ -1,11 +1,11 @@
 //! `margay kv put`: sets the value of a key, optionally only if the key has a certain version.
 
 use super::store::{Handle, PrintToken, Store, is_full, text_or_token};
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::terminal::{Console, Globals, Outcome, Writing, argument_value};
-use crate::limits::COMMAND_BYTES_MAX;
+use crate::terminal::{Console, Globals, Outcome, Writing, argument_value};
 use clap::Args;
 use margay_client::sync::Session;
+use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_engine::limits::COMMAND_BYTES_MAX;
 use margay_machine::{COMMAND_HEADER_BYTES, Encode};
 use margay_resources::kv;
 use margay_resources::map::{CompareAndSet, Compared, Map, Put as Set, Written};

@@ -1,11 +1,11 @@
 //! The options of the verbs that read: at which replica, and how fresh the answer must be.
 
 use super::store::Store;
-use crate::codes::{Code, Failure};
-use crate::command::cluster::{NamedNode, node_name, node_names};
-use crate::command::terminal::argument_value;
+use crate::cluster::{NamedNode, node_name, node_names};
+use crate::terminal::argument_value;
 use clap::{Args, ValueEnum};
 use margay_client::{GroupId, MalformedToken, QueryLevel, ReadAt, Token, TokenError};
+use margay_engine::codes::{Code, Failure};
 use margay_resources::kv::At;
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! What the verbs do in a keyspace with the machine `kv`. The version of a key is the revision of its last put.
 
-use crate::codes::{Code, Failure};
-use crate::command::cluster::keyspaces;
-use crate::limits::COMMAND_BYTES_MAX;
+use crate::cluster::keyspaces;
 use margay_client::sync::{Client, Events, Session};
 use margay_client::{ClientError, QueryLevel};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::COMMAND_BYTES_MAX;
 use margay_machine::{COMMAND_HEADER_BYTES, Command, Encode, Query};
 use margay_resources::kv::{
     At, Committed, Compact, Compare, Field, Grant, Keys, Kv, Listen, Moved, Pair, Position, Put,

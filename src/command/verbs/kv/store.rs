@@ -1,13 +1,13 @@
 //! Finds the keys of a keyspace, in whichever groups they are.
 
 use super::revisions::Revisions;
-use crate::codes::{Code, Failure};
-use crate::command::cluster::keyspaces;
-use crate::command::terminal::{Console, Globals};
+use crate::cluster::keyspaces;
+use crate::terminal::{Console, Globals};
 use clap::Args;
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace, OwnSession, Session};
 use margay_client::{ClientError, GroupId, Options, QueryLevel};
+use margay_engine::codes::{Code, Failure};
 use margay_machine::{Command, Query};
 use margay_resources::kv::Kv;
 use margay_resources::map::{Full, Map};

@@ -8,7 +8,7 @@
 use super::family::{self, out_of_reach};
 use super::job::{Job, LOOK, Stage};
 use super::signals::{ENDING, Signals};
-use crate::command::terminal::Console;
+use crate::terminal::Console;
 use margay_client::operator::Deadline;
 use margay_client::sync::LockGuard;
 use margay_client::{LockLoss, LockState};

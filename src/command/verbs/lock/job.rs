@@ -12,10 +12,10 @@ use super::family::{self, Family, Process};
 use super::guard::{ALLOW, ENDED, EXPIRED, FAILED, READY, STARTED};
 use super::helper::{Heard, Helper, Role};
 use super::witness::{Witness, is_witness};
-use crate::codes::{Code, Failure};
-use crate::command::terminal::Console;
+use crate::terminal::Console;
 use margay_client::clock::now_ns;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Failure};
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, getpid, kill_process, set_child_subreaper, waitid,
 };

@@ -1,14 +1,14 @@
 //! What the verbs share that change one row of the table of nodes: they find the row, ask, and report it.
 
-use crate::codes::{Code, Failure};
-use crate::command::cluster::NamedNode;
-use crate::command::cluster::changes::ReportMove;
-use crate::command::cluster::node_tables::{
+use crate::cluster::NamedNode;
+use crate::cluster::changes::ReportMove;
+use crate::cluster::node_tables::{
     LOOK_PAUSE, change_table, fetch_table, leader_table, node_refused, row_name,
 };
-use crate::command::terminal::{Globals, counted};
+use crate::terminal::{Globals, counted};
 use clap::Args;
 use margay_client::operator::{Deadline, node_info};
+use margay_engine::codes::{Code, Failure};
 use margay_types::Incarnation;
 use margay_wire::admin::{
     Formation, MapNode, Move, NodeChange, NodeChangeRequest, NodeChanged, NodeInfo, NodeRefusal,

@@ -1,12 +1,12 @@
 //! `margay node drain` and `margay node undrain`: a node leads nothing for a while, for example before a reboot.
 
 use super::change::{Report, Target};
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::node_tables::{LOOK_PAUSE, row_name};
-use crate::command::cluster::{Survey, with_members};
-use crate::command::terminal::{Console, Globals, Outcome, counted};
+use crate::cluster::node_tables::{LOOK_PAUSE, row_name};
+use crate::cluster::{Survey, with_members};
+use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::NodeId;
 use margay_wire::admin::{
     GroupStatus, MemberType, NodeChange, NodeRow, NodeState, NodeTable, ReplicaRole,

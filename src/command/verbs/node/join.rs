@@ -7,16 +7,14 @@
 //! ```
 
 use super::change::{self, Report, wait_for_row};
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::changes::{self, Pace};
-use crate::command::cluster::node_tables::{fetch_table, row_name};
-use crate::command::cluster::{
-    Named, demand_one_machine, operator_failure, read_map, with_members,
-};
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::cluster::changes::{self, Pace};
+use crate::cluster::node_tables::{fetch_table, row_name};
+use crate::cluster::{Named, demand_one_machine, operator_failure, read_map, with_members};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, Question, ask_cluster};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Index;
 use margay_wire::admin::{
     Cause, Formation, MachineOffer, Map, NodeChange, NodeInfo, NodeInfoRequest, NodeReplace,
@@ -163,7 +161,7 @@ fn lacking_machine(map: &Map, cluster: &Upgrade, offers: &[MachineOffer]) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples::{ONE, keyspace, map};
+    use crate::cluster::samples::{ONE, keyspace, map};
     use margay_types::Rules;
 
     #[test]

@@ -1,13 +1,13 @@
 //! `margay node leave` for a node that runs, and `margay node remove` for a dead one.
 
 use super::change::{self, Report, Target, is_running, wait_for_row};
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::changes::{self, moves_text};
-use crate::command::cluster::node_tables::row_name;
-use crate::command::cluster::{Overview, Survey, with_members};
-use crate::command::terminal::{Console, Globals, Outcome, counted};
+use crate::cluster::changes::{self, moves_text};
+use crate::cluster::node_tables::row_name;
+use crate::cluster::{Overview, Survey, with_members};
+use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::GroupId;
 use margay_wire::admin::{Cause, NodeChange, NodeRow, NodeState};
 

@@ -10,12 +10,12 @@ mod replace;
 mod set;
 mod stop_check;
 
-use crate::codes::Exit;
-use crate::command::cluster::node_tables::{fetch_table, newest_table};
-use crate::command::cluster::{NodeOverview, Overview, Reason, Survey, UNTOLD, at_once};
-use crate::command::terminal::{Console, Globals, Outcome, table, time};
+use crate::cluster::node_tables::{fetch_table, newest_table};
+use crate::cluster::{NodeOverview, Overview, Reason, Survey, UNTOLD, at_once};
+use crate::terminal::{Console, Globals, Outcome, table, time};
 use clap::{Args, Subcommand};
 use margay_client::operator::Deadline;
+use margay_engine::codes::Exit;
 use margay_types::NodeId;
 use margay_wire::admin::{NodeState, NodeTable};
 use replace::Replace;
@@ -190,7 +190,7 @@ fn reasons(reasons: &[Reason]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples::{ONE, down, group, survey, up};
+    use crate::cluster::samples::{ONE, down, group, survey, up};
     use margay_wire::admin::ReplicaRole;
 
     #[test]

@@ -3,12 +3,12 @@
 //! Group 0 goes first, because the node learns the rest from it. The others go several at once. A group that is lost
 //! or stuck holds up no other, and is named at the end. One that is deleted meanwhile is passed over.
 
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{
+use crate::cluster::{
     Named, Patience, ReplicaPlace, Unanswered, node_name, operator_failure, read_map,
 };
-use crate::command::terminal::{Console, Globals, counted};
+use crate::terminal::{Console, Globals, counted};
 use margay_client::operator::{Deadline, ask_cluster};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, NodeId, ReplicaNumber};
 use margay_wire::admin::{Map, Replacement, StatusRequest};
 use std::collections::BTreeMap;

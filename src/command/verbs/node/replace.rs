@@ -12,16 +12,16 @@
 use super::change::{demand_original, is_running};
 use super::join::demand_fit_binary;
 use super::refill::Refill;
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::changes::{self, Pace};
-use crate::command::cluster::node_tables::{fetch_table, node_refused};
-use crate::command::cluster::{
+use crate::cluster::changes::{self, Pace};
+use crate::cluster::node_tables::{fetch_table, node_refused};
+use crate::cluster::{
     Named, NamedNode, demand_one_machine, node_at, operator_failure, read_map, with_members,
 };
-use crate::command::terminal::{Console, Globals, Outcome, counted};
+use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, ask_cluster};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Index;
 use margay_wire::admin::{
     Cause, Formation, Map, MapNode, NodeInfo, NodeInfoRequest, NodeRefusal, NodeReplace,
@@ -297,7 +297,7 @@ fn text(report: &Report, dry_run: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::command::arguments::Arguments;
+    use crate::arguments::Arguments;
     use clap::Parser;
 
     #[test]

@@ -1,9 +1,9 @@
 //! `margay node set`: puts a node in a zone.
 
 use super::change::{Report, Target};
-use crate::codes::Exit;
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
+use margay_engine::codes::Exit;
 use margay_wire::admin::NodeChange;
 
 /// Put a node in a zone: the replicas of a group go to different zones

@@ -8,13 +8,13 @@
 //! Under load, a voter nearly always lacks the newest entries. So it is up to date if it has, at a second look, what
 //! was committed at the first.
 
-use crate::codes::{Code, Exit};
-use crate::command::cluster::{
+use crate::cluster::{
     GroupOverview, MemberOverview, NamedNode, Survey, awaits_restore, logs_of, node_names,
 };
-use crate::command::terminal::{Console, Globals, Outcome, counted, table};
+use crate::terminal::{Console, Globals, Outcome, counted, table};
 use clap::Args;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Exit};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{LogsReport, ReplicaRole, SpaceMark};
 use serde::Serialize;
@@ -217,7 +217,7 @@ fn text(report: &Report, survey: &Survey) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::cluster::samples::{ONE, Seen, TWO, group, survey, up};
+    use crate::cluster::samples::{ONE, Seen, TWO, group, survey, up};
     use margay_types::{ReplicaNumber, ShardId};
     use margay_wire::admin::{
         Durability, HealthReason, IoSettings, MemberStatus, ShardStatus, Status,

@@ -1,9 +1,9 @@
 //! `margay queue list`: how many items the queues have.
 
 use super::place::{Place, queue_name};
-use crate::codes::Exit;
-use crate::command::terminal::{Outcome, Writing, rough_size, table};
+use crate::terminal::{Outcome, Writing, rough_size, table};
 use clap::Args;
+use margay_engine::codes::Exit;
 use margay_resources::queue::Summary;
 use serde::Serialize;
 

@@ -8,7 +8,7 @@ mod take;
 mod tend;
 mod work;
 
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
 /// Push items to queues, and work them off

@@ -1,11 +1,11 @@
 //! The keyspace of the queues, and its errors in the words of the command line.
 
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::keyspaces;
-use crate::command::terminal::{Console, Globals};
+use crate::cluster::keyspaces;
+use crate::terminal::{Console, Globals};
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace};
 use margay_client::{Options, QueueError};
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_resources::queue::{NAME_BYTES_MAX, Queues, Refused};
 use std::time::Duration;
 

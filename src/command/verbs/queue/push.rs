@@ -1,9 +1,9 @@
 //! `margay queue push`: adds items to a queue.
 
 use super::place::{Place, queue_name};
-use crate::codes::{Code, Exit, Failure, program};
-use crate::command::terminal::{Outcome, Writing, argument_value, counted};
+use crate::terminal::{Outcome, Writing, argument_value, counted};
 use clap::Args;
+use margay_engine::codes::{Code, Exit, Failure, program};
 use serde::Serialize;
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -1,9 +1,9 @@
 //! `margay queue take`: prints items, and then acknowledges them.
 
 use super::place::{Place, queue_name};
-use crate::codes::{Exit, Failure};
-use crate::command::terminal::{Outcome, Output, Writing, argument_value};
+use crate::terminal::{Outcome, Output, Writing, argument_value};
 use clap::{Args, value_parser};
+use margay_engine::codes::{Exit, Failure};
 use margay_resources::queue::{Item, Receipt};
 use serde::Serialize;
 use std::io::{IsTerminal, stdout};

@@ -1,10 +1,10 @@
 //! `margay queue retry`, `purge` and `delete`: what is done to many items at once.
 
 use super::place::{Connected, Place, queue_name};
-use crate::codes::{Code, Exit, Failure};
-use crate::command::terminal::{Outcome, counted};
+use crate::terminal::{Outcome, counted};
 use clap::Args;
 use margay_client::sync::Queue;
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_resources::queue::Summary;
 use serde::Serialize;
 

@@ -4,7 +4,7 @@ use super::nodes::Nodes;
 use super::report::{RESTORE_FIRST, lost_option};
 use super::scene::Scene;
 use super::steps::refused;
-use crate::codes::Failure;
+use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{LogEnd, Survivor};
 

@@ -3,7 +3,7 @@
 use super::choice::{Choice, Wishes};
 use super::nodes::Nodes;
 use super::scene::Scene;
-use crate::command::cluster::node_tables::dropped_rows;
+use crate::cluster::node_tables::dropped_rows;
 use margay_types::{ClusterId, GroupId, NodeId, Stamp};
 use margay_wire::admin::{KnownNodes, Map, NodeChange, NodeInfo, NodeTable, RecoverStep, Survivor};
 

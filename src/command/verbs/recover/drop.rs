@@ -3,10 +3,10 @@
 use super::nodes::Nodes;
 use super::scene::Scene;
 use super::steps::{Runner, refused};
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::NamedNode;
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::cluster::NamedNode;
+use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::GroupId;
 use margay_wire::admin::RecoveryAction;
 use serde::Serialize;

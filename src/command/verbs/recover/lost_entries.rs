@@ -2,8 +2,8 @@
 
 use super::nodes::Nodes;
 use super::steps::{Runner, insist};
-use crate::codes::Failure;
-use crate::command::cluster::{Named, at_once, entries_in_words, operator_failure};
+use crate::cluster::{Named, at_once, entries_in_words, operator_failure};
+use margay_engine::codes::Failure;
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{KeptReport, KeptRequest, RemainsState, Survivor};
 use std::collections::BTreeMap;

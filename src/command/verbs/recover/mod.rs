@@ -21,10 +21,10 @@ mod scene;
 mod steps;
 mod system;
 
-use crate::codes::Exit;
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use apply::Apply;
 use clap::{Args, Subcommand};
+use margay_engine::codes::Exit;
 use margay_types::GroupId;
 use nodes::Nodes;
 use report::{Report, Summary};

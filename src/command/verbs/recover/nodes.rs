@@ -1,10 +1,10 @@
 //! The nodes of the cluster that answer, and the groups that they have no leader for.
 
-use crate::codes::{Code, Failure};
-use crate::command::cluster::node_tables::{fetch_table, newest_table};
-use crate::command::cluster::{Named, NamedNode, at_once, node_at, operator_failure};
-use crate::command::terminal::Globals;
+use crate::cluster::node_tables::{fetch_table, newest_table};
+use crate::cluster::{Named, NamedNode, at_once, node_at, operator_failure};
+use crate::terminal::Globals;
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
+use margay_engine::codes::{Code, Failure};
 use margay_types::{ClusterId, GroupId, Incarnation, NodeId, Revision, Rules};
 use margay_wire::admin::{
     Formation, KnownNodes, Map, MapRequest, NodeInfo, NodeInfoRequest, ReplicaRole, StatusRequest,

@@ -2,7 +2,7 @@
 
 use super::nodes::Nodes;
 use super::scene::{Scene, leads};
-use crate::command::terminal::table;
+use crate::terminal::table;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::admin::{RemainsState, Survivor};
 use serde::Serialize;

@@ -3,8 +3,8 @@
 use super::lost_entries::LostEntries;
 use super::nodes::Nodes;
 use super::steps::{Runner, rules_needed};
-use crate::codes::Failure;
-use crate::command::cluster::{Named, at_once, demand_known, operator_failure};
+use crate::cluster::{Named, at_once, demand_known, operator_failure};
+use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Stamp};
 use margay_wire::admin::{
     LogEnd, RecoverStep, RecoveryAction, RecoveryAnswer, Remains, RemainsState, ReplicaRecovered,

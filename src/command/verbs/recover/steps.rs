@@ -1,9 +1,9 @@
 //! The requests of one run, and what their answers mean. A node of an older version gets them without the ballot.
 
 use super::nodes::Nodes;
-use crate::codes::{Code, Failure};
-use crate::command::cluster::{Named, at_once, operator_failure};
+use crate::cluster::{Named, at_once, operator_failure};
 use margay_client::operator::{Deadline, OperatorError, Question, ask};
+use margay_engine::codes::{Code, Failure};
 use margay_types::{Ballot, GroupId, NodeId, Rules, Stamp};
 use margay_wire::admin::{
     RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryStep, ReplicaRecover,

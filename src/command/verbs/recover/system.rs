@@ -2,10 +2,10 @@
 
 use super::scene::Scene;
 use super::steps::{Runner, unknown};
-use crate::codes::Failure;
-use crate::command::cluster::node_tables::merge_tables;
-use crate::command::terminal::Console;
+use crate::cluster::node_tables::merge_tables;
+use crate::terminal::Console;
 use margay_client::operator::ask_cluster;
+use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::GroupsCountOn;
 use margay_wire::refusal::Refusal;

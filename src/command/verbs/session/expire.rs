@@ -1,11 +1,11 @@
 //! `margay session expire`: ends the session of a client that holds something and does not let go.
 
 use super::row::{Row, SessionName, table_of};
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{ask_leader, demand_known, read_map};
-use crate::command::terminal::{Console, Globals, Outcome, time};
+use crate::cluster::{ask_leader, demand_known, read_map};
+use crate::terminal::{Console, Globals, Outcome, time};
 use clap::Args;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Rules;
 use margay_wire::admin::{Map, SessionExpire, SessionListRequest, SessionRow};
 use serde::Serialize;

@@ -1,13 +1,13 @@
 //! `margay session list`: asks the leader of each group for its sessions, page by page.
 
 use super::row::{Row, SessionName, table_of};
-use crate::codes::{Code, Exit, Failure};
-use crate::command::cluster::{
+use crate::cluster::{
     Unanswered, ask_leader, demand_known, groups_being_restored, keyspaces, read_map,
 };
-use crate::command::terminal::{Console, Globals, Outcome, argument_value};
+use crate::terminal::{Console, Globals, Outcome, argument_value};
 use clap::Args;
 use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, SessionId};
 use margay_wire::admin::{Map, SessionListRequest};
 use serde::Serialize;

@@ -4,7 +4,7 @@ mod expire;
 mod list;
 mod row;
 
-use crate::command::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
 /// List the sessions of clients, or end one

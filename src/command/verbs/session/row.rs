@@ -1,7 +1,7 @@
 //! A session as the verbs name and show it.
 
-use crate::command::cluster::UNTOLD;
-use crate::command::terminal::{table, time};
+use crate::cluster::UNTOLD;
+use crate::terminal::{table, time};
 use margay_types::{GroupId, SessionId};
 use margay_wire::admin::{Map, SessionRow};
 use serde::Serialize;

@@ -757,7 +757,6 @@ proptest! {
 }
 
 /// Does a schedule notice a rule that is broken on purpose, in a process of its own?
-#[cfg(feature = "mutants")]
 #[test]
 fn a_broken_rule_of_the_machine_turns_its_schedule_red() {
     use margay_types::mutant::{self, Guard, Mutant};

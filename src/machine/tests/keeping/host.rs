@@ -241,7 +241,6 @@ fn a_raise_keeps_the_handles() {
     assert_eq!((versions, host.machine().is_raised), (vec![1, 2], true));
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn a_broken_rule_of_keeping_turns_its_test_red() {
     use margay_types::mutant::{self, Guard, Mutant};

@@ -1,0 +1,108 @@
+//! The command line of a binary that contains Margay.
+//!
+//! ```text
+//!   arguments ──> verbs ──> exit code          verbs/      one file or folder for each verb
+//!                   │
+//!                   ├──> cluster/   the state of a cluster, combined from the answers of its nodes
+//!                   ├──> local/     a node on this machine: settings, data directory, cores
+//!                   └──> terminal/  input from and output to the user
+//! ```
+//!
+//! A verb returns its result as a value. Only this file prints failures and turns them into exit codes.
+
+mod arguments;
+mod cluster;
+mod local;
+mod terminal;
+mod verbs;
+
+use arguments::Arguments;
+use clap::CommandFactory;
+use local::parent;
+use margay_engine::codes::{Code, Exit, Failure, program};
+use std::ffi::OsString;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread;
+use std::time::Duration;
+use terminal::{Console, Outcome, print_error_object};
+use verbs::Verb;
+
+pub use cluster::describe_cluster;
+pub use verbs::decisions;
+pub use verbs::{Program, Start};
+
+/// How long a failed server tries to say why.
+const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs the command line. The first argument is the name of the program.
+pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>) -> Exit {
+    let words: Vec<OsString> = arguments.into_iter().collect();
+    if let Some(name) = words.first() {
+        program::remember(name);
+    }
+    let arguments = match Arguments::read(&words, program.version) {
+        Ok(arguments) => arguments,
+        Err(refusal) => return refuse(&refusal, &words),
+    };
+    let console = Console::new(&arguments.globals);
+    let is_server = arguments.verb.is_server();
+    let outcome = execute(&console, arguments, program);
+    let outcome = outcome.and_then(|exit| console.demand_printed().map(|()| exit));
+    match outcome {
+        Ok(exit) => exit,
+        Err(failure) => {
+            let _printed = is_server.then(|| exit_soon(failure.exit()));
+            console.give_up(&failure);
+            failure.exit()
+        }
+    }
+}
+
+/// Ends the process unless the result is dropped in time. A failed server must end, even if nobody reads its output.
+fn exit_soon(exit: Exit) -> Sender<()> {
+    let (printed, dropped) = channel();
+    let wait = move || {
+        if dropped.recv_timeout(LAST_WORDS_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+            std::process::exit(exit.number().into());
+        }
+    };
+    // Without a thread, it prints without a limit.
+    let _ = thread::Builder::new().spawn(wait);
+    printed
+}
+
+fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Outcome {
+    let Arguments { mut globals, verb } = arguments;
+    if matches!(verb, Verb::Lock(_)) {
+        // It belongs to the command that runs under the lock.
+        console.yield_output();
+    }
+    if let Some(parent) = globals.parent {
+        parent::end_with(parent)?;
+    }
+    if verb.connects() {
+        globals.tls.apply()?;
+    }
+    // A server first takes its signals and its address.
+    if verb.asks_cluster() && !verb.is_server() {
+        cluster::choose(console, &mut globals)?;
+    }
+    verb.execute(console, &globals, program, Arguments::command)
+}
+
+/// Prints the help, the version, or what is wrong with the arguments.
+fn refuse(refusal: &clap::Error, words: &[OsString]) -> Exit {
+    // If the reader is gone, nothing needs to be printed.
+    let _ = refusal.print();
+    if refusal.exit_code() == 0 {
+        return Exit::Done;
+    }
+    let text = refusal.to_string();
+    let reason = text.split("\n\nUsage:").next().unwrap_or_default();
+    let reason = reason.split("\n\nFor more").next().unwrap_or_default();
+    let failure = Failure::new(Code::Misused).with("reason", reason.trim_start_matches("error: "));
+    if arguments::ask_for_json(words) {
+        print_error_object(&failure);
+    }
+    failure.exit()
+}

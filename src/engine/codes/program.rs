@@ -1,0 +1,77 @@
+//! Puts the name of this program into the commands that messages tell people to type. A server with machines of its own
+//! is not called `margay`.
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::sync::OnceLock;
+
+/// The name of the program in the texts of this crate.
+const WRITTEN: &str = "margay";
+
+/// The name that the program was started with. Until it is known, texts stay unchanged.
+static STARTED_AS: OnceLock<String> = OnceLock::new();
+
+/// Stores the name that the program was started with.
+pub fn remember(name: &OsStr) {
+    // The command line is read once.
+    let _ = STARTED_AS.set(name.to_string_lossy().into_owned());
+}
+
+fn started_as() -> &'static str {
+    STARTED_AS.get().map_or(WRITTEN, String::as_str)
+}
+
+/// Replaces `margay` in the commands of a text with the name that this program was started with.
+pub fn commands(text: &str) -> String {
+    renamed(text, started_as())
+}
+
+/// Like [`commands`], but without the folder of the program, as in usage lines.
+pub fn short_commands(text: &str) -> String {
+    renamed(text, name())
+}
+
+/// The name of the program, without its folder.
+pub fn name() -> &'static str {
+    let name = Path::new(started_as()).file_name().and_then(OsStr::to_str);
+    name.unwrap_or(WRITTEN)
+}
+
+fn renamed(text: &str, name: &str) -> String {
+    let mut renamed = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some((before, behind)) = rest.split_once(WRITTEN) {
+        renamed += before;
+        // Names of folders and files may contain the word, too, and must stay.
+        let last = renamed.chars().next_back();
+        let begins = last.is_none_or(|last| last.is_whitespace() || last == '`');
+        let is_command = begins && behind.starts_with(' ');
+        renamed += if is_command { name } else { WRITTEN };
+        rest = behind;
+    }
+    renamed + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_get_the_name_and_folders_keep_theirs() {
+        for (written, wanted) in [
+            ("margay status   shows it", "./visits status   shows it"),
+            ("see `margay health`", "see `./visits health`"),
+            ("do:\n  margay dev", "do:\n  ./visits dev"),
+            (
+                "margay run --data /margay/margay n1",
+                "./visits run --data /margay/margay n1",
+            ),
+            (
+                "in margay-dev-1 or margay.toml",
+                "in margay-dev-1 or margay.toml",
+            ),
+        ] {
+            assert_eq!(renamed(written, "./visits"), wanted);
+        }
+    }
+}

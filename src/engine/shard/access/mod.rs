@@ -1,0 +1,184 @@
+//! What principals may do. Every frame of one that has roles is checked here, before its subject sees it.
+//!
+//! ```text
+//!   group 0 ── grants ──> shard 0 ──> all shards: frame ── needs ──> allowed, denied, or not known yet
+//!                                                 owners: a session serves only its own principal
+//! ```
+//!
+//! Invariants:
+//! * After a start, a node knows no grants until its replica of group 0 has caught up with a leader. A checkpoint may
+//!   have roles that were taken away since, and lack some that were given. Meanwhile principals are told to wait.
+//! * The grants never go back because that replica is replaced, and begins again.
+
+mod needs;
+mod owners;
+
+use crate::codes::Code;
+use crate::limits::NOT_READY_RETRY_MS;
+use crate::shard::group::Group;
+use crate::shard::links::address::ConnectionId;
+use crate::shard::links::message::Word;
+use crate::shard::links::outbox::Outbox;
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::askers::Asked;
+use crate::shard::requests::requester::Requester;
+use crate::shard::shard::Shard;
+use margay_types::{GroupId, Index, Rules};
+use margay_wire::admin::access::{AccessChange, AccessRead, AccessTable, Role};
+use margay_wire::admin::security::SecurityReport;
+use margay_wire::refusal::Refusal;
+use needs::Need;
+use std::sync::Arc;
+
+const NOT_READY: Refusal = Refusal::NotReady {
+    retry_after_ms: NOT_READY_RETRY_MS,
+};
+
+/// What a shard knows of the security of its cluster and of its node.
+#[derive(Debug, Default)]
+pub(crate) struct Access {
+    table: Option<Arc<AccessTable>>,
+    /// Only the first shard has these two.
+    report: SecurityReport,
+    problems: Vec<(Code, String)>,
+}
+
+impl Access {
+    pub(crate) fn report(&self) -> &SecurityReport {
+        &self.report
+    }
+
+    /// What is wrong with the certificates of the node, and whether principals wait for the grants.
+    pub(crate) fn problems(&self, is_formed: bool) -> Vec<(Code, String)> {
+        let mut problems = self.problems.clone();
+        if is_formed && self.table.is_none() && self.report.expiry_seconds.is_some() {
+            let text = "it knows no grants until it has caught up with group 0, and serves only security.admin";
+            problems.push((Code::AccessDenied, text.to_owned()));
+        }
+        problems
+    }
+
+    /// The grants, for an operator.
+    pub(crate) fn table(&self) -> Result<AccessTable, Refusal> {
+        self.table.as_deref().cloned().ok_or(NOT_READY)
+    }
+}
+
+impl Group {
+    /// Has this replica applied all that it knows its present leader to have committed?
+    fn has_caught_up(&self) -> bool {
+        let (replica, host) = (&self.replica, &self.machine.host);
+        let told = (!replica.is_leader()).then(|| self.leader_commit());
+        // Before its first heartbeat, a follower does not know how much it lacks.
+        replica.leader().is_some()
+            && told != Some(Index::ZERO)
+            && host.term() == replica.term()
+            && host.applied_index() >= replica.commit_index().max(told.unwrap_or_default())
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// The driver tells the first shard how the node protects its connections.
+    pub fn on_security(&mut self, report: SecurityReport, problems: Vec<(Code, String)>) {
+        (self.access.report, self.access.problems) = (report, problems);
+    }
+
+    /// The address by which the cluster knows this node.
+    pub fn known_address(&self) -> Option<&str> {
+        let own = self.context.nodes.row_of(self.facts.incarnation);
+        own.map(|row| row.address.as_str())
+    }
+
+    /// Takes newer grants from the replica of group 0, if this shard has it.
+    pub(crate) fn learn_access(&mut self) {
+        let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
+            return;
+        };
+        let known = self.access.table.as_ref().map(|it| it.revision);
+        let is_ahead = known.is_some_and(|(index, _)| index < system.machine.host.applied_index());
+        let has_caught_up = system.has_caught_up();
+        if !has_caught_up && !is_ahead {
+            return;
+        }
+        // Not by way of `enter`: a look at the grants must not make a group send anything.
+        let read = system.ask_as_system(&AccessRead::new(known));
+        if let Ok(Some(table)) = read
+            && (has_caught_up || known < Some(table.revision))
+        {
+            let table = Arc::new(table);
+            self.tell_siblings(|| Word::Access(Arc::clone(&table)));
+            self.follow_access(table);
+        }
+    }
+
+    /// Goes by these grants from now on. Events need no request, and an opening may be under way: so the connections of
+    /// a principal that has lost a grant are closed. Its clients connect again, with the roles that are left.
+    pub(crate) fn follow_access(&mut self, table: Arc<AccessTable>) {
+        let has_lost = |name: &str| {
+            let mut former = self.access.table.iter().flat_map(|it| it.of(name));
+            former.any(|old| table.of(name).all(|new| new.keyspaces != old.keyspaces))
+        };
+        let limited = self.context.origins.limited();
+        let revoked = limited.filter(|(_, principal)| has_lost(&principal.name));
+        for connection in revoked.map(|it| it.0).collect::<Vec<ConnectionId>>() {
+            // At once, or a client that does not read could keep its sessions alive.
+            self.context.attachments.on_closed(connection);
+            self.context.outbox.close(connection);
+        }
+        self.access.table = Some(table);
+    }
+
+    /// Checks a request against the roles of its principal.
+    #[inline(never)]
+    pub(crate) fn check_access(
+        &mut self,
+        connection: ConnectionId,
+        asked: &Asked<'_>,
+    ) -> Result<(), Refusal> {
+        let Some(origin) = self.context.origins.get(connection) else {
+            return Ok(());
+        };
+        let Some(principal) = origin.limited() else {
+            return Ok(());
+        };
+        let need = self.need_of(connection, asked)?;
+        let table = match &self.access.table {
+            _ if need == Need::Certificate => return Ok(()),
+            Some(table) => table,
+            None if self.membership.cluster().is_zero() => &AccessTable::default(),
+            None => return Err(NOT_READY),
+        };
+        if need.is_met(table, &principal.name) {
+            // Or a flood of commands would hide one of them from the log and the audit.
+            let must_wait = matches!(need, Need::In(_, Role::Admin))
+                && self.has_many_commands()
+                && !Need::Cluster.is_met(table, &principal.name);
+            return if must_wait { Err(NOT_READY) } else { Ok(()) };
+        }
+        let text = format!("{} at {} needs {need}", principal.name, origin.address);
+        self.record(Code::AccessDenied, &text);
+        Err(Refusal::DENIED)
+    }
+
+    /// An administrator grants or revokes a role.
+    pub(crate) fn change_access(
+        &mut self,
+        to: Requester,
+        change: &AccessChange,
+    ) -> Result<(), Refusal> {
+        self.demand_access_rules()?;
+        if !change.is_valid() {
+            return Err(Refusal::BadRequest);
+        }
+        self.propose_to_system(Some(to), change)
+    }
+
+    /// Checks that this replica leads group 0, and that the group knows grants and the audit.
+    pub(crate) fn demand_access_rules(&mut self) -> Result<(), Refusal> {
+        self.demand_system_leader()?;
+        let rules = self.enter_system()?.0.machine.host.rules();
+        (rules >= Rules::ACCESS)
+            .then_some(())
+            .ok_or(Refusal::BadRequest)
+    }
+}

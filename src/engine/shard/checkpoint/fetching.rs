@@ -1,0 +1,178 @@
+//! The second half of a stream: the entries that live at its checkpoint.
+//!
+//! ```text
+//!   state is read ──> pass over its live set: ask for what the log lacks ──> copies ──> covered ──> next pass
+//!                                                                  a pass that finds nothing lacking ──> install
+//! ```
+//!
+//! The member asks only for what it does not have. So one that was merely behind gets little, and a stream goes on
+//! where it was after a restart of either side, even with a newer checkpoint.
+
+use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, STREAM_PATIENCE_NS, STREAM_REPEAT_NS};
+use crate::shard::checkpoint::incoming::{Sender, Stage};
+use crate::shard::cleaning::{Next, id_of};
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
+use crate::shard::links::seams::Seams;
+use crate::storage::record::RecordView;
+use crate::storage::{Copied, Disk, EntryId, Log, Sequence};
+use margay_machine::LiveSet;
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index};
+
+/// The live entries of an incoming state, on their way here.
+#[derive(Debug)]
+pub(super) struct Fetch {
+    live: LiveSet,
+    /// Where the pass goes on. `None` at its end.
+    next: Option<Index>,
+    has_asked: bool,
+    has_received: bool,
+    /// Did the pass before bring nothing? Then all members are asked.
+    asks_all: bool,
+    /// Questions without an answer.
+    under_way: usize,
+    asked_ns: u64,
+    /// When entries last arrived, or the first pass last went on.
+    pub(super) advanced_ns: u64,
+    /// The batch with the last copies.
+    pub(super) stored: Sequence,
+}
+
+impl Fetch {
+    /// `None` if there is nothing to fetch.
+    pub(super) fn of(live: &LiveSet, now_ns: u64) -> Option<Self> {
+        if mutant::is(Mutant::StreamWithoutEntries) {
+            return None;
+        }
+        (live.count() > 0).then(|| Self {
+            live: live.clone(),
+            next: Some(Index::ZERO),
+            has_asked: false,
+            has_received: false,
+            asks_all: false,
+            under_way: 0,
+            asked_ns: now_ns,
+            advanced_ns: now_ns,
+            stored: Sequence(0),
+        })
+    }
+
+    /// Does this entry live at the state?
+    pub(super) fn lists(&self, entry: &RecordView<'_>) -> bool {
+        self.live.get(entry.index()).map(id_of) == Some(EntryId::of(entry))
+    }
+
+    /// An operator has sent the entries unasked. That counts as the first pass.
+    pub(super) fn on_all_sent(&mut self, now_ns: u64) {
+        (self.next, self.has_asked, self.has_received) = (None, true, true);
+        (self.asked_ns, self.advanced_ns) = (now_ns, now_ns);
+    }
+
+    /// Goes on with the pass, and returns the entries to ask for.
+    fn take_wanted<D: Disk>(&mut self, log: &Log<D>, group: GroupId) -> Vec<EntryId> {
+        let (mut wanted, mut bytes) = (Vec::new(), 0);
+        let first = self.next.take();
+        let entries = first.into_iter().flat_map(|first| self.live.from(first));
+        for (count, entry) in entries.enumerate() {
+            let is_full = bytes > 0 && bytes + entry.bytes as usize > log.kept_piece_bytes();
+            if is_full || count == KEPT_IDS_MAX {
+                self.next = Some(entry.index);
+                break;
+            }
+            if log.kept_bytes(group, id_of(entry)).is_none() {
+                wanted.push(id_of(entry));
+                bytes += entry.bytes as usize;
+            }
+        }
+        wanted
+    }
+}
+
+impl Group {
+    /// Asks for the next entries of the state that comes in, or installs it when all are here.
+    pub(crate) fn step_fetch<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Next {
+        let (group, now_ns) = (self.id(), context.now_ns);
+        let incoming = self.checkpoints.incoming.as_mut();
+        let Some(incoming) = incoming.filter(|it| it.sender != Sender::Operator) else {
+            return Next::Never;
+        };
+        let (Stage::Read(arrived), Some(fetch)) = (&incoming.stage, &mut incoming.fetch) else {
+            return Next::Never;
+        };
+        if now_ns - fetch.advanced_ns > STREAM_PATIENCE_NS {
+            // The sender offers another checkpoint when it has not heard of this one for as long.
+            self.checkpoints.refill_after_ns = now_ns + STREAM_PATIENCE_NS + 2 * STREAM_REPEAT_NS;
+            self.drop_incoming(context);
+            return Next::Never;
+        }
+        let is_late = now_ns - fetch.asked_ns > STREAM_REPEAT_NS;
+        fetch.under_way = if is_late { 0 } else { fetch.under_way };
+        // An older binary must not find copies.
+        if !context.format.demand(arrived.rules()) || fetch.under_way >= KEPT_READS_MAX {
+            return Next::Later;
+        }
+        if fetch.next.is_some() {
+            let wanted = fetch.take_wanted(&context.log, group);
+            if !wanted.is_empty() {
+                (fetch.has_asked, fetch.asked_ns) = (true, now_ns);
+                fetch.under_way += 1;
+                let member = self.replica.leader().filter(|_| !fetch.asks_all);
+                self.ask_for_kept(context, member, &wanted);
+            } else if !fetch.asks_all {
+                fetch.advanced_ns = now_ns;
+            }
+        } else if !fetch.has_asked {
+            incoming.fetch = None;
+            self.try_install(context);
+            return Next::Never;
+        } else if fetch.under_way > 0 || !(fetch.has_received || is_late) {
+            return Next::Later;
+        } else if fetch.stored <= context.log.covered() {
+            fetch.asks_all = !std::mem::take(&mut fetch.has_received);
+            (fetch.next, fetch.has_asked) = (Some(Index::ZERO), false);
+        }
+        Next::Soon
+    }
+
+    /// A member has answered. Without space its entries are dropped, and asked for again in the next pass.
+    pub(crate) fn on_fetched<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        mut entries: Vec<RecordView<'_>>,
+    ) {
+        let (group, now_ns) = (self.id(), context.now_ns);
+        let fetch = self
+            .checkpoints
+            .incoming
+            .as_ref()
+            .and_then(|it| it.fetch.as_ref());
+        let why = match fetch.is_some_and(|it| self.may_shrink_by(context, it.live.bytes())) {
+            true => Copied::ForRepair,
+            false => Copied::ForStream,
+        };
+        let Some(incoming) = &mut self.checkpoints.incoming else {
+            return;
+        };
+        let Some(fetch) = incoming.fetch.as_mut().filter(|it| it.has_asked) else {
+            return;
+        };
+        fetch.under_way = fetch.under_way.saturating_sub(1);
+        entries.retain(|entry| {
+            fetch.lists(entry) && context.log.kept_bytes(group, EntryId::of(entry)).is_none()
+        });
+        let written = context.log.write_copies(group, &entries, why);
+        let count = *written.as_ref().unwrap_or(&0);
+        context.note(written);
+        if count > 0 {
+            (fetch.has_received, fetch.advanced_ns) = (true, now_ns);
+            fetch.stored = context.log.newest();
+            incoming.without_space_ns = None;
+        }
+        if count < entries.len() {
+            incoming.without_space_ns.get_or_insert(now_ns);
+        }
+        // If the stream is dropped, nothing needs these copies.
+        self.sweep_again(context);
+    }
+}

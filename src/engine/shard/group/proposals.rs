@@ -1,0 +1,239 @@
+//! How a client's command becomes an entry in the log: who may append, and in which order.
+//!
+//! ```text
+//!   Command ─> attached here? ─> leading? ─> sequence known? ─┬─ next    ─> admitted? ─> decodes? ─> append, wait
+//!                                                             ├─ earlier ─> answer, or wait with the first request
+//!                                                             └─ gap     ─> refuse, with the next sequence number
+//! ```
+//!
+//! A refusal uses no sequence number and leaves no state behind. The client sends the command again, in order.
+
+use crate::limits::{COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, WAITERS_MAX};
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
+use crate::shard::group::leader::Leader;
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::attachments::Attachment;
+use crate::shard::requests::requester::Requester;
+use crate::shard::requests::sequencing::Place;
+use crate::storage::record;
+use margay_machine::{CommandView, Outcome, SKIP};
+use margay_raft::{EntryKind, ProposeError};
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, Rules, SequenceNumber, SessionId};
+use margay_wire::refusal::Refusal;
+
+impl Group {
+    /// A command of an attached session.
+    pub(crate) fn on_command<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        attachment: &Attachment,
+        payload: &[u8],
+    ) {
+        if let Err(refusal) = self.try_command(context, to, attachment, payload) {
+            self.on_heard(context, attachment.session);
+            context.refuse(to, self.head(), &refusal);
+        }
+    }
+
+    fn try_command<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        attachment: &Attachment,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        let mut leader = self.serving()?;
+        let header = header_of(payload)?;
+        if header.session != Some(attachment.session) {
+            return Err(Refusal::BadRequest);
+        }
+        let (session, sequence) = (attachment.session, header.sequence);
+        match leader.place_of(session, sequence)? {
+            Place::Earlier if mutant::is(Mutant::DuplicateExecuted) => {
+                leader.append_command(context, to, (session, &header), payload)
+            }
+            Place::Next => leader.append_command(context, to, (session, &header), payload),
+            Place::Earlier => {
+                self.on_heard(context, session);
+                self.serving()?.on_duplicate(context, to, session, sequence)
+            }
+            Place::Gap { next } => Err(Refusal::NextIs { sequence: next }),
+        }
+    }
+}
+
+impl Leader<'_> {
+    /// A command of level `None`. It is appended as often as it arrives.
+    pub(crate) fn try_loose_command<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        let header = header_of(payload)?;
+        if header.session.is_some() {
+            return Err(Refusal::BadRequest);
+        }
+        self.admit(context, header.operation, payload.len())?;
+        if !self.machine.host.takes_loose_commands()
+            || self.machine.host.check_decoded(&header).is_err()
+        {
+            return Err(Refusal::BadOperation);
+        }
+        self.append_for(context, to, self.kind_of(&header)?, payload)?;
+        self.state.door.on_taken();
+
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn place_of(&mut self, session: SessionId, sequence: SequenceNumber) -> Result<Place, Refusal> {
+        let has_applied_own_term = self.has_applied_own_term();
+        let applied = self.machine.host.applied_index();
+        let host = &self.machine.host;
+
+        let not_ready = Refusal::NotReady {
+            retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
+        };
+        if !self.state.sequencing.is_ready(applied) {
+            return Err(not_ready);
+        }
+        let place = self.state.sequencing.place(session, sequence, || {
+            host.session(session).map(|view| view.applied)
+        });
+        match place {
+            Some(place) => Ok(place),
+            None if has_applied_own_term => Err(self.machine.why_missing(session)),
+            None => Err(not_ready),
+        }
+    }
+
+    fn append_command<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        (session, header): (SessionId, &CommandView<'_>),
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        // Admission comes before the machine decodes the command: an overloaded leader must not do that work, too. A
+        // skip is admitted like upkeep, because it releases the commands that wait after it.
+        if header.operation == SKIP {
+            self.admit_upkeep(context, payload.len())?;
+        } else {
+            self.admit(context, header.operation, payload.len())?;
+        }
+        let command = self
+            .machine
+            .host
+            .check_decoded(header)
+            .map_err(|_| Refusal::BadOperation)?;
+        let limits = self.machine.host.limits();
+        if !limits.is_in_window(command.sequence, command.acknowledged_below) {
+            return Err(Refusal::WindowFull);
+        }
+        self.admit_output(session, &command, context.now_ns)?;
+        self.append_for(context, to, self.kind_of(header)?, payload)?;
+        let output_bytes_max = command.cached_bytes_max;
+        self.state
+            .sequencing
+            .count(session, command.sequence, output_bytes_max);
+        self.state.door.on_taken();
+
+        Ok(())
+    }
+
+    /// The kind of a command's entry. Members with older rules could not keep one.
+    #[inline]
+    fn kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
+        let host = &self.machine.host;
+        match host.keeps(command.operation) {
+            false => Ok(EntryKind::CommandPlain),
+            true if host.rules() >= Rules::KEEPING => Ok(EntryKind::CommandKeeping),
+            true => Err(Refusal::BadOperation),
+        }
+    }
+
+    /// Appends an entry, and answers the request when it is applied.
+    pub(crate) fn append_for<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        kind: EntryKind,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        let index = self.append(context, kind, payload)?;
+        self.state
+            .waiters
+            .push(index, to, payload.len(), context.now_ns);
+        Ok(())
+    }
+
+    /// Appends an entry, in this turn.
+    pub(crate) fn append<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        kind: EntryKind,
+        payload: &[u8],
+    ) -> Result<Index, Refusal> {
+        let size_bytes = u32::try_from(record::record_bytes(payload.len()))
+            .expect("payloads are far below 4 GiB");
+        let proposed = self
+            .replica
+            .propose(kind, size_bytes)
+            .map_err(|error| match error {
+                ProposeError::NotLeader { .. } => self.routing().not_leader(),
+                ProposeError::Transferring => Refusal::NotReady {
+                    retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
+                },
+            })?;
+        self.store(context, proposed, kind, &[payload]);
+        let group = self.id();
+        self.on_agenda.will_send(group, &mut context.agenda);
+        Ok(proposed.position.index)
+    }
+
+    /// A command whose sequence number was used before. The client gets the output, or waits together with the first
+    /// request. Nothing is logged twice.
+    fn on_duplicate<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        session: SessionId,
+        sequence: SequenceNumber,
+    ) -> Result<(), Refusal> {
+        let has_applied_own_term = self.has_applied_own_term();
+        match self.machine.host.outcome(session, sequence) {
+            Outcome::Decided { .. } => {
+                self.answer_when_received(context, to, (session, sequence));
+                Ok(())
+            }
+            Outcome::Gone if has_applied_own_term => Err(Refusal::OutputGone),
+            Outcome::NotYet => {
+                if self.state.waiters.count() >= WAITERS_MAX {
+                    return Err(Refusal::Overloaded {
+                        retry_after_ms: OVERLOADED_RETRY_MS,
+                    });
+                }
+                self.state.waiters.attach((session, sequence), to);
+                Ok(())
+            }
+            Outcome::NoSession(_) if has_applied_own_term => Err(self.machine.why_missing(session)),
+            Outcome::Gone | Outcome::NoSession(_) => {
+                self.refuse_not_ready(context, to);
+                Ok(())
+            }
+        }
+    }
+}
+
+#[inline(always)]
+fn header_of(payload: &[u8]) -> Result<CommandView<'_>, Refusal> {
+    if payload.len() > COMMAND_BYTES_MAX {
+        let bytes_max = u32::try_from(COMMAND_BYTES_MAX).expect("a limit below 4 GiB");
+        return Err(Refusal::CommandTooLarge { bytes_max });
+    }
+    CommandView::decode(payload).map_err(|_| Refusal::BadOperation)
+}

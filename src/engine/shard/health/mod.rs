@@ -1,0 +1,207 @@
+//! What operators see of a shard: `status`, the reasons of `health`, and the lines in the node's log.
+//!
+//! ```text
+//!   over time    hung_disk, space_forecast, laggards, slow_machine     warn before anything stops
+//!   on request   surveys ─> status of each shard ─> one for the node
+//!                kept                                                  live entries, and the versions that they need
+//!                meters ─> samples                                     the numbers behind a node's metrics
+//!   as it comes  news                                                  a line in the log, and a reason while it lasts
+//!                losses                                                a reason until an operator acknowledges it
+//! ```
+//!
+//! The texts name the group, the range and the member.
+
+mod hung_disk;
+mod kept;
+mod laggards;
+mod losses;
+mod meters;
+mod news;
+mod reason;
+mod samples;
+mod slow_machine;
+mod space_forecast;
+mod status;
+mod surveys;
+
+use crate::codes::Code;
+use crate::limits::FULL_RATIO;
+use crate::shard::group::Group;
+use crate::shard::journal::Moment;
+use crate::shard::links::seams::Seams;
+use crate::shard::shard::Shard;
+use crate::storage::Room;
+use hung_disk::DiskWatch;
+use laggards::Laggards;
+use margay_types::{GroupId, ReplicaNumber, ShardId};
+use margay_wire::admin::HealthReason;
+use reason::{HOLDERS_NAMED_MAX, entries};
+use space_forecast::SpaceForecast;
+use surveys::Surveys;
+
+pub(crate) use meters::Meters;
+pub use meters::{Counts, Latencies};
+pub use news::News;
+pub(crate) use news::Notices;
+pub(crate) use news::lost_in_words;
+pub(crate) use reason::reason;
+pub use samples::{Inventory, KeyspaceInventory, Pulse};
+pub(crate) use slow_machine::{BUDGET_NS, Overruns, SLOW_APPLY_NS, SlowEntries};
+
+/// What a shard has observed about itself, and the questions to its siblings that are under way.
+#[derive(Debug, Default)]
+pub(crate) struct Health {
+    started_ns: u64,
+    disk_watch: DiskWatch,
+    forecast: SpaceForecast,
+    laggards: Laggards,
+    surveys: Surveys,
+}
+
+impl Health {
+    pub(crate) fn new(started_ns: u64) -> Self {
+        Self {
+            started_ns,
+            ..Self::default()
+        }
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// Periodic: takes the observations that are due.
+    pub(crate) fn watch_health(&mut self) {
+        self.check_disk();
+        self.update_forecast();
+        self.check_laggards();
+    }
+
+    /// All problems of this shard. Empty if there are none.
+    fn health_reasons(&mut self) -> Vec<HealthReason> {
+        let mut reasons: Vec<HealthReason> = Vec::new();
+        let own = self.facts.shard;
+        let stopped = self.groups.iter().filter_map(|(id, group)| {
+            let stopped = group.machine.stopped.as_ref();
+            group
+                .news_of_restore()
+                .or_else(|| Some(News::of_stopped(id, stopped?)))
+        });
+        let now_ns = self.context.now_ns;
+        let slow = self.groups.values();
+        let slow = slow.filter_map(|group| group.machine.slow.reason(now_ns).cloned());
+        let damaged = self.repairs.damaged().iter().map(News::of_damaged);
+        let damaged = damaged.chain(self.history_problems());
+        let forgot = self.groups.values();
+        let forgot = forgot.filter_map(|group| group.news_of_standing());
+        let forgot = forgot.chain(self.groups.values().flat_map(|it| it.news_of_losses()));
+        let lost = self.groups.values().filter_map(|it| {
+            it.news_of_lost_entries(now_ns)
+                .or_else(|| it.news_of_rebuilding())
+        });
+        for news in damaged.chain(lost).chain(stopped).chain(slow).chain(forgot) {
+            reasons.push(reason(own, news.code, news.group, news.text));
+        }
+        if self.is_stopping() {
+            reasons.push(reason(own, Code::NodeStopping, None, String::new()));
+        }
+        reasons.extend(self.hung_disk_reason());
+        reasons.extend(self.little_space().or_else(|| self.forecast_reason()));
+        reasons.extend(self.laggard_reasons());
+        reasons.extend(self.stuck_changes());
+        reasons.extend(self.short_groups());
+        reasons.extend(self.groups.values().filter_map(|it| full(own, it)));
+        for (code, text) in self.access.problems(!self.membership.cluster().is_zero()) {
+            reasons.push(reason(own, code, None, text));
+        }
+        for (id, group) in self.groups.iter_mut() {
+            let text = group.as_leader().and_then(|it| it.replacement_in_words());
+            reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));
+        }
+        reasons
+    }
+
+    /// Why the log has no space: the groups that hold its oldest segment, and the member that each of them waits for.
+    /// While a group is damaged, no segment is freed, whatever the other groups need.
+    pub(crate) fn little_space(&self) -> Option<HealthReason> {
+        let mark = match self.context.log.room() {
+            Room::Free => return None,
+            Room::Soft => "ordinary commands are refused",
+            Room::Hard => "appends are refused",
+            Room::Reserve => "only the reserve is left",
+        };
+        let holders = self.context.log.oldest_holders();
+        let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
+        let damaged = damaged
+            .take(HOLDERS_NAMED_MAX)
+            .map(|id| format!("group {id}, which is damaged"));
+        let holding = holders.iter().take(HOLDERS_NAMED_MAX).map(|id| {
+            match self.groups.get(id).and_then(|group| laggard(group)) {
+                Some(member) => format!("group {id} ({member})"),
+                None => format!("group {id}"),
+            }
+        });
+        let holding: Vec<String> = damaged.chain(holding).collect();
+        let used = self.context.log.used_bytes() >> 20;
+        let text = format!(
+            "{mark}; the log uses {used} MiB; its oldest segment is still needed by {}",
+            holding.join(", ")
+        );
+        Some(reason(self.facts.shard, Code::LittleSpace, None, text))
+    }
+
+    /// Every group that has a replica on this shard: intact, damaged or being created. Or one that it has removed:
+    /// group 0 learns of that a little later. Those come with the number of their tombstone.
+    fn known_groups(&self) -> Vec<(GroupId, Option<ReplicaNumber>)> {
+        let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
+        let intact = self.groups.keys();
+        let here = intact.chain(damaged).map(|group| (group, None));
+        let left = self.membership.left_groups();
+        let left = left.map(|(group, greatest)| (group, Some(greatest)));
+        left.chain(here).collect()
+    }
+}
+
+/// That a machine is at its limit. Only the leader says so.
+fn full(shard: ShardId, group: &Group) -> Option<HealthReason> {
+    let is_known = group.is_leading() && !group.is_rebuilding();
+    let ratio = is_known.then(|| group.machine.host.fullness()?.ratio)??;
+    (ratio >= FULL_RATIO).then(|| {
+        let (keyspace, percent) = (group.identity.description().keyspace(), ratio * 100.0);
+        let text = format!(
+            "keyspace {keyspace} uses {percent:.0} % of its limit, and refuses to grow beyond it"
+        );
+        reason(shard, Code::KeyspaceFull, Some(group.id()), text)
+    })
+}
+
+/// The member that is furthest behind. Known only if this replica leads.
+fn laggard(group: &Group) -> Option<String> {
+    let least = group
+        .replica
+        .progress()
+        .filter(|member| !group.replica.configuration().is_passive(member.number))
+        .min_by_key(|member| member.match_index)?;
+    let node = group.routing().node_of(least.number)?;
+    let behind = group.replica.last_index().since(least.match_index);
+    (behind > 0).then(|| format!("node {node} is {} behind", entries(behind)))
+}
+
+impl<S: Seams> Shard<S> {
+    /// Takes the events since the last call, for the node's log.
+    pub fn take_news(&mut self) -> Vec<News> {
+        if self.has_failed() || self.is_ready_to_stop() {
+            self.write_journal(Moment::Last);
+        }
+        std::mem::take(&mut self.context.news.lines)
+    }
+}
+
+impl Group {
+    /// What operators should know if others do not count on this replica.
+    pub(crate) fn news_of_standing(&self) -> Option<News> {
+        let by = self
+            .replica
+            .evidence()
+            .and_then(|it| self.routing().node_of(it.by));
+        News::of_standing(self.id(), &self.replica, by)
+    }
+}

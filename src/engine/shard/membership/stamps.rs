@@ -1,0 +1,310 @@
+//! Two histories of group 0 may have given the same number to different groups. So peers tell each other the stamps of
+//! the groups that they share, before any other message about them, and a replica never takes a message that is meant
+//! for another group with the same number. A group that was recovered tells its history with its stamp, and takes
+//! messages only from the same history: see `histories`.
+//!
+//! ```text
+//!   connected   stamps of all common groups ──>        <── stamps of all common groups
+//!   created        stamp, asks ──>                        <── stamp, if the peer has the group already
+//! ```
+
+use crate::limits::STAMPS_PER_FRAME_MAX;
+use crate::shard::group::Group;
+use crate::shard::health::News;
+use crate::shard::links::address::PeerId;
+use crate::shard::links::outbox::Outbox;
+use crate::shard::links::seams::Seams;
+use crate::shard::membership::identity::Identity;
+use crate::shard::shard::Shard;
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, History, NodeId, Rules, Stamp};
+use margay_wire::peer::{
+    Envelope, HistoryWord, StampWord, history, stamps, write_history, write_stamps,
+};
+use smallvec::SmallVec;
+use std::collections::BTreeMap;
+
+/// What the other nodes say about the group of this replica.
+#[derive(Debug)]
+pub(crate) struct PeerStamps {
+    own: Stamp,
+    /// The number of the history of this replica.
+    history: u32,
+    /// The nodes that have the same group by this number, in the same history.
+    same: SmallVec<[NodeId; 4]>,
+    /// The nodes that have another group by this number, or another history of it, with the stamp.
+    others: Vec<(NodeId, Stamp)>,
+    /// Whether group 0 knows no such group. The replica then takes part in nothing.
+    is_aside: bool,
+}
+
+impl PeerStamps {
+    /// Nobody has told anything yet.
+    pub(crate) fn of(identity: &Identity) -> Self {
+        let history = History::number_of(identity.created.recovery_number);
+        Self {
+            history,
+            ..Self::new(identity.description.stamp)
+        }
+    }
+
+    fn new(own: Stamp) -> Self {
+        Self {
+            own,
+            history: 0,
+            same: SmallVec::new(),
+            others: Vec::new(),
+            is_aside: false,
+        }
+    }
+
+    /// The stamp of this replica's group.
+    pub(crate) fn stamp(&self) -> Stamp {
+        self.own
+    }
+
+    /// Whether messages of a node are for this group. The node must have told its stamp first, unless the group is
+    /// older than stamps and was never recovered.
+    pub(crate) fn is_same(&self, node: NodeId) -> bool {
+        if mutant::is(Mutant::StampsIgnored) {
+            return true;
+        }
+        !self.is_aside
+            && if self.own == Stamp::new(0) && self.history == 0 {
+                self.others.iter().all(|(other, _)| *other != node)
+            } else {
+                self.same.contains(&node)
+            }
+    }
+
+    /// Whether a node has yet to tell the stamp of its group.
+    pub(crate) fn is_untold(&self, node: NodeId) -> bool {
+        !self.is_same(node) && self.others.iter().all(|(other, _)| *other != node)
+    }
+
+    /// This replica has taken over. All others belong to another history.
+    pub(super) fn on_recovered(&mut self, history: u32) {
+        self.history = history;
+        self.same.clear();
+        self.others.clear();
+    }
+
+    /// A node told the stamp and the history of its group. Returns whether they differ, and that was not known.
+    fn on_told(&mut self, node: NodeId, stamp: Stamp, history: u32) -> bool {
+        let known = self
+            .others
+            .iter()
+            .find(|(other, _)| *other == node)
+            .copied();
+        self.forget(node);
+        if (stamp, history) == (self.own, self.history) {
+            self.same.push(node);
+            return false;
+        }
+        self.others.push((node, stamp));
+        known != Some((node, stamp))
+    }
+
+    /// A node may come back with another disk.
+    pub(crate) fn forget(&mut self, node: NodeId) {
+        self.same.retain(|known| *known != node);
+        self.others.retain(|(known, _)| *known != node);
+    }
+
+    /// The nodes that have another group by this number, with its stamp.
+    pub(crate) fn others(&self) -> impl Iterator<Item = &(NodeId, Stamp)> {
+        self.others.iter().filter(|(_, stamp)| *stamp != self.own)
+    }
+
+    /// Group 0 knows no group with this number and stamp.
+    pub(crate) fn set_aside(&mut self) {
+        self.is_aside = true;
+    }
+
+    /// Whether group 0 knows no group with this number and stamp.
+    pub(crate) fn is_aside(&self) -> bool {
+        self.is_aside
+    }
+}
+
+impl Group {
+    /// Does group 0 know no such group? The replica then takes part in nothing.
+    pub(crate) fn is_set_aside(&self) -> bool {
+        self.stamps.is_aside
+    }
+
+    /// Must a node whose message was not accepted be asked what it has? If it knows the number of this replica, it may
+    /// have another replica than when it told that.
+    pub(crate) fn must_ask(&self, envelope: &Envelope, node: NodeId) -> bool {
+        let stamps = &self.stamps;
+        let is_for_this = envelope.to == self.replica.number() && stamps.history != 0;
+        stamps.is_untold(node) || is_for_this && !stamps.is_same(node)
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// A peer is connected: tells it the stamps of the groups that this shard shares with it.
+    pub(crate) fn send_stamps_to(&mut self, peer: PeerId) {
+        let is_known = self.rules() >= Rules::HEALING;
+        let shared = self.groups.iter().filter(|(id, group)| {
+            // Groups without a stamp are compared only if the peer may know a group that has one.
+            let is_compared =
+                *id != GroupId::SYSTEM && (is_known || group.stamps.stamp() != Stamp::new(0));
+            // Any node may have a replica of an earlier history.
+            (is_compared && has_member_at(group, peer.node) || group.stamps.history != 0)
+                && self.context.peers.peer_of(peer.node, *id) == peer
+        });
+        let shared: Vec<GroupId> = shared.map(|(id, _)| id).collect();
+        self.send_stamps(peer, &shared, false);
+    }
+
+    /// The rules by which stamps are compared are in force.
+    pub(crate) fn send_all_stamps(&mut self) {
+        if self.rules() >= Rules::HEALING {
+            for peer in self.context.peers.connected() {
+                self.send_stamps_to(peer);
+            }
+        }
+    }
+
+    /// Replicas were created: tells the peers of their groups the stamps, and asks for theirs.
+    pub(crate) fn ask_for_stamps(&mut self, groups: &[GroupId]) {
+        let mut by_peer: BTreeMap<PeerId, Vec<GroupId>> = BTreeMap::new();
+        for id in groups {
+            let Some(group) = self.groups.get(id) else {
+                continue;
+            };
+            if group.stamps.stamp() == Stamp::new(0) && group.stamps.history == 0 {
+                continue;
+            }
+            for member in group.replica.configuration().members() {
+                let peer = self.context.peers.peer_of(member.node, *id);
+                by_peer.entry(peer).or_default().push(*id);
+            }
+        }
+        for (peer, groups) in by_peer {
+            self.send_stamps(peer, &groups, true);
+        }
+    }
+
+    /// Asks one peer. A new replica knows only the first members, and its leader may be none of them.
+    pub(crate) fn ask_for_stamp(&mut self, peer: PeerId, group: GroupId) {
+        self.send_stamps(peer, &[group], true);
+    }
+
+    fn send_stamps(&mut self, peer: PeerId, groups: &[GroupId], asks: bool) {
+        if self.context.peers.offer_of(peer.node) < Some(Rules::HEALING) {
+            return;
+        }
+        let (mut words, mut frames) = (Vec::new(), Vec::new());
+        for id in groups {
+            match self.groups.get(id) {
+                Some(group) if group.stamps.history != 0 => {
+                    let _ = write_history(&mut frames, &history_word(group, asks));
+                }
+                Some(group) => words.push((*id, group.stamps.stamp())),
+                // A damaged replica asks for the history of a leader that would replace it.
+                None => {
+                    let origin = self.repairs.find(*id).and_then(|damaged| damaged.origin);
+                    words.push((*id, origin.unwrap_or_default().1));
+                }
+            }
+        }
+        for words in words.chunks(STAMPS_PER_FRAME_MAX) {
+            let words = words
+                .iter()
+                .map(|&(group, stamp)| StampWord { group, stamp, asks });
+            write_stamps(&mut frames, &words.collect::<Vec<_>>());
+        }
+        if !frames.is_empty() {
+            self.context.outbox.send_peer(peer, &frames);
+        }
+    }
+
+    /// A peer told the stamps of groups that it has, and that were never recovered.
+    pub(crate) fn on_peer_stamps(&mut self, peer: PeerId, body: &[u8]) {
+        let Ok(told) = stamps(body) else { return };
+        let told = told.filter(|told| self.on_stamp(peer, *told, History::FIRST.number()));
+        let answered: Vec<GroupId> = told.map(|told| told.group).collect();
+        self.send_stamps(peer, &answered, false);
+    }
+
+    /// A peer told the stamp and the history of a group that was recovered.
+    pub(crate) fn on_peer_history(&mut self, peer: PeerId, body: &[u8]) {
+        let Ok(told) = history(body) else { return };
+        let (group, stamp, asks) = (told.group, told.stamp, told.asks);
+        if self.on_stamp(peer, StampWord { group, stamp, asks }, told.number) {
+            self.send_stamps(peer, &[group], false);
+        }
+        let own = match self.groups.get(&group) {
+            Some(own) => Some(own.stamps.stamp()),
+            None => self.repairs.find(group).and_then(|it| Some(it.origin?.1)),
+        };
+        let is_its_way = self.context.peers.peer_of(peer.node, group) == peer;
+        if is_its_way && own.is_none_or(|own| own == stamp) {
+            self.compare_histories(peer.node, &told);
+        }
+    }
+
+    /// Returns whether the peer gets an answer.
+    fn on_stamp(&mut self, peer: PeerId, told: StampWord, history: u32) -> bool {
+        let is_its_way = self.context.peers.peer_of(peer.node, told.group) == peer;
+        let Some(group) = self.groups.get_mut(&told.group).filter(|_| is_its_way) else {
+            return false;
+        };
+        let is_news = group.stamps.on_told(peer.node, told.stamp, history);
+        let own = group.stamps.stamp();
+        if is_news && own != told.stamp {
+            let news = News::of_other_group(told.group, own, (peer.node, told.stamp));
+            self.context.news.tell(news);
+        }
+        told.asks || is_news
+    }
+}
+
+fn history_word(group: &Group, asks: bool) -> HistoryWord {
+    let mut word = HistoryWord::default();
+    word.group = group.id();
+    word.stamp = group.stamps.stamp();
+    word.asks = asks;
+    word.number = group.stamps.history;
+    word.history = group.history().clone();
+    word.lineage = group.replica.lineage().encode();
+    word
+}
+
+fn has_member_at(group: &Group, node: NodeId) -> bool {
+    let mut members = group.replica.configuration().members();
+    members.any(|member| member.node == node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ONE: NodeId = NodeId::new(1);
+    const TWO: NodeId = NodeId::new(2);
+
+    #[test]
+    fn a_stamped_group_hears_only_who_told_the_same_stamp() {
+        let mut stamps = PeerStamps::new(Stamp::new(7));
+        assert!(!stamps.is_same(ONE) && stamps.is_untold(ONE));
+        assert!(!stamps.on_told(ONE, Stamp::new(7), 0));
+        assert!(stamps.on_told(TWO, Stamp::new(8), 0));
+        assert!(!stamps.on_told(TWO, Stamp::new(8), 0), "it is known");
+        assert!(stamps.is_same(ONE) && !stamps.is_same(TWO));
+        assert_eq!(stamps.others().collect::<Vec<_>>(), [&(TWO, Stamp::new(8))]);
+        stamps.forget(ONE);
+        assert!(!stamps.is_same(ONE));
+    }
+
+    #[test]
+    fn a_group_older_than_stamps_hears_everybody_but_another_group() {
+        let mut stamps = PeerStamps::new(Stamp::new(0));
+        assert!(stamps.is_same(ONE));
+        assert!(stamps.on_told(ONE, Stamp::new(7), 0));
+        assert!(!stamps.is_same(ONE) && stamps.is_same(TWO));
+        stamps.set_aside();
+        assert!(!stamps.is_same(TWO));
+    }
+}

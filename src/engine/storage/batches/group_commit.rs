@@ -1,0 +1,282 @@
+//! Keeps track of the writes in progress, of what is durable, and of what the next witness must contain.
+//!
+//! A synchronous write costs nearly the same for one record as for a thousand. So only a few writes are in progress at
+//! a time, and whatever arrives meanwhile forms the next batch. There is no timer:
+//!
+//! ```text
+//!     appends   a b c   d e f g   h
+//!     writes    [ a ]   [b c]  [d e f g] ...     one write in flight; the next takes what waited
+//! ```
+//!
+//! Invariants:
+//! * Writes start in order of their sequence. They may complete in any order.
+//! * Durable batches form a contiguous prefix. A batch is reported only after all earlier writes have returned.
+//! * A batch is *covered* when a durable batch names it as durable. Only then may the data that could repair it be
+//!   removed.
+//! * A failed or short write is final.
+
+use crate::limits::WITNESSED_BATCHES_MAX;
+use crate::storage::format::witness::{Witness, WitnessItem};
+use margay_raft::WriteId;
+use margay_types::GroupId;
+use margay_types::mutant::{self, Mutant};
+use std::collections::VecDeque;
+
+/// The kind of a write. Only ordinary ones take a write slot and need a witness afterwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteKind {
+    /// The batch has records.
+    Ordinary,
+    /// The batch has only a witness. It is written because the shard is idle.
+    IdleWitness,
+}
+
+/// A write in progress.
+#[derive(Debug)]
+struct Write {
+    kind: WriteKind,
+    item: WitnessItem,
+    names_durable: u64,
+    groups: Vec<(GroupId, WriteId)>,
+    has_returned: bool,
+}
+
+/// A batch that is durable, together with all batches before it.
+#[derive(Debug)]
+pub(crate) struct Durable {
+    /// The groups' writes that this batch made durable.
+    pub(crate) groups: Vec<(GroupId, WriteId)>,
+}
+
+/// The writes of a log.
+#[derive(Debug)]
+pub(crate) struct GroupCommit {
+    writes_max: usize,
+    under_way: VecDeque<Write>,
+    durable: u64,
+    covered: u64,
+    /// Durable batches that no submitted witness contains yet.
+    untold: Vec<(WriteKind, WitnessItem)>,
+}
+
+impl GroupCommit {
+    /// The state after a restart: the restart batch is durable, and all batches up to `covered` are covered.
+    pub(crate) fn new(writes_max: usize, restart: WitnessItem, covered: u64) -> Self {
+        assert!(
+            covered < restart.sequence,
+            "batch {covered} is covered, and the restart batch is {}",
+            restart.sequence
+        );
+        Self {
+            writes_max,
+            under_way: VecDeque::new(),
+            durable: restart.sequence,
+            covered,
+            untold: vec![(WriteKind::Ordinary, restart)],
+        }
+    }
+
+    /// The last durable batch. All batches before it are durable, too.
+    pub(crate) fn durable(&self) -> u64 {
+        self.durable
+    }
+
+    /// The last covered batch: a durable batch names it and everything before it as durable.
+    pub(crate) fn covered(&self) -> u64 {
+        self.covered
+    }
+
+    /// Is a write slot free for a batch with records?
+    pub(crate) fn has_slot(&self) -> bool {
+        let ordinary = self
+            .under_way
+            .iter()
+            .filter(|write| write.kind == WriteKind::Ordinary);
+        ordinary.count() < self.writes_max
+    }
+
+    /// Is any write in progress?
+    pub(crate) fn is_writing(&self) -> bool {
+        !self.under_way.is_empty()
+    }
+
+    /// Sequence of the newest batch whose write is in progress.
+    pub(crate) fn newest_under_way(&self) -> Option<u64> {
+        self.under_way.back().map(|write| write.item.sequence)
+    }
+
+    /// Is there a durable batch with records that no witness contains?
+    pub(crate) fn wants_witness(&self) -> bool {
+        self.untold
+            .iter()
+            .any(|(kind, _)| *kind == WriteKind::Ordinary)
+    }
+
+    /// The most bytes of witness items that a batch submitted after all current writes may have to carry.
+    pub(crate) fn witness_bytes_max(&self) -> usize {
+        let untold = self.untold.iter().map(|(_, item)| item.encoded_bytes());
+        let under_way = self
+            .under_way
+            .iter()
+            .map(|write| write.item.encoded_bytes());
+        untold.chain(under_way).sum()
+    }
+
+    /// Returns the witness for the batch that is about to be submitted.
+    pub(crate) fn take_witness(&mut self) -> Option<Witness> {
+        let items: Vec<WitnessItem> = self.untold.drain(..).map(|(_, item)| item).collect();
+        assert!(
+            items.len() <= WITNESSED_BATCHES_MAX,
+            "{} batches became durable between two",
+            items.len()
+        );
+        let durable_sequence = self.durable;
+        (!items.is_empty()).then_some(Witness {
+            durable_sequence,
+            items,
+        })
+    }
+
+    /// Notes that a write has started.
+    pub(crate) fn on_submitted(
+        &mut self,
+        kind: WriteKind,
+        item: WitnessItem,
+        groups: Vec<(GroupId, WriteId)>,
+    ) {
+        let newest = self
+            .under_way
+            .back()
+            .map_or(self.durable, |write| write.item.sequence);
+        assert!(
+            item.sequence == newest + 1,
+            "batch {} written behind {newest}",
+            item.sequence
+        );
+        let names_durable = self.durable;
+        self.under_way.push_back(Write {
+            kind,
+            item,
+            names_durable,
+            groups,
+            has_returned: false,
+        });
+    }
+
+    /// The witness item of a batch whose write is in progress.
+    pub(crate) fn under_way(&self, sequence: u64) -> Option<&WitnessItem> {
+        let mut items = self.under_way.iter().map(|write| &write.item);
+        items.find(|item| item.sequence == sequence)
+    }
+
+    /// Notes that a write succeeded. Returns the batches that became durable by it, in order.
+    ///
+    /// # Panics
+    /// If no such write is in progress.
+    pub(crate) fn on_returned(&mut self, sequence: u64) -> Vec<Durable> {
+        let mut writes = self.under_way.iter_mut();
+        let write = writes.find(|write| write.item.sequence == sequence && !write.has_returned);
+        let write = write.unwrap_or_else(|| panic!("batch {sequence} is not under way"));
+        write.has_returned = true;
+        let mut durable = Vec::new();
+        if mutant::is(Mutant::DurableOutOfOrder) {
+            let groups = std::mem::take(&mut write.groups);
+            durable.push(Durable { groups });
+        }
+        while self
+            .under_way
+            .front()
+            .is_some_and(|write| write.has_returned)
+        {
+            let Some(write) = self.under_way.pop_front() else {
+                break;
+            };
+            self.durable = write.item.sequence;
+            self.covered = self.covered.max(write.names_durable);
+            self.untold.push((write.kind, write.item));
+            durable.push(Durable {
+                groups: write.groups,
+            });
+        }
+        assert!(self.covered < self.durable, "a batch cannot cover itself");
+        durable
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::format::names::{HeaderHash, SegmentName};
+
+    fn item(sequence: u64) -> WitnessItem {
+        WitnessItem {
+            sequence,
+            recovery_epoch: 1,
+            segment: SegmentName {
+                number: 1,
+                generation: 1,
+            },
+            offset: 4096,
+            length: 4096,
+            directory_offset: 96,
+            hash: HeaderHash::ZERO,
+            directory: vec![0; 16],
+        }
+    }
+
+    fn submit(commit: &mut GroupCommit, sequence: u64) {
+        let group = GroupId::new(u32::try_from(sequence).unwrap());
+        let groups = vec![(group, WriteId(sequence))];
+        commit.on_submitted(WriteKind::Ordinary, item(sequence), groups);
+    }
+
+    #[test]
+    fn durable_is_a_contiguous_prefix_whatever_the_order_of_completions() {
+        let mut commit = GroupCommit::new(2, item(1), 0);
+        submit(&mut commit, 2);
+        submit(&mut commit, 3);
+        assert!(!commit.has_slot());
+        assert!(commit.on_returned(3).is_empty());
+        assert_eq!(commit.durable(), 1);
+        let durable = commit.on_returned(2);
+        let groups: Vec<_> = durable
+            .into_iter()
+            .flat_map(|durable| durable.groups)
+            .collect();
+        let numbers: Vec<u64> = groups.iter().map(|(_, write)| write.0).collect();
+        assert_eq!(numbers, [2, 3]);
+        assert_eq!(commit.durable(), 3);
+    }
+
+    #[test]
+    fn a_batch_is_covered_by_the_next_durable_one_that_names_it() {
+        let mut commit = GroupCommit::new(1, item(1), 0);
+        assert!(commit.take_witness().is_some());
+        submit(&mut commit, 2);
+        commit.on_returned(2);
+        assert_eq!(commit.covered(), 1);
+        let witness = commit.take_witness().unwrap();
+        assert_eq!((witness.durable_sequence, witness.items.len()), (2, 1));
+        assert_eq!(commit.covered(), 1, "the witness is not durable yet");
+        submit(&mut commit, 3);
+        commit.on_returned(3);
+        assert_eq!(commit.covered(), 2);
+    }
+
+    #[test]
+    fn an_idle_witness_takes_no_slot_and_wants_no_witness() {
+        let mut commit = GroupCommit::new(1, item(1), 0);
+        commit.take_witness();
+        commit.on_submitted(WriteKind::IdleWitness, item(2), Vec::new());
+        assert!(commit.has_slot());
+        commit.on_returned(2);
+        assert!(!commit.wants_witness());
+        assert_eq!(commit.covered(), 1);
+    }
+
+    #[test]
+    #[should_panic(expected = "is not under way")]
+    fn a_completion_that_nobody_waits_for_is_our_own_mistake() {
+        GroupCommit::new(1, item(1), 0).on_returned(7);
+    }
+}

@@ -1,0 +1,444 @@
+//! Appends records to the open batch. An entry costs one copy, one checksum and a few numbers in memory.
+//!
+//! Each entry of a group must directly follow the group's last one; anything else is a bug in the caller, and panics.
+//! The index grows by one item per group and batch. Each batch remembers, for every group, the latest write that ends
+//! in it.
+
+use crate::storage::batches::open_batch::{NO_RUN, Placed};
+use crate::storage::contents::{GroupContents, RecordPlace, ReplicaIdentity, StoredCheckpoint};
+use crate::storage::device::disk::Disk;
+use crate::storage::error::StorageError;
+use crate::storage::format::payload;
+use crate::storage::format::payload::{Created, Mark};
+use crate::storage::format::record;
+use crate::storage::format::record::{RecordFields, RecordKind};
+use crate::storage::log::Log;
+use crate::storage::memory::index::{IndexItem, TailIndex};
+use crate::storage::memory::kept_places::{EntryId, KeptPlaces};
+use crate::storage::memory::ledger::Use;
+use crate::storage::options::{Sequence, Waiter};
+use margay_raft::{EntryKind, HardState, Position, WriteId};
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, LogTime, Term};
+
+/// An entry that this replica creates as leader.
+#[derive(Clone, Copy, Debug)]
+pub struct NewEntry<'a> {
+    /// The group that it belongs to.
+    pub group: GroupId,
+    /// Term and index of the entry.
+    pub position: Position,
+    /// What the entry contains, such as a command or a configuration.
+    pub kind: EntryKind,
+    /// Log time of the group at this entry.
+    pub log_time: LogTime,
+    /// The payload in pieces. Each piece is copied once.
+    pub payload: &'a [&'a [u8]],
+}
+
+impl<D: Disk> Log<D> {
+    /// Appends an entry that this replica created. The payload is copied once.
+    ///
+    /// # Errors
+    /// If the log has failed, or there is no room for a write that cannot wait; see [`StorageError`].
+    ///
+    /// # Panics
+    /// If the entry does not directly follow the group's last one.
+    pub fn append_entry(
+        &mut self,
+        entry: &NewEntry<'_>,
+        write: WriteId,
+    ) -> Result<Sequence, StorageError> {
+        let fields = RecordFields {
+            kind: RecordKind::Entry(entry.kind),
+            group: entry.group,
+            term: entry.position.term,
+            index: entry.position.index,
+            time: entry.log_time.number(),
+        };
+        let payload: usize = entry.payload.iter().map(|piece| piece.len()).sum();
+        let placed = self
+            .open_for(record::record_bytes(payload))?
+            .append_pieces(&fields, entry.payload);
+        Ok(self.on_entry(&fields, placed, write))
+    }
+
+    /// Appends the group's term and vote.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub fn save_hard_state(
+        &mut self,
+        group: GroupId,
+        hard_state: HardState,
+        write: WriteId,
+    ) -> Result<Sequence, StorageError> {
+        let state = self.groups.expect_mut(group);
+        assert!(
+            state.hard_state.term <= hard_state.term,
+            "term {} of group {group} after {}",
+            hard_state.term,
+            state.hard_state.term
+        );
+        state.hard_state = hard_state;
+        let own = OwnRecord::new(RecordKind::HardState, group).at(hard_state.term, Index::ZERO);
+        let payload = payload::encode_hard_state(&hard_state);
+        let place = self.append_own(own, &[&payload], Waiter::Core(write))?;
+        Ok(Sequence(place.sequence))
+    }
+
+    /// Appends what a replica remembers of the other members. It replaces what was written before, and is repeated in
+    /// every segment.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub fn save_recollections(
+        &mut self,
+        group: GroupId,
+        recollections: Vec<u8>,
+    ) -> Result<Sequence, StorageError> {
+        let own = OwnRecord::new(RecordKind::Recollections, group);
+        let place = self.append_own(own, &[&recollections], Waiter::Nobody)?;
+        self.recollection_bytes_max = self.recollection_bytes_max.max(recollections.len());
+        self.groups.expect_mut(group).recollections = recollections;
+        Ok(Sequence(place.sequence))
+    }
+
+    /// Appends a record that removes the group's entries from index `from` on.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub fn truncate(
+        &mut self,
+        group: GroupId,
+        from: Index,
+        write: WriteId,
+    ) -> Result<Sequence, StorageError> {
+        let state = self.groups.expect(group);
+        let checkpoint = state.checkpoint_index();
+        assert!(
+            checkpoint < from && from <= state.last.index.next(),
+            "a truncation from {from} of group {group}, which ends at {:?}, with a checkpoint at {checkpoint}",
+            state.last
+        );
+        let own = OwnRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
+        let place = self.append_own(own, &[], Waiter::Core(write))?;
+        self.keep_dead();
+        let gone = self.groups.expect_mut(group).truncate(from);
+        self.retire_entries(place.sequence, gone);
+        Ok(Sequence(place.sequence))
+    }
+
+    /// Appends a record of the parts of entries that were released.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub fn write_marks(
+        &mut self,
+        group: GroupId,
+        marks: &[Mark],
+    ) -> Result<Sequence, StorageError> {
+        let newest = marks
+            .iter()
+            .map(|mark| mark.released_by)
+            .max()
+            .unwrap_or(Index::ZERO);
+        let own = OwnRecord::new(RecordKind::Marks, group).at(Term::ZERO, newest);
+        let payload = payload::encode_marks(marks);
+        let place = self.append_own(own, &[&payload], Waiter::Nobody)?;
+        self.keep_dead();
+        Ok(Sequence(place.sequence))
+    }
+
+    /// Creates a replica. It may send its first message once the returned batch is durable.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    ///
+    /// # Panics
+    /// If the log already has this group, the id is the log's own, or there are already [`Self::groups_max`] groups.
+    pub fn create_group(
+        &mut self,
+        group: GroupId,
+        created: &Created,
+    ) -> Result<Sequence, StorageError> {
+        assert!(group < GroupId::LOG, "group {group} is the log itself");
+        assert!(
+            self.groups.len() < self.groups_max(),
+            "{} groups are here",
+            self.groups.len()
+        );
+        let own = OwnRecord::new(RecordKind::Created, group)
+            .at(Term::new(created.recovery_number), Index::ZERO);
+        let place = self.append_own(own, &[&created.encode()], Waiter::Nobody)?;
+        let identity = ReplicaIdentity {
+            incarnation: created.incarnation,
+            replica: created.replica,
+            recovery_number: created.recovery_number,
+        };
+        self.add_group(GroupContents {
+            group,
+            identity,
+            hard_state: HardState::default(),
+            recollections: Vec::new(),
+            last: Position::ZERO,
+            floor: Position::ZERO,
+            configurations: vec![Index::ZERO],
+            checkpoint: StoredCheckpoint {
+                pointer: None,
+                place,
+                chunks: Vec::new(),
+            },
+            tail: TailIndex::default(),
+            kept: KeptPlaces::default(),
+        });
+        self.note_group_count();
+        Ok(Sequence(place.sequence))
+    }
+
+    /// Creates a replica in the place of an earlier one of the same group, which may be damaged. One batch has both the
+    /// end of the old replica and the birth of the new one, so after a crash there is always exactly one of them.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    ///
+    /// # Panics
+    /// If there are already [`Self::groups_max`] groups, and this one is not among them.
+    pub fn replace_group(
+        &mut self,
+        group: GroupId,
+        created: &Created,
+    ) -> Result<Sequence, StorageError> {
+        let birth = record::record_bytes(created.encode().len());
+        self.open_for_two(record::record_bytes(0), birth)?;
+        let removed = self.remove_group(group)?;
+        let created = self.create_group(group, created)?;
+        assert!(
+            removed == created,
+            "the old replica of group {group} ends in {removed:?}, and the new one begins in {created:?}"
+        );
+        Ok(created)
+    }
+
+    /// An operator let the group continue without its quorum, so it is another one for its clients.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub fn recover_group(&mut self, group: GroupId, number: u32) -> Result<(), StorageError> {
+        let own = OwnRecord::new(RecordKind::Recovered, group).at(Term::new(number), Index::ZERO);
+        self.append_own(own, &[], Waiter::Nobody)?;
+        self.keep_dead();
+        self.groups.expect_mut(group).on_recovered(number);
+        Ok(())
+    }
+
+    /// Removes a replica for good. Its records are no longer needed once the returned batch is covered.
+    ///
+    /// # Errors
+    /// As for [`Self::append_entry`].
+    pub fn remove_group(&mut self, group: GroupId) -> Result<Sequence, StorageError> {
+        let own = OwnRecord::new(RecordKind::GroupRemoved, group);
+        let place = self.append_own(own, &[], Waiter::Nobody)?;
+        self.keep_dead();
+        self.ledger.forget_pointers(group);
+        self.kept.remove(group, place.sequence, &mut self.ledger);
+        if let Some(mut gone) = self.groups.remove(group) {
+            self.checkpoint_bytes -= gone.bytes_of_checkpoints();
+            let checkpoints = gone.checkpoint_segments();
+            self.ledger
+                .retire(place.sequence, Use::Checkpoint, checkpoints);
+            let entries = gone.tail.truncate(Index::ZERO);
+            self.retire_entries(place.sequence, entries);
+            self.note_group_count();
+        }
+        Ok(Sequence(place.sequence))
+    }
+
+    /// Notes that the newest record cancels records in older segments. Its segment must then outlive those: without
+    /// this record, recovery would bring the cancelled ones back.
+    pub(super) fn keep_dead(&mut self) {
+        let segment = self.segments.back_mut().expect("a log writes to a segment");
+        segment.live.keeps_dead = true;
+    }
+
+    /// Appends a record that is not an entry, and returns its place.
+    pub(super) fn append_own(
+        &mut self,
+        own: OwnRecord,
+        pieces: &[&[u8]],
+        waiter: Waiter,
+    ) -> Result<RecordPlace, StorageError> {
+        let payload: usize = pieces.iter().map(|piece| piece.len()).sum();
+        let batch = self.open_for(record::record_bytes(payload))?;
+        let fields = own.fields(batch.sequence());
+        let placed = batch.append_pieces(&fields, pieces);
+        match waiter {
+            Waiter::Core(write) => self.note(own.group, write),
+            Waiter::Nobody => {}
+        }
+        Ok(self.place_of(placed))
+    }
+
+    /// The place in the segment that a record of the open batch will have.
+    fn place_of(&self, placed: Placed) -> RecordPlace {
+        let open = self.open.as_ref().expect("a record was just placed in it");
+        RecordPlace {
+            segment: open.segment.number,
+            offset: open.offset + placed.offset,
+            length: placed.bytes,
+            sequence: open.batch.sequence(),
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn on_entry(
+        &mut self,
+        fields: &RecordFields,
+        placed: Placed,
+        write: WriteId,
+    ) -> Sequence {
+        let place = self.place_of(placed);
+        let group = self.groups.expect_mut(fields.group);
+        assert!(
+            fields.index == group.last.index.next() && fields.term >= group.last.term,
+            "entry {}@{} of group {} behind {:?}",
+            fields.index,
+            fields.term,
+            fields.group,
+            group.last
+        );
+        group.last = Position {
+            term: fields.term,
+            index: fields.index,
+        };
+        let last_run = std::mem::replace(&mut group.last_run, placed.run);
+        let grows = |item: &IndexItem| {
+            last_run != NO_RUN && item.sequence == place.sequence && item.term == fields.term
+        };
+        if group.tail.newest().is_some_and(|item| grows(&item)) {
+            group.tail.grow(fields.index, place.offset + place.length);
+            if last_run != placed.run {
+                let open = self.open.as_mut().expect("the entry is in it");
+                open.batch.link_runs(last_run, placed.run);
+            }
+        } else {
+            let is_first = group.tail.push(&IndexItem {
+                first: fields.index,
+                last: fields.index,
+                term: fields.term,
+                sequence: place.sequence,
+                segment: place.segment,
+                offset: place.offset,
+                length: place.length,
+                first_run: placed.run,
+            });
+            self.index_items += 1;
+            if is_first {
+                self.ledger.add(Use::Entries, [place.segment]);
+            }
+        }
+        if fields.kind != RecordKind::Entry(EntryKind::CommandPlain) {
+            self.on_other_entry(fields, place);
+        }
+        self.note(fields.group, write);
+        Sequence(place.sequence)
+    }
+
+    /// Notes the entries that stay when a checkpoint replaces their neighbours.
+    #[cold]
+    #[inline(never)]
+    fn on_other_entry(&mut self, fields: &RecordFields, place: RecordPlace) {
+        if fields.kind == RecordKind::Entry(EntryKind::Configuration) {
+            let group = self.groups.expect_mut(fields.group);
+            group.configurations.push(fields.index);
+            self.keep_dead();
+        } else if fields.kind == RecordKind::Entry(EntryKind::CommandKeeping) {
+            let open = self.open.as_ref().expect("the entry is in it");
+            let bytes = open.batch.lend(place.offset - open.offset, place.length);
+            let record = record::lent_records(&bytes)
+                .next()
+                .expect("it was just placed");
+            self.on_keeping(fields.group, EntryId::of(&record), place);
+        }
+    }
+
+    /// Notes that the open batch holds a record of `write`, so that the write is reported when this batch is durable.
+    ///
+    /// A write can continue from one batch to the next. It is durable only when its last record is, so the earlier
+    /// batch must not report it. That batch has not been submitted yet, because nothing is submitted between the
+    /// records of one write. Removing the write there changes the places of other groups' writes. That does no harm:
+    /// at most one write continues from a batch, so those places are not used again.
+    #[inline(always)]
+    fn note(&mut self, id: GroupId, write: WriteId) {
+        let open = self.open.as_mut().expect("the write is in it");
+        let group = self.groups.expect_mut(id);
+        let (sequence, at) = (group.noted_in, group.noted_at as usize);
+        if sequence == open.batch.sequence() {
+            let noted = open.waiting.get_mut(at).expect("noted in this batch");
+            assert!(
+                noted.1 <= write,
+                "write {write:?} of group {id} after {:?}",
+                noted.1
+            );
+            noted.1 = write;
+        } else {
+            group.noted_in = open.batch.sequence();
+            group.noted_at = u32::try_from(open.waiting.len()).expect("a batch has few groups");
+            open.waiting.push((id, write));
+            if mutant::is(Mutant::SpanningWriteEarly) {
+                return;
+            }
+            let before = self.full.back_mut();
+            let before = before.filter(|before| before.batch.sequence() == sequence);
+            if let Some(before) = before
+                && before.waiting.get(at) == Some(&(id, write))
+            {
+                before.waiting.swap_remove(at);
+            }
+        }
+    }
+}
+
+/// Header of a record that is not an entry, without its origin. The open batch adds that.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OwnRecord {
+    kind: RecordKind,
+    group: GroupId,
+    term: Term,
+    index: Index,
+}
+
+impl OwnRecord {
+    pub(super) fn new(kind: RecordKind, group: GroupId) -> Self {
+        Self {
+            kind,
+            group,
+            term: Term::ZERO,
+            index: Index::ZERO,
+        }
+    }
+
+    pub(super) fn at(self, term: Term, index: Index) -> Self {
+        Self {
+            term,
+            index,
+            ..self
+        }
+    }
+
+    pub(super) fn fields(self, sequence: u64) -> RecordFields {
+        let Self {
+            kind,
+            group,
+            term,
+            index,
+        } = self;
+        RecordFields {
+            kind,
+            group,
+            term,
+            index,
+            time: sequence,
+        }
+    }
+}

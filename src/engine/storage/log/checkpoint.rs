@@ -1,0 +1,274 @@
+//! Checkpoints in the log. A replica writes the chunks at its own pace, and then one pointer that makes the checkpoint
+//! valid.
+//!
+//! ```text
+//!   chunk 0   chunk 1   ...   chunk n-1   pointer(C, n, hashes)
+//!   └── live until the next pointer of the group is covered ──┘
+//! ```
+//!
+//! The `created` record of a replica is its checkpoint 0. A checkpoint that arrives as a stream is written in the same
+//! way. Its pointer says what happens to the log that the replica had before.
+
+use crate::limits;
+use crate::storage::batches::open_batch::NO_RUN;
+use crate::storage::contents::StoredCheckpoint;
+use crate::storage::device::disk::Disk;
+use crate::storage::error::StorageError;
+use crate::storage::format::payload::{CheckpointPointer, ChunkHeader, Tail};
+use crate::storage::format::record::RecordKind;
+use crate::storage::log::Log;
+use crate::storage::log::append::OwnRecord;
+use crate::storage::memory::group_log::NextCheckpoint;
+use crate::storage::memory::ledger::Use;
+use crate::storage::options::{Sequence, Waiter};
+use margay_raft::WriteId;
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, Term};
+
+impl<D: Disk> Log<D> {
+    /// Writes the next chunk of the checkpoint at `at`. The first chunk of another checkpoint discards an unfinished
+    /// one.
+    ///
+    /// # Errors
+    /// If the log has failed, or there is no room. Call [`Log::make_room_for_upkeep`] first.
+    ///
+    /// # Panics
+    /// If this is not the next chunk, or it is larger than a chunk may be.
+    pub fn write_chunk(
+        &mut self,
+        group: GroupId,
+        at: Index,
+        header: ChunkHeader,
+        bytes: &[u8],
+    ) -> Result<Sequence, StorageError> {
+        assert!(
+            bytes.len() <= limits::CHECKPOINT_CHUNK_BYTES,
+            "a chunk of {} bytes",
+            bytes.len()
+        );
+        let newest = self.groups.expect(group).checkpoint_index();
+        assert!(
+            at >= newest || header.stream_epoch > 0,
+            "a chunk for the checkpoint of group {group} at {at}, behind the one at {newest}"
+        );
+        let own = OwnRecord::new(RecordKind::CheckpointChunk, group).at(Term::ZERO, at);
+        let place = self.append_own(own, &[&header.encode(), bytes], Waiter::Nobody)?;
+        self.spares
+            .state()
+            .borrow_mut()
+            .thrift
+            .on_chunk(bytes.len());
+        let state = self.groups.expect_mut(group);
+        let is_same =
+            |next: &NextCheckpoint| next.at == at && next.stream_epoch == header.stream_epoch;
+        if !state.next_checkpoint.as_ref().is_some_and(is_same) {
+            let next = NextCheckpoint {
+                at,
+                stream_epoch: header.stream_epoch,
+                chunks: Vec::new(),
+                bytes: 0,
+            };
+            if let Some(unfinished) = state.next_checkpoint.replace(next) {
+                self.checkpoint_bytes -= unfinished.bytes;
+                let chunks = unfinished.chunks.iter().map(|chunk| chunk.segment);
+                self.ledger.drop(Use::Checkpoint, chunks);
+            }
+        }
+        let next = state
+            .next_checkpoint
+            .as_mut()
+            .expect("there since just now");
+        assert!(
+            header.number as usize == next.chunks.len(),
+            "chunk {} of group {group}, although {} is next",
+            header.number,
+            next.chunks.len()
+        );
+        next.chunks.push(place);
+        next.bytes += u64::from(place.length);
+        self.checkpoint_bytes += u64::from(place.length);
+        self.ledger.add(Use::Checkpoint, [place.segment]);
+        Ok(Sequence(place.sequence))
+    }
+
+    /// Discards an unfinished checkpoint, so that its chunks no longer keep segments in use.
+    pub fn drop_chunks(&mut self, group: GroupId) {
+        let unfinished = self.groups.expect_mut(group).next_checkpoint.take();
+        self.checkpoint_bytes -= unfinished.as_ref().map_or(0, |next| next.bytes);
+        let chunks = unfinished.iter().flat_map(|next| &next.chunks);
+        let segments = chunks.map(|chunk| chunk.segment);
+        self.ledger.drop(Use::Checkpoint, segments);
+    }
+
+    /// Writes the pointer of a checkpoint. The checkpoint is valid when the pointer is durable. When the pointer is
+    /// covered, the entries that the checkpoint replaces may be freed. `configuration` is the index of the
+    /// configuration in force at the checkpoint.
+    ///
+    /// # Errors
+    /// As for [`Log::write_chunk`].
+    ///
+    /// # Panics
+    /// If chunks are missing, the checkpoint is older than the previous one, or its floor differs from [`Log::floor`].
+    pub fn write_pointer(
+        &mut self,
+        group: GroupId,
+        pointer: &CheckpointPointer,
+        configuration: Index,
+    ) -> Result<Sequence, StorageError> {
+        self.point(group, pointer, configuration, Waiter::Nobody)
+    }
+
+    /// Writes the pointer of a checkpoint that came as a stream. It replaces the log up to there, and `pointer.tail`
+    /// says whether later entries stay. `write` is reported when the pointer is durable.
+    ///
+    /// # Errors
+    /// As for [`Log::write_chunk`].
+    ///
+    /// # Panics
+    /// If chunks are missing.
+    pub fn write_refill(
+        &mut self,
+        group: GroupId,
+        pointer: &CheckpointPointer,
+        configuration: Index,
+        write: WriteId,
+    ) -> Result<Sequence, StorageError> {
+        let from = pointer.at.index.next();
+        if pointer.tail == Tail::Cut && self.last(group).index >= from {
+            // The pointer says so, too. But once a later one has taken its place, damage in it is ignored.
+            let own = OwnRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
+            self.append_own(own, &[], Waiter::Nobody)?;
+            self.keep_dead();
+        }
+        let pointer = CheckpointPointer {
+            // Behind every batch with an entry that the state replaces.
+            first_origin: self.next_sequence,
+            ..*pointer
+        };
+        self.point(group, &pointer, configuration, Waiter::Core(write))
+    }
+
+    /// How many refills the group's replica has had. Its checkpoints repeat the number, because recovery ranks them by
+    /// it.
+    #[must_use]
+    pub fn stream_epoch(&self, group: GroupId) -> u64 {
+        if mutant::is(Mutant::RefillUncounted) {
+            return 0;
+        }
+        let pointer = self.groups.expect(group).checkpoint.pointer;
+        pointer.map_or(0, |pointer| pointer.stream_epoch)
+    }
+
+    fn point(
+        &mut self,
+        group: GroupId,
+        pointer: &CheckpointPointer,
+        configuration: Index,
+        waiter: Waiter,
+    ) -> Result<Sequence, StorageError> {
+        let state = self.groups.expect_mut(group);
+        let bytes_before = state.bytes_of_checkpoints();
+        let next = state.next_checkpoint.take();
+        let is_own = |next: &NextCheckpoint| {
+            next.at == pointer.at.index && next.stream_epoch == pointer.stream_epoch
+        };
+        let chunks = next
+            .filter(is_own)
+            .map(|next| next.chunks)
+            .unwrap_or_default();
+        assert!(
+            chunks.len() == pointer.chunks as usize,
+            "a pointer of group {group} to {} chunks, {} are written",
+            pointer.chunks,
+            chunks.len()
+        );
+        let newest = state.checkpoint_index();
+        let follows = newest <= pointer.at.index && pointer.at.index <= state.last.index;
+        assert!(
+            follows || pointer.first_origin > 0,
+            "a pointer of group {group} to {}, behind one to {newest}, in a log that ends at {:?}",
+            pointer.at.index,
+            state.last
+        );
+        let held = state.tail.term(pointer.at.index);
+        assert!(
+            held.is_none_or(|term| term == pointer.at.term) || pointer.first_origin > 0,
+            "a pointer of group {group} to {:?}, an entry of term {held:?}",
+            pointer.at
+        );
+        assert!(
+            pointer.replica == state.identity.replica,
+            "a pointer of replica {} of group {group}, which is {} here",
+            pointer.replica,
+            state.identity.replica
+        );
+        assert!(
+            pointer.floor == state.floor || pointer.first_origin > 0,
+            "a pointer of group {group} tells of the floor {:?}, which is {:?}",
+            pointer.floor,
+            state.floor
+        );
+        let own = OwnRecord::new(RecordKind::CheckpointPointer, group)
+            .at(pointer.at.term, pointer.at.index);
+        let place = self.append_own(own, &[&pointer.encode()], waiter)?;
+        self.ledger.add(Use::Checkpoint, [place.segment]);
+        let state = self.groups.expect_mut(group);
+        let stored = StoredCheckpoint {
+            pointer: Some(*pointer),
+            place,
+            chunks,
+        };
+        state.checkpoint_bytes = stored.bytes();
+        self.checkpoint_bytes = self.checkpoint_bytes - bytes_before + state.checkpoint_bytes;
+        let before = std::mem::replace(&mut state.checkpoint, stored);
+        let chunks = before.chunks.iter().map(|chunk| chunk.segment);
+        let segments = chunks.chain([before.place.segment]);
+        self.ledger
+            .retire(place.sequence, Use::Checkpoint, segments);
+        self.ledger
+            .expect_pointer(place.sequence, group, pointer.at.index);
+        if pointer.first_origin > 0 {
+            self.install(group, pointer, configuration, place.sequence);
+        }
+        Ok(Sequence(place.sequence))
+    }
+
+    /// Replaces the log up to the checkpoint of a stream. `pointer` says whether later entries stay.
+    fn install(
+        &mut self,
+        id: GroupId,
+        pointer: &CheckpointPointer,
+        configuration: Index,
+        sequence: u64,
+    ) {
+        self.keep_dead();
+        let group = self.groups.expect_mut(id);
+        let at = pointer.at;
+        let gone = match pointer.tail {
+            Tail::Keep => group.tail.release(at.index),
+            Tail::Cut => group.tail.truncate(Index::ZERO),
+        };
+        match pointer.tail {
+            Tail::Keep => group.configurations.retain(|index| *index > at.index),
+            Tail::Cut => group.configurations.clear(),
+        }
+        group.configurations.insert(0, configuration);
+        group.last_run = NO_RUN;
+        group.floor = at;
+        group.last = group.tail.last().unwrap_or(at);
+        self.retire_entries(sequence, gone);
+    }
+
+    /// The batch with the pointer of the group's newest checkpoint.
+    #[must_use]
+    pub fn pointer_sequence(&self, group: GroupId) -> Sequence {
+        Sequence(self.groups.expect(group).checkpoint.place.sequence)
+    }
+
+    /// The pointer of the group's newest checkpoint, durable or not. `None` while the `created` record is the
+    /// checkpoint.
+    #[must_use]
+    pub fn checkpoint(&self, group: GroupId) -> Option<&CheckpointPointer> {
+        self.groups.expect(group).checkpoint.pointer.as_ref()
+    }
+}

@@ -1,0 +1,221 @@
+//! Where the entries of one group are that its machine may keep: 18 bytes for each, in pages that are sorted by id.
+
+use crate::limits::{SEGMENT_BYTES_MAX, SEGMENTS_MAX};
+use crate::storage::format::record::RecordView;
+use margay_types::Index;
+use std::collections::VecDeque;
+
+/// Most places in one page.
+const PAGE_PLACES: usize = 512;
+
+/// Names an entry in all histories of its group. Index and term would not, because a recovery uses terms again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EntryId {
+    /// Index of the entry.
+    pub index: Index,
+    /// Checksum of its record.
+    pub checksum: u32,
+}
+
+impl EntryId {
+    /// The id of this entry.
+    #[must_use]
+    pub fn of(record: &RecordView<'_>) -> Self {
+        Self {
+            index: record.index(),
+            checksum: record.checksum(),
+        }
+    }
+}
+
+/// An entry and the place of its record. Offset and length count in units of the record alignment.
+///
+/// ```text
+///  0             28          46         64
+///  │ offset      │ length    │ segment  │
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(C, packed(2))]
+pub struct KeptPlace {
+    index_low: u32,
+    index_high: u16,
+    checksum: u32,
+    span: u64,
+}
+
+const UNIT: u32 = 8;
+const LENGTH_AT: u32 = 28;
+const SEGMENT_AT: u32 = 46;
+const _: () = assert!(size_of::<KeptPlace>() == 18);
+const _: () = assert!(SEGMENT_BYTES_MAX / UNIT as u64 <= 1 << LENGTH_AT);
+const _: () = assert!(2 * SEGMENTS_MAX < 1 << (64 - SEGMENT_AT));
+
+impl KeptPlace {
+    pub(crate) fn new(id: EntryId, segment: u32, offset: u32, length: u32) -> Self {
+        let (offset, length) = (u64::from(offset / UNIT), u64::from(length / UNIT));
+        assert!(
+            length < 1 << (SEGMENT_AT - LENGTH_AT) && segment < 1 << (64 - SEGMENT_AT),
+            "an entry of {length} units in segment {segment}"
+        );
+        // No host keeps an entry whose index has more bits.
+        let [a, b, c, d, e, f, ..] = id.index.number().to_le_bytes();
+        Self {
+            index_low: u32::from_le_bytes([a, b, c, d]),
+            index_high: u16::from_le_bytes([e, f]),
+            checksum: id.checksum,
+            span: offset | length << LENGTH_AT | u64::from(segment) << SEGMENT_AT,
+        }
+    }
+
+    pub(crate) fn id(self) -> EntryId {
+        EntryId {
+            index: Index::new(u64::from(self.index_high) << u32::BITS | u64::from(self.index_low)),
+            checksum: self.checksum,
+        }
+    }
+
+    fn bits(self, from: u32, to: u32) -> u32 {
+        let field = self.span << (64 - to) >> (64 - to + from);
+        u32::try_from(field).expect("no field has more bits")
+    }
+
+    pub fn offset(self) -> u32 {
+        self.bits(0, LENGTH_AT) * UNIT
+    }
+
+    pub fn length(self) -> u32 {
+        self.bits(LENGTH_AT, SEGMENT_AT) * UNIT
+    }
+
+    pub fn segment(self) -> u32 {
+        self.bits(SEGMENT_AT, 64)
+    }
+}
+
+/// One place for each id. No page is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeptPlaces {
+    pages: VecDeque<Vec<KeptPlace>>,
+    count: usize,
+}
+
+impl KeptPlaces {
+    pub(crate) fn len(&self) -> usize {
+        self.count
+    }
+
+    pub(crate) fn last(&self) -> Option<KeptPlace> {
+        self.pages.back()?.last().copied()
+    }
+
+    /// The page and the position in it of the first place that is not below `id`.
+    fn seek(&self, id: EntryId) -> (usize, usize) {
+        let is_below = |place: &KeptPlace| place.id() < id;
+        let pages = &self.pages;
+        let page = pages.partition_point(|page| page.last().is_some_and(is_below));
+        let at = pages.get(page).map(|page| page.partition_point(is_below));
+        (page, at.unwrap_or(0))
+    }
+
+    /// The places from `first` on, in order.
+    pub(crate) fn from(&self, first: EntryId) -> impl Iterator<Item = KeptPlace> {
+        let (page, at) = self.seek(first);
+        let mut pages = self.pages.range(page..);
+        let head = pages.next().map_or(&[][..], |page| &page[at..]);
+        head.iter().chain(pages.flatten()).copied()
+    }
+
+    pub fn get(&self, id: EntryId) -> Option<KeptPlace> {
+        self.from(id).next().filter(|place| place.id() == id)
+    }
+
+    /// Sets the place of an entry, and returns the one before.
+    pub(crate) fn put(&mut self, place: KeptPlace) -> Option<KeptPlace> {
+        if self.last().is_none_or(|last| last.id() < place.id()) {
+            match self.pages.back_mut().filter(|it| it.len() < PAGE_PLACES) {
+                Some(page) => page.push(place),
+                None => self.pages.push_back(vec![place]),
+            }
+            self.count += 1;
+            return None;
+        }
+        let (number, at) = self.seek(place.id());
+        let page = &mut self.pages[number];
+        if page[at].id() == place.id() {
+            return Some(std::mem::replace(&mut page[at], place));
+        }
+        page.insert(at, place);
+        self.count += 1;
+        if page.len() > PAGE_PLACES {
+            let behind = page.split_off(PAGE_PLACES / 2);
+            page.shrink_to_fit();
+            self.pages.insert(number + 1, behind);
+        }
+        None
+    }
+
+    /// Removes places from the page of `first` unless `stays`, which sees them in order. Returns where the next page
+    /// begins.
+    pub(crate) fn sweep_page(
+        &mut self,
+        first: EntryId,
+        mut stays: impl FnMut(KeptPlace) -> bool,
+    ) -> Option<EntryId> {
+        let (number, _) = self.seek(first);
+        let next = self.pages.get(number + 1).map(|page| page[0].id());
+        let page = self.pages.get_mut(number)?;
+        let before = page.len();
+        page.retain(|place| place.id() < first || stays(*place));
+        let left = page.len();
+        self.count -= before - left;
+        if left < before {
+            page.shrink_to_fit();
+        }
+        let joins = |earlier: &usize| self.pages[*earlier].len() + left <= PAGE_PLACES;
+        let earlier = number.checked_sub(1).filter(joins);
+        if earlier.is_some() || left == 0 {
+            let page = self.pages.remove(number).unwrap_or_default();
+            if let Some(earlier) = earlier {
+                self.pages[earlier].reserve_exact(left);
+                self.pages[earlier].extend(page);
+            }
+        }
+        next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::Random;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn it_does_what_a_plain_map_does() {
+        let mut random = Random::new(1);
+        let (mut places, mut model) = (KeptPlaces::default(), BTreeMap::new());
+        for round in 1..12_u32 {
+            for _ in 0..1_500 {
+                let index = Index::new(random.below(400 * u64::from(round)));
+                let checksum = u32::from(random.chance(1, 9));
+                let id = EntryId { index, checksum };
+                let place = KeptPlace::new(id, round, (1 << 31) - 8, (1 << 20) + 32);
+                assert_eq!(places.put(place), model.insert(id, place));
+                assert_eq!(places.get(id).map(KeptPlace::segment), Some(round));
+            }
+            let stays = |id: EntryId| id.index.number() % u64::from(round) < 2;
+            let mut next = Some(EntryId::default());
+            while let Some(first) = next {
+                next = places.sweep_page(first, |place| stays(place.id()));
+            }
+            model.retain(|id, _| stays(*id));
+            assert!(places.from(EntryId::default()).eq(model.values().copied()));
+            assert_eq!(places.len(), model.len());
+        }
+        let last = places.last().unwrap();
+        assert_eq!(
+            (last.offset(), last.length()),
+            ((1 << 31) - 8, (1 << 20) + 32)
+        );
+    }
+}

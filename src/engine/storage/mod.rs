@@ -1,0 +1,54 @@
+//! The log of a shard. It is the only store: entries, votes, copies and checkpoints are records in it. The only other
+//! files are the manifests.
+//!
+//! ```text
+//!  <data>/manifest.{a,b}              the node
+//!  <data>/log-<id>/manifest.{a,b}     the live segments
+//!  <data>/log-<id>/<number>.segment   header · batch · batch · ...
+//!                                              └─ header · records · directory · witness · padding
+//! ```
+//!
+//! Reading order: `format` defines the bytes, and `device` writes them. A shard appends to `log`, which fills
+//! `batches`, remembers in `memory` what they hold, and writes them to `segments`. `recovery` reads the log that an
+//! earlier process life left. `contents` is what recovery passes to `log`.
+
+mod batches;
+pub mod contents;
+mod device;
+pub mod error;
+mod format;
+pub mod log;
+pub mod manifest;
+mod memory;
+pub mod options;
+pub mod recovery;
+mod segments;
+
+pub use batches::open_batch;
+pub use contents::LogContents;
+pub use device::block::{Block, Pool, Slice};
+pub use device::budgets::Budgets;
+pub use device::budgets::Chore;
+pub use device::disk::{Aside, ColdTask, Disk, OpenMode, WriteToken};
+#[cfg(test)]
+pub(crate) use device::test_disk::TestDisk;
+pub use device::{block, disk};
+pub use error::StorageError;
+pub use format::names::SegmentName;
+pub use format::{
+    batch, directory, log_manifest, node_manifest, payload, record, segment, witness,
+};
+pub use log::Log;
+pub use log::append::NewEntry;
+pub use log::copying::{Copied, Source};
+pub use log::kept::LoadedKept;
+pub use log::lent::Lent;
+pub use log::load::{ChunkReader, Loaded};
+pub use log::pinned::PinnedCheckpoint;
+pub use log::room::Room;
+pub use memory::batch_memory::Entries;
+pub(crate) use memory::group_table::GroupTable;
+pub use memory::index;
+pub use memory::kept_places::EntryId;
+pub use options::{LogOptions, Sequence};
+pub use segments::filling::format_log;

@@ -1,0 +1,159 @@
+//! Reads the stream of a checkpoint, and checks that it is the one that the pointer names.
+//!
+//! Each chunk has its own checksum. The hash in the pointer covers all chunks, so it also detects an intact chunk in
+//! the wrong place. A starting node reads the whole stream and makes the same check.
+
+use crate::limits::WRITE_UNIT_BYTES;
+use crate::storage::device::disk::Disk;
+use crate::storage::format::payload::ChunkHeader;
+use crate::storage::format::record::RecordView;
+use crate::storage::recovery::judging::merge::FoundCheckpoint;
+use crate::storage::recovery::reading::fact::Place;
+use crate::storage::recovery::reading::scan::Extent;
+use crate::storage::recovery::reading::window::Window;
+use std::collections::VecDeque;
+use xxhash_rust::xxh3::Xxh3;
+
+/// Reads the chunks of the stream. `None` if a chunk is missing or damaged, or the hash differs.
+pub async fn read<D: Disk>(
+    checkpoint: &FoundCheckpoint,
+    window: &mut Window<'_, D>,
+) -> Option<VecDeque<Vec<u8>>> {
+    let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
+    for number in 0..checkpoint.pointer.chunks {
+        let place = checkpoint.chunks.get(&number)?;
+        let (extent, skip) = units_around(place);
+        let bytes = window.bytes(&extent).await;
+        let record = RecordView::parse(bytes.get(skip..)?).ok()?;
+        let (_, chunk) = ChunkHeader::parse(&record)?;
+        hash.update(chunk);
+        chunks.push_back(chunk.to_vec());
+    }
+    let is_same = hash.digest128().to_le_bytes() == checkpoint.pointer.stream_hash;
+    is_same.then_some(chunks)
+}
+
+/// The write units that contain a record, and the record's offset in them.
+fn units_around(place: &Place) -> (Extent, usize) {
+    let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
+    let skip = place.offset % unit;
+    let extent = Extent {
+        segment: place.segment,
+        offset: place.offset - skip,
+        length: (skip + place.bytes).next_multiple_of(unit),
+    };
+    (extent, usize::try_from(skip).expect("less than a unit"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::Block;
+    use crate::storage::device::disk::OpenMode;
+    use crate::storage::device::test_disk::{TestDisk, run};
+    use crate::storage::format::log_manifest::LogManifest;
+    use crate::storage::format::names::SegmentName;
+    use crate::storage::format::payload::{CheckpointPointer, Tail};
+    use crate::storage::format::record;
+    use crate::storage::format::record::{RecordFields, RecordKind, encode};
+    use crate::storage::format::segment::segment_path;
+    use margay_raft::Position;
+    use margay_types::{GroupId, Index, ReplicaNumber, Term};
+    use std::collections::BTreeMap;
+    use std::path::Path;
+    use xxhash_rust::xxh3::xxh3_128;
+
+    const SEGMENT: SegmentName = SegmentName {
+        number: 1,
+        generation: 1,
+    };
+    const CHUNKS: [&[u8]; 2] = [&[1; 5000], &[2; 300]];
+    const FIRST_AT: usize = 4200;
+
+    /// A segment with the records of both chunks, one after the other.
+    fn segment() -> Vec<u8> {
+        let mut bytes = vec![0; FIRST_AT];
+        for (number, chunk) in (0..).zip(CHUNKS) {
+            let header = ChunkHeader {
+                stream_epoch: 0,
+                number,
+            };
+            let fields = RecordFields {
+                kind: RecordKind::CheckpointChunk,
+                group: GroupId::new(1),
+                term: Term::ZERO,
+                index: Index::new(9),
+                time: 3,
+            };
+            bytes.extend(encode(&fields, &[&header.encode()[..], chunk].concat()));
+        }
+        bytes.resize(64 << 10, 0);
+        bytes
+    }
+
+    fn checkpoint() -> FoundCheckpoint {
+        let place = |offset: usize, chunk: &[u8]| Place {
+            segment: SEGMENT,
+            offset: u32::try_from(offset).unwrap(),
+            bytes: u32::try_from(record::record_bytes(16 + chunk.len())).unwrap(),
+            sequence: 3,
+        };
+        let first = place(FIRST_AT, CHUNKS[0]);
+        let second = place(FIRST_AT + first.bytes as usize, CHUNKS[1]);
+        let at = Position {
+            term: Term::new(1),
+            index: Index::new(9),
+        };
+        let pointer = CheckpointPointer {
+            at,
+            floor: at,
+            stream_epoch: 0,
+            first_origin: 0,
+            stream_bytes: 5300,
+            chunks: 2,
+            replica: ReplicaNumber::new(1),
+            tail: Tail::Keep,
+            stream_hash: xxh3_128(&CHUNKS.concat()).to_le_bytes(),
+            live_hash: [0; 16],
+            effect_chain: [0; 16],
+        };
+        FoundCheckpoint {
+            pointer,
+            place: second,
+            chunks: BTreeMap::from([(0, first), (1, second)]),
+        }
+    }
+
+    fn judge(segment: &[u8], checkpoint: &FoundCheckpoint) -> bool {
+        let (disk, directory) = (TestDisk::new(), Path::new("data/log-1"));
+        let path = segment_path(directory, SEGMENT.number);
+        let file = run(disk.open(&path, OpenMode::New)).unwrap();
+        run(disk.write(&file, 0, Block::holding(segment).whole())).unwrap();
+        let manifest = LogManifest {
+            log_id: 1,
+            segment_bytes: segment.len() as u64,
+            segments: Vec::new(),
+        };
+        let mut window = Window::new(&disk, directory, &manifest);
+        run(read(checkpoint, &mut window)) == Some(CHUNKS.map(<[u8]>::to_vec).into())
+    }
+
+    #[test]
+    fn a_stream_that_reads_back_as_it_was_written_is_intact() {
+        assert!(judge(&segment(), &checkpoint()));
+    }
+
+    #[test]
+    fn a_chunk_that_is_damaged_missing_or_in_the_wrong_place_is_found() {
+        let mut damaged = segment();
+        damaged[FIRST_AT + 100] ^= 1;
+        assert!(!judge(&damaged, &checkpoint()));
+        let mut missing = checkpoint();
+        missing.chunks.remove(&1);
+        assert!(!judge(&segment(), &missing));
+        let mut swapped = checkpoint();
+        let (first, second) = (swapped.chunks[&0], swapped.chunks[&1]);
+        swapped.chunks = BTreeMap::from([(0, second), (1, first)]);
+        assert!(!judge(&segment(), &swapped));
+    }
+}

@@ -1,0 +1,180 @@
+//! Recovery reads the log that a crashed process left, and decides what every group may do.
+//!
+//! ```text
+//!   manifest ──> live segments ──read──> bytes ──scan──> batches with good headers, dead and alive
+//!                                                             │ chain: find those that are the log
+//!                                                             v
+//!   groups <──verdict── merged groups <──merge── facts <──── batches of the log: torn tail cut, damage identified
+//!                                                             │ restart
+//!                                                             v
+//!                        kept segments synced · manifest · restart batch durable ──> Log
+//! ```
+//!
+//! Everything between reading and restarting is a pure function of the bytes. So the result depends neither on the
+//! order of scanning nor on an earlier recovery that was interrupted.
+//!
+//! The modules, each of which uses only those below it:
+//!
+//! ```text
+//!   restarting   continues the log, and repairs       inspecting   what tools show of it
+//!   judging      which batches are the log, and what each group may do
+//!   reading      bytes, batches, records
+//! ```
+//!
+//! A single node decides only what is certain without its peers. If a group lost anything that it may have promised, it
+//! is reported and does not serve, and none of its data is freed. All other groups serve. If only entries are missing,
+//! those of others repair it.
+
+pub mod inspecting;
+pub mod judging;
+pub mod reading;
+mod restarting;
+
+pub use judging::merge::FoundCheckpoint;
+pub use judging::verdict::{Damage, GroupStatus, RecoveredGroup, TermRun};
+pub use judging::wound::{Hole, Wound};
+pub use reading::check::is_intact;
+pub use reading::fact::{Origin, Place};
+pub use restarting::order::{Peers, RecoveryError, RecoveryOptions};
+
+use crate::storage::contents::{GroupContents, LogContents};
+use crate::storage::device::disk::Disk;
+use crate::storage::error::StorageError;
+use crate::storage::format::log_manifest::LogManifest;
+use crate::storage::log::Log;
+use crate::storage::manifest::{ManifestFiles, ManifestKind};
+use judging::findings::{Findings, find};
+use margay_types::GroupId;
+use restarting::files::LogFiles;
+use restarting::group::contents_of;
+use restarting::restart::Restarted;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// A summary of the recovery for the operator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RecoveryReport {
+    /// Number of batches that are part of the log.
+    pub batch_count: usize,
+    /// Number of batches of the last life that were never acknowledged and were cut off.
+    pub cut_count: usize,
+    /// Number of damaged batches.
+    pub damaged_count: usize,
+    /// Number of batches with losses that cannot be identified. If a replica should be in this log but is not found,
+    /// its `created` record may have been in one of them. That replica is lost, and must not be created again.
+    pub unnamed_count: usize,
+    /// Sequence of the restart batch.
+    pub restart_sequence: u64,
+    /// Recovery epoch of this process life.
+    pub recovery_epoch: u64,
+}
+
+/// A recovered log, and what its groups may do.
+#[derive(Debug)]
+pub struct Recovered<D: Disk> {
+    /// The log, ready for reads and writes.
+    pub log: Log<D>,
+    /// Every replica in this log, by group.
+    pub groups: Vec<RecoveredGroup>,
+    /// A summary for the operator.
+    pub report: RecoveryReport,
+}
+
+/// Recovers the log in `directory` and starts a new life of it. When this returns, the restart batch is durable. Only
+/// from then on may the shard promise anything.
+///
+/// # Errors
+/// If the manifest is lost, the disk fails, or a cluster of one lost acknowledged data.
+pub async fn recover<D: Disk>(
+    disk: D,
+    directory: &Path,
+    options: &RecoveryOptions,
+) -> Result<Recovered<D>, RecoveryError> {
+    let (files, body) = ManifestFiles::open(disk.clone(), directory, ManifestKind::Log).await?;
+    let manifest = LogManifest::parse(&body).map_err(|cause| StorageError::Manifest {
+        directory: directory.to_owned(),
+        cause,
+    })?;
+    let Findings {
+        live,
+        chain,
+        unnamed,
+        damaged_count,
+        keepers,
+        mut groups,
+    } = find(&disk, directory, &manifest).await?;
+    refuse_alone(directory, &groups, options.peers)?;
+    let mut files = LogFiles {
+        disk,
+        directory: directory.to_owned(),
+        files,
+        manifest,
+    };
+    let restarted = files.restart(&chain, &live, options).await?;
+    let report = RecoveryReport {
+        batch_count: chain.links.len(),
+        cut_count: chain.cut.len(),
+        damaged_count,
+        unnamed_count: unnamed.len(),
+        restart_sequence: restarted.batch.item.sequence,
+        recovery_epoch: restarted.recovery_epoch,
+    };
+    let disk = files.disk.clone();
+    let contents = contents(files, restarted, &keepers, &mut groups).await?;
+    Ok(Recovered {
+        log: Log::with_contents(disk, options.log, contents),
+        groups,
+        report,
+    })
+}
+
+fn refuse_alone(
+    directory: &Path,
+    groups: &[RecoveredGroup],
+    peers: Peers,
+) -> Result<(), RecoveryError> {
+    let damaged = groups
+        .iter()
+        .filter(|group| group.status != GroupStatus::Serves);
+    let damaged: Vec<(GroupId, GroupStatus)> = damaged
+        .map(|group| (group.group, group.status.clone()))
+        .collect();
+    match peers {
+        Peers::None if !damaged.is_empty() => Err(RecoveryError::AloneAndDamaged {
+            directory: directory.to_owned(),
+            groups: damaged,
+        }),
+        Peers::None | Peers::Some => Ok(()),
+    }
+}
+
+async fn contents<D: Disk>(
+    files: LogFiles<D>,
+    restarted: Restarted,
+    keepers: &BTreeSet<u32>,
+    groups: &mut [RecoveredGroup],
+) -> Result<LogContents<D>, StorageError> {
+    // It is not known what a damaged group needs, so none of these segments is freed until it is repaired.
+    let is_held = groups
+        .iter()
+        .any(|group| group.status != GroupStatus::Serves);
+    // Beside a segment whose batches are unknown, a freed segment would look lost, too.
+    let is_damaged = restarted.roles.has_lost_name;
+    let segments = restarted.roles.open_used(&files, is_held, keepers).await?;
+    let spares = restarted.roles.open_spares(&files).await?;
+    let groups: Vec<GroupContents> = groups.iter_mut().filter_map(contents_of).collect();
+    Ok(LogContents {
+        log_id: files.manifest.log_id,
+        directory: files.directory,
+        segment_bytes: files.manifest.segment_bytes,
+        manifest: files.files,
+        recovery_epoch: restarted.recovery_epoch,
+        covered_sequence: restarted.batch.item.sequence - 1,
+        restart: restarted.batch.item,
+        segments,
+        held: restarted.roles.held,
+        spares,
+        is_damaged,
+        groups,
+    })
+}

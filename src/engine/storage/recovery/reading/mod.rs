@@ -1,0 +1,16 @@
+//! Turns the bytes of segments into batches, and their records into facts. Does not know which batches belong to the
+//! log.
+//!
+//! ```text
+//!   segment ──read──> bytes ──scan──> batches ──runs──> records ──summary──> facts
+//!                       └──window──> one batch after the other
+//! ```
+
+pub(crate) mod check;
+pub(crate) mod copies;
+pub(crate) mod fact;
+pub(crate) mod read;
+pub mod runs;
+pub mod scan;
+pub(crate) mod summary;
+pub mod window;

@@ -1,0 +1,385 @@
+//! Reads the records of a batch run by run, even if some of them are damaged.
+//!
+//! A run says how many records there are between two offsets, and which indexes they have. So reading can continue
+//! after a bad record. The next good record is searched at multiples of eight. It is accepted only if all records from
+//! there on have consecutive indexes, and the last one ends exactly at the end of the run:
+//!
+//! ```text
+//!   run   first 5, count 6        ┌ bad ┐
+//!         │  5  │  6  │  7  │xxxxxxxxxx│  9  │ 10  │
+//!                           ^ expected 8  ^ found; accepted because 9 and 10 end the run, so only 8 is damaged
+//! ```
+//!
+//! Without a directory, only the good records before the first bad one can be identified.
+
+use crate::storage::format::directory::{Directory, Run, RunClass};
+use crate::storage::format::payload::{
+    CheckpointPointer, ChunkHeader, Created, Head, parse_hard_state,
+};
+use crate::storage::format::record::{
+    RECORD_ALIGNMENT, RecordFields, RecordKind, RecordView, records,
+};
+use crate::storage::recovery::reading::copies::{FoundKept, copies_in};
+use margay_raft::{EntryKind, HardState};
+use margay_types::{GroupId, Index, Term};
+
+/// A good record, with the parts that recovery needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FoundRecord {
+    /// The header fields.
+    pub fields: RecordFields,
+    /// Offset of the record from the start of the batch.
+    pub offset: u32,
+    /// Bytes of the record, including header and padding.
+    pub bytes: u32,
+    /// The decoded payload.
+    pub content: Content,
+}
+
+impl FoundRecord {
+    /// Decodes a record. `None` if it is intact but has impossible values.
+    pub(crate) fn of(record: &RecordView<'_>, offset: u32) -> Option<Self> {
+        Some(Self {
+            fields: *record.fields(),
+            offset,
+            bytes: u32::try_from(record.bytes().len()).ok()?,
+            content: Content::of(record)?,
+        })
+    }
+}
+
+/// The content of a record, as far as recovery uses it. Most records are entries, so large and rare contents are boxed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// An entry. Recovery does not need its payload.
+    Entry(EntryKind),
+    /// An entry that may be kept, with its checksum.
+    Keeping(u32),
+    /// Copies of such entries.
+    Copies(Box<[FoundKept]>),
+    /// An entry that changes the members, with its payload.
+    Configuration(Vec<u8>),
+    /// A replica was created.
+    Created(Box<Created>),
+    /// Term and vote.
+    HardState(HardState),
+    /// State of the group when a segment began.
+    Head(Box<Head>),
+    /// The entries from the record's index on were removed.
+    Truncation,
+    /// A piece of the checkpoint at the record's index.
+    Chunk(ChunkHeader),
+    /// Completes a checkpoint.
+    Pointer(Box<CheckpointPointer>),
+    /// What the replica remembers of the other members.
+    Recollections(Vec<u8>),
+    /// An operator keeps what is left of the replica.
+    Accepted,
+    /// The group has this recovery number now.
+    Recovered(u32),
+    /// The replica was removed.
+    Removed,
+    /// A record that recovery does not act on: marks, restarts, witnesses.
+    Other,
+}
+
+impl Content {
+    /// Decodes a record. `None` if it is intact but has impossible values.
+    fn of(record: &RecordView<'_>) -> Option<Self> {
+        Some(match record.kind() {
+            RecordKind::Entry(EntryKind::Configuration) => {
+                Self::Configuration(record.payload().to_vec())
+            }
+            RecordKind::Entry(EntryKind::CommandKeeping) => Self::Keeping(record.checksum()),
+            RecordKind::Entry(kind) => Self::Entry(kind),
+            RecordKind::Copy => Self::Copies(copies_in(record.bytes(), record.group())),
+            RecordKind::Created => Self::Created(Box::new(Created::parse(record)?)),
+            RecordKind::HardState => Self::HardState(parse_hard_state(record)?),
+            RecordKind::Head => Self::Head(Box::new(Head::parse(record)?)),
+            RecordKind::Truncation => Self::Truncation,
+            RecordKind::CheckpointChunk => Self::Chunk(ChunkHeader::parse(record)?.0),
+            RecordKind::CheckpointPointer => {
+                Self::Pointer(Box::new(CheckpointPointer::parse(record)?))
+            }
+            RecordKind::Recollections => Self::Recollections(record.payload().to_vec()),
+            RecordKind::GroupRemoved => Self::Removed,
+            RecordKind::Accepted => Self::Accepted,
+            RecordKind::Recovered => Self::Recovered(record.term().number()),
+            RecordKind::Marks | RecordKind::Adopt | RecordKind::Witness | RecordKind::Restart => {
+                Self::Other
+            }
+        })
+    }
+}
+
+impl Content {
+    /// Does this record cancel older ones? Without it, they could come back: remains of the previous life may follow
+    /// the start of a life, and removed or truncated entries are on disk until their segment is freed.
+    pub(crate) fn keeps_dead(&self) -> bool {
+        match self {
+            Self::Configuration(_)
+            | Self::Truncation
+            | Self::Removed
+            | Self::Accepted
+            | Self::Recovered(_)
+            | Self::Other => true,
+            Self::Pointer(pointer) => pointer.first_origin > 0,
+            Self::Entry(_)
+            | Self::Keeping(_)
+            | Self::Copies(_)
+            | Self::Created(_)
+            | Self::HardState(_)
+            | Self::Head(_)
+            | Self::Recollections(_)
+            | Self::Chunk(_) => false,
+        }
+    }
+}
+
+/// Records that a directory lists but that cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BadRecords {
+    /// The group of the records.
+    pub group: GroupId,
+    /// Term of the records.
+    pub term: Term,
+    /// Index of the first record.
+    pub first: Index,
+    /// Index of the last record.
+    pub last: Index,
+    /// What their loss means.
+    pub class: RunClass,
+    /// Offset of the first record from the start of the batch.
+    pub offset: u32,
+}
+
+/// The records of one batch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FoundRecords {
+    /// The readable records, in order of their offsets.
+    pub good: Vec<FoundRecord>,
+    /// The damaged records, in order of their offsets.
+    pub bad: Vec<BadRecords>,
+}
+
+/// Reads the records that `directory` lists. `batch` starts with the batch's header.
+pub(crate) fn read_runs(batch: &[u8], directory: &Directory) -> FoundRecords {
+    let mut found = FoundRecords::default();
+    for run in &directory.runs {
+        read_run(batch, run, directory.sequence, &mut found);
+    }
+    found
+}
+
+/// The good records from `offset` on, up to the first bad one. Without a directory, no others can be identified.
+pub(crate) fn read_prefix(batch: &[u8], offset: usize, end: usize) -> Vec<FoundRecord> {
+    let mut at = offset;
+    let mut good = Vec::new();
+    for record in records(batch.get(offset..end).unwrap_or_default()).map_while(Result::ok) {
+        let Some(record_found) = found(&record, at) else {
+            break;
+        };
+        good.push(record_found);
+        at += record.bytes().len();
+    }
+    good
+}
+
+fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
+    let (Ok(start), Ok(end)) = (usize::try_from(run.offset), usize::try_from(run.end())) else {
+        return;
+    };
+    let bytes = batch.get(start..end).unwrap_or_default();
+    let last = run.first.number() + u64::from(run.count) - 1;
+    let (mut at, mut index) = (0, run.first.number());
+    while index <= last {
+        let Some(record) = bytes
+            .get(at..)
+            .and_then(|bytes| belonging(bytes, run, index))
+        else {
+            break;
+        };
+        if !run.class.is_entries() && record.fields().time != sequence {
+            // The record is intact, but belongs to a batch that was at this place in an earlier life.
+            break;
+        }
+        let Some(good) = found(&record, start + at) else {
+            break;
+        };
+        into.good.push(good);
+        at += record.bytes().len();
+        index += 1;
+    }
+    if index > last && at == bytes.len() {
+        return;
+    }
+    if run.class == RunClass::Copies {
+        into.good.push(salvaged(bytes, run, sequence));
+    }
+    let suffix = resume(bytes, run, at, index);
+    let bad_last = suffix
+        .first()
+        .map_or(last, |record| record.fields.index.number() - 1);
+    into.bad.push(BadRecords {
+        group: run.group,
+        term: run.term,
+        first: Index::new(index.min(last)),
+        last: Index::new(bad_last.max(index.min(last))),
+        class: run.class,
+        offset: run
+            .offset
+            .saturating_add(u32::try_from(at).unwrap_or(u32::MAX)),
+    });
+    into.good
+        .extend(suffix.into_iter().map(|record| FoundRecord {
+            offset: record.offset.saturating_add(run.offset),
+            ..record
+        }));
+}
+
+/// The intact entries in a damaged record of copies.
+fn salvaged(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
+    FoundRecord {
+        fields: RecordFields {
+            kind: RecordKind::Copy,
+            group: run.group,
+            term: run.term,
+            index: run.first,
+            time: sequence,
+        },
+        offset: run.offset,
+        bytes: run.bytes,
+        content: Content::Copies(copies_in(bytes, run.group)),
+    }
+}
+
+/// The records after the bad one at `at`, if they end exactly where the run ends. Offsets count from the start of the
+/// run.
+fn resume(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Vec<FoundRecord> {
+    let candidates = (at + RECORD_ALIGNMENT..bytes.len()).step_by(RECORD_ALIGNMENT);
+    let mut chains = candidates.filter_map(|start| chain_to_end(bytes, run, start, expected));
+    chains.next().unwrap_or_default()
+}
+
+fn chain_to_end(bytes: &[u8], run: &Run, start: usize, expected: u64) -> Option<Vec<FoundRecord>> {
+    if !run.class.is_entries() {
+        return None;
+    }
+    let last = run.first.number() + u64::from(run.count) - 1;
+    // A payload can look like a long record at every offset. A checksum for each would take time by the square.
+    let first = RecordView::claimed_index(bytes.get(start..)?, run.group, run.term)?.number();
+    if first <= expected || first > last {
+        return None;
+    }
+    let mut at = start;
+    let mut chain = Vec::new();
+    for index in first..=last {
+        let record = belonging(bytes.get(at..)?, run, index)?;
+        chain.push(found(&record, at)?);
+        at += record.bytes().len();
+    }
+    (at == bytes.len()).then_some(chain)
+}
+
+/// The record at the start of `bytes`, if it belongs to this run and has this index.
+fn belonging<'a>(bytes: &'a [u8], run: &Run, index: u64) -> Option<RecordView<'a>> {
+    let record = RecordView::parse(bytes).ok()?;
+    let fits = record.group() == run.group
+        && record.term() == run.term
+        && record.index().number() == index
+        && RunClass::of(record.kind()) == run.class;
+    fits.then_some(record)
+}
+
+fn found(record: &RecordView<'_>, offset: usize) -> Option<FoundRecord> {
+    FoundRecord::of(record, u32::try_from(offset).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::format::directory;
+    use crate::storage::format::record::encode;
+
+    /// A batch of six entries, 5..=10, with its directory; each record is 40 bytes.
+    fn batch() -> (Vec<u8>, Directory) {
+        let mut bytes = vec![0; 96];
+        for index in 5..=10 {
+            let fields = RecordFields {
+                kind: RecordKind::Entry(EntryKind::CommandPlain),
+                group: GroupId::new(3),
+                term: Term::new(2),
+                index: Index::new(index),
+                time: 0,
+            };
+            bytes.extend(encode(&fields, &[7; 8]));
+        }
+        let run = Run {
+            group: GroupId::new(3),
+            term: Term::new(2),
+            first: Index::new(5),
+            count: 6,
+            offset: 96,
+            bytes: 240,
+            class: RunClass::Plain,
+        };
+        let mut encoded = Vec::new();
+        directory::encode(1, &[run], &mut encoded);
+        (bytes, Directory::parse(&encoded, 1).unwrap())
+    }
+
+    fn indexes(found: &FoundRecords) -> Vec<u64> {
+        found
+            .good
+            .iter()
+            .map(|record| record.fields.index.number())
+            .collect()
+    }
+
+    fn bad(found: &FoundRecords) -> Vec<(u64, u64)> {
+        found
+            .bad
+            .iter()
+            .map(|bad| (bad.first.number(), bad.last.number()))
+            .collect()
+    }
+
+    #[test]
+    fn a_whole_run_is_read() {
+        let (bytes, directory) = batch();
+        let found = read_runs(&bytes, &directory);
+        assert_eq!(indexes(&found), vec![5, 6, 7, 8, 9, 10]);
+        assert_eq!(bad(&found), vec![]);
+        assert_eq!(found.good[5].offset, 96 + 5 * 40);
+    }
+
+    #[test]
+    fn one_bad_record_takes_no_other_with_it() {
+        for victim in 0..6 {
+            let (mut bytes, directory) = batch();
+            bytes[96 + 40 * victim + 35] ^= 1;
+            let found = read_runs(&bytes, &directory);
+            let index = 5 + victim as u64;
+            let expected: Vec<u64> = (5..=10).filter(|at| *at != index).collect();
+            assert_eq!(indexes(&found), expected);
+            assert_eq!(bad(&found), vec![(index, index)]);
+        }
+    }
+
+    #[test]
+    fn between_two_bad_records_nothing_is_believed() {
+        let (mut bytes, directory) = batch();
+        bytes[96 + 40 + 35] ^= 1;
+        bytes[96 + 3 * 40 + 35] ^= 1;
+        let found = read_runs(&bytes, &directory);
+        assert_eq!(indexes(&found), vec![5, 9, 10]);
+        assert_eq!(bad(&found), vec![(6, 8)]);
+    }
+
+    #[test]
+    fn without_a_directory_the_good_start_is_all_there_is() {
+        let (mut bytes, _) = batch();
+        bytes[96 + 80 + 35] ^= 1;
+        assert_eq!(read_prefix(&bytes, 96, bytes.len()).len(), 2);
+    }
+}

@@ -1,0 +1,101 @@
+//! Reads batches in the order of the log, with only a few mebibytes in memory.
+//!
+//! ```text
+//!   segment  ├──────────────┼═══════════════════════┼──────────────────┤
+//!                           ^ wanted batch           the window moves when the next batch is outside
+//! ```
+
+use crate::limits::BATCH_BYTES_MAX;
+use crate::storage::device::disk::{Disk, OpenMode};
+use crate::storage::error::StorageError;
+use crate::storage::format::log_manifest::LogManifest;
+use crate::storage::format::segment::segment_path;
+use crate::storage::recovery::reading::read::{is_refusal, read_into};
+use crate::storage::recovery::reading::scan::Extent;
+use std::io;
+use std::path::Path;
+
+/// Bytes of one read: enough for the largest batch. After a small batch, the next ones are read along with it.
+const WINDOW_BYTES: usize = 2 * BATCH_BYTES_MAX;
+
+/// The part of a log that is in memory.
+pub struct Window<'a, D: Disk> {
+    disk: &'a D,
+    directory: &'a Path,
+    manifest: &'a LogManifest,
+    /// Number of the current segment, and its file if that could be opened.
+    file: Option<(u32, Option<D::File>)>,
+    start: usize,
+    bytes: Vec<u8>,
+    refusal: Option<StorageError>,
+}
+
+impl<'a, D: Disk> Window<'a, D> {
+    /// Creates a window without reading anything.
+    pub fn new(disk: &'a D, directory: &'a Path, manifest: &'a LogManifest) -> Self {
+        Self {
+            disk,
+            directory,
+            manifest,
+            file: None,
+            start: 0,
+            bytes: Vec::new(),
+            refusal: None,
+        }
+    }
+
+    /// The error if a file exists but could not be opened. That says nothing about its content, which must not be
+    /// treated as lost.
+    pub(crate) fn refusal(&self) -> Option<StorageError> {
+        self.refusal.clone()
+    }
+
+    /// Id of the log.
+    pub(crate) fn log_id(&self) -> u32 {
+        self.manifest.log_id
+    }
+
+    /// The bytes of a batch. Unreadable parts are zeros. If the batch goes beyond the end of the segment, the rest is
+    /// missing.
+    pub async fn bytes(&mut self, extent: &Extent) -> &[u8] {
+        let (Ok(offset), Ok(length)) = (
+            usize::try_from(extent.offset),
+            usize::try_from(extent.length),
+        ) else {
+            return &[];
+        };
+        let is_here = self.file.as_ref().is_some_and(|(number, _)| {
+            *number == extent.segment.number
+                && self.start <= offset
+                && offset + length <= self.start + self.bytes.len()
+        });
+        if !is_here {
+            self.move_to(extent.segment.number, offset, length).await;
+        }
+        let from = offset - self.start;
+        let end = (from + length).min(self.bytes.len());
+        self.bytes.get(from..end).unwrap_or_default()
+    }
+
+    async fn move_to(&mut self, number: u32, offset: usize, length: usize) {
+        if self.file.as_ref().is_none_or(|(open, _)| *open != number) {
+            let path = segment_path(self.directory, number);
+            let opened = self.disk.open(&path, OpenMode::Existing).await;
+            if let Err(error) = &opened
+                && is_refusal(error)
+            {
+                let error = io::Error::from(error.kind());
+                self.refusal = Some(StorageError::io("open", &path, error));
+            }
+            self.file = Some((number, opened.ok()));
+        }
+        let segment_bytes = usize::try_from(self.manifest.segment_bytes).unwrap_or(usize::MAX);
+        let behind = segment_bytes.saturating_sub(offset);
+        self.start = offset;
+        self.bytes.clear();
+        self.bytes.resize(behind.min(length.max(WINDOW_BYTES)), 0);
+        if let Some((_, Some(file))) = &self.file {
+            read_into(self.disk, file, offset, &mut self.bytes).await;
+        }
+    }
+}

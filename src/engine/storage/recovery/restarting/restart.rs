@@ -1,0 +1,289 @@
+//! Writes the restart batch, the first thing that a new process life makes durable. It says where the earlier lives
+//! end.
+//!
+//! ```text
+//!   1  sync the segments of the last batches, because readable data may not be durable yet
+//!   2  wipe torn headers of spares, and list spares with remains of batches under a new generation
+//!   3  write and sync the restart batch, after the last kept batch or in a spare, which is made if none is left
+//! ```
+//!
+//! The restart batch contains the witness of every kept batch that had none, so it covers all of them. After a crash at
+//! any point, the next start repeats these steps. Steps 1 and 2 do not change where the log ends.
+
+use crate::limits::{SEGMENT_HEADER_BYTES, SEGMENTS_MAX};
+use crate::storage::batches::open_batch::{Lead, OpenBatch, SealedBatch, Stamp};
+use crate::storage::device::block::Block;
+use crate::storage::device::disk::Disk;
+use crate::storage::error::StorageError;
+use crate::storage::format::directory;
+use crate::storage::format::log_manifest::SegmentEntry;
+use crate::storage::format::names::{HeaderHash, SegmentName};
+use crate::storage::format::payload::Restart;
+use crate::storage::format::record::{RecordFields, RecordKind, record_bytes};
+use crate::storage::format::segment::segment_path;
+use crate::storage::format::witness::{Witness, WitnessItem};
+use crate::storage::recovery::judging::chain::{Chain, Link, LiveSegment, Look, WINDOW};
+use crate::storage::recovery::reading::scan::FoundBatch;
+use crate::storage::recovery::reading::window::Window;
+use crate::storage::recovery::restarting::files::LogFiles;
+use crate::storage::recovery::restarting::order::{RecoveryError, RecoveryOptions};
+use crate::storage::recovery::restarting::roles::{Roles, assign};
+use crate::storage::segments::filling::{Pace, fill};
+use crate::storage::segments::spare_state::free_number;
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, Term};
+use std::io;
+
+/// The restart batch, and the state of the log after it.
+pub(crate) struct Restarted {
+    pub(crate) batch: SealedBatch,
+    pub(crate) recovery_epoch: u64,
+    pub(crate) roles: Roles,
+}
+
+impl<D: Disk> LogFiles<D> {
+    /// Performs all three steps.
+    pub(crate) async fn restart(
+        &mut self,
+        chain: &Chain,
+        live: &[LiveSegment],
+        options: &RecoveryOptions,
+    ) -> Result<Restarted, RecoveryError> {
+        let mut roles = assign(chain, live);
+        self.sync_tail(chain).await?;
+        self.refresh_spares(&mut roles, live).await?;
+        let epoch_max = greatest_epoch(chain, live);
+        let epoch_max = if mutant::is(Mutant::EpochNotRaised) {
+            epoch_max.saturating_sub(1)
+        } else {
+            epoch_max
+        };
+        let recovery_epoch = epoch_max + 1;
+        let batch = self
+            .write_restart(chain, &mut roles, recovery_epoch, options)
+            .await?;
+        Ok(Restarted {
+            batch,
+            recovery_epoch,
+            roles,
+        })
+    }
+
+    async fn sync_tail(&self, chain: &Chain) -> Result<(), StorageError> {
+        let recent = chain
+            .links
+            .iter()
+            .rev()
+            .take_while(|link| link.sequence() + 2 * WINDOW >= chain.tail.sequence);
+        let kept = recent.filter_map(Link::kept);
+        let mut numbers: Vec<u32> = kept.map(|batch| batch.header.segment.number).collect();
+        numbers.sort_unstable();
+        numbers.dedup();
+        for number in numbers {
+            self.sync(number).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives a new generation to spares with remains of the last life, so that these remains never count again.
+    async fn refresh_spares(
+        &mut self,
+        roles: &mut Roles,
+        live: &[LiveSegment],
+    ) -> Result<(), StorageError> {
+        let mut is_changed = false;
+        for segment in live {
+            let name = segment.entry.name;
+            let Some(spare) = roles.spares.iter_mut().find(|spare| **spare == name) else {
+                continue;
+            };
+            if segment.look == Look::Spare {
+                continue;
+            }
+            if segment.header.is_none() {
+                let zeros = Block::holding(&[0; SEGMENT_HEADER_BYTES]);
+                self.write(name.number, 0, zeros.whole()).await?;
+            }
+            spare.generation += 1;
+            let entry = self
+                .manifest
+                .segments
+                .iter_mut()
+                .find(|entry| entry.name == name);
+            let entry = entry.expect("live segments are those of the manifest");
+            *entry = SegmentEntry {
+                name: *spare,
+                full: None,
+            };
+            is_changed = true;
+        }
+        if is_changed {
+            self.files.replace(self.manifest.encode()).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_restart(
+        &mut self,
+        chain: &Chain,
+        roles: &mut Roles,
+        recovery_epoch: u64,
+        options: &RecoveryOptions,
+    ) -> Result<SealedBatch, RecoveryError> {
+        let sequence = chain.tail.sequence;
+        let last_hash = chain.tail.previous.unwrap_or(HeaderHash::ZERO);
+        assert!(
+            recovery_epoch > chain.epoch_max,
+            "epoch {recovery_epoch} begins, and {} was seen",
+            chain.epoch_max
+        );
+        let restart = Restart {
+            last_kept: sequence - 1,
+            last_hash,
+            process_life: options.process_life,
+            recovery_epoch,
+        };
+        let witness = Witness {
+            durable_sequence: sequence - 1,
+            items: self.unwitnessed(chain).await,
+        };
+        let witness_bytes = witness.encode(sequence).len();
+        let payload = restart.encode();
+        let length = OpenBatch::least_bytes(record_bytes(payload.len()), witness_bytes);
+        let (segment, offset, lead) = self.place(chain, roles, length).await?;
+        let block = Block::with_capacity(lead.bytes() + length);
+        let mut batch = OpenBatch::new(block, lead, sequence, length, witness_bytes);
+        let fields = RecordFields {
+            kind: RecordKind::Restart,
+            group: GroupId::LOG,
+            term: Term::ZERO,
+            index: Index::new(restart.last_kept),
+            time: sequence,
+        };
+        batch.append(&fields, &[&payload]);
+        let stamp = Stamp {
+            log_id: self.manifest.log_id,
+            recovery_epoch,
+            segment,
+            offset,
+            segment_bytes: self.manifest.segment_bytes,
+            durable_sequence: sequence - 1,
+            previous: last_hash,
+            length: None,
+        };
+        let (sealed, _) = batch.seal(&stamp, Some(&witness));
+        self.write(segment.number, sealed.write_offset, sealed.write.clone())
+            .await?;
+        roles.extend(segment, sequence, sealed.item.hash);
+        Ok(sealed)
+    }
+
+    /// Witness items for the kept batches that are not covered yet. Their directories are read again.
+    async fn unwitnessed(&self, chain: &Chain) -> Vec<WitnessItem> {
+        let kept = || chain.links.iter().filter_map(Link::kept);
+        let covered = kept().map(|batch| batch.header.durable_sequence).max();
+        let covered = covered.unwrap_or(0);
+        let mut window = Window::new(&self.disk, &self.directory, &self.manifest);
+        let mut items = Vec::new();
+        for batch in kept().filter(|batch| batch.header.sequence > covered) {
+            let bytes = window.bytes(&batch.extent()).await;
+            items.extend(item_of(batch, bytes));
+        }
+        items
+    }
+
+    /// The place for the restart batch: after the last batch, if that place is known and there is room, otherwise at
+    /// the start of a spare.
+    async fn place(
+        &mut self,
+        chain: &Chain,
+        roles: &mut Roles,
+        length: usize,
+    ) -> Result<(SegmentName, u32, Lead), RecoveryError> {
+        if let Some((segment, offset)) = chain.tail.place
+            && u64::from(offset) + length as u64 <= self.manifest.segment_bytes
+            && roles.is_last_used(segment)
+        {
+            self.reopen(segment).await?;
+            return Ok((segment, offset, Lead::Nothing));
+        }
+        if roles.spares.is_empty() {
+            self.make_spare(roles).await?;
+        }
+        let offset = u32::try_from(SEGMENT_HEADER_BYTES).expect("one write unit");
+        Ok((roles.spares.remove(0), offset, Lead::SegmentHeader))
+    }
+
+    /// The log continues in a segment that was full before, because all later batches were cut off. The manifest must
+    /// no longer call it full. Otherwise, if batches after its old end were lost, the next recovery would assume that
+    /// their segment had been freed.
+    async fn reopen(&mut self, segment: SegmentName) -> Result<(), StorageError> {
+        let mut entries = self.manifest.segments.iter_mut();
+        let full = entries.find(|entry| entry.name == segment && entry.full.is_some());
+        let Some(entry) = full else { return Ok(()) };
+        entry.full = None;
+        self.files.replace(self.manifest.encode()).await
+    }
+
+    /// Creates a spare. This is necessary if a full disk used up the reserve. If there is room again, a new one is
+    /// made, as the log itself would.
+    async fn make_spare(&mut self, roles: &mut Roles) -> Result<(), RecoveryError> {
+        let no_spare = || RecoveryError::NoSpare {
+            directory: self.directory.clone(),
+        };
+        let segments = &mut self.manifest.segments;
+        if segments.len() >= SEGMENTS_MAX {
+            return Err(no_spare());
+        }
+        let number = free_number(segments.iter().map(|entry| entry.name.number));
+        let path = segment_path(&self.directory, number);
+        let filled = fill(&self.disk, &path, self.manifest.segment_bytes, || {
+            Pace::AtOnce
+        })
+        .await;
+        match filled {
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                let _ = self.disk.remove(&path).await;
+                return Err(no_spare());
+            }
+            Err(error) => return Err(StorageError::io("fill", &path, error).into()),
+        }
+        let synced = self.disk.sync_directory(&self.directory).await;
+        synced.map_err(|error| StorageError::io("sync", &self.directory, error))?;
+        let name = SegmentName {
+            number,
+            generation: 1,
+        };
+        let at = segments.partition_point(|entry| entry.name.number < number);
+        segments.insert(at, SegmentEntry { name, full: None });
+        self.files.replace(self.manifest.encode()).await?;
+        roles.spares.push(name);
+        Ok(())
+    }
+}
+
+fn greatest_epoch(chain: &Chain, live: &[LiveSegment]) -> u64 {
+    let headers = live.iter().filter_map(|segment| segment.header);
+    headers
+        .map(|header| header.recovery_epoch)
+        .fold(chain.epoch_max, u64::max)
+}
+
+fn item_of(batch: &FoundBatch, bytes: &[u8]) -> Option<WitnessItem> {
+    let header = &batch.header;
+    let start = usize::try_from(header.directory_offset).ok()?;
+    let end = start.checked_add(usize::try_from(header.directory_length).ok()?)?;
+    let directory = bytes.get(start..end)?;
+    directory::Directory::parse(directory, header.sequence).ok()?;
+    Some(WitnessItem {
+        sequence: header.sequence,
+        recovery_epoch: header.recovery_epoch,
+        segment: header.segment,
+        offset: header.offset,
+        length: header.length,
+        directory_offset: header.directory_offset,
+        hash: batch.hash,
+        directory: directory.to_vec(),
+    })
+}

@@ -1,0 +1,172 @@
+//! What a profile expects of one fact about the host, how much that matters, and why.
+
+use super::fact::{Fact, Form};
+use super::file::Entry;
+use super::problem::{Problem, Subject};
+use super::source::Source;
+use margay_engine::codes::Code;
+use std::fmt;
+
+/// One table below `[expects]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Expectation {
+    pub fact: Fact,
+    pub condition: Condition,
+    pub severity: Severity,
+    pub why: Option<String>,
+}
+
+/// The values that pass. A bound has its rank, and its text as it was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Condition {
+    /// One of these words; the first is preferred.
+    Is(Vec<String>),
+    AtLeast(u64, String),
+    AtMost(u64, String),
+}
+
+/// How much it matters when a host does not pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// A node cannot start, or the profile is for another kind of machine.
+    Critical,
+    /// A node runs, but somebody should look.
+    Warning,
+    /// Worth a try.
+    Advice,
+    /// Not checked: takes back what an extended profile expects.
+    Off,
+}
+
+/// The keys of an expectation.
+const KEYS: [&str; 5] = ["is", "at_least", "at_most", "severity", "why"];
+
+impl Expectation {
+    /// Reads the entries that one file has for a fact. What they leave out is taken from `inherited`. Returns `None` if
+    /// there is nothing to expect, or if it adds to `problems`.
+    pub(super) fn read(
+        fact: Fact,
+        entries: &[(Entry, Source)],
+        inherited: Option<Self>,
+        problems: &mut Vec<Problem>,
+    ) -> Option<Self> {
+        let (old_condition, mut severity, mut why) = match inherited {
+            Some(it) => (Some(it.condition), it.severity, it.why),
+            None => (None, Severity::Warning, None),
+        };
+        let table = format!("expects.{}", fact.name());
+        let count_before = problems.len();
+        let mut condition = None;
+        for (Entry { key, text, .. }, source) in entries {
+            let read = match key.splitn(3, '.').nth(2) {
+                None => Err("it must be a table with `is`, `at_least` or `at_most`".to_owned()),
+                Some("why") => {
+                    why = Some(text.clone());
+                    Ok(())
+                }
+                Some("severity") => Severity::parse(text).map(|it| severity = it),
+                Some(name) if !KEYS.contains(&name) => {
+                    problems.push(Problem::unknown_key(key, name, &KEYS).source(source.clone()));
+                    continue;
+                }
+                Some(_) if condition.is_some() => Err("a fact has only one condition".to_owned()),
+                Some(name) => {
+                    Condition::parse(name, fact.form(), text).map(|it| condition = Some(it))
+                }
+            };
+            if let Err(reason) = read {
+                problems.push(refused(key, source, &reason).value(text));
+            }
+        }
+        if severity == Severity::Off || problems.len() > count_before {
+            return None;
+        }
+        let Some(condition) = condition.or(old_condition) else {
+            let (_, source) = entries.first()?;
+            problems.push(refused(
+                &table,
+                source,
+                "it needs `is`, `at_least` or `at_most`",
+            ));
+            return None;
+        };
+        Some(Self {
+            fact,
+            condition,
+            severity,
+            why,
+        })
+    }
+
+    /// Does this value pass? `None` if it does not have the form of the fact.
+    pub fn is_met_by(&self, value: &str) -> Option<bool> {
+        let rank = || self.fact.form().rank(value).ok();
+        Some(match &self.condition {
+            Condition::Is(words) => words.iter().any(|word| word == value),
+            Condition::AtLeast(bound, _) => rank()? >= *bound,
+            Condition::AtMost(bound, _) => rank()? <= *bound,
+        })
+    }
+}
+
+fn refused(key: &str, source: &Source, reason: &str) -> Problem {
+    Problem::new(Code::ValueRefused, Subject::Setting(key.to_owned()))
+        .source(source.clone())
+        .reason(reason)
+}
+
+impl Condition {
+    fn parse(key: &str, form: Form, text: &str) -> Result<Self, String> {
+        match key {
+            "at_least" => Ok(Self::AtLeast(form.rank(text)?, text.to_owned())),
+            "at_most" => Ok(Self::AtMost(form.rank(text)?, text.to_owned())),
+            _ => {
+                let words = text.split('|').map(|it| word(form, it.trim()));
+                words.collect::<Result<_, _>>().map(Self::Is)
+            }
+        }
+    }
+}
+
+fn word(form: Form, text: &str) -> Result<String, String> {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+    match form {
+        Form::Choice(words) if words.contains(&text) => Ok(text.to_owned()),
+        Form::Choice(words) => Err(format!("it must be one of: {}", words.join(", "))),
+        Form::Name if !text.is_empty() && text.chars().all(is_plain) => Ok(text.to_owned()),
+        Form::Name => Err("it must be a name, or several with `|` between them".to_owned()),
+        Form::Count | Form::Bytes | Form::Version => {
+            Err("this fact is a number: use `at_least` or `at_most`".to_owned())
+        }
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Is(words) => formatter.write_str(&words.join("|")),
+            Self::AtLeast(_, text) => write!(formatter, ">= {text}"),
+            Self::AtMost(_, text) => write!(formatter, "<= {text}"),
+        }
+    }
+}
+
+impl Severity {
+    /// The name in profiles and reports.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+            Self::Advice => "advice",
+            Self::Off => "off",
+        }
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let all = [Self::Critical, Self::Warning, Self::Advice, Self::Off];
+        let found = all.into_iter().find(|it| it.name() == text);
+        found.ok_or_else(|| format!("it must be one of: {}", all.map(Self::name).join(", ")))
+    }
+}

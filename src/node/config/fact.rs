@@ -1,0 +1,151 @@
+//! The facts about a host that a profile can expect, each with its name and the form of its values.
+
+use super::size::size;
+
+/// The form of a fact's values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// One of these words.
+    Choice(&'static [&'static str]),
+    /// A name that the kernel gives.
+    Name,
+    /// A whole number.
+    Count,
+    /// A size.
+    Bytes,
+    /// A release of the kernel.
+    Version,
+}
+
+const YES_OR_NO: Form = Form::Choice(&["yes", "no"]);
+
+/// Declares each fact once, so that none can be missing from the list.
+macro_rules! facts {
+    ($($fact:ident = $name:literal, $form:expr;)*) => {
+        /// Something that can be found out about a host. `tuning/profiles/README.md` describes each one.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[doc(hidden)]
+        pub enum Fact {
+            $($fact,)*
+        }
+
+        impl Fact {
+            /// All facts, in the order of reports.
+            pub(crate) const ALL: &[Self] = &[$(Self::$fact,)*];
+
+            /// The name in profiles and reports.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$fact => $name,)*
+                }
+            }
+
+            pub(super) const fn form(self) -> Form {
+                match self {
+                    $(Self::$fact => $form,)*
+                }
+            }
+        }
+    };
+}
+
+facts! {
+    Kernel = "kernel", Form::Version;
+    IoUring = "io_uring", YES_OR_NO;
+    LockedMemory = "locked_memory", Form::Bytes;
+    OpenFiles = "open_files", Form::Count;
+    ClientsPerShard = "clients_per_shard", Form::Count;
+    PortFree = "port_free", YES_OR_NO;
+    Memory = "memory", Form::Bytes;
+    Swap = "swap", YES_OR_NO;
+    Virtual = "virtual", YES_OR_NO;
+    Clocksource = "clocksource", Form::Name;
+    Governor = "governor", Form::Name;
+    Wake = "wake_us", Form::Count;
+    Isolated = "isolated", YES_OR_NO;
+    SiblingThreads = "sibling_threads", YES_OR_NO;
+    NetworkInterrupts = "network_interrupts", Form::Count;
+    NetworkLocal = "network_local", YES_OR_NO;
+    FileSystem = "file_system", Form::Name;
+    Lazytime = "lazytime", Form::Choice(&["yes", "no", "unneeded"]);
+    Nvme = "nvme", YES_OR_NO;
+    WriteCache = "write_cache", Form::Choice(&["write back", "write through"]);
+    Fua = "fua", YES_OR_NO;
+    Scheduler = "scheduler", Form::Name;
+    DiskLocal = "disk_local", YES_OR_NO;
+    DirectIo = "direct_io", YES_OR_NO;
+    Persistent = "persistent", YES_OR_NO;
+    Durable = "durable", Form::Choice(&["proven", "told", "unproven"]);
+    SyncWrite = "sync_write_us", Form::Count;
+}
+
+impl Fact {
+    /// Is it about the disk of the data directory? Those facts come last.
+    pub fn is_of_disk(self) -> bool {
+        self >= Self::FileSystem
+    }
+
+    /// Does it take writes to find it out?
+    pub fn is_probed(self) -> bool {
+        matches!(
+            self,
+            Self::DirectIo | Self::Persistent | Self::Durable | Self::SyncWrite
+        )
+    }
+}
+
+impl Form {
+    /// A value as a number that can be compared with others of this form.
+    pub(super) fn rank(self, text: &str) -> Result<u64, String> {
+        let ranked = match self {
+            Self::Choice(_) | Self::Name => Err("this fact is not a number: use `is`"),
+            Self::Count | Self::Bytes if text == "unlimited" => Ok(u64::MAX),
+            Self::Count => text.parse().map_err(|_| "it must be a whole number"),
+            Self::Bytes => return size(text),
+            Self::Version => version(text).ok_or("it must be a version, such as \"6.1\""),
+        };
+        ranked.map_err(str::to_owned)
+    }
+}
+
+/// Ranks `6.1` and `6.12.9-200.fc41` by their first three numbers.
+fn version(text: &str) -> Option<u64> {
+    let numbers = text
+        .split(|it: char| !it.is_ascii_digit() && it != '.')
+        .next()?;
+    let mut parts = numbers
+        .split('.')
+        .map(|part| part.parse::<u16>().ok().map(u64::from));
+    let (major, minor) = (parts.next()??, parts.next()??);
+    Some((major << 32) | (minor << 16) | parts.next().flatten().unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_compared_by_their_numbers() {
+        let ascending = [
+            "5.15.0-91-generic",
+            "6.1",
+            "6.1.7+",
+            "6.9-rc1",
+            "6.12.9-200.fc41",
+        ];
+        assert!(
+            ascending
+                .map(|it| version(it).unwrap())
+                .is_sorted_by(|a, b| a < b)
+        );
+        assert_eq!(version("six"), None);
+    }
+
+    #[test]
+    fn every_fact_is_documented() {
+        let page = include_str!("../../../tuning/profiles/README.md");
+        for fact in Fact::ALL {
+            assert!(page.contains(&format!("`{}`", fact.name())), "{fact:?}");
+        }
+    }
+}

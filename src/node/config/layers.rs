@@ -1,0 +1,263 @@
+//! The values of all settings by key. A later source overrides an earlier one, and each value keeps its source.
+
+use super::file::{self, Entry};
+use super::nearest::distance;
+use super::problem::{Problem, Subject};
+use super::profile::{self, Profile};
+use super::setting::{self, SETTINGS, Setting};
+use super::source::Source;
+use margay_engine::codes::Code;
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::path::Path;
+
+/// The prefix of Margay's environment variables.
+const VARIABLE_PREFIX: &str = "MARGAY_";
+/// A variable that differs from one of Margay's by this many letters at most is a typing error. Others are ignored:
+/// container schedulers set variables that start with the name of the service.
+const VARIABLE_SLIP_MAX: usize = 2;
+
+/// The values from all sources, as text, and the problems found while reading them. Add the sources in ascending order
+/// of precedence.
+#[derive(Clone, Debug, Default)]
+pub struct Layers {
+    values: BTreeMap<&'static str, Vec<Given>>,
+    problems: Vec<Problem>,
+    profile: Option<Profile>,
+}
+
+/// A value from one source.
+#[derive(Clone, Debug)]
+struct Given {
+    text: String,
+    source: Source,
+}
+
+impl Layers {
+    /// Only the defaults.
+    #[must_use]
+    pub fn new() -> Self {
+        let mut layers = Self::default();
+        for setting in SETTINGS {
+            if let Some(text) = setting.default {
+                layers.put(setting, text.to_owned(), Source::Default);
+            }
+        }
+        layers
+    }
+
+    /// Adds a profile, by name or path.
+    pub fn add_profile(&mut self, name: &str) {
+        let profile = Profile::read(name, &mut self.problems);
+        for (entry, source) in &profile.settings {
+            self.add(&entry.key, entry.text.clone(), source.clone());
+        }
+        self.profile = Some(profile);
+    }
+
+    /// The profile that was added last.
+    pub fn profile(&self) -> Option<&Profile> {
+        self.profile.as_ref()
+    }
+
+    /// Adds the configuration file.
+    pub fn add_file(&mut self, path: &Path) {
+        let name = path.display().to_string();
+        let toml = match fs::read_to_string(path) {
+            Ok(toml) => toml,
+            Err(error) => return self.problems.push(profile::unreadable(&name, &error)),
+        };
+        let place = |line| Source::File {
+            path: name.clone(),
+            line,
+        };
+        for Entry { key, text, line } in file::entries(&name, &toml, &place, &mut self.problems) {
+            self.add(&key, text, place(line));
+        }
+    }
+
+    /// Adds the environment, given as names and values.
+    pub fn add_environment(&mut self, variables: impl IntoIterator<Item = (OsString, OsString)>) {
+        for (name, value) in variables {
+            let Some(name) = name
+                .to_str()
+                .filter(|name| name.starts_with(VARIABLE_PREFIX))
+            else {
+                continue;
+            };
+            let known = SETTINGS.iter().find(|setting| setting.variable() == name);
+            let source = Source::Variable(name.to_owned());
+            match (known, value.into_string()) {
+                (Some(setting), Ok(text)) => self.put(setting, text, source),
+                (Some(setting), Err(value)) => self.problems.push(no_text(setting, &value, source)),
+                (None, _) => self.problems.extend(slip(name, source)),
+            }
+        }
+    }
+
+    /// Adds one `--set KEY=VALUE`.
+    pub fn add_set(&mut self, assignment: &str) {
+        let source = Source::Flag("--set".to_owned());
+        match assignment.split_once('=') {
+            Some((key, text)) => self.add(key.trim(), text.trim().to_owned(), source),
+            None => {
+                let subject = Subject::Flag(format!("--set {assignment}"));
+                let problem = Problem::new(Code::ValueRefused, subject)
+                    .source(source)
+                    .reason("it has no `=`")
+                    .remedy("write --set KEY=VALUE");
+                self.problems.push(problem);
+            }
+        }
+    }
+
+    /// Adds a flag that sets a setting, such as `--data`.
+    pub fn add_flag(&mut self, key: &str, text: String, flag: &str) {
+        self.add(key, text, Source::Flag(flag.to_owned()));
+    }
+
+    /// The value of a setting as text, and its source.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<(&str, &Source)> {
+        let given = self.values.get(key)?.last()?;
+        Some((&given.text, &given.source))
+    }
+
+    /// The variable that gives a setting another value than the file does, and the place in the file.
+    pub fn overriding_variable(&self, key: &str) -> Option<(&str, &Source)> {
+        let (last, earlier) = self.values.get(key)?.split_last()?;
+        let Source::Variable(name) = &last.source else {
+            return None;
+        };
+        let filed = earlier
+            .iter()
+            .rfind(|it| matches!(it.source, Source::File { .. }))?;
+        (filed.text != last.text).then_some((name, &filed.source))
+    }
+
+    /// Problems found while reading the sources. Values are checked by [`Self::value`].
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        self.problems.clone()
+    }
+
+    /// Parses the value of a setting. The values of all sources must be valid, even those that are overridden: a
+    /// variable in somebody's environment does not make a wrong file right.
+    pub(super) fn value<T>(
+        &self,
+        setting: &Setting,
+        parse: fn(&Setting, &str) -> Result<T, String>,
+        problems: &mut Vec<Problem>,
+    ) -> Option<T> {
+        let Some(all) = self.values.get(setting.key) else {
+            problems.push(missing(setting));
+            return None;
+        };
+        let mut value = None;
+        for given in all {
+            match parse(setting, &given.text) {
+                Ok(parsed) => value = Some(parsed),
+                Err(reason) => problems.push(
+                    Problem::new(Code::ValueRefused, Subject::Setting(setting.key.to_owned()))
+                        .value(&given.text)
+                        .source(given.source.clone())
+                        .reason(reason),
+                ),
+            }
+        }
+        value
+    }
+
+    fn add(&mut self, key: &str, text: String, source: Source) {
+        match setting::find(key) {
+            Some(setting) => self.put(setting, text, source),
+            None => self.problems.push(unknown(key, source)),
+        }
+    }
+
+    fn put(&mut self, setting: &Setting, text: String, source: Source) {
+        let all = self.values.entry(setting.key).or_default();
+        all.push(Given { text, source });
+    }
+}
+
+fn unknown(key: &str, source: Source) -> Problem {
+    let keys = SETTINGS.map(|setting| setting.key);
+    Problem::unknown_key(key, key, &keys).source(source)
+}
+
+fn missing(setting: &Setting) -> Problem {
+    // Only `data` has no default, and it has a flag of its name.
+    let remedy = format!(
+        "set it with --{key}, with {variable} or in the file",
+        key = setting.key,
+        variable = setting.variable()
+    );
+    Problem::new(Code::ValueMissing, Subject::Setting(setting.key.to_owned())).remedy(remedy)
+}
+
+fn no_text(setting: &Setting, value: &OsStr, source: Source) -> Problem {
+    Problem::new(Code::ValueRefused, Subject::Setting(setting.key.to_owned()))
+        .value(&value.to_string_lossy())
+        .source(source)
+        .reason("it is not UTF-8")
+}
+
+/// The problem with a variable whose name is almost one of Margay's.
+fn slip(name: &str, source: Source) -> Option<Problem> {
+    let meant = SETTINGS
+        .iter()
+        .map(|setting| setting.variable())
+        .find(|variable| distance(name, variable) <= VARIABLE_SLIP_MAX)?;
+    let subject = Subject::Setting(name.to_owned());
+    let problem = Problem::new(Code::UnknownSetting, subject)
+        .source(source)
+        .nearest_or(Some(&meant), "");
+    Some(problem)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::ffi::OsStringExt;
+
+    fn variable(name: &str, value: &str) -> [(OsString, OsString); 1] {
+        [(name.into(), value.into())]
+    }
+
+    #[test]
+    fn a_later_source_wins_and_is_remembered() {
+        let mut layers = Layers::new();
+        assert_eq!(layers.get("log.spares"), Some(("2", &Source::Default)));
+        layers.add_environment(variable("MARGAY_LOG_SPARES", "3"));
+        layers.add_set("log.spares = 4");
+        let flag = Source::Flag("--set".to_owned());
+        assert_eq!(layers.get("log.spares"), Some(("4", &flag)));
+        assert_eq!(layers.problems(), []);
+    }
+
+    #[test]
+    fn a_variable_that_is_almost_ours_is_refused_and_a_foreign_one_left_alone() {
+        let mut layers = Layers::new();
+        layers.add_environment(variable("MARGAY_SERVICE_HOST", "10.0.0.1"));
+        assert_eq!(layers.problems(), []);
+        layers.add_environment(variable("MARGAY_LISTN", ""));
+        let problems = layers.problems();
+        assert_eq!(problems[0].nearest.as_deref(), Some("MARGAY_LISTEN"));
+    }
+
+    #[test]
+    fn a_variable_that_is_no_text_is_refused() {
+        let mut layers = Layers::new();
+        let value = OsString::from_vec(b"/data/\xff".to_vec());
+        layers.add_environment([("MARGAY_DATA".into(), value)]);
+        assert_eq!(layers.problems()[0].code, Code::ValueRefused);
+    }
+
+    #[test]
+    fn an_assignment_without_a_value_is_refused() {
+        let mut layers = Layers::new();
+        layers.add_set("listen");
+        assert_eq!(layers.problems()[0].code, Code::ValueRefused);
+    }
+}

@@ -1,0 +1,206 @@
+//! The settings of one node. There are few, they are strict, and each value knows its source.
+//!
+//! ```text
+//!   default  <  profile  <  file  <  MARGAY_* of the environment  <  --set and other flags
+//! ```
+//!
+//! Each source gives values as text. [`Layers`] keeps them with their [`Source`], and [`Config`] has the parsed values.
+//! An unknown key is refused, and the most similar name is proposed. An invalid value is refused with its source. All
+//! [`Problems`] are reported at once. No setting weakens durability.
+//!
+//! Settings that all nodes must agree on are not here: group 0 stores them.
+
+mod cores;
+// The client and the load generator use the same files to parse addresses and sizes. This module must not import them.
+#[path = "../../client/input/endpoint.rs"]
+#[expect(unreachable_pub, reason = "it is public where it comes from")]
+mod endpoint;
+mod expectation;
+mod fact;
+mod file;
+mod layers;
+mod nearest;
+mod problem;
+mod profile;
+mod security;
+mod setting;
+#[path = "../../client/input/size.rs"]
+#[expect(unreachable_pub, reason = "it is public where it comes from")]
+mod size;
+mod source;
+mod value;
+
+pub use cores::Cores;
+pub use expectation::{Condition, Expectation, Severity};
+pub use fact::Fact;
+pub use layers::Layers;
+pub use nearest::distance;
+pub use problem::{Problem, Problems, Subject};
+pub use profile::Profile;
+pub use security::{HttpTls, SecurityConfig, SecurityMode};
+pub use setting::{Range, Restart, SETTINGS, Setting};
+pub use source::Source;
+
+use core::net::SocketAddr;
+use margay_engine::codes::Code;
+use std::path::PathBuf;
+
+/// The parsed settings of a node. [`SETTINGS`] describes each one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// `data`: the directory with all data of the node.
+    pub data: PathBuf,
+    /// `listen`: the address that clients and other nodes connect to.
+    pub listen: SocketAddr,
+    /// `http.listen`: the address of metrics, probes and the page, if there is one.
+    pub http_listen: Option<SocketAddr>,
+    /// `shards.cores`: the cores that run a shard.
+    pub cores: Cores,
+    /// `log.*`.
+    pub log: LogConfig,
+    /// `election.least_ms`: the least election timeout.
+    pub election_timeout_min_ms: u64,
+    /// `security.*`; `None` in the mode `off`.
+    pub security: Option<SecurityConfig>,
+}
+
+/// Settings of the log of each shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogConfig {
+    /// `log.in_flight_writes`: durable writes under way at once.
+    pub in_flight_writes: u64,
+    /// `log.segment_bytes`: size of one segment file.
+    pub segment_bytes: u64,
+    /// `log.spares`: segments that are kept ready for use.
+    pub spares: u64,
+}
+
+impl Config {
+    /// Parses the values of all settings.
+    ///
+    /// # Errors
+    /// All problems of all sources, each with its place.
+    pub fn new(layers: &Layers) -> Result<Self, Problems> {
+        let mut problems = layers.problems();
+        let is_unread = problems
+            .iter()
+            .any(|problem| matches!(problem.code, Code::FileUnreadable | Code::FileMalformed));
+        let config = Self::read(layers, &mut problems);
+        if is_unread {
+            // The missing setting may be in the part that could not be read.
+            problems.retain(|problem| problem.code != Code::ValueMissing);
+        }
+        match (Problems::sorted(problems), config) {
+            (None, Some(config)) => Ok(config),
+            (None, None) => unreachable!("a setting without a value is a problem"),
+            (Some(problems), _) => Err(problems),
+        }
+    }
+
+    /// Parses every setting before it gives up.
+    fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
+        let data = layers.value(&setting::DATA, value::path, problems);
+        let listen = layers.value(&setting::LISTEN, value::address, problems);
+        let http_listen = layers.value(&setting::HTTP_LISTEN, value::optional_address, problems);
+        problems.extend(shared_port(layers, listen, http_listen.flatten()));
+        let cores = layers.value(&setting::CORES, Cores::parse, problems);
+        let in_flight_writes = layers.value(&setting::IN_FLIGHT_WRITES, value::number, problems);
+        let segment_bytes = layers.value(&setting::SEGMENT_BYTES, value::blocks, problems);
+        let spares = layers.value(&setting::SPARES, value::number, problems);
+        let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
+        let security = SecurityConfig::read(layers, problems);
+        Some(Self {
+            security,
+            election_timeout_min_ms: timeout_ms?,
+            data: data?,
+            listen: listen?,
+            http_listen: http_listen?,
+            cores: cores?,
+            log: LogConfig {
+                in_flight_writes: in_flight_writes?,
+                segment_bytes: segment_bytes?,
+                spares: spares?,
+            },
+        })
+    }
+}
+
+/// The problem if `http.listen` would take the port of `listen`.
+fn shared_port(
+    layers: &Layers,
+    listen: Option<SocketAddr>,
+    http: Option<SocketAddr>,
+) -> Option<Problem> {
+    let (listen, http, key) = (listen?, http?, setting::HTTP_LISTEN.key);
+    let is_any = listen.ip().is_unspecified() || http.ip().is_unspecified();
+    let is_shared = listen.port() == http.port() && (is_any || listen.ip() == http.ip());
+    let (text, source) = layers.get(key).filter(|_| is_shared)?;
+    let problem = Problem::new(Code::ValueRefused, Subject::Setting(key.to_owned()));
+    let problem = problem.value(text).source(source.clone());
+    Some(problem.reason("`listen` has this port; the usual one is 7480"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_defaults_and_a_directory_make_a_configuration() {
+        let mut layers = Layers::new();
+        layers.add_set("data=/data/n1");
+        let config = Config::new(&layers).expect("nothing is wrong");
+        assert_eq!(config.data, PathBuf::from("/data/n1"));
+        assert_eq!(config.cores, Cores::Auto);
+    }
+
+    #[test]
+    fn the_http_port_is_off_or_a_whole_address_of_its_own() {
+        let read = |text: &str| {
+            let mut layers = Layers::new();
+            layers.add_set("data=/data/n1");
+            layers.add_set(&format!("http.listen={text}"));
+            Config::new(&layers).ok().map(|config| config.http_listen)
+        };
+        assert_eq!(read("off"), Some(None));
+        assert_eq!(read("[::1]:7480"), Some("[::1]:7480".parse().ok()));
+        for wrong in [
+            "",
+            "on",
+            "7480",
+            "127.0.0.1",
+            "127.0.0.1:0",
+            "127.0.0.1:7400",
+        ] {
+            assert_eq!(read(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn everything_that_is_wrong_is_found_at_once() {
+        let mut layers = Layers::new();
+        for assignment in [
+            "log.spares=1",
+            "listen=here",
+            "spare=3",
+            "log.segment_bytes",
+        ] {
+            layers.add_set(assignment);
+        }
+        let problems = Config::new(&layers).expect_err("four things are wrong, one is missing");
+        let codes: Vec<Code> = problems.all().iter().map(|problem| problem.code).collect();
+        let count = |code| codes.iter().filter(|found| **found == code).count();
+        assert_eq!(count(Code::ValueRefused), 3, "{codes:?}");
+        assert_eq!(count(Code::UnknownSetting), 1, "{codes:?}");
+        assert_eq!(codes.last(), Some(&Code::ValueMissing));
+    }
+
+    #[test]
+    fn a_value_that_another_stands_above_must_make_sense_all_the_same() {
+        let mut layers = Layers::new();
+        for assignment in ["data=/data/n1", "log.spares=1", "log.spares=2"] {
+            layers.add_set(assignment);
+        }
+        let problems = Config::new(&layers).expect_err("the first of them is out of range");
+        assert_eq!(problems.all().len(), 1);
+    }
+}

@@ -1,0 +1,68 @@
+//! Finds the name that was probably meant.
+
+/// The most similar of `names`, if at most about one letter in three differs.
+pub(super) fn nearest<'a>(
+    wrong: &str,
+    names: impl IntoIterator<Item = &'a str>,
+) -> Option<&'a str> {
+    names
+        .into_iter()
+        .map(|name| {
+            // Of two names with the same key, the one that is nearer as a whole.
+            let whole = distance(wrong, name);
+            (whole.min(distance_to_part(wrong, name)), whole, name)
+        })
+        .min()
+        .filter(|(distance, _, name)| *distance <= 1.max(name.len() / 3))
+        .map(|(.., name)| name)
+}
+
+/// Finds a key without its table, and a table without its key.
+fn distance_to_part(wrong: &str, name: &str) -> usize {
+    let (table, key) = name.rsplit_once('.').unwrap_or((name, name));
+    // Or the key has a table too many, or is in capitals.
+    let has_title = wrong.split_once('.').is_some_and(|(_, rest)| rest == name);
+    if wrong == table || has_title || wrong.eq_ignore_ascii_case(name) {
+        return 0;
+    }
+    distance(wrong, key)
+}
+
+/// The number of letters to insert, delete or replace to turn one name into the other (Levenshtein), row by row.
+pub fn distance(left: &str, right: &str) -> usize {
+    let right: Vec<char> = right.chars().collect();
+    let mut row: Vec<usize> = (0..=right.len()).collect();
+    for (above, letter) in left.chars().enumerate() {
+        let mut diagonal = above;
+        row[0] = above + 1;
+        for (at, other) in right.iter().enumerate() {
+            let replaced = diagonal + usize::from(letter != *other);
+            diagonal = row[at + 1];
+            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
+        }
+    }
+    row[right.len()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAMES: [&str; 3] = ["listen", "log.spares", "log.segment_bytes"];
+
+    #[test]
+    fn a_slip_of_the_finger_finds_the_name_that_was_meant() {
+        assert_eq!(nearest("lisen", NAMES), Some("listen"));
+        assert_eq!(nearest("logs.spare", NAMES), Some("log.spares"));
+        assert_eq!(nearest("segment_bytes", NAMES), Some("log.segment_bytes"));
+        let with_tables = ["log.spares", "shards.cores"];
+        assert_eq!(nearest("shards", with_tables), Some("shards.cores"));
+    }
+
+    #[test]
+    fn what_resembles_nothing_gets_no_advice() {
+        assert_eq!(nearest("margay.log.spares", NAMES), Some("log.spares"));
+        assert_eq!(nearest("LISTEN", NAMES), Some("listen"));
+        assert_eq!(nearest("quorum", NAMES), None);
+    }
+}

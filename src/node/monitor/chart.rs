@@ -1,0 +1,100 @@
+//! Rate and latency of the last minutes, for the page.
+
+use margay_engine::limits::monitor::CHART_POINTS_MAX;
+use margay_engine::shard::{Counts, Latencies};
+use margay_types::ShardId;
+use serde::Serialize;
+use std::collections::{BTreeMap, VecDeque};
+
+/// One step. Rates are per second and latencies in seconds; these are null if there was nothing to time.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct Point {
+    at_ms: u64,
+    commands: f64,
+    queries: f64,
+    applied: f64,
+    command_p50: Option<f64>,
+    command_p99: Option<f64>,
+    write_p50: Option<f64>,
+    write_p99: Option<f64>,
+}
+
+/// The counts of a shard, and when it told them.
+type Told = (u64, Counts);
+
+/// The points, the oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Chart {
+    /// What each shard had told at the last point, and what it has told since. Each has times of its own, because the
+    /// pulses are not in step with the points.
+    shards: BTreeMap<ShardId, (Told, Told)>,
+    points: VecDeque<Point>,
+}
+
+impl Chart {
+    pub(super) fn on_pulse(&mut self, shard: ShardId, at_ns: u64, counts: &Counts) {
+        let told = || (at_ns, counts.clone());
+        let known = self.shards.entry(shard).or_insert_with(|| (told(), told()));
+        known.1 = told();
+    }
+
+    /// Adds the point for what has happened since the last one.
+    pub(super) fn extend(&mut self, now_ns: u64) {
+        let mut point = Point::default();
+        let (mut commands, mut writes) = (Latencies::default(), Latencies::default());
+        for (earlier, later) in self.shards.values_mut() {
+            let (earlier_ns, old) = std::mem::replace(earlier, later.clone());
+            let (later_ns, new) = &*later;
+            let seconds = (later_ns - earlier_ns).max(1) as f64 / 1e9;
+            let rate = |of: fn(&Counts) -> u64| (of(new) - of(&old)) as f64 / seconds;
+            point.commands += rate(|it| it.commands.count());
+            point.queries += rate(|it| it.queries);
+            point.applied += rate(|it| it.applies.count());
+            commands.add(&new.commands.since(&old.commands));
+            writes.add(&new.writes.since(&old.writes));
+        }
+        if self.points.len() == CHART_POINTS_MAX {
+            self.points.pop_front();
+        }
+        self.points.push_back(Point {
+            at_ms: now_ns / 1_000_000,
+            command_p50: commands.quantile(0.5),
+            command_p99: commands.quantile(0.99),
+            write_p50: writes.quantile(0.5),
+            write_p99: writes.quantile(0.99),
+            ..point
+        });
+    }
+
+    pub(super) fn points(&self) -> &VecDeque<Point> {
+        &self.points
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_chart_has_rates_and_forgets_the_oldest() {
+        let (mut chart, mut counts) = (Chart::default(), Counts::default());
+        for step in 0..CHART_POINTS_MAX as u64 + 5 {
+            (0..10).for_each(|_| counts.commands.record(1_500_000));
+            for shard in [0, 1] {
+                chart.on_pulse(ShardId::new(shard), step * 2_000_000_000, &counts);
+            }
+            chart.extend(step * 2_000_000_000);
+        }
+        assert_eq!(chart.points.len(), CHART_POINTS_MAX);
+        assert_eq!(chart.points[0].at_ms, 10_000);
+        assert!(
+            chart
+                .points
+                .iter()
+                .all(|it| (it.commands - 10.0).abs() < 1e-9)
+        );
+        chart.extend(u64::MAX);
+        let silent = chart.points.back().unwrap();
+        assert_eq!((silent.commands, silent.command_p50), (0.0, None));
+    }
+}

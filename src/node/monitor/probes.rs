@@ -1,0 +1,142 @@
+//! Whether this node is live, and whether it is ready. Neither depends on another node.
+//!
+//! A node is live unless a shard hangs, because a restart helps against nothing else. It is ready if there is no
+//! [`Finding`] at all.
+
+use super::snapshot::Snapshot;
+use margay_engine::codes::Code;
+use margay_engine::limits::monitor::PULSE_PAUSE;
+use margay_wire::admin::{Formation, NodeState};
+
+/// A reason why the node is not ready.
+#[derive(Debug)]
+pub(super) struct Finding {
+    pub(super) code: Code,
+    pub(super) text: String,
+}
+
+pub(super) fn is_live(snapshot: &Snapshot) -> bool {
+    !snapshot.shards.iter().any(|shard| shard.is_hanging())
+}
+
+pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut find = |code, text: String| findings.push(Finding { code, text });
+    for (number, shard) in snapshot.shards.iter().enumerate() {
+        if shard.is_recovering() {
+            let seconds = snapshot.up_seconds;
+            find(
+                Code::NodeRecovering,
+                format!("shard {number} recovers, for {seconds:.0} s"),
+            );
+        } else if shard.is_hanging() {
+            let seconds = (PULSE_PAUSE * shard.missed).as_secs();
+            find(
+                Code::ShardSilent,
+                format!("shard {number} hangs, for {seconds} s"),
+            );
+        } else if shard.pulse.as_ref().is_some_and(|it| it.is_disk_hung) {
+            find(Code::DiskHangs, format!("shard {number} waits for a write"));
+        }
+    }
+    if snapshot.pulses().any(|pulse| pulse.is_stopping) {
+        find(Code::NodeStopping, "it hands over what it leads".to_owned());
+    }
+    if snapshot.pulses().any(|it| it.formation == Formation::Blank) {
+        find(
+            Code::NotFormed,
+            "it waits for a bootstrap, or to join".to_owned(),
+        );
+    }
+    let state = snapshot.first().and_then(|pulse| pulse.state);
+    if let Some(state) = state.filter(|state| *state != NodeState::Active) {
+        find(Code::NodeNotActive, format!("it is {state}"));
+    }
+    findings
+}
+
+/// The body of a probe: the verdict, and a line for each finding.
+pub(super) fn text(verdict: &str, findings: &[Finding]) -> String {
+    let mut text = format!("{verdict}\n");
+    for finding in findings {
+        text += &format!(
+            "{} {}: {}\n",
+            finding.code,
+            finding.code.title(),
+            finding.text
+        );
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::snapshot::ShardView;
+    use super::*;
+    use margay_engine::limits::monitor::PULSES_MISSED_MAX;
+    use margay_engine::shard::{Counts, Pulse};
+    use margay_types::{ClusterId, NodeId};
+
+    /// The verdict on a member whose only peer is down, after this change to its shard.
+    fn verdict(change: fn(&mut Pulse), missed: u32) -> (bool, Vec<Code>) {
+        let mut pulse = Pulse {
+            formation: Formation::Member {
+                cluster: ClusterId::new([1; 16]),
+                name: "prod".to_owned(),
+                node: NodeId::new(1),
+            },
+            state: Some(NodeState::Active),
+            is_stopping: false,
+            is_disk_hung: false,
+            peers: [(NodeId::new(2), ("n2:7400".to_owned(), false))].into(),
+            counts: Counts::default(),
+            expiry_seconds: None,
+            address: None,
+            turns: 1,
+            requests: 0,
+            hopped_requests: 0,
+            connections: 0,
+            log_bytes: 0,
+            written_bytes: 0,
+        };
+        change(&mut pulse);
+        let pulse = Some(pulse);
+        let snapshot = Snapshot {
+            shards: vec![ShardView { pulse, missed }],
+            ..Snapshot::default()
+        };
+        let codes = findings(&snapshot).iter().map(|it| it.code).collect();
+        (is_live(&snapshot), codes)
+    }
+
+    #[test]
+    fn a_shard_that_hangs_before_its_first_answer_does_not_pass_for_recovering() {
+        let (pulse, missed) = (None, PULSES_MISSED_MAX);
+        let snapshot = Snapshot {
+            shards: vec![ShardView { pulse, missed }],
+            ..Snapshot::default()
+        };
+        assert!(!is_live(&snapshot));
+        assert_eq!(findings(&snapshot)[0].code, Code::ShardSilent);
+    }
+
+    #[test]
+    fn only_a_shard_that_hangs_is_a_reason_to_restart() {
+        let unready = |change, code| assert_eq!(verdict(change, 0), (true, vec![code]));
+        unready(|it| it.is_disk_hung = true, Code::DiskHangs);
+        unready(|it| it.is_stopping = true, Code::NodeStopping);
+        unready(|it| it.formation = Formation::Blank, Code::NotFormed);
+        unready(
+            |it| it.state = Some(NodeState::Joining),
+            Code::NodeNotActive,
+        );
+        unready(
+            |it| it.state = Some(NodeState::Leaving),
+            Code::NodeNotActive,
+        );
+        assert_eq!(verdict(|it| it.state = None, 0), (true, vec![]));
+        assert_eq!(verdict(|_| {}, PULSES_MISSED_MAX - 1), (true, vec![]));
+        let hangs = (false, vec![Code::ShardSilent]);
+        assert_eq!(verdict(|_| {}, PULSES_MISSED_MAX), hangs);
+    }
+}

@@ -1,0 +1,182 @@
+//! The answer to each path. Nothing here changes anything.
+
+use super::exposition::exposition;
+use super::node::Node;
+use super::probes;
+use super::shared::Shared;
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::header::{self, HeaderValue};
+use hyper::{Method, Response, StatusCode};
+use margay_engine::codes::program;
+use margay_engine::limits::monitor::{METRICS_FRESH, PAGE_FRESH};
+use margay_types::ClusterId;
+use margay_wire::admin::Formation;
+use prometheus_client::encoding::prometheus_text;
+use serde_json::{Value, json};
+use std::rc::Rc;
+use std::thread;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+const TEXT: &str = "text/plain; charset=utf-8";
+const JSON: &str = "application/json";
+
+/// The files of the page: path, type and content.
+const FILES: [(&str, &str, &str); 3] = [
+    (
+        "/",
+        "text/html; charset=utf-8",
+        include_str!("page/index.html"),
+    ),
+    (
+        "/page/style.css",
+        "text/css; charset=utf-8",
+        include_str!("page/style.css"),
+    ),
+    (
+        "/page/script.js",
+        "text/javascript; charset=utf-8",
+        include_str!("page/script.js"),
+    ),
+];
+
+/// The page loads only these files, and its script cannot turn text into markup.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
+                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
+
+/// Asks a cluster at these endpoints for what the page shows, or says why that failed. It blocks.
+pub type Describe = fn(ClusterId, &[String]) -> Result<Description, String>;
+
+/// A cluster, as the page shows it.
+pub struct Description {
+    pub json: String,
+    /// The more groups there are, the more it costs to ask again.
+    pub group_count: usize,
+}
+
+pub(super) struct Routes {
+    node: Rc<Node>,
+    metrics: Rc<Shared>,
+    cluster: Rc<Shared>,
+}
+
+impl Routes {
+    pub(super) fn begin(node: Rc<Node>, describe: Describe) -> Rc<Self> {
+        let (measured, asking) = (Rc::clone(&node), Rc::clone(&node));
+        let metrics = async move || (exposition(measured.full_snapshot().await), METRICS_FRESH);
+        let cluster = async move || match description(&asking, describe).await {
+            Ok(it) => (
+                it.json,
+                PAGE_FRESH + Duration::from_millis(it.group_count as u64),
+            ),
+            Err(reason) => (json!({ "error": reason }).to_string(), PAGE_FRESH),
+        };
+        Rc::new(Self {
+            node,
+            metrics: Shared::begin(metrics),
+            cluster: Shared::begin(cluster),
+        })
+    }
+
+    pub(super) async fn answer(&self, method: &Method, path: &str) -> Response<Full<Bytes>> {
+        if method != Method::GET && method != Method::HEAD {
+            let text = "this port changes nothing: use GET\n";
+            let mut refusal = response(StatusCode::METHOD_NOT_ALLOWED, TEXT, text);
+            let allowed = HeaderValue::from_static("GET, HEAD");
+            refusal.headers_mut().insert(header::ALLOW, allowed);
+            return refusal;
+        }
+        let found = StatusCode::OK;
+        match path {
+            "/metrics" => response(
+                found,
+                prometheus_text::CONTENT_TYPE,
+                self.metrics.body().await,
+            ),
+            "/livez" | "/readyz" => self.probe(path),
+            "/page/node.json" => response(found, JSON, self.own_state().to_string()),
+            "/page/cluster.json" => response(found, JSON, self.cluster.body().await),
+            _ => match FILES.iter().find(|(known, ..)| *known == path) {
+                Some((_, kind, content)) => response(found, kind, *content),
+                None => {
+                    let text = "there is no such path: try /, /metrics, /livez or /readyz\n";
+                    response(StatusCode::NOT_FOUND, TEXT, text)
+                }
+            },
+        }
+    }
+
+    fn probe(&self, path: &str) -> Response<Full<Bytes>> {
+        let snapshot = self.node.snapshot();
+        let findings = probes::findings(&snapshot);
+        let (status, verdict) = match path {
+            "/livez" if probes::is_live(&snapshot) => (StatusCode::OK, "live"),
+            "/livez" => (StatusCode::SERVICE_UNAVAILABLE, "not live"),
+            _ if findings.is_empty() => (StatusCode::OK, "ready"),
+            _ => (StatusCode::SERVICE_UNAVAILABLE, "not ready"),
+        };
+        response(status, TEXT, probes::text(verdict, &findings))
+    }
+
+    /// What the page shows of this node. It needs no other node, and no answer of a shard.
+    fn own_state(&self) -> Value {
+        let snapshot = self.node.snapshot();
+        let (name, node) = match snapshot.first().map(|pulse| &pulse.formation) {
+            Some(Formation::Member { name, node, .. }) => (Some(name), Some(node.number())),
+            Some(Formation::Blank) | None => (None, None),
+        };
+        let findings = probes::findings(&snapshot).into_iter().map(|it| {
+            let explanation = it.code.explanation();
+            json!({
+                "code": it.code.to_string(),
+                "title": it.code.title(),
+                "facts": it.text,
+                "meaning": program::short_commands(explanation.meaning),
+                "remedy": program::short_commands(explanation.remedy),
+            })
+        });
+        json!({
+            "name": name,
+            "node": node,
+            "findings": findings.collect::<Vec<_>>(),
+            "points": self.node.chart().points(),
+        })
+    }
+}
+
+async fn description(node: &Node, describe: Describe) -> Result<Description, String> {
+    let unknown = "this node knows no cluster yet";
+    let (cluster, endpoints) = node.endpoints().ok_or(unknown)?;
+    let (sender, receiver) = oneshot::channel();
+    // Nobody joins it: it has a deadline, and a node that stops shall not wait for that.
+    let thread = thread::Builder::new().name("http-page".to_owned());
+    let started = thread.spawn(move || drop(sender.send(describe(cluster, &endpoints))));
+    started.map_err(|error| format!("cannot start a thread: {error}"))?;
+    receiver.await.map_err(|_| "see the log of the node")?
+}
+
+/// The answer to plain text, if the port has only TLS.
+pub(super) fn use_tls() -> Response<Full<Bytes>> {
+    let text = "this port needs TLS: use https, and see the setting http.tls\n";
+    response(StatusCode::BAD_REQUEST, TEXT, text)
+}
+
+fn response(
+    status: StatusCode,
+    kind: &'static str,
+    body: impl Into<Bytes>,
+) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(body.into()));
+    *response.status_mut() = status;
+    for (name, value) in [
+        (header::CONTENT_TYPE, kind),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ] {
+        let value = HeaderValue::from_static(value);
+        response.headers_mut().insert(name, value);
+    }
+    response
+}

@@ -1,0 +1,98 @@
+//! Accepts connections, and bounds their number and their time.
+
+use super::node::since;
+use super::routes::{Routes, use_tls};
+use super::tls::{Admitted, Protection, admit};
+use crate::runtime::BootClock;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use margay_engine::limits::monitor::{HTTP_CONNECTIONS_MAX, HTTP_HEAD_BYTES_MAX, HTTP_IDLE};
+use margay_engine::shard::Clock;
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{JoinHandle, spawn_local, yield_now};
+use tokio::time::{sleep, timeout};
+
+/// The pause between two looks for idle connections, and after an accept that failed.
+const PAUSE: Duration = Duration::from_millis(500);
+
+struct Connection {
+    task: JoinHandle<()>,
+    /// When it was accepted, or its last request began.
+    used_ns: Rc<Cell<u64>>,
+}
+
+pub(super) async fn serve(
+    listener: TcpListener,
+    routes: Rc<Routes>,
+    protection: Option<Protection>,
+) {
+    let mut connections: Vec<Connection> = Vec::new();
+    let mut epoch = None;
+    loop {
+        let accepted = timeout(PAUSE, listener.accept()).await;
+        let before = epoch;
+        epoch = protection.as_ref().map(|it| it.store.current().epoch());
+        // If an authority is gone, all must show their certificates again.
+        let is_over = |it: &mut Connection| {
+            it.task.is_finished() || since(it.used_ns.get()) >= HTTP_IDLE || epoch != before
+        };
+        let mut ended: Vec<Connection> = connections.extract_if(.., is_over).collect();
+        match accepted {
+            Ok(Ok((socket, _))) => {
+                connections.push(Connection::begin(socket, &routes, protection.clone()))
+            }
+            // The host is out of descriptors or memory, and the shards say so.
+            Ok(Err(_)) => sleep(PAUSE).await,
+            Err(_) => {}
+        }
+        if connections.len() > HTTP_CONNECTIONS_MAX {
+            connections.sort_by_key(|it| it.used_ns.get());
+            ended.push(connections.remove(0));
+        }
+        for Connection { task, .. } in ended {
+            task.abort();
+            // Only then is its socket closed.
+            let _ = task.await;
+        }
+        // A request that came with its connection is answered before a flood of others can displace it.
+        yield_now().await;
+    }
+}
+
+impl Connection {
+    fn begin(socket: TcpStream, routes: &Rc<Routes>, protection: Option<Protection>) -> Self {
+        let used_ns = Rc::new(Cell::new(BootClock.now_ns()));
+        let (routes, used) = (Rc::clone(routes), Rc::clone(&used_ns));
+        let task = spawn_local(async move {
+            let (socket, is_served) = match admit(socket, protection).await {
+                Some(Admitted::Served(socket)) => (socket, true),
+                Some(Admitted::Plain(socket)) => (socket, false),
+                None => return,
+            };
+            let service = service_fn(move |request: Request<Incoming>| {
+                used.set(BootClock.now_ns());
+                let (routes, (head, _)) = (Rc::clone(&routes), request.into_parts());
+                async move {
+                    Ok::<_, Infallible>(match is_served {
+                        true => routes.answer(&head.method, head.uri.path()).await,
+                        false => use_tls(),
+                    })
+                }
+            });
+            let mut protocol = http1::Builder::new();
+            protocol.max_buf_size(HTTP_HEAD_BYTES_MAX).half_close(true);
+            // An error is the client's, and hyper has told it if that was possible.
+            let _ = protocol
+                .serve_connection(TokioIo::new(socket), service)
+                .await;
+        });
+        Self { task, used_ns }
+    }
+}

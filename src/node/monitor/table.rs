@@ -1,0 +1,290 @@
+//! All metrics of a node. `/metrics`, the alerts and the dashboard are made from this table.
+//!
+//! Names, types and labels are an interface. No label names a group or a client, so the size of `/metrics` grows only
+//! with shards, nodes, and a limited number of keyspaces.
+
+use super::probes::{findings, is_live};
+use super::snapshot::{ShardView, Snapshot};
+use margay_engine::codes::Code;
+use margay_engine::limits::monitor::METRICS_KEYSPACES_MAX;
+use margay_engine::shard::{KeyspaceInventory, Latencies, Pulse};
+use margay_wire::Refusal;
+use margay_wire::admin::Formation;
+use margay_wire::code::Code as Answer;
+use std::collections::BTreeMap;
+
+/// The values of a metric, each after the values of its labels.
+type Series = Vec<(Vec<String>, f64)>;
+
+/// The type of a metric, and how it is read.
+#[derive(Clone, Copy)]
+pub enum Source {
+    Gauge(fn(&Snapshot) -> Series),
+    Counter(fn(&Snapshot) -> Series),
+    Histogram(fn(&Snapshot) -> &Latencies),
+}
+
+/// One row of the table.
+pub struct Metric {
+    pub name: &'static str,
+    pub labels: &'static [&'static str],
+    /// The heading under which a dashboard shows it.
+    pub section: &'static str,
+    pub title: &'static str,
+    pub help: &'static str,
+    pub source: Source,
+}
+
+macro_rules! metrics {
+    ($($section:literal {$(
+        $row:ident: $kind:ident $name:literal [$($label:literal),*],
+        $title:literal, $help:literal, $read:expr;
+    )*})*) => {
+        $($(pub const $row: Metric = Metric {
+            name: concat!("margay_", $name),
+            labels: &[$($label),*],
+            section: $section,
+            title: $title,
+            help: $help,
+            source: Source::$kind($read),
+        };)*)*
+
+        /// All rows, by section.
+        pub const METRICS: &[&Metric] = &[$($(&$row,)*)*];
+    };
+}
+
+metrics! {
+    "Health" {
+        LIVE: Gauge "live" [], "Live",
+            "1 unless a shard hangs: the answer of /livez.",
+            |it| one(u64::from(is_live(it)));
+        READY: Gauge "ready" [], "Ready",
+            "1 if the node is ready for clients: the answer of /readyz.",
+            |it| one(u64::from(findings(it).is_empty()));
+        REASONS: Gauge "health_reasons" ["code"], "Reasons",
+            "Problems that this node reports to `margay health`, by their code.",
+            reasons;
+        PEER_UP: Gauge "peer_up" ["peer"], "Peers that are heard",
+            "1 if this node is connected to the node with this number, and hears from it.",
+            peers;
+        HANGING: Gauge "shards_hanging" [], "Shards that hang",
+            "Shards that have not answered for 3 s. Their replicas are missing in all gauges.",
+            |it| shards_that(it, ShardView::is_hanging);
+        RECOVERING: Gauge "shards_recovering" [], "Shards that recover",
+            "Shards that still read their log.",
+            |it| shards_that(it, ShardView::is_recovering);
+    }
+    "Clients" {
+        COMMANDS: Counter "commands_total" [], "Commands",
+            "Commands that this node has appended and applied as leader.",
+            |it| one(it.counts.commands.count());
+        COMMAND_TIME: Histogram "command_duration_seconds" [], "Latency of commands",
+            "Time from the append of a command at its leader until it is committed and applied there.",
+            |it| &it.counts.commands;
+        QUERIES: Counter "queries_total" [], "Queries",
+            "Queries that the replicas of this node have received.",
+            |it| one(it.counts.queries);
+        REFUSALS: Counter "refusals_total" ["code"], "Refusals",
+            "Requests that were refused, by the code of the answer. Clients repeat most of them.",
+            refusals;
+        WAITING: Gauge "commands_waiting" [], "Commands under way",
+            "Requests that wait for their entry to be committed and applied.",
+            |it| one(it.inventory.waiting_commands);
+        SESSIONS: Gauge "sessions" [], "Sessions",
+            "Open sessions of the groups that this node leads.",
+            |it| one(it.inventory.sessions);
+        REQUESTS: Counter "requests_total" [], "Requests",
+            "Requests of all kinds from clients and operators.",
+            |it| sum(it, |pulse| pulse.requests);
+        HOPPED: Counter "requests_hopped_total" [], "Requests through another shard",
+            "Requests that arrived at a shard that does not have their group.",
+            |it| sum(it, |pulse| pulse.hopped_requests);
+        CONNECTIONS: Gauge "connections" ["shard"], "Connections",
+            "Connections of clients and operators.",
+            |it| by_shard(it, |pulse| pulse.connections);
+        CONNECTIONS_LIMIT: Gauge "connections_limit" [], "Limit of connections",
+            "Most connections of clients and operators that one shard takes.",
+            |it| one(it.clients_max as u64);
+    }
+    "Groups" {
+        LEADERS: Gauge "leaders" [], "Leaders",
+            "Groups that this node leads.",
+            |it| one(it.inventory.leaders);
+        REPLICAS: Gauge "replicas" [], "Replicas",
+            "Replicas on this node that take part in their groups.",
+            |it| one(it.inventory.replicas);
+        WITHOUT_LEADER: Gauge "replicas_without_leader" [], "Replicas without a leader",
+            "Replicas that know no leader of their group.",
+            |it| one(it.inventory.without_leader);
+        STOPPED: Gauge "replicas_stopped" [], "Stopped machines",
+            "Replicas whose machine applies nothing.",
+            |it| one(it.inventory.stopped);
+        ELECTIONS: Counter "elections_won_total" [], "Elections won",
+            "Times that a replica here became leader, also because another one handed over.",
+            |it| one(it.counts.elections_won);
+        MEMBER_LAG: Gauge "member_lag_entries" [], "Lag of the slowest member",
+            "Most committed entries that a member lacks, in the groups that this node leads.",
+            |it| one(it.inventory.member_lag_max);
+        APPLY_LAG: Gauge "apply_lag_entries" [], "Entries to apply",
+            "Entries that the replicas here know to be committed, and have not applied.",
+            |it| one(it.inventory.apply_lag);
+        APPLY_TIME: Histogram "apply_duration_seconds" [], "Latency of apply",
+            "Time that a replica takes to apply one entry.",
+            |it| &it.counts.applies;
+    }
+    "Keyspaces" {
+        FULL: Gauge "keyspace_full_ratio" ["keyspace"], "State against its limit",
+            "How much of its limit the fullest replica here uses. At 1 its machine refuses to grow.",
+            |it| by_keyspace(it, |keyspace| keyspace.ratio);
+        STATE: Gauge "keyspace_state_bytes" ["keyspace"], "State",
+            "Size of the states of the replicas here, as their machine counts it.",
+            |it| by_keyspace(it, |keyspace| keyspace.state_bytes.map(|bytes| bytes as f64));
+        KEYSPACE_SESSIONS: Gauge "keyspace_sessions" ["keyspace"], "Sessions by keyspace",
+            "Open sessions of the groups of the keyspace that this node leads.",
+            |it| by_keyspace(it, |keyspace| Some(keyspace.sessions as f64));
+        KEYSPACE_REPLICAS: Gauge "keyspace_replicas" ["keyspace"], "Replicas by keyspace",
+            "Replicas of the keyspace on this node.",
+            |it| by_keyspace(it, |keyspace| Some(keyspace.replicas as f64));
+        OMITTED: Gauge "keyspaces_omitted" [], "Keyspaces without series",
+            "Keyspaces that have no series, because only the 100 fullest have.",
+            |it| one(it.inventory.keyspaces.len().saturating_sub(METRICS_KEYSPACES_MAX) as u64);
+    }
+    "Disk" {
+        WRITE_TIME: Histogram "log_write_duration_seconds" [], "Latency of log writes",
+            "Time of a durable write to the log, as its shard sees it.",
+            |it| &it.counts.writes;
+        WRITTEN: Counter "log_written_bytes_total" [], "Log writes",
+            "Bytes that were written to the logs.",
+            |it| sum(it, |pulse| pulse.written_bytes);
+        LOG_SIZE: Gauge "log_size_bytes" [], "Size of the logs",
+            "Size of the segments that are in use.",
+            |it| sum(it, |pulse| pulse.log_bytes);
+        DISK_FREE: Gauge "disk_free_bytes" [], "Free space",
+            "Free space on the file system of the data directory. Missing while that does not answer.",
+            |it| it.usage.disk_free_bytes.map(one).unwrap_or_default();
+        DISK_SIZE: Gauge "disk_size_bytes" [], "Size of the file system",
+            "Size of the file system of the data directory.",
+            |it| it.usage.disk_size_bytes.map(one).unwrap_or_default();
+    }
+    "Process" {
+        CPU: Counter "process_cpu_seconds_total" [], "Processor",
+            "Processor time of the process, in user and kernel mode.",
+            |it| it.usage.cpu_seconds.map(|seconds| (Vec::new(), seconds)).into_iter().collect();
+        MEMORY: Gauge "process_resident_bytes" [], "Memory",
+            "Resident memory of the process.",
+            |it| it.usage.resident_bytes.map(one).unwrap_or_default();
+        UPTIME: Gauge "uptime_seconds" [], "Time since the start",
+            "Time since the process started.",
+            |it| vec![(Vec::new(), it.up_seconds.floor())];
+        TURNS: Counter "shard_turns_total" ["shard"], "Turns",
+            "Passes of the loop of a shard. An idle one makes about 100 a second.",
+            |it| by_shard(it, |pulse| pulse.turns);
+        INFO: Gauge "node_info" ["cluster", "node", "version"], "Versions",
+            "Always 1. Cluster and node are empty while the node is blank, or reads its log.",
+            info;
+    }
+    "Security" {
+        EXPIRY: Gauge "certificate_expiry_timestamp_seconds" [], "Expiry of the certificates",
+            "When the certificate of the node, or the first that vouches for it, expires. Missing without TLS.",
+            |it| it.first().and_then(|pulse| pulse.expiry_seconds).map(one).unwrap_or_default();
+        TLS_REFUSALS: Counter "tls_refusals_total" [], "Refused connections",
+            "Connections that failed because of a certificate, or because only one side has TLS.",
+            |it| one(it.tls_refusals);
+        DENIALS: Counter "access_denials_total" [], "Denied requests",
+            "Requests for which the principal lacked the role.",
+            |it| one(it.counts.refusals.get(&Refusal::DENIED.code()).copied().unwrap_or(0));
+    }
+}
+
+/// Reasons that put data or service at risk now. They always have a series; others only while they last.
+pub const URGENT: [Code; 8] = [
+    Code::ReplicaDiverged,
+    Code::GroupSplit,
+    Code::DamagedReplica,
+    Code::StoppedMachine,
+    Code::LittleSpace,
+    Code::LostReplica,
+    Code::DiskHangs,
+    Code::KeptEntriesLost,
+];
+
+fn one(value: u64) -> Series {
+    vec![(Vec::new(), value as f64)]
+}
+
+fn labelled(label: impl ToString, value: u64) -> (Vec<String>, f64) {
+    (vec![label.to_string()], value as f64)
+}
+
+fn sum(snapshot: &Snapshot, of: fn(&Pulse) -> u64) -> Series {
+    one(snapshot.pulses().map(of).sum())
+}
+
+fn shards_that(snapshot: &Snapshot, are: fn(&ShardView) -> bool) -> Series {
+    one(snapshot.shards.iter().filter(|shard| are(shard)).count() as u64)
+}
+
+fn by_shard(snapshot: &Snapshot, of: fn(&Pulse) -> u64) -> Series {
+    let shards = snapshot.shards.iter().enumerate();
+    let shards = shards.map(|(number, it)| labelled(number, it.pulse.as_ref().map_or(0, of)));
+    shards.collect()
+}
+
+fn by_keyspace(snapshot: &Snapshot, of: fn(&KeyspaceInventory) -> Option<f64>) -> Series {
+    let keyspaces = snapshot.keyspaces().into_iter();
+    let keyspaces = keyspaces.filter_map(|(name, it)| Some((vec![name.clone()], of(it)?)));
+    keyspaces.collect()
+}
+
+fn reasons(snapshot: &Snapshot) -> Series {
+    let mut counts: BTreeMap<u16, u64> = URGENT.map(|code| (code.number(), 0)).into();
+    counts.extend(&snapshot.inventory.reasons);
+    let hanging = snapshot.shards.iter().filter(|shard| shard.is_hanging());
+    counts.insert(Code::ShardSilent.number(), hanging.count() as u64);
+    let counts = counts.into_iter();
+    let counts = counts.map(|(code, count)| labelled(format!("M{code}"), count));
+    counts.collect()
+}
+
+fn peers(snapshot: &Snapshot) -> Series {
+    // What a shard heard before it hung says nothing about now.
+    let first = snapshot.shards.first().filter(|shard| shard.is_serving());
+    let peers = first
+        .into_iter()
+        .flat_map(|it| &it.pulse)
+        .flat_map(|it| &it.peers);
+    let peers = peers.map(|(node, (_, is_heard))| labelled(node.number(), u64::from(*is_heard)));
+    peers.collect()
+}
+
+/// Each code has a series from the start, or a rate would miss the first refusals.
+fn refusals(snapshot: &Snapshot) -> Series {
+    // The codes after these refuse a connection, not a request.
+    let is_refusal = |code: &&Answer| (Answer::NotLeader..Answer::VersionRefused).contains(*code);
+    let series = |code: &Answer| {
+        let mut name = String::new();
+        for letter in format!("{code:?}").chars() {
+            if letter.is_uppercase() && !name.is_empty() {
+                name.push('_');
+            }
+            name.push(letter.to_ascii_lowercase());
+        }
+        labelled(
+            name,
+            snapshot.counts.refusals.get(code).copied().unwrap_or(0),
+        )
+    };
+    Answer::ALL.iter().filter(is_refusal).map(series).collect()
+}
+
+fn info(snapshot: &Snapshot) -> Series {
+    let (cluster, node) = match snapshot.first().map(|pulse| &pulse.formation) {
+        Some(Formation::Member { name, node, .. }) => (name.clone(), node.number().to_string()),
+        Some(Formation::Blank) | None => (String::new(), String::new()),
+    };
+    vec![(
+        vec![cluster, node, env!("CARGO_PKG_VERSION").to_owned()],
+        1.0,
+    )]
+}

@@ -1,0 +1,67 @@
+//! The TLS of the HTTP port. Its first byte says whether a connection has it.
+
+use crate::runtime::BootClock;
+use margay_engine::codes::Code;
+use margay_engine::shard::Clock;
+use margay_tls::{ClientCertificates, Failure, Store, begins_handshake};
+use std::cell::Cell;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+
+/// After a refused handshake is logged, others are not for this time.
+const REFUSALS_PAUSE_NS: u64 = 2_000_000_000;
+
+thread_local! {
+    static QUIET_UNTIL_NS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Whom the port serves.
+#[derive(Clone)]
+pub struct Protection {
+    pub store: Arc<Store>,
+    pub clients: ClientCertificates,
+    pub allows_plain: bool,
+}
+
+pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
+
+/// A connection that is ready for HTTP.
+pub(super) enum Admitted {
+    Served(Box<dyn Socket>),
+    /// It is only told to use TLS.
+    Plain(Box<dyn Socket>),
+}
+
+/// `None` if the handshake fails. The client has an alert then, which says why.
+pub(super) async fn admit(socket: TcpStream, protection: Option<Protection>) -> Option<Admitted> {
+    let Some(protection) = protection else {
+        return Some(Admitted::Served(Box::new(socket)));
+    };
+    let mut first = [0];
+    socket.peek(&mut first).await.ok()?;
+    if !begins_handshake(&first) {
+        return Some(match protection.allows_plain {
+            true => Admitted::Served(Box::new(socket)),
+            false => Admitted::Plain(Box::new(socket)),
+        });
+    }
+    let credentials = protection.store.current();
+    let acceptor = TlsAcceptor::from(credentials.server(protection.clients, &["http/1.1"]));
+    let client = socket.peer_addr().ok()?;
+    let error = match acceptor.accept(socket).await {
+        Ok(stream) => return Some(Admitted::Served(Box::new(stream))),
+        Err(error) => error,
+    };
+    // Otherwise the client has only left.
+    let cause = Failure::of(error.get_ref()?.downcast_ref()?, credentials.certificate());
+    let now_ns = BootClock.now_ns();
+    if now_ns >= QUIET_UNTIL_NS.get() {
+        QUIET_UNTIL_NS.set(now_ns + REFUSALS_PAUSE_NS);
+        tracing::warn!(code = %Code::TlsRefused, "HTTP connection refused: {client}: {cause}");
+    }
+    None
+}

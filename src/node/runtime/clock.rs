@@ -1,0 +1,84 @@
+//! The only place that reads the machine's clock.
+
+use margay_engine::shard::{Clock, ThreadTime};
+use nix::sys::resource::{UsageWho, getrusage};
+use rustix::time::{ClockId, clock_gettime};
+use std::fs;
+use std::time::Duration;
+
+/// CLOCK_BOOTTIME: never goes back, and goes on while the process is stopped or the machine sleeps.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BootClock;
+
+impl Clock for BootClock {
+    fn now_ns(&self) -> u64 {
+        read_ns(ClockId::Boottime)
+    }
+
+    /// A kernel that does not count it says nothing: then it is zero for ever.
+    fn waited_ns(&self) -> u64 {
+        let told = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+        let mut numbers = told.split_whitespace();
+        let waited = numbers.nth(1).and_then(|text| text.parse().ok());
+        waited.unwrap_or(0)
+    }
+
+    /// A guest's kernel leaves out of a thread's time what its hypervisor says that it has stolen.
+    fn thread_time(&self) -> Option<ThreadTime> {
+        let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
+        let sleep_count = u64::try_from(usage.voluntary_context_switches()).ok()?;
+        // The times in `usage` are only those of the last tick.
+        let ran_ns = read_ns(ClockId::ThreadCPUTime);
+        Some(ThreadTime::new(ran_ns, sleep_count))
+    }
+
+    fn date_ms(&self) -> Option<u64> {
+        let time = clock_gettime(ClockId::Realtime);
+        Some(u64::try_from(time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).unwrap_or(0))
+    }
+}
+
+#[inline]
+fn read_ns(clock: ClockId) -> u64 {
+    let time = clock_gettime(clock);
+    let seconds = u64::try_from(time.tv_sec).expect("the clock started in the past");
+    let nanoseconds = u64::try_from(time.tv_nsec).expect("a part of a second");
+    seconds * NS_PER_SECOND + nanoseconds
+}
+
+/// Nanoseconds in a second.
+pub(crate) const NS_PER_SECOND: u64 = 1_000_000_000;
+
+/// A span of time as the clock counts.
+pub(crate) fn nanoseconds(duration: Duration) -> u64 {
+    duration.as_secs() * NS_PER_SECOND + u64::from(duration.subsec_nanos())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_never_goes_back() {
+        let first = BootClock.now_ns();
+        assert!(BootClock.now_ns() >= first);
+    }
+
+    #[test]
+    fn sleep_does_not_count_as_lost_time() {
+        let before = BootClock.thread_time().unwrap();
+        std::thread::sleep(Duration::from_millis(200));
+        let after = BootClock.thread_time().unwrap();
+        assert_eq!(after.lost_ns(before, 200_000_000), None);
+    }
+
+    /// It has the processor at once when it wants one again.
+    #[test]
+    fn a_thread_that_sleeps_waits_for_no_processor() {
+        let (now_ns, waited_ns) = (BootClock.now_ns(), BootClock.waited_ns());
+        std::thread::sleep(Duration::from_millis(200));
+        let passed_ns = BootClock.now_ns() - now_ns;
+        let waited_ns = BootClock.waited_ns() - waited_ns;
+        assert!(waited_ns * 2 < passed_ns, "{waited_ns} of {passed_ns} ns");
+    }
+}

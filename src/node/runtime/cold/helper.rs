@@ -1,0 +1,420 @@
+//! Threads for operations that block, so that no core blocks: one lists directories and reads free space, others
+//! resolve host names.
+//!
+//! A name service may take half a minute to time out. Each name has its own thread, so that neither the log nor other
+//! peers wait for it. Long computations also get a thread of their own.
+
+use crate::runtime::clock::BootClock;
+use crate::runtime::kernel::priority;
+use crate::runtime::mailbox::MailboxSender;
+use crate::runtime::slots::Key;
+use margay_engine::shard::Clock;
+use margay_engine::storage::Aside;
+use rustix::fs::{CWD, Dir, Mode, OFlags, openat, statvfs};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::thread::JoinHandle;
+
+/// The maximum number of waiting jobs. Further jobs fail and can be retried later.
+/// Test: `so_many_jobs_wait_and_one_more_fails_until_there_is_room`.
+const JOBS_MAX: usize = 1024;
+
+/// Names with a thread at a time: more than a cluster has nodes. Past it those threads end that have nothing to do.
+const NAMES_MAX: usize = 256;
+
+/// Something that may block.
+pub(crate) enum Job {
+    /// Find the addresses of `host:port`.
+    Resolve(String),
+    /// List the files of a directory.
+    List(PathBuf),
+    /// Ask how much room a file system has.
+    FreeBytes(PathBuf),
+    /// Compute on a thread of its own.
+    Aside(Aside),
+}
+
+impl fmt::Debug for Job {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Resolve(address) => write!(formatter, "resolve {address}"),
+            Self::List(path) => write!(formatter, "list {}", path.display()),
+            Self::FreeBytes(path) => write!(formatter, "read the free space of {}", path.display()),
+            Self::Aside(_) => formatter.write_str("compute"),
+        }
+    }
+}
+
+/// What came of it.
+#[derive(Debug)]
+pub(crate) enum JobAnswer {
+    /// One of the addresses found.
+    Resolved(io::Result<SocketAddr>),
+    /// The names of the files, sorted.
+    Listed(io::Result<Vec<String>>),
+    /// The free space in bytes.
+    FreeBytes(io::Result<u64>),
+    /// The thread is there.
+    Begun(io::Result<()>),
+}
+
+/// A job on its way, and where its answer goes.
+struct Errand<T> {
+    job: Job,
+    asked_ns: u64,
+    key: Key,
+    answer_to: MailboxSender<T>,
+}
+
+/// The cores' side of the threads. They end when the last of these is dropped and they have done what they are at.
+pub(crate) struct Helper<T> {
+    files: SyncSender<Errand<T>>,
+    names: SyncSender<Errand<T>>,
+}
+
+impl<T> Clone for Helper<T> {
+    fn clone(&self) -> Self {
+        Self {
+            files: self.files.clone(),
+            names: self.names.clone(),
+        }
+    }
+}
+
+impl<T: From<(Key, JobAnswer)> + Send + 'static> Helper<T> {
+    /// Starts the threads, and gives the one to wait for at the end. Nobody waits for those that resolve names: what
+    /// they are at cannot be interrupted, and changes nothing; a stop must not take as long as a name service likes.
+    pub(crate) fn start() -> io::Result<(Self, JoinHandle<()>)> {
+        let (files, files_thread) = thread("helper", run)?;
+        let (names, _) = thread("names", pass_on)?;
+        Ok((Self { files, names }, files_thread))
+    }
+
+    /// Sends the thread that does such jobs on an errand.
+    ///
+    /// # Errors
+    /// Gives the job back when too many wait.
+    pub(crate) fn send(&self, job: Job, key: Key, answer_to: MailboxSender<T>) -> Result<(), Job> {
+        let errand = Errand {
+            job,
+            asked_ns: BootClock.now_ns(),
+            key,
+            answer_to,
+        };
+        let thread = match errand.job {
+            Job::Resolve(_) => &self.names,
+            Job::List(_) | Job::FreeBytes(_) | Job::Aside(_) => &self.files,
+        };
+        thread.try_send(errand).map_err(|full| match full {
+            TrySendError::Full(errand) | TrySendError::Disconnected(errand) => errand.job,
+        })
+    }
+}
+
+impl Job {
+    /// Does it; it was asked for at this time.
+    fn run(self, names: &mut Names, asked_ns: u64) -> JobAnswer {
+        match self {
+            Self::Resolve(address) => JobAnswer::Resolved(names.resolve(&address, asked_ns)),
+            Self::List(path) => JobAnswer::Listed(list(&path)),
+            Self::FreeBytes(path) => JobAnswer::FreeBytes(free_bytes(&path)),
+            Self::Aside(work) => JobAnswer::Begun(begin(work)),
+        }
+    }
+
+    /// The answer if the helper cannot be asked.
+    pub(crate) fn refused(&self) -> JobAnswer {
+        let error = || io::Error::from_raw_os_error(libc::EAGAIN);
+        match self {
+            Self::Resolve(_) => JobAnswer::Resolved(Err(error())),
+            Self::List(_) => JobAnswer::Listed(Err(error())),
+            Self::FreeBytes(_) => JobAnswer::FreeBytes(Err(error())),
+            Self::Aside(_) => JobAnswer::Begun(Err(error())),
+        }
+    }
+}
+
+/// Starts the thread from here: one that a shard started would inherit its core.
+fn begin(work: Aside) -> io::Result<()> {
+    let thread = std::thread::Builder::new().name("aside".to_owned());
+    thread.spawn(move || {
+        priority::run_as_batch();
+        work();
+    })?;
+    Ok(())
+}
+
+/// A thread that does errands, and what it is sent on them by.
+type Started<T> = (SyncSender<Errand<T>>, JoinHandle<()>);
+
+fn thread<T>(name: &str, run: fn(&Receiver<Errand<T>>)) -> io::Result<Started<T>>
+where
+    T: From<(Key, JobAnswer)> + Send + 'static,
+{
+    let (errands, receiver) = sync_channel(JOBS_MAX);
+    let thread = std::thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(move || run(&receiver))?;
+    Ok((errands, thread))
+}
+
+/// Passes each name on to the thread that looks it up.
+fn pass_on<T: From<(Key, JobAnswer)> + Send + 'static>(errands: &Receiver<Errand<T>>) {
+    let mut threads = BTreeMap::new();
+    while let Ok(errand) = errands.recv() {
+        let Job::Resolve(name) = &errand.job else {
+            panic!("this thread only takes names, not: {:?}", errand.job);
+        };
+        if !threads.contains_key(name) {
+            if threads.len() >= NAMES_MAX {
+                threads.clear();
+            }
+            if let Ok((thread, _)) = thread("name", run) {
+                threads.insert(name.clone(), thread);
+            }
+        }
+        let sent = match threads.get(name) {
+            Some(thread) => thread.try_send(errand).map_err(|full| match full {
+                TrySendError::Full(errand) | TrySendError::Disconnected(errand) => errand,
+            }),
+            None => Err(errand),
+        };
+        if let Err(errand) = sent {
+            let answer = errand.job.refused();
+            errand.answer_to.answer(T::from((errand.key, answer)));
+        }
+    }
+}
+
+fn run<T: From<(Key, JobAnswer)>>(errands: &Receiver<Errand<T>>) {
+    let mut names = Names::default();
+    while let Ok(errand) = errands.recv() {
+        let answer = errand.job.run(&mut names, errand.asked_ns);
+        errand.answer_to.answer(T::from((errand.key, answer)));
+    }
+}
+
+/// Names that were looked up while others asked for them, too.
+///
+/// All shards of a node lose a peer at once, and ask for the same name. A name service that is lost takes its time to
+/// say nothing, so the last of them would wait as many times as long.
+#[derive(Default)]
+struct Names(BTreeMap<String, Heard>);
+
+/// The result of a look-up, and its time.
+struct Heard {
+    at_ns: u64,
+    found: Result<SocketAddr, (io::ErrorKind, String)>,
+}
+
+impl Names {
+    /// Gives what was heard since `asked_ns`, or looks the name up.
+    fn resolve(&mut self, address: &str, asked_ns: u64) -> io::Result<SocketAddr> {
+        self.resolve_by(resolve, address, asked_ns)
+    }
+
+    fn resolve_by(
+        &mut self,
+        look_up: impl FnOnce(&str) -> io::Result<SocketAddr>,
+        address: &str,
+        asked_ns: u64,
+    ) -> io::Result<SocketAddr> {
+        // Later requests only need newer results.
+        self.0.retain(|_, heard| heard.at_ns >= asked_ns);
+        if let Some(heard) = self.0.get(address) {
+            let found = heard.found.clone();
+            return found.map_err(|(kind, text)| io::Error::new(kind, text));
+        }
+        let found = look_up(address);
+        let heard = Heard {
+            at_ns: BootClock.now_ns(),
+            found: match &found {
+                Ok(address) => Ok(*address),
+                Err(error) => Err((error.kind(), error.to_string())),
+            },
+        };
+        self.0.insert(address.to_owned(), heard);
+        found
+    }
+}
+
+/// Takes the first IPv4 address, or else the first: a server listens on 0.0.0.0 by default, and `localhost` is ::1
+/// first on many machines.
+fn resolve(address: &str) -> io::Result<SocketAddr> {
+    #[cfg(test)]
+    if address == tests::SILENT {
+        std::thread::sleep(std::time::Duration::from_secs(3));
+    }
+    let found = super::look_up::look_up(address)?;
+    let preferred = found
+        .iter()
+        .find(|address| address.is_ipv4())
+        .or(found.first());
+    let nothing = || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    preferred.copied().ok_or_else(nothing)
+}
+
+fn list(path: &Path) -> io::Result<Vec<String>> {
+    let directory = openat(
+        CWD,
+        path,
+        OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC,
+        Mode::empty(),
+    )?;
+    let mut names = Vec::new();
+    for entry in Dir::read_from(&directory)? {
+        // A name that is not text is none of ours.
+        if let Ok(name) = entry?.file_name().to_str()
+            && name != "."
+            && name != ".."
+        {
+            names.push(name.to_owned());
+        }
+    }
+    names.sort_unstable();
+    Ok(names)
+}
+
+fn free_bytes(path: &Path) -> io::Result<u64> {
+    let found = statvfs(path)?;
+    Ok(found.f_bavail.saturating_mul(found.f_frsize))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::mailbox::Mailbox;
+    use crate::runtime::slots::Slots;
+
+    #[test]
+    fn a_directory_is_listed_in_order_and_without_itself() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["b", "a"] {
+            std::fs::write(directory.path().join(name), "").unwrap();
+        }
+        assert_eq!(list(directory.path()).unwrap(), ["a", "b"]);
+        assert!(free_bytes(directory.path()).unwrap() > 0);
+    }
+
+    /// Nobody does the errands for names, as if a name service did not answer.
+    #[test]
+    fn a_name_that_takes_its_time_holds_up_no_file() {
+        let (files, thread) = thread("helper", run).unwrap();
+        let (names, _never_done) = sync_channel(JOBS_MAX);
+        let helper = Helper::<Arrived> { files, names };
+        let key = Slots::new().insert(());
+        let files = Mailbox::new(1).unwrap();
+        let name = Job::Resolve("127.0.0.1:1".to_owned());
+        helper.send(name, key, files.sender()).unwrap();
+        let list = Job::List(PathBuf::from("."));
+        helper.send(list, key, files.sender()).unwrap();
+        let answer = loop {
+            match files.take() {
+                Some(Arrived(answer)) => break answer,
+                None => std::thread::yield_now(),
+            }
+        };
+        assert!(matches!(answer, JobAnswer::Listed(Ok(_))), "{answer:?}");
+        drop(helper);
+        thread.join().unwrap();
+    }
+
+    /// Answers for a core that hangs must not hold up those for others.
+    #[test]
+    fn a_mailbox_that_nobody_empties_holds_up_no_other_core() {
+        let (helper, thread) = Helper::<Arrived>::start().unwrap();
+        let (full, other) = (Mailbox::new(1).unwrap(), Mailbox::new(1).unwrap());
+        let key = Slots::new().insert(());
+        let job = || Job::FreeBytes(PathBuf::from("."));
+        for _ in 0..3 {
+            helper.send(job(), key, full.sender()).unwrap();
+        }
+        helper.send(job(), key, other.sender()).unwrap();
+        while other.take().is_none() {
+            std::thread::yield_now();
+        }
+        assert_eq!(std::iter::from_fn(|| full.take()).count(), 3);
+        drop(helper);
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn so_many_jobs_wait_and_one_more_fails_until_there_is_room() {
+        let (files, waiting) = sync_channel(JOBS_MAX);
+        let helper = Helper::<Arrived> {
+            names: files.clone(),
+            files,
+        };
+        let mailbox = Mailbox::new(1).unwrap();
+        let key = Slots::new().insert(());
+        let send = || helper.send(Job::FreeBytes(PathBuf::from(".")), key, mailbox.sender());
+        for _ in 0..JOBS_MAX {
+            assert!(send().is_ok());
+        }
+        let JobAnswer::FreeBytes(Err(error)) = send().unwrap_err().refused() else {
+            panic!("it asks for free bytes");
+        };
+        assert_eq!(error.raw_os_error(), Some(libc::EAGAIN), "{error}");
+        drop(waiting.recv().unwrap());
+        assert!(send().is_ok(), "there is room again");
+    }
+
+    /// A name service that says nothing for a while about this one.
+    pub(crate) const SILENT: &str = "silent:1";
+
+    #[test]
+    fn a_name_that_takes_its_time_holds_up_no_other_peer() {
+        let (helper, thread) = Helper::<Arrived>::start().unwrap();
+        let (slow, other) = (Mailbox::new(1).unwrap(), Mailbox::new(1).unwrap());
+        let key = Slots::new().insert(());
+        let job = |address: &str| Job::Resolve(address.to_owned());
+        helper.send(job(SILENT), key, slow.sender()).unwrap();
+        helper
+            .send(job("localhost:1"), key, other.sender())
+            .unwrap();
+        while other.take().is_none() {
+            std::thread::yield_now();
+        }
+        assert!(slow.take().is_none(), "the other one came first");
+        drop(helper);
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn a_name_that_several_ask_for_is_looked_up_once() {
+        let mut names = Names::default();
+        let mut count = 0;
+        let mut ask = |asked_ns| {
+            let look_up = |_: &str| {
+                count += 1;
+                Err(io::Error::new(io::ErrorKind::NotFound, "nobody knows"))
+            };
+            let error = names.resolve_by(look_up, "n1:1", asked_ns).unwrap_err();
+            assert_eq!(error.to_string(), "nobody knows");
+            count
+        };
+        let asked_ns = BootClock.now_ns();
+        assert_eq!((ask(asked_ns), ask(asked_ns)), (1, 1));
+        assert_eq!(ask(u64::MAX), 2, "who asks later wants to know anew");
+    }
+
+    /// A letter of these tests.
+    struct Arrived(JobAnswer);
+
+    impl From<(Key, JobAnswer)> for Arrived {
+        fn from((_, answer): (Key, JobAnswer)) -> Self {
+            Self(answer)
+        }
+    }
+
+    #[test]
+    fn a_numeric_address_needs_no_name_service() {
+        let found = resolve("127.0.0.1:7400").unwrap();
+        assert_eq!(found, SocketAddr::from(([127, 0, 0, 1], 7400)));
+        assert!(resolve("no port").is_err());
+    }
+}

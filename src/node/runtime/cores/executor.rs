@@ -1,0 +1,387 @@
+//! Starts the shards of a server, each on a thread and an executor of its own, and waits for them.
+//!
+//! This is the only file that knows glommio: it places and pins the threads and runs the cold tasks. The loop
+//! sees two functions of it, `spawn` and `yield_once`.
+
+use super::core_loop::{CoreLoop, Made, Parts, Tasks};
+use super::letter::Letter;
+use super::shards::Shards;
+use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::cold::disk::RingDisk;
+use crate::runtime::cold::helper::Helper;
+use crate::runtime::cold::io::Io;
+use crate::runtime::driven::Core;
+use crate::runtime::error::RuntimeError;
+use crate::runtime::facts::Facts;
+use crate::runtime::host::placement::ShardPlacement;
+use crate::runtime::host::probe;
+use crate::runtime::host::signal::Signals;
+use crate::runtime::kernel::buffers::ReceiveBufferSizes;
+use crate::runtime::kernel::listener;
+use crate::runtime::kernel::ring::Ring;
+use crate::runtime::limits::{
+    CLIENT_BACKLOG_BYTES_MAX, CLIENT_BACKLOGS_BYTES_MAX, EXECUTOR_IO_MEMORY_BYTES,
+    EXECUTOR_RING_ENTRIES, FRAME_PAUSE_MAX, HANDSHAKE_TIMEOUT, LETTERS_MAX,
+    PARTIAL_FRAMES_BYTES_MAX,
+};
+use crate::runtime::mailbox::{Mailbox, MailboxSender};
+use crate::runtime::security::Security;
+use crate::runtime::sockets::network::{Network, NetworkLimits};
+use crate::runtime::sockets::outbox::{BacklogLimits, Outgoing, RingOutbox};
+use crate::runtime::sockets::tls::Securing;
+use glommio::{
+    BuilderErrorKind, ExecutorJoinHandle, GlommioError, LocalExecutorBuilder, Placement,
+};
+use margay_engine::codes::Code;
+use margay_engine::shard::Clock;
+use margay_engine::storage::Budgets;
+use margay_types::ShardId;
+use std::cell::RefCell;
+use std::future::Future;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// The configuration of the runtime.
+#[derive(Clone, Debug)]
+pub struct ExecutorConfig {
+    /// One shard for each.
+    pub shards: Vec<ShardPlacement>,
+    /// The address of the node. With port 0 the kernel chooses the port.
+    pub listen: SocketAddr,
+    /// Receive buffers of each shard.
+    pub receive_buffers: ReceiveBufferSizes,
+    /// Clients of each shard at most; the descriptor limit may allow fewer.
+    pub clients_max: usize,
+    /// Bytes that may wait for one client before large answers wait in the shard.
+    pub client_backlog_bytes_max: u64,
+    /// Bytes that may wait for all clients of a shard.
+    pub client_backlogs_bytes_max: u64,
+    /// Bytes of frames of clients that have begun and not ended, for each shard.
+    pub partial_frames_bytes_max: usize,
+    /// The longest pause within an unfinished frame.
+    pub frame_pause: Duration,
+    /// Time for a hello.
+    pub handshake_timeout: Duration,
+    /// The lock of the data directory. The kernel keeps it until the I/O of all shards has completed.
+    pub kept: Option<Arc<OwnedFd>>,
+    /// `None` without TLS.
+    pub security: Option<Arc<Security>>,
+}
+
+impl ExecutorConfig {
+    /// The usual numbers for shards placed so.
+    #[must_use]
+    pub fn new(shards: Vec<ShardPlacement>, listen: SocketAddr) -> Self {
+        Self {
+            shards,
+            listen,
+            receive_buffers: ReceiveBufferSizes {
+                count: 256,
+                buffer_bytes: 16 << 10,
+            },
+            clients_max: crate::runtime::limits::CLIENTS_MAX,
+            client_backlog_bytes_max: CLIENT_BACKLOG_BYTES_MAX,
+            client_backlogs_bytes_max: CLIENT_BACKLOGS_BYTES_MAX,
+            partial_frames_bytes_max: PARTIAL_FRAMES_BYTES_MAX,
+            frame_pause: FRAME_PAUSE_MAX,
+            handshake_timeout: HANDSHAKE_TIMEOUT,
+            kept: None,
+            security: None,
+        }
+    }
+}
+
+/// What a shard gets from the runtime: its disk, its sockets, its clock and its place in the node.
+#[derive(Clone)]
+pub struct CoreSeams {
+    /// The shard's number.
+    pub shard: ShardId,
+    /// Number of shards on the node.
+    pub shard_count: u16,
+    /// The address that the node listens on.
+    pub address: SocketAddr,
+    /// Its disk; recovery may use it at once.
+    pub disk: RingDisk,
+    /// Sends to clients, peers and other shards.
+    pub outbox: RingOutbox,
+    /// The clock of the machine.
+    pub clock: BootClock,
+    /// Counters of the loop.
+    pub facts: Arc<Facts>,
+}
+
+/// How a server ended, if the runtime itself did not fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Exit {
+    /// The reason if a shard stopped by itself; `None` if all were told to stop.
+    pub failure: Option<Code>,
+}
+
+/// A running server.
+pub struct Executor<C> {
+    address: SocketAddr,
+    senders: Vec<MailboxSender<Letter<C>>>,
+    facts: Vec<Arc<Facts>>,
+    threads: Vec<ExecutorJoinHandle<Result<Option<Code>, RuntimeError>>>,
+    helper: JoinHandle<()>,
+}
+
+/// Asks all shards to stop when one ends, however it ends.
+struct StopOthers<C>(Shards<C>);
+
+impl<C> Drop for StopOthers<C> {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+/// Everything that is moved to the thread of a shard.
+struct Start<C> {
+    config: ExecutorConfig,
+    shard: ShardId,
+    address: SocketAddr,
+    listener: OwnedFd,
+    budgets: Option<Arc<Budgets>>,
+    mailbox: Mailbox<Letter<C>>,
+    helper: Helper<Letter<C>>,
+    signals: Option<OwnedFd>,
+}
+
+impl<C: Core + 'static> Executor<C> {
+    /// Binds the port and starts the threads. `make_core` creates each shard on its own thread. Returns when the
+    /// threads run; recovery may take longer, and connections are accepted only after it.
+    ///
+    /// # Errors
+    /// If the operating system refuses something that a server needs: see [`RuntimeError`].
+    pub fn start<F, M>(
+        config: ExecutorConfig,
+        signals: Option<&Signals>,
+        make_core: F,
+    ) -> Result<Self, RuntimeError>
+    where
+        F: Fn(CoreSeams) -> M + Clone + Send + 'static,
+        M: Future<Output = Result<C, RuntimeError>> + 'static,
+    {
+        assert!(!config.shards.is_empty(), "a server has at least one shard");
+        probe::require_io_uring()?;
+        let limits = probe::process_limits();
+        probe::demand_locked_memory(limits)?;
+        let shares = probe::descriptor_shares(limits, config.shards.len())?;
+        let clients_max = shares.clients_max.min(config.clients_max);
+        let config = ExecutorConfig {
+            clients_max,
+            ..config
+        };
+        let listener = listener::bind(config.listen)?;
+        let address = listener::local_address(&listener).map_err(kernel("read the port"))?;
+        let (helper, helper_thread) = Helper::start().map_err(kernel("start the helper thread"))?;
+        let mut executor = Self {
+            address,
+            senders: Vec::new(),
+            facts: Vec::new(),
+            threads: Vec::new(),
+            helper: helper_thread,
+        };
+        let mut starts = Vec::new();
+        let budgets = (config.shards.len() > 1).then(Arc::default);
+        // The first shard takes them.
+        let mut signals = signals
+            .map(Signals::descriptor)
+            .transpose()
+            .map_err(kernel("read signals"))?;
+        for number in 0..u16::try_from(config.shards.len()).expect("shards are cores") {
+            let start = Start {
+                config: config.clone(),
+                shard: ShardId::new(number),
+                address,
+                listener: listener.try_clone().map_err(kernel("share the port"))?,
+                budgets: budgets.clone(),
+                mailbox: Mailbox::new(LETTERS_MAX).map_err(kernel("make a mailbox"))?,
+                helper: helper.clone(),
+                signals: signals.take(),
+            };
+            executor.senders.push(start.mailbox.sender());
+            executor.facts.push(Arc::default());
+            starts.push(start);
+        }
+        drop(helper);
+        for start in starts {
+            executor
+                .threads
+                .push(start.spawn(executor.shards(), make_core.clone())?);
+        }
+        Ok(executor)
+    }
+
+    /// The address that the node listens on.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// A way to reach the shards from other threads.
+    #[must_use]
+    pub fn shards(&self) -> Shards<C> {
+        Shards::new(&self.senders, &self.facts)
+    }
+
+    /// Waits until all shards have stopped. When one ends, however it ends, the others are asked to stop.
+    ///
+    /// # Errors
+    /// The first failure of a shard.
+    pub fn wait(self) -> Result<Exit, RuntimeError> {
+        let mut ended = Ok(Exit { failure: None });
+        for (number, thread) in (0..).zip(self.threads) {
+            let result = thread
+                .join()
+                .unwrap_or_else(|error| Err(failure_of(number, error)));
+            match (result, &ended) {
+                (Ok(failure), Ok(Exit { failure: None })) => ended = Ok(Exit { failure }),
+                (Err(error), Ok(_)) => ended = Err(error),
+                (Ok(_), Ok(_)) | (_, Err(_)) => {}
+            }
+        }
+        self.helper.join().map_err(|_| RuntimeError::Kernel {
+            what: "end the helper thread",
+            source: std::io::Error::other("it panicked"),
+        })?;
+        ended
+    }
+}
+
+impl<C: Core + 'static> Start<C> {
+    fn spawn<F, M>(
+        self,
+        shards: Shards<C>,
+        make_core: F,
+    ) -> Result<ExecutorJoinHandle<Result<Option<Code>, RuntimeError>>, RuntimeError>
+    where
+        F: FnOnce(CoreSeams) -> M + Send + 'static,
+        M: Future<Output = Result<C, RuntimeError>> + 'static,
+    {
+        let shard = self.shard.number();
+        LocalExecutorBuilder::new(Placement::Unbound)
+            .name(&format!("shard-{shard}"))
+            .io_memory(EXECUTOR_IO_MEMORY_BYTES)
+            .ring_depth(EXECUTOR_RING_ENTRIES)
+            .spawn(move || self.run(shards, make_core))
+            .map_err(|error| RuntimeError::Executor {
+                shard,
+                reason: error.to_string(),
+            })
+    }
+
+    fn network(&self, outgoing: Rc<RefCell<Outgoing>>) -> Network {
+        let limits = NetworkLimits {
+            clients_max: self.config.clients_max,
+            handshake_timeout_ns: nanoseconds(self.config.handshake_timeout),
+            partial_bytes_max: self.config.partial_frames_bytes_max,
+            frame_pause_ns: nanoseconds(self.config.frame_pause),
+        };
+        let mut network = Network::new(self.shard, outgoing, limits, BootClock.now_ns());
+        let sender = self.mailbox.sender();
+        let reply = Arc::new(move |stepped| sender.answer(Letter::Stepped(stepped)));
+        let security = self.config.security.clone();
+        network.securing = security.map(|it| Securing::new(it, reply));
+        network
+    }
+
+    async fn run<F, M>(self, shards: Shards<C>, make_core: F) -> Result<Option<Code>, RuntimeError>
+    where
+        F: FnOnce(CoreSeams) -> M,
+        M: Future<Output = Result<C, RuntimeError>> + 'static,
+    {
+        let _end = StopOthers(shards.clone());
+        let shard = self.shard.number();
+        if let Some(placement) = self.config.shards.get(usize::from(shard)) {
+            placement.take().map_err(|error| RuntimeError::Executor {
+                shard,
+                reason: format!("{placement:?}: {error}"),
+            })?;
+        }
+        let facts = shards.facts_of(self.shard);
+        let io = Io::new();
+        let _tasks = Tasked(Rc::clone(&io));
+        let disk = RingDisk::new(Rc::clone(&io), self.budgets.clone());
+        let outgoing = Outgoing::new(BacklogLimits {
+            client_bytes_max: self.config.client_backlog_bytes_max,
+            clients_bytes_max: self.config.client_backlogs_bytes_max,
+        });
+        let made: Made<C> = Rc::new(RefCell::new(None));
+        let core = make_core(CoreSeams {
+            shard: self.shard,
+            shard_count: u16::try_from(self.config.shards.len()).expect("shards are cores"),
+            address: self.address,
+            disk: disk.clone(),
+            outbox: RingOutbox::new(Rc::clone(&outgoing)),
+            clock: BootClock,
+            facts: Arc::clone(&facts),
+        });
+        let place = Rc::clone(&made);
+        io.spawn(Box::pin(async move {
+            let result = core.await;
+            *place.borrow_mut() = Some(result);
+        }));
+        let network = self.network(outgoing);
+        let ring = Ring::new(self.config.receive_buffers, self.config.kept.as_deref())
+            .map_err(kernel("make a ring"))?;
+        let parts = Parts {
+            ring,
+            io,
+            disk,
+            network,
+            shard: self.shard,
+            listener: Rc::new(self.listener),
+            mailbox: self.mailbox,
+            helper: self.helper,
+            signals: self.signals.map(Rc::new),
+            made,
+            facts,
+            shards,
+        };
+        let tasks = Tasks {
+            // `Io` counts the task until it ends, and the loop waits for it.
+            spawn: |task| drop(glommio::spawn_local(task).detach()),
+            yield_once: async || glommio::executor().yield_now().await,
+        };
+        let core = CoreLoop::new(parts).run(tasks).await?;
+        Ok(core.and_then(|core| core.failure()))
+    }
+}
+
+/// The cold work of a core, which ends with its thread.
+struct Tasked(Rc<Io>);
+
+impl Drop for Tasked {
+    fn drop(&mut self) {
+        self.0.abandon_spawned();
+    }
+}
+
+/// Why the thread of a shard failed.
+fn failure_of(shard: u16, error: GlommioError<()>) -> RuntimeError {
+    let GlommioError::BuilderError(BuilderErrorKind::ThreadPanic(panic)) = error else {
+        return RuntimeError::Executor {
+            shard,
+            reason: error.to_string(),
+        };
+    };
+    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
+    RuntimeError::Panicked {
+        shard,
+        message: text.unwrap_or_else(|| "no message".to_owned()),
+    }
+}
+
+fn kernel(what: &'static str) -> impl Fn(std::io::Error) -> RuntimeError {
+    move |source| RuntimeError::Kernel { what, source }
+}
+
+#[cfg(test)]
+#[path = "executor_tests.rs"]
+mod tests;

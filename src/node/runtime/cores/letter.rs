@@ -1,0 +1,31 @@
+//! The messages that other threads send to a core.
+
+use crate::runtime::cold::helper::JobAnswer;
+use crate::runtime::security::handshakes::Stepped;
+use crate::runtime::slots::Key;
+use crate::runtime::sockets::handed::HandedSocket;
+use margay_engine::shard::SiblingMessage;
+use margay_types::ShardId;
+
+/// What other threads can put into a core's mailbox.
+pub(crate) enum Letter<C> {
+    /// A helper thread has an answer for a cold task.
+    Answer(Key, JobAnswer),
+    /// Another core accepted a socket that is for this one.
+    Socket(HandedSocket),
+    /// Another core's shard says something to this one's.
+    Sibling(ShardId, SiblingMessage),
+    /// A step of a handshake is done.
+    Stepped(Box<Stepped>),
+    /// Look at the shard, or ask it something, between two events.
+    Visit(Visit<C>),
+}
+
+/// A function that another thread runs on a shard.
+pub(crate) type Visit<C> = Box<dyn FnOnce(&mut C) + Send>;
+
+impl<C> From<(Key, JobAnswer)> for Letter<C> {
+    fn from((key, answer): (Key, JobAnswer)) -> Self {
+        Self::Answer(key, answer)
+    }
+}

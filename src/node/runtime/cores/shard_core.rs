@@ -1,0 +1,218 @@
+//! A shard as the loop drives it.
+
+use crate::runtime::clock::BootClock;
+use crate::runtime::cold::disk::RingDisk;
+use crate::runtime::driven::{Core, Identity, PeerHello};
+use crate::runtime::limits::SECURITY_TICKS;
+use crate::runtime::security::Security;
+use crate::runtime::sockets::outbox::RingOutbox;
+use margay_engine::codes::Code;
+use margay_engine::shard::{
+    ConnectionId, News, NodeFacts, PeerId, Principal, Shard, ShardError, SiblingMessage,
+};
+use margay_engine::storage::WriteToken;
+use margay_types::{ClusterId, NodeId, ShardId};
+use margay_wire::admin::security::SecurityReport;
+use margay_wire::{AnyFrame, Hello, HelloKind};
+use std::io;
+use std::sync::Arc;
+
+/// The seams of a server: the ring's disk and sockets, and the machine's clock.
+pub struct RingSeams;
+
+impl margay_engine::shard::Seams for RingSeams {
+    type Disk = RingDisk;
+    type Outbox = RingOutbox;
+    type Clock = BootClock;
+}
+
+/// A server's shard.
+pub struct ShardCore {
+    shard: Shard<RingSeams>,
+    facts: NodeFacts,
+    failure: Option<Code>,
+    /// Only the first shard has it, and tells operators of it.
+    security: Option<Arc<Security>>,
+    ticks: u64,
+}
+
+impl ShardCore {
+    /// The shard of a node.
+    #[must_use]
+    pub fn new(facts: NodeFacts, shard: Shard<RingSeams>) -> Self {
+        Self {
+            shard,
+            facts,
+            failure: None,
+            security: None,
+            ticks: 0,
+        }
+    }
+
+    /// The same in a node that has this security, or none.
+    pub fn with_security(mut self, security: Option<Arc<Security>>) -> Self {
+        self.security = security.filter(|_| self.facts.shard == ShardId::FIRST);
+        self.report_security();
+        self
+    }
+
+    fn report_security(&mut self) {
+        let Some(security) = &self.security else {
+            let mut report = SecurityReport::default();
+            "off".clone_into(&mut report.mode);
+            return self.shard.on_security(report, Vec::new());
+        };
+        let address = self.shard.known_address();
+        if let Some(address) = address {
+            security.store.keep_host_of(address);
+        }
+        let problems = security.problems(address);
+        self.shard.on_security(security.report(), problems);
+    }
+
+    /// The shard, for a visitor who looks at it.
+    pub(crate) fn shard(&mut self) -> &mut Shard<RingSeams> {
+        &mut self.shard
+    }
+
+    /// Stops at once, as after a write that failed: nothing more is acknowledged.
+    pub fn give_up(&mut self, code: Code) {
+        self.failure.get_or_insert(code);
+    }
+}
+
+impl Core for ShardCore {
+    fn identity(&self) -> Identity {
+        let (cluster, node) = self
+            .shard
+            .membership()
+            .unwrap_or((ClusterId::ZERO, NodeId::new(0)));
+        Identity {
+            cluster,
+            node,
+            incarnation: self.facts.incarnation,
+            life: self.facts.life,
+            shard: self.facts.shard,
+            shard_count: self.facts.shard_count,
+            rules: self.shard.rules(),
+        }
+    }
+
+    fn begin_turn(&mut self) {
+        self.shard.begin_turn();
+    }
+
+    fn on_tick(&mut self) {
+        self.shard.on_tick();
+        self.ticks += 1;
+        if self.security.is_some() && self.ticks.is_multiple_of(SECURITY_TICKS) {
+            self.report_security();
+        }
+    }
+
+    fn on_client_open(&mut self, connection: ConnectionId, hello: &Hello) {
+        match hello.kind {
+            HelloKind::Admin => self.shard.on_operator_open(connection),
+            HelloKind::Client | HelloKind::Peer => self.shard.on_client_open(connection),
+        }
+    }
+
+    fn on_client_origin(&mut self, connection: ConnectionId, address: String) {
+        self.shard.on_client_origin(connection, address);
+    }
+
+    fn on_client_principal(&mut self, connection: ConnectionId, principal: Principal) {
+        self.shard.on_client_principal(connection, principal);
+    }
+
+    fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>) {
+        self.shard.on_client_frame(connection, &frame);
+    }
+
+    fn on_client_closed(&mut self, connection: ConnectionId) {
+        self.shard.on_client_closed(connection);
+    }
+
+    fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello) {
+        self.shard.on_peer_offer(peer, hello.newest);
+        self.shard.on_peer_up(peer, hello.life);
+    }
+
+    fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>) {
+        self.shard.on_peer_frame(peer, &frame);
+    }
+
+    fn on_peer_down(&mut self, peer: PeerId) {
+        self.shard.on_peer_down(peer);
+    }
+
+    fn introduction(&self) -> Vec<u8> {
+        self.shard.introduction()
+    }
+
+    fn on_introduction(&mut self, frame: AnyFrame<'_>) {
+        self.shard.on_introduction(&frame);
+    }
+
+    fn on_sibling_message(&mut self, from: ShardId, message: SiblingMessage) {
+        self.shard.on_sibling_message(from, message);
+    }
+
+    fn on_written(&mut self, token: WriteToken, result: io::Result<usize>) {
+        self.shard.on_written(token, result);
+    }
+
+    fn end_turn(&mut self) {
+        self.shard.end_turn();
+        for news in self.shard.take_news() {
+            let is_routine = news.is_routine();
+            let News { code, group, text } = news;
+            match group {
+                Some(group) if is_routine => tracing::info!(%code, %group, "{text}"),
+                None if is_routine => tracing::info!(%code, "{text}"),
+                Some(group) => tracing::warn!(%code, %group, "{text}"),
+                None => tracing::warn!(%code, "{text}"),
+            }
+        }
+        let Some(failure) = self.shard.take_failure() else {
+            return;
+        };
+        if self.failure.is_none() && self.shard.is_ready_to_stop() {
+            // What leaving cancels, such as the filling of a spare, is no failure of the device.
+            return;
+        }
+        let code = code_of(&failure);
+        if code == Code::NodeLeft {
+            tracing::info!(%code, "{failure}");
+        } else {
+            tracing::error!(%code, "the shard stops: {failure}");
+        }
+        self.failure.get_or_insert(code);
+    }
+
+    fn has_more(&self) -> bool {
+        self.failure.is_none() && self.shard.has_more()
+    }
+
+    fn request_stop(&mut self) {
+        self.shard.request_stop();
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.failure.is_some() || self.shard.is_ready_to_stop()
+    }
+
+    fn failure(&self) -> Option<Code> {
+        self.failure
+    }
+}
+
+const fn code_of(failure: &ShardError) -> Code {
+    match failure {
+        ShardError::Storage(_) => Code::LogDeviceFailed,
+        ShardError::Left => Code::NodeLeft,
+        ShardError::Gone(_) => Code::NodeGone,
+        ShardError::Diverged => Code::ReplicaDiverged,
+        ShardError::Birth { .. } => Code::DirectoryFailed,
+    }
+}

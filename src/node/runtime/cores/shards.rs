@@ -1,0 +1,106 @@
+//! How other threads reach the shards of a running server.
+
+use super::letter::{Letter, Visit};
+use crate::runtime::facts::Facts;
+use crate::runtime::mailbox::MailboxSender;
+use crate::runtime::sockets::handed::HandedSocket;
+use margay_types::ShardId;
+use std::sync::Arc;
+
+/// Reaches the shards of a running server from other threads; cheap to clone.
+pub struct Shards<C> {
+    senders: Arc<[MailboxSender<Letter<C>>]>,
+    facts: Arc<[Arc<Facts>]>,
+}
+
+impl<C> Shards<C> {
+    /// The shards with these mailboxes and counters, by number.
+    pub(crate) fn new(senders: &[MailboxSender<Letter<C>>], facts: &[Arc<Facts>]) -> Self {
+        Self {
+            senders: senders.into(),
+            facts: facts.into(),
+        }
+    }
+
+    /// Asks all shards to stop.
+    pub fn stop(&self) {
+        for sender in self.senders.iter() {
+            sender.ask_to_stop();
+        }
+    }
+
+    /// Puts a letter into a core's mailbox.
+    ///
+    /// # Errors
+    /// Gives it back when the mailbox is full. To a core that is not there it is lost.
+    pub(crate) fn send(&self, to: ShardId, letter: Letter<C>) -> Result<(), Letter<C>> {
+        match self.senders.get(usize::from(to.number())) {
+            Some(sender) => sender.send(letter),
+            None => Ok(()),
+        }
+    }
+
+    /// Puts a socket into a core's mailbox, unless that core has `sockets_max` with those that are there already.
+    /// Otherwise the sockets for a core that hangs would take the descriptors of the others' logs.
+    ///
+    /// # Errors
+    /// Gives it back when there is no room.
+    pub(crate) fn hand(
+        &self,
+        to: ShardId,
+        socket: HandedSocket,
+        sockets_max: usize,
+    ) -> Result<(), Letter<C>> {
+        let letter = Letter::Socket(socket);
+        let Some(facts) = self.facts.get(usize::from(to.number())) else {
+            return Ok(());
+        };
+        let sent = match facts.count_handed() + facts.connections() < sockets_max {
+            true => self.send(to, letter),
+            false => Err(letter),
+        };
+        sent.inspect_err(|_| facts.forget_handed())
+    }
+
+    /// All of them.
+    pub fn numbers(&self) -> impl Iterator<Item = ShardId> + use<C> {
+        (0..).map(ShardId::new).take(self.senders.len())
+    }
+
+    /// The counters of a shard's loop, which can be read even while the shard hangs.
+    ///
+    /// # Panics
+    /// If there is no such shard.
+    #[must_use]
+    pub fn facts_of(&self, shard: ShardId) -> Arc<Facts> {
+        let facts = self.facts.get(usize::from(shard.number()));
+        Arc::clone(facts.expect("the shards of a server are known by their number"))
+    }
+
+    /// Has a shard run `visit` between two events. The visitor answers by a channel of its own, and waits with a
+    /// deadline: a shard that is still recovering, or hangs, does not answer.
+    ///
+    /// # Errors
+    /// Gives false when there is no such shard, or its mailbox is full.
+    #[must_use]
+    pub fn visit(&self, shard: ShardId, visit: Visit<C>) -> bool {
+        let sender = self.senders.get(usize::from(shard.number()));
+        sender.is_some_and(|sender| sender.send(Letter::Visit(visit)).is_ok())
+    }
+
+    /// The same, however full the mailbox is: for what ends a shard, and is said once.
+    pub fn insist(&self, shard: ShardId, visit: Visit<C>) {
+        if let Some(sender) = self.senders.get(usize::from(shard.number())) {
+            sender.answer(Letter::Visit(visit));
+        }
+    }
+}
+
+impl<C> Clone for Shards<C> {
+    fn clone(&self) -> Self {
+        Self {
+            senders: Arc::clone(&self.senders),
+            facts: Arc::clone(&self.facts),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Errors that keep a server from starting or running, with what to do about them.
+
+use crate::runtime::uring_refusal::UringRefusal;
+use margay_engine::codes::Code;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use thiserror::Error;
+
+/// Why the server cannot start or continue.
+#[derive(Debug, Error)]
+pub enum RuntimeError {
+    /// io_uring is forbidden or missing. The text says what to change.
+    #[error("io_uring is not available: {refusal}")]
+    NoIoUring {
+        /// What forbids it.
+        refusal: UringRefusal,
+    },
+    /// Another process holds the data directory. Stop it, or use another directory.
+    #[error(
+        "data directory is in use\n  directory  {}\n  held by    process {holder}\n  \
+         do         stop that process, or use another directory",
+        directory.display()
+    )]
+    DirectoryLocked {
+        /// The data directory.
+        directory: PathBuf,
+        /// Process id of the holder, or a question mark.
+        holder: String,
+    },
+    /// The data directory was deleted, moved or unmounted while the node ran. Put it back before you start the node
+    /// again.
+    #[error("{} disappeared while the node ran", missing.display())]
+    DirectoryGone {
+        /// The data directory.
+        directory: PathBuf,
+        /// The path that is missing or was replaced.
+        missing: PathBuf,
+    },
+    /// The lock file cannot be created. Check the owner and the mode of the directory.
+    #[error("cannot lock data directory {}: {source}", directory.display())]
+    Lock {
+        /// The data directory.
+        directory: PathBuf,
+        /// The kernel's reason.
+        source: io::Error,
+    },
+    /// The data directory or a file in it cannot be used. Check its owner, its mode and how it is mounted.
+    #[error("cannot use {}: {source}", path.display())]
+    Directory {
+        /// The path that cannot be used.
+        path: PathBuf,
+        /// The kernel's reason.
+        source: io::Error,
+    },
+    /// The file system has no direct I/O. Use ext4 or XFS on a block device.
+    #[error(
+        "no direct I/O in {}: {reason}\n  do  put the data directory on ext4 or XFS on a block device",
+        directory.display()
+    )]
+    NoDirectIo {
+        /// The data directory.
+        directory: PathBuf,
+        /// The operation that failed, and its error.
+        reason: String,
+    },
+    /// Another process uses the port. Stop it, or change `listen`.
+    #[error(
+        "port {} is in use\n  address  {address}\n  do       stop the other process \
+         (ss -ltnp 'sport = :{}'), or listen elsewhere",
+        address.port(), address.port()
+    )]
+    PortInUse {
+        /// The address that was asked for.
+        address: SocketAddr,
+    },
+    /// The server cannot listen on the address. This machine must have it.
+    #[error("cannot listen on {address}: {source}")]
+    Listen {
+        /// The address that was asked for.
+        address: SocketAddr,
+        /// The kernel's reason.
+        source: io::Error,
+    },
+    /// The limit of open files is too low. Raise it (`ulimit -n`, LimitNOFILE=).
+    #[error(
+        "the limit of {available} open files is too low: at least {needed} are needed (ulimit -n, LimitNOFILE=)"
+    )]
+    TooFewDescriptors {
+        /// The limit of this process.
+        available: u64,
+        /// The lowest limit that is enough.
+        needed: u64,
+    },
+    /// The kernel refused a thread, a ring or an eventfd. Its error says which limit was reached.
+    #[error("cannot {what}: {source}")]
+    Kernel {
+        /// What the server tried to do, such as `make a ring`.
+        what: &'static str,
+        /// The kernel's reason.
+        source: io::Error,
+    },
+    /// The executor of a shard could not be started.
+    #[error("cannot start shard {shard}: {reason}")]
+    Executor {
+        /// The shard.
+        shard: u16,
+        /// glommio's reason.
+        reason: String,
+    },
+    /// The thread of a shard panicked. This is a bug in Margay; the log says where.
+    #[error("shard {shard} panicked: {message}")]
+    Panicked {
+        /// The shard.
+        shard: u16,
+        /// The panic's message.
+        message: String,
+    },
+    /// The shard could not start: its log cannot be recovered, or its configuration is refused.
+    #[error("{message}")]
+    Core {
+        /// The reason.
+        message: String,
+        /// The code that explains it.
+        code: Code,
+    },
+}
+
+impl RuntimeError {
+    /// The code that explains the error, and determines the exit code of the process.
+    #[must_use]
+    pub const fn code(&self) -> Code {
+        match self {
+            Self::NoIoUring { .. } => Code::IoUringUnavailable,
+            Self::NoDirectIo { .. } => Code::DirectIoUnavailable,
+            Self::PortInUse { .. } | Self::Listen { .. } => Code::ListenRefused,
+            Self::TooFewDescriptors { .. } => Code::LimitTooLow,
+            Self::Kernel { .. } | Self::Executor { .. } => Code::KernelRefused,
+            Self::Panicked { .. } => Code::ShardPanicked,
+            Self::DirectoryLocked { .. } => Code::DirectoryLocked,
+            Self::DirectoryGone { .. } => Code::DirectoryGone,
+            Self::Lock { .. } | Self::Directory { .. } => Code::DirectoryFailed,
+            Self::Core { code, .. } => *code,
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! One process per data directory: an advisory lock on `<data>/lock`, held as long as the process lives.
+//!
+//! The kernel releases the lock when the process has ended *and* all its I/O has completed, because every ring refers
+//! to the locked file. The ring of a killed process lives until its requests are complete. Otherwise a late write of
+//! the old process could reach a log that the new process has already recovered. So a start waits for a lock whose
+//! holder is dead. The file stays and names its last holder.
+//!
+//! Commands that only read use the kernel's list of locks (`/proc/locks`) and take no lock: a server that starts at the
+//! same moment could otherwise fail. The list contains only processes of the same name space, so a server in another
+//! container is not seen.
+
+use crate::runtime::error::RuntimeError;
+use crate::runtime::limits::{LOCK_PATIENCE, LOCK_PAUSE};
+use rustix::fs::{
+    CWD, FlockOperation, Mode, OFlags, Stat, flock, ftruncate, major, minor, openat, stat,
+};
+use rustix::io::Errno;
+use std::fs;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+/// Name of the lock file.
+pub(crate) const FILE_NAME: &str = "lock";
+
+/// Locks that this process holds: one, but in tests.
+static HELD_COUNT: AtomicUsize = AtomicUsize::new(0);
+
+/// A lock that is held.
+#[derive(Debug)]
+pub struct DirectoryLock {
+    file: OwnedFd,
+}
+
+impl DirectoryLock {
+    /// Locks `directory`.
+    ///
+    /// # Errors
+    /// `DirectoryLocked` with the holder if another process has the lock; `Lock` if the file cannot be created.
+    pub fn acquire(directory: &Path) -> Result<Self, RuntimeError> {
+        let failed = |error: Errno| RuntimeError::Lock {
+            directory: directory.to_owned(),
+            source: io::Error::from(error),
+        };
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC;
+        let mode = Mode::from_raw_mode(0o640);
+        let file = openat(CWD, directory.join(FILE_NAME), flags, mode).map_err(failed)?;
+        let attempt = || match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(None),
+            Err(Errno::WOULDBLOCK) => Ok(Some(holder(&file))),
+            Err(error) => Err(failed(error)),
+        };
+        if let Some(holder) = once_the_dead_let_go(attempt)? {
+            return Err(RuntimeError::DirectoryLocked {
+                directory: directory.to_owned(),
+                holder,
+            });
+        }
+        HELD_COUNT.fetch_add(1, Ordering::Relaxed);
+        let lock = Self { file };
+        lock.name_holder().map_err(failed)?;
+        Ok(lock)
+    }
+
+    /// Overwrites the old content and then cuts the file. If the file were emptied first, a full disk might have no
+    /// block for it. That can also happen to a new file; the name is only for people, so it is no error.
+    fn name_holder(&self) -> rustix::io::Result<()> {
+        let process = format!("{}\n", std::process::id());
+        match rustix::io::pwrite(&self.file, process.as_bytes(), 0) {
+            Ok(count) => ftruncate(&self.file, count as u64),
+            Err(Errno::NOSPC | Errno::DQUOT) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The file that is locked, whatever has become of its name.
+    pub fn file(&self) -> io::Result<OwnedFd> {
+        self.file.try_clone()
+    }
+
+    /// The process that holds the lock of `directory`. Locks and writes nothing.
+    ///
+    /// # Errors
+    /// If the lock file or the kernel's list of locks cannot be read.
+    pub fn holder_of(directory: &Path) -> io::Result<Option<String>> {
+        let file = match stat(directory.join(FILE_NAME)) {
+            Ok(file) => file,
+            Err(Errno::NOENT) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        once_the_dead_let_go(|| {
+            let locks = fs::read_to_string("/proc/locks")?;
+            Ok(locks.lines().find_map(|line| holder_in(line, &file)))
+        })
+    }
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        HELD_COUNT.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Waits while a dead process holds the lock, up to [`LOCK_PATIENCE`].
+fn once_the_dead_let_go<E>(
+    mut holder: impl FnMut() -> Result<Option<String>, E>,
+) -> Result<Option<String>, E> {
+    let mut patience = LOCK_PATIENCE;
+    loop {
+        let Some(process) = holder()? else {
+            return Ok(None);
+        };
+        if is_alive(&process) {
+            return Ok(Some(process));
+        }
+        let Some(left) = patience.checked_sub(LOCK_PAUSE) else {
+            return Ok(Some(format!(
+                "{process}, which has ended, but its last writes are still under way"
+            )));
+        };
+        patience = left;
+        thread::sleep(LOCK_PAUSE);
+    }
+}
+
+/// Does a process run? One that has ended may not have been waited for: then it is still listed, as a zombie or dead.
+/// One whose number cannot be read is taken for one that runs. Our own number is that of a process before us if we hold
+/// nothing: in a container that was started again all have the same.
+fn is_alive(process: &str) -> bool {
+    match process.parse::<u32>() {
+        Ok(number) if number == std::process::id() => {
+            return HELD_COUNT.load(Ordering::Relaxed) > 0;
+        }
+        Ok(_) => {}
+        Err(_) => return true,
+    }
+    let Ok(line) = fs::read_to_string(format!("/proc/{process}/stat")) else {
+        return false;
+    };
+    // The name of the process may contain any characters, so the state is searched after its end.
+    let state = line.rsplit(')').next().map(str::trim_start);
+    !state.is_some_and(|state| state.starts_with(['Z', 'X']))
+}
+
+/// The process in a line such as `1: FLOCK  ADVISORY  WRITE 4711 fe:00:131090 0 EOF`, if it is about `file`. A line of
+/// one that waits has an arrow in the second place.
+fn holder_in(line: &str, file: &Stat) -> Option<String> {
+    let mut words = line.split_whitespace().skip(1);
+    let is_flock = words.next() == Some("FLOCK");
+    let (process, place) = (words.nth(2)?, words.next()?);
+    let mut parts = place.split(':');
+    let mut device = || u32::from_str_radix(parts.next()?, 16).ok();
+    let device = (device()?, device()?);
+    let inode = parts.next()?.parse::<u64>().ok()?;
+    let own = (major(file.st_dev), minor(file.st_dev));
+    // A file system without a device of its own may show another number in each place.
+    let is_own_device = device == own || own.0 == 0;
+    let is_it = is_flock && inode == file.st_ino && is_own_device;
+    is_it.then(|| process.to_owned())
+}
+
+/// The process id in the file.
+fn holder(file: &OwnedFd) -> String {
+    let mut bytes = [0; 16];
+    let count = rustix::io::pread(file, &mut bytes, 0).unwrap_or(0);
+    let text = String::from_utf8_lossy(bytes.get(..count).unwrap_or_default());
+    match text.trim() {
+        "" => "?".to_owned(),
+        number => number.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::kernel::buffers::ReceiveBufferSizes;
+    use crate::runtime::kernel::ring::Ring;
+    use rustix::fs::makedev;
+
+    #[test]
+    fn a_directory_is_locked_once_and_the_holder_is_named() {
+        let directory = tempfile::tempdir().unwrap();
+        let held = DirectoryLock::acquire(directory.path()).unwrap();
+        let error = DirectoryLock::acquire(directory.path()).unwrap_err();
+        assert_eq!(error.code().exit().number(), 20);
+        assert!(
+            error.to_string().contains(&std::process::id().to_string()),
+            "{error}"
+        );
+        drop(held);
+        DirectoryLock::acquire(directory.path()).unwrap();
+    }
+
+    /// The lock was given up, and a ring still holds on to its file: so may a write that is under way.
+    #[test]
+    fn a_lock_is_held_as_long_as_a_ring_that_keeps_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let held = DirectoryLock::acquire(directory.path()).unwrap();
+        let sizes = ReceiveBufferSizes {
+            count: 2,
+            buffer_bytes: 64,
+        };
+        let kept = held.file().unwrap();
+        let ring = Ring::new(sizes, Some(&kept)).unwrap();
+        drop((held, kept));
+        let error = DirectoryLock::acquire(directory.path()).unwrap_err();
+        assert!(
+            matches!(error, RuntimeError::DirectoryLocked { .. }),
+            "{error}"
+        );
+        drop(ring);
+        // The kernel takes a ring apart when it has time.
+        let attempts = LOCK_PATIENCE.as_millis() / LOCK_PAUSE.as_millis();
+        let is_free = (0..attempts).any(|_| {
+            thread::sleep(LOCK_PAUSE);
+            DirectoryLock::acquire(directory.path()).is_ok()
+        });
+        assert!(is_free);
+    }
+
+    #[test]
+    fn who_has_ended_does_not_live() {
+        assert!(is_alive("1"), "there always is one");
+        let mut child = std::process::Command::new("true").spawn().unwrap();
+        let process = child.id().to_string();
+        let output = || fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+        while !output().contains(") Z") {
+            thread::yield_now();
+        }
+        assert!(!is_alive(&process), "nobody has waited for it");
+        child.wait().unwrap();
+        assert!(!is_alive(&process));
+    }
+
+    #[test]
+    fn whoever_only_looks_sees_the_holder_and_takes_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(DirectoryLock::holder_of(directory.path()).unwrap(), None);
+        let held = DirectoryLock::acquire(directory.path()).unwrap();
+        let own = std::process::id().to_string();
+        assert_eq!(
+            DirectoryLock::holder_of(directory.path()).unwrap(),
+            Some(own)
+        );
+        drop(held);
+        // A child that another test is starting may still have a copy of the file.
+        assert!((0..2_000).any(|_| {
+            thread::sleep(LOCK_PAUSE);
+            DirectoryLock::holder_of(directory.path())
+                .unwrap()
+                .is_none()
+        }));
+        DirectoryLock::acquire(directory.path()).unwrap();
+    }
+
+    #[test]
+    fn a_line_of_another_file_another_kind_or_one_that_waits_names_nobody() {
+        let mut file = stat("/").unwrap();
+        file.st_dev = makedev(254, 1);
+        let place = |inode| {
+            format!(
+                "{:02x}:{:02x}:{inode}",
+                major(file.st_dev),
+                minor(file.st_dev)
+            )
+        };
+        let own = place(file.st_ino);
+        let line = format!("1: FLOCK  ADVISORY  WRITE 4711 {own} 0 EOF");
+        assert_eq!(holder_in(&line, &file).as_deref(), Some("4711"));
+        for other in [
+            format!(
+                "1: FLOCK  ADVISORY  WRITE 4711 {} 0 EOF",
+                place(file.st_ino + 1)
+            ),
+            format!("1: POSIX  ADVISORY  WRITE 4711 {own} 0 EOF"),
+            format!("1: -> FLOCK  ADVISORY  WRITE 4711 {own} 0 EOF"),
+            format!(
+                "1: FLOCK  ADVISORY  WRITE 4711 fff:00:{} 0 EOF",
+                file.st_ino
+            ),
+            String::new(),
+        ] {
+            assert_eq!(holder_in(&other, &file), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_directory_that_is_not_there_is_an_error() {
+        let error = DirectoryLock::acquire(Path::new("/nowhere/at/all")).unwrap_err();
+        assert!(matches!(error, RuntimeError::Lock { .. }), "{error}");
+    }
+}

@@ -1,0 +1,18 @@
+//! The machine under a server: what it allows, which cores it has, how its disk writes, and who else uses the data
+//! directory. Most of it is checked once, before anything depends on it.
+
+pub mod allocator;
+pub mod certificates;
+mod control_group;
+mod devices;
+pub(crate) mod directory_lock;
+pub(crate) mod directory_watch;
+pub mod disk_probe;
+pub mod huge_pages;
+pub(crate) mod placement;
+pub mod probe;
+mod root;
+pub mod service_manager;
+pub(crate) mod signal;
+pub mod survey;
+pub(crate) mod usage;

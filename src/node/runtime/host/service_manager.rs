@@ -1,0 +1,240 @@
+//! What a node tells systemd: that it is ready, that its shards turn, and that it stops.
+//!
+//! ```text
+//!   recovering ── all shards serve ──> READY ── each has turned ──> WATCHDOG, again and again ──> STOPPING
+//! ```
+//!
+//! *Ready* speaks of this node alone. If it waited for a quorum, no cluster could be started one node after the other.
+//!
+//! A disk that hangs does not stop the loop of a shard, so the watchdog is still fed. That is meant: the process could
+//! not end before its writes do, and while it lives it hands over what it leads, and says what is wrong.
+
+use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::facts::Facts;
+use margay_engine::codes::Code;
+use margay_engine::shard::Clock;
+use sd_notify::NotifyState;
+use std::ffi::OsStr;
+use std::io;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+/// The pause between two looks at the shards.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How long a message waits for room at the service manager.
+const SEND_TIMEOUT: Duration = Duration::from_millis(500);
+/// The watchdog is fed so often within its time. One late feeding then ends nothing.
+const FEEDINGS: u32 = 4;
+
+/// Does a service manager wait for this process to say that it is ready?
+pub fn is_listening() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some()
+}
+
+/// Does standard error go to the journal? The variable alone does not say so: a terminal may have inherited it.
+pub fn has_journal() -> bool {
+    let named = std::env::var("JOURNAL_STREAM");
+    let own = rustix::fs::fstat(io::stderr());
+    own.is_ok_and(|own| named == Ok(format!("{}:{}", own.st_dev, own.st_ino)))
+}
+
+/// Sets the line that `systemctl status` shows.
+pub fn tell_status(text: &str) {
+    // A line end would begin another message.
+    tell(&[NotifyState::Status(&text.replace('\n', " "))]);
+}
+
+/// Says that a process without shards is ready, and what it does.
+pub fn tell_ready(status: &str) {
+    tell(&[NotifyState::Ready, NotifyState::Status(status)]);
+}
+
+/// Returns whether the message has left.
+fn tell(states: &[NotifyState<'_>]) -> bool {
+    static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+    let sent = std::env::var_os("NOTIFY_SOCKET").map_or(Ok(()), |name| send(&name, states));
+    if let Err(error) = &sent
+        && !HAS_FAILED.swap(true, Ordering::Relaxed)
+    {
+        tracing::warn!(code = %Code::ManagerNotTold, %error, "cannot write to NOTIFY_SOCKET");
+    }
+    sent.is_ok()
+}
+
+/// The sender of `sd_notify` knows no abstract addresses, and waits for ever for a manager that does not read.
+fn send(name: &OsStr, states: &[NotifyState<'_>]) -> io::Result<()> {
+    let address = match name.as_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(name)?,
+    };
+    let lines: Vec<String> = states.iter().map(|state| format!("{state}\n")).collect();
+    let socket = UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(SEND_TIMEOUT))?;
+    socket
+        .send_to_addr(lines.concat().as_bytes(), &address)
+        .map(drop)
+}
+
+/// The thread that reports on the shards. When this is dropped, the node is said to stop.
+pub struct Notifier {
+    end: Sender<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Notifier {
+    /// Starts to report on the shards with these counters, if a service manager listens.
+    pub fn start(shards: Vec<Arc<Facts>>) -> Option<Self> {
+        if !is_listening() {
+            return None;
+        }
+        let (end, ended) = channel();
+        let thread = thread::Builder::new().name("notify".to_owned());
+        let thread = thread
+            .spawn(move || report(&shards, &ended))
+            .inspect_err(|error| {
+                tracing::error!(code = %Code::ManagerNotTold, %error, "cannot start a thread");
+            });
+        let thread = Some(thread.ok()?);
+        Some(Self { end, thread })
+    }
+}
+
+impl Drop for Notifier {
+    fn drop(&mut self) {
+        // The thread may have ended already.
+        let _ = self.end.send(());
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+fn report(shards: &[Arc<Facts>], ended: &Receiver<()>) {
+    let period = sd_notify::watchdog_enabled().map(|time| time / FEEDINGS);
+    let mut progress = Progress::new(shards, period);
+    let pause = period.unwrap_or(PAUSE).min(PAUSE);
+    while !shards.iter().any(|shard| shard.is_asked_to_stop()) {
+        let states = progress.look(BootClock.now_ns());
+        let has_readiness = states.iter().any(|it| matches!(it, NotifyState::Ready));
+        if !states.is_empty() && !tell(&states) && has_readiness {
+            // The manager would wait for ever.
+            progress.is_ready = false;
+        }
+        if ended.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+            break;
+        }
+    }
+    tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
+}
+
+/// What the service manager knows of the shards.
+struct Progress<'a> {
+    shards: &'a [Arc<Facts>],
+    /// The time between two feedings, if there is a watchdog.
+    period: Option<Duration>,
+    is_ready: bool,
+    status: String,
+    /// The time of the last feeding, and the turns of each shard at it.
+    fed: (u64, Vec<u64>),
+}
+
+impl<'a> Progress<'a> {
+    fn new(shards: &'a [Arc<Facts>], period: Option<Duration>) -> Self {
+        Self {
+            shards,
+            period,
+            is_ready: false,
+            status: String::new(),
+            fed: (0, Vec::new()),
+        }
+    }
+
+    /// What is new.
+    fn look(&mut self, now_ns: u64) -> Vec<NotifyState<'_>> {
+        let mut states = Vec::new();
+        let all = self.shards.len();
+        let recovered = self.shards.iter().filter(|it| it.has_recovered()).count();
+        let turns: Vec<u64> = self.shards.iter().map(|it| it.turns()).collect();
+        let is_due = self
+            .period
+            .is_some_and(|it| now_ns >= self.fed.0 + nanoseconds(it));
+        let standing = turns
+            .iter()
+            .zip(&self.fed.1)
+            .position(|(now, then)| now == then);
+        let standing = standing.filter(|_| is_due);
+        let status = match standing {
+            _ if recovered < all => {
+                format!("recovering: {recovered} of {all} shards have read their logs")
+            }
+            Some(shard) => format!("shard {shard} hangs: the watchdog is not fed"),
+            None => "running".to_owned(),
+        };
+        if recovered == all && !self.is_ready {
+            self.is_ready = true;
+            self.fed = (now_ns, turns);
+            states.push(NotifyState::Ready);
+        } else if self.is_ready && is_due && standing.is_none() {
+            self.fed = (now_ns, turns);
+            states.push(NotifyState::Watchdog);
+        }
+        if status != self.status {
+            if standing.is_some() {
+                tracing::error!(code = %Code::ShardSilent, "{status}");
+            }
+            self.status = status;
+            states.push(NotifyState::Status(&self.status));
+        }
+        states
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manager_at_an_abstract_address_is_reached_and_not_waited_for() {
+        let name = format!("@margay-test-{}", std::process::id());
+        let address = SocketAddr::from_abstract_name(&name[1..]).unwrap();
+        let manager = UnixDatagram::bind_addr(&address).unwrap();
+        let mut sent = (0..100_000).map(|_| send(name.as_ref(), &[NotifyState::Ready]));
+        assert!(sent.any(|it| it.is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock)));
+        let mut message = [0; 64];
+        let length = manager.recv(&mut message).unwrap();
+        assert_eq!(&message[..length], b"READY=1\n");
+    }
+
+    #[test]
+    fn the_node_is_ready_when_all_shards_are_and_fed_while_all_turn() {
+        let shards: [Arc<Facts>; 2] = Default::default();
+        let mut progress = Progress::new(&shards, Some(Duration::from_nanos(10)));
+        let mut look = |now_ns, turning: &[usize]| {
+            for shard in turning {
+                shards[*shard].count_turn();
+            }
+            let states = progress.look(now_ns);
+            states.iter().map(ToString::to_string).collect::<Vec<_>>()
+        };
+        shards[0].set_recovered();
+        assert_eq!(
+            look(100, &[0, 1]),
+            ["STATUS=recovering: 1 of 2 shards have read their logs"]
+        );
+        assert_eq!(look(200, &[0, 1]), [""; 0]);
+        shards[1].set_recovered();
+        assert_eq!(look(300, &[0, 1]), ["READY=1", "STATUS=running"]);
+        assert_eq!(look(305, &[0, 1]), [""; 0]);
+        assert_eq!(look(310, &[]), ["WATCHDOG=1"]);
+        assert_eq!(
+            look(320, &[0]),
+            ["STATUS=shard 1 hangs: the watchdog is not fed"]
+        );
+        assert_eq!(look(900, &[0]), [""; 0]);
+        assert_eq!(look(901, &[1]), ["WATCHDOG=1", "STATUS=running"]);
+    }
+}

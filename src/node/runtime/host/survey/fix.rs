@@ -1,0 +1,104 @@
+//! Says what would make a host pass a check. Nothing is changed here.
+//!
+//! Only switches of the kernel that a reboot sets back become writes. Whatever can lose data, end a process or open
+//! what an administrator closed is left to a person.
+
+use super::cores::{governor_file, idle_states, network_interrupts};
+use super::host::Host;
+use crate::config::{Condition, Expectation, Fact};
+
+/// How to meet an expectation.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Fix {
+    /// What to do, in words.
+    pub remedy: String,
+    /// Files of the kernel, each with the value to write to it. Empty if a person must act.
+    pub writes: Vec<(String, String)>,
+}
+
+impl Fix {
+    /// The fix for an expectation that this host does not meet.
+    pub fn new(host: &Host, expectation: &Expectation) -> Self {
+        let remedy = remedy(expectation.fact);
+        let remedy = match (expectation.fact, &host.ring, &host.probed) {
+            (Fact::IoUring, Some(Err(cause)), _) | (Fact::DirectIo, _, Some(Err(cause))) => {
+                format!("{remedy} ({cause})")
+            }
+            _ => remedy.to_owned(),
+        };
+        Self {
+            remedy,
+            writes: writes(host, expectation).unwrap_or_default(),
+        }
+    }
+}
+
+fn writes(host: &Host, expectation: &Expectation) -> Option<Vec<(String, String)>> {
+    let (root, cores) = (&host.root, &host.cores);
+    let inside = |folders: Vec<String>, name: &str| -> Vec<String> {
+        folders.iter().map(|it| format!("{it}/{name}")).collect()
+    };
+    let (files, value) = match (expectation.fact, &expectation.condition) {
+        (Fact::Scheduler, Condition::Is(names)) => (
+            inside(host.disks().ok()?, "queue/scheduler"),
+            names.first()?.clone(),
+        ),
+        (Fact::Governor, Condition::Is(names)) => (
+            cores.iter().copied().map(governor_file).collect(),
+            names.first()?.clone(),
+        ),
+        (Fact::Wake, Condition::AtMost(bound_us, _)) => {
+            let states = idle_states(root, cores).ok()?.into_iter();
+            let slow = states.filter(|(_, wake_us)| wake_us > bound_us);
+            (slow.map(|(switch, _)| switch).collect(), "1".to_owned())
+        }
+        (Fact::NetworkInterrupts, Condition::AtMost(..)) => {
+            let online = root.list("/sys/devices/system/cpu/online").ok()?;
+            let others = online.iter().filter(|core| !cores.contains(core));
+            let others: Vec<String> = others.map(usize::to_string).collect();
+            if others.is_empty() {
+                return None;
+            }
+            let folders = network_interrupts(root, cores).ok()?;
+            (inside(folders, "smp_affinity_list"), others.join(","))
+        }
+        _ => return None,
+    };
+    Some(
+        files
+            .into_iter()
+            .map(|file| (file, value.clone()))
+            .collect(),
+    )
+}
+
+const fn remedy(fact: Fact) -> &'static str {
+    match fact {
+        Fact::Kernel => "boot a kernel of the required version",
+        Fact::IoUring => "allow io_uring: sysctl kernel.io_uring_disabled, seccomp, SELinux",
+        Fact::LockedMemory => "set LimitMEMLOCK= of the service, or ulimit -l",
+        Fact::OpenFiles | Fact::ClientsPerShard => "set LimitNOFILE= of the service, or ulimit -n",
+        Fact::PortFree => "unless it is this node that listens (ss -ltnp), change `listen`",
+        Fact::Memory => "raise MemoryMax= or the limit of the container, or use another machine",
+        Fact::Virtual => "use another machine, or another profile",
+        Fact::Swap => "see swapon --show and /etc/fstab, or set MemorySwapMax= of the service",
+        Fact::Clocksource => "look in dmesg why the kernel chose this one, before you change it",
+        Fact::Governor => "set the frequency governor of the shards' cores",
+        Fact::Wake => "disable the deep idle states of the shards' cores",
+        Fact::Isolated => {
+            "name the same cores in isolcpus= and in --cores, and set no CPUAffinity="
+        }
+        Fact::SiblingThreads => "boot with nosmt, or keep the siblings of the shards' cores idle",
+        Fact::NetworkInterrupts => "move them to a core that --cores leaves out; mind irqbalance",
+        Fact::NetworkLocal | Fact::DiskLocal => "choose --cores on the NUMA node of the device",
+        Fact::FileSystem | Fact::DirectIo => "put the data directory on another file system",
+        Fact::Lazytime => "add lazytime to the options of the file system in /etc/fstab",
+        Fact::Persistent => "put the data directory on a disk, mounted without nobarrier",
+        Fact::Nvme | Fact::Fua => "use another disk, or another profile",
+        // A write to that file only stops the kernel from flushing, and the cache stays volatile.
+        Fact::WriteCache => "use another profile; never write to queue/write_cache: it risks data",
+        Fact::Scheduler => "set the I/O scheduler of the disk",
+        Fact::Durable => "make sure that the disk, and a hypervisor above it, honour flushes",
+        Fact::SyncWrite => "try again while the disk is idle; else use another disk or profile",
+    }
+}

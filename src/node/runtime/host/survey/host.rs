@@ -1,0 +1,209 @@
+//! A host as one node would use it, and the value of each fact about it.
+
+use super::cores::{self, governor_file, idle_states, is_local, network_interrupts};
+use crate::config::Fact;
+use crate::runtime::host::control_group;
+use crate::runtime::host::devices::{Mount, network_cards, scheduler};
+use crate::runtime::host::disk_probe::{DiskFacts, Durability};
+use crate::runtime::host::probe::{ProcessLimits, descriptor_shares};
+use crate::runtime::host::root::{Reading, Root, strange};
+use std::path::PathBuf;
+
+/// The parts of a host that a node would use, and the results of the probes, which no file can replace.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct Host {
+    pub root: Root,
+    /// The cores that shards may run on.
+    pub cores: Vec<usize>,
+    pub shard_count: usize,
+    /// The port that the node would listen on.
+    pub port: u16,
+    /// The data directory, absolute and without links.
+    pub directory: Option<PathBuf>,
+    /// Whether a ring could be made, or why not; `None` if it was not tried.
+    pub ring: Option<Result<(), String>>,
+    /// What the probe of the disk found, or why there is no direct I/O; `None` if it was not tried.
+    pub probed: Option<Result<DiskFacts, String>>,
+}
+
+const NOT_TRIED: &str = "it was not tried";
+
+impl Host {
+    /// The different values that a fact has on this host; at least one.
+    pub fn read(&self, fact: Fact) -> Reading {
+        let mut values = self.values(fact)?;
+        if values.is_empty() || values.iter().any(String::is_empty) {
+            return Err("the kernel gives no value".to_owned());
+        }
+        values.sort_unstable();
+        values.dedup();
+        Ok(values)
+    }
+
+    fn values(&self, fact: Fact) -> Reading {
+        let (root, cores) = (&self.root, &self.cores);
+        let one = |value| Ok(vec![value]);
+        match fact {
+            Fact::Kernel => one(root.text("/proc/sys/kernel/osrelease")?),
+            Fact::IoUring => one(answer(self.ring.as_ref().ok_or(NOT_TRIED)?.is_ok())),
+            Fact::LockedMemory => one(self.locked_memory()?),
+            Fact::OpenFiles => one(self.open_files()?.to_string()),
+            Fact::ClientsPerShard => one(self.clients_per_shard()?.to_string()),
+            Fact::PortFree => one(answer(self.is_port_free()?)),
+            Fact::Memory => one(format!("{}MiB", self.memory_bytes()? >> 20)),
+            Fact::Swap => one(answer(self.memory_kib("SwapTotal:")? > 0)),
+            Fact::Virtual => {
+                let flags = root.row("/proc/cpuinfo", "flags")?;
+                one(answer(flags.iter().any(|flag| flag == "hypervisor")))
+            }
+            Fact::Clocksource => {
+                one(root.text("/sys/devices/system/clocksource/clocksource0/current_clocksource")?)
+            }
+            Fact::Governor => each(cores, |core| root.text(&governor_file(*core))),
+            Fact::Wake => {
+                let slowest = idle_states(root, cores)?.iter().map(|(_, us)| *us).max();
+                one(slowest.unwrap_or(0).to_string())
+            }
+            Fact::Isolated => {
+                let isolated = root.list("/sys/devices/system/cpu/isolated")?;
+                each(cores, |core| Ok(answer(isolated.contains(core))))
+            }
+            Fact::SiblingThreads => each(cores, |core| {
+                let threads = root.list(&cores::file(*core, "topology/thread_siblings_list"))?;
+                Ok(answer(threads.len() > 1))
+            }),
+            Fact::NetworkInterrupts => one(network_interrupts(root, cores)?.len().to_string()),
+            Fact::NetworkLocal => self.locality(&network_cards(root)?),
+            Fact::FileSystem => one(self.mount()?.file_system),
+            Fact::Lazytime => one(self.lazytime()?),
+            Fact::Nvme => each(&self.disks()?, |disk| Ok(answer(disk.contains("/nvme")))),
+            Fact::WriteCache => each(&self.disks()?, |disk| {
+                root.text(&format!("{disk}/queue/write_cache"))
+            }),
+            Fact::Fua => each(&self.disks()?, |disk| {
+                Ok(answer(root.number(&format!("{disk}/queue/fua"))? == 1))
+            }),
+            Fact::Scheduler => each(&self.disks()?, |disk| scheduler(root, disk)),
+            Fact::DiskLocal => self.locality(&self.disks()?),
+            Fact::DirectIo if matches!(self.probed, Some(Err(_))) => one(answer(false)),
+            Fact::DirectIo => one(self.timed().map(|_| answer(true))?),
+            Fact::Persistent => one(answer(self.timed()?.is_persistent())),
+            Fact::Durable => one(durable(self.timed()?.durability).to_owned()),
+            Fact::SyncWrite => one(self
+                .timed()?
+                .synchronous_write_ns
+                .div_ceil(1_000)
+                .to_string()),
+        }
+    }
+
+    /// What the probe of the disk found, if it could write.
+    pub fn timed(&self) -> Result<&DiskFacts, &'static str> {
+        match &self.probed {
+            None => Err(NOT_TRIED),
+            Some(Err(_)) => Err("the probe needs direct I/O"),
+            Some(Ok(facts)) if facts.is_timed() => Ok(facts),
+            Some(Ok(_)) => Err("the disk is full, so the probe could not write"),
+        }
+    }
+
+    pub(super) fn disks(&self) -> Result<Vec<String>, String> {
+        self.mount()?.disks(&self.root)
+    }
+
+    fn mount(&self) -> Result<Mount, String> {
+        let directory = self.directory.as_ref();
+        Mount::of(
+            &self.root,
+            directory.ok_or("no data directory is set: give --data DIR")?,
+        )
+    }
+
+    fn locality(&self, devices: &[String]) -> Reading {
+        each(devices, |device| {
+            is_local(&self.root, &self.cores, device).map(answer)
+        })
+    }
+
+    /// The soft limit: a node does not raise it.
+    fn locked_memory(&self) -> Result<String, String> {
+        Ok(
+            match self.cell("/proc/self/limits", "Max locked memory", 0)? {
+                u64::MAX => "unlimited".to_owned(),
+                bytes => format!("{}KiB", bytes >> 10),
+            },
+        )
+    }
+
+    /// The hard limit: a node raises the soft one to it.
+    fn open_files(&self) -> Result<u64, String> {
+        self.cell("/proc/self/limits", "Max open files", 1)
+    }
+
+    /// Zero if a node would refuse to start.
+    fn clients_per_shard(&self) -> Result<usize, String> {
+        let limits = ProcessLimits {
+            locked_memory_bytes: None,
+            descriptors: self.open_files()?,
+        };
+        Ok(descriptor_shares(limits, self.shard_count).map_or(0, |shares| shares.clients_max))
+    }
+
+    /// Only XFS hands a write to a worker of the kernel because the time of its file changes.
+    fn lazytime(&self) -> Result<String, String> {
+        let mount = self.mount()?;
+        Ok(match mount.has_option("lazytime") {
+            false if mount.file_system != "xfs" => "unneeded".to_owned(),
+            is_set => answer(is_set),
+        })
+    }
+
+    fn memory_bytes(&self) -> Result<u64, String> {
+        let total = self.memory_kib("MemTotal:")?.saturating_mul(1 << 10);
+        Ok(total.min(control_group::memory_bytes_max(&self.root).unwrap_or(u64::MAX)))
+    }
+
+    fn memory_kib(&self, title: &str) -> Result<u64, String> {
+        self.cell("/proc/meminfo", title, 0)
+    }
+
+    fn cell(&self, path: &str, title: &str, column: usize) -> Result<u64, String> {
+        match self.root.row(path, title)?.get(column).map(String::as_str) {
+            Some("unlimited") => Ok(u64::MAX),
+            word => word
+                .and_then(|it| it.parse().ok())
+                .ok_or_else(|| strange(path)),
+        }
+    }
+
+    /// Looks into the kernel's tables, because binding the port could keep a node from starting.
+    fn is_port_free(&self) -> Result<bool, String> {
+        const LISTENING: &str = "0A";
+        let mut tables = vec![self.root.text("/proc/net/tcp")?];
+        if self.root.has("/proc/net/tcp6") {
+            tables.push(self.root.text("/proc/net/tcp6")?);
+        }
+        let port = format!(":{:04X}", self.port);
+        Ok(!tables.iter().flat_map(|table| table.lines()).any(|line| {
+            let words: Vec<&str> = line.split_whitespace().collect();
+            matches!(words[..], [_, local, _, LISTENING, ..] if local.ends_with(&port))
+        }))
+    }
+}
+
+fn each<T>(things: &[T], read: impl Fn(&T) -> Result<String, String>) -> Reading {
+    things.iter().map(read).collect()
+}
+
+fn answer(is_so: bool) -> String {
+    if is_so { "yes" } else { "no" }.to_owned()
+}
+
+const fn durable(durability: Durability) -> &'static str {
+    match durability {
+        Durability::Proven => "proven",
+        Durability::Told => "told",
+        Durability::Unproven => "unproven",
+    }
+}

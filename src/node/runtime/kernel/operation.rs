@@ -1,0 +1,157 @@
+//! What a core can ask of the kernel, with everything that the kernel reads and writes while it does it.
+//!
+//! An operation owns its memory and its descriptors, and the ring owns the operation until the kernel is done.
+//! So a future that is dropped, or a connection that is closed, can never free bytes under the kernel.
+
+use crate::runtime::slots::Key;
+use io_uring::types::Timespec;
+use margay_engine::storage::{Block, Slice, WriteToken};
+use std::ffi::CString;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+
+/// An open file or socket. It is closed when nothing refers to it and the kernel has completed its operations.
+pub(crate) type Descriptor = Rc<OwnedFd>;
+
+/// For whom an operation runs; comes back with its completion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// New connections of the core's listener.
+    Accept,
+    /// Bytes for a connection.
+    Receive(Key),
+    /// Bytes of a connection have left.
+    Send(Key),
+    /// A connection that we dial.
+    Connect(Key),
+    /// A durable write of the log.
+    Write(WriteToken),
+    /// An operation of a cold task.
+    Cold(Key),
+    /// Another thread put something into the mailbox.
+    Bell,
+    /// A signal arrived.
+    Signal,
+    /// Time for a tick.
+    Tick,
+    /// Nobody waits for the completion.
+    Nobody,
+}
+
+/// Bytes that leave in one send, pinned until they have.
+#[derive(Debug)]
+pub(crate) enum Part {
+    /// Frames that were copied together.
+    Bytes(Vec<u8>),
+    /// Records out of a batch.
+    Records(Slice),
+}
+
+impl Part {
+    /// The bytes to send.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Bytes(bytes) => bytes,
+            Self::Records(records) => records,
+        }
+    }
+}
+
+/// An operation for the kernel.
+#[derive(Debug)]
+pub(crate) enum Operation {
+    /// Accepts one connection; several of these wait at once. Not as many as there are: the kernel would open sockets
+    /// without regard to how many descriptors are meant for them, and take those of files.
+    Accept { listener: Descriptor },
+    /// Receives into the shared buffers until the peer is done (many completions).
+    Receive { socket: Descriptor },
+    /// Sends all parts, from `sent_bytes` of the first on.
+    Send {
+        socket: Descriptor,
+        parts: Vec<Part>,
+        sent_bytes: usize,
+    },
+    /// Connects a socket.
+    Connect {
+        socket: Descriptor,
+        address: SocketAddr,
+    },
+    /// Writes directly and returns when the bytes are durable.
+    WriteDurable {
+        file: Descriptor,
+        offset_bytes: u64,
+        bytes: Slice,
+    },
+    /// Opens a file.
+    Open { path: CString, flags: i32 },
+    /// Asks for a file's length.
+    Size { file: Descriptor },
+    /// Reserves disk space for a file.
+    Allocate { file: Descriptor, size_bytes: u64 },
+    /// Gives room back, in the middle of a file.
+    Punch {
+        file: Descriptor,
+        offset_bytes: u64,
+        size_bytes: u64,
+    },
+    /// Reads into a block.
+    Read {
+        file: Descriptor,
+        offset_bytes: u64,
+        block: Block,
+    },
+    /// Writes without making durable, from `done_bytes` on.
+    Write {
+        file: Descriptor,
+        offset_bytes: u64,
+        bytes: Slice,
+    },
+    /// Makes a file or a directory durable.
+    Sync { file: Descriptor },
+    /// Makes a directory.
+    MakeDirectory { path: CString },
+    /// Removes a file.
+    Remove { path: CString },
+    /// Waits for a span of time.
+    Pause { duration: Timespec },
+    /// Tells whenever a descriptor becomes readable (many completions).
+    Watch { file: Descriptor },
+    /// Reads what a signalfd has to say.
+    ReadSignal { file: Descriptor },
+    /// Cancels another operation.
+    Cancel { operation: Key },
+}
+
+impl Operation {
+    /// May it be cancelled when the core stops? Work on files ends by itself, and a write that has begun must not
+    /// be half done; all else may wait for ever.
+    pub(crate) fn waits_for_others(&self) -> bool {
+        match self {
+            Self::Accept { .. }
+            | Self::Receive { .. }
+            | Self::Send { .. }
+            | Self::Connect { .. }
+            | Self::Pause { .. }
+            | Self::Watch { .. }
+            | Self::ReadSignal { .. } => true,
+            Self::WriteDurable { .. }
+            | Self::Open { .. }
+            | Self::Size { .. }
+            | Self::Allocate { .. }
+            | Self::Punch { .. }
+            | Self::Read { .. }
+            | Self::Write { .. }
+            | Self::Sync { .. }
+            | Self::MakeDirectory { .. }
+            | Self::Remove { .. }
+            | Self::Cancel { .. } => false,
+        }
+    }
+
+    /// Does it do the same when it is done twice? A sync that failed once may tell nothing of what it lost the next
+    /// time, so it is not repeated.
+    pub(crate) fn may_be_repeated(&self) -> bool {
+        !self.waits_for_others() && !matches!(self, Self::Sync { .. } | Self::Cancel { .. })
+    }
+}

@@ -1,0 +1,80 @@
+//! Who speaks plain text to a node in the mode `mixed`. Closed connections are remembered for a while, or nobody would
+//! see the script that runs every few minutes.
+
+use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::limits::{PLAIN_REMEMBERED, PLAIN_SPEAKERS_MAX};
+use margay_engine::shard::Clock;
+use margay_wire::admin::security::PlainSpeaker;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// The kind of connection, and its host.
+type Name = (&'static str, String);
+
+/// For each, the number of open connections and the time at which the last one was closed.
+type Table = BTreeMap<Name, (u32, u64)>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Speakers(Mutex<Table>);
+
+/// An open connection. It is counted until this is dropped.
+pub(crate) struct Speaking(Arc<Speakers>, Name);
+
+impl Speakers {
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.0.lock().expect("nobody panics while it counts")
+    }
+
+    pub(crate) fn on_open(self: &Arc<Self>, kind: &'static str, host: &str) -> Speaking {
+        let (mut table, mut name) = (self.table(), (kind, host.to_owned()));
+        if table.len() >= PLAIN_SPEAKERS_MAX && !table.contains_key(&name) {
+            name.1 = "others".to_owned();
+        }
+        table.entry(name.clone()).or_default().0 += 1;
+        Speaking(Arc::clone(self), name)
+    }
+
+    pub(crate) fn list(&self) -> Vec<PlainSpeaker> {
+        let (mut table, now_ns) = (self.table(), BootClock.now_ns());
+        // A peer is connected all the time, so one that is not has changed to TLS.
+        table.retain(|(kind, _), (open, closed_ns)| {
+            *open > 0 || (*kind != "peer" && now_ns < *closed_ns + nanoseconds(PLAIN_REMEMBERED))
+        });
+        let row = |((kind, host), (open, closed_ns)): (&Name, &(u32, u64))| {
+            let mut row = PlainSpeaker::default();
+            (row.kind, row.host, row.connections) = ((*kind).to_owned(), host.clone(), *open);
+            if *open == 0 {
+                row.closed_ms = now_ns.saturating_sub(*closed_ns) / 1_000_000;
+            }
+            row
+        };
+        table.iter().map(row).collect()
+    }
+}
+
+impl Drop for Speaking {
+    fn drop(&mut self) {
+        if let Some((open, closed_ns)) = self.0.table().get_mut(&self.1) {
+            (*open, *closed_ns) = (*open - 1, BootClock.now_ns());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_beyond_the_limit_are_counted_together_and_closed_ones_are_remembered() {
+        let speakers = Arc::new(Speakers::default());
+        drop(speakers.on_open("peer", "n1:7400"));
+        assert_eq!(speakers.list(), []);
+        let hosts = (0..PLAIN_SPEAKERS_MAX + 5).map(|number| number.to_string());
+        let open: Vec<_> = hosts.map(|it| speakers.on_open("client", &it)).collect();
+        let others = || speakers.list().pop().map(|it| (it.host, it.connections));
+        assert_eq!(others(), Some(("others".to_owned(), 5)));
+        drop(open);
+        assert_eq!(others(), Some(("others".to_owned(), 0)));
+        assert_eq!(speakers.list().len(), PLAIN_SPEAKERS_MAX + 1);
+    }
+}

@@ -1,0 +1,381 @@
+//! Checks hellos: accepts a connection, or gives the reason for a refusal.
+//!
+//! The functions are pure. They depend on the hello, the identity of this core and the peers that the shard wants.
+
+use crate::runtime::driven::{Identity, PeerHello};
+use margay_engine::shard::{PeerAddress, PeerId};
+use margay_types::{ClusterId, Rules, ShardId};
+use margay_wire::hello::{PROTOCOL_MAX, PROTOCOL_MIN};
+use margay_wire::{Code, FRAME_BYTES_MAX, Hello, HelloKind};
+
+/// The kind of an accepted connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Arrival {
+    /// A client or an operator.
+    Client,
+    /// A core of another node.
+    Peer(PeerId, PeerHello),
+}
+
+/// Our side of a hello.
+pub(crate) fn own_hello(me: &Identity, kind: HelloKind) -> Hello {
+    Hello {
+        protocol_min: oldest_for(me, kind),
+        protocol_max: PROTOCOL_MAX,
+        kind,
+        sender: me.incarnation,
+        life: me.life,
+        from_shard: me.shard,
+        shard_count: me.shard_count,
+        ..Hello::of_client(kind, me.cluster)
+    }
+}
+
+/// The oldest protocol that we speak with such a one. Clients of all versions are welcome; a node must know the rules.
+fn oldest_for(me: &Identity, kind: HelloKind) -> u16 {
+    match kind {
+        HelloKind::Client | HelloKind::Admin => PROTOCOL_MIN,
+        HelloKind::Peer => me.rules.number().max(PROTOCOL_MIN),
+    }
+}
+
+/// The facts about a peer in its hello.
+fn peer_hello(hello: &Hello) -> PeerHello {
+    PeerHello {
+        life: hello.life,
+        newest: Rules::new(hello.protocol_max),
+    }
+}
+
+/// The hello by which we dial `wanted`.
+pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
+    Hello {
+        receiver: wanted.incarnation,
+        to_shard: wanted.peer.shard,
+        ..own_hello(me, HelloKind::Peer)
+    }
+}
+
+/// The other core of this node that a hello asks for.
+pub(crate) fn other_shard(hello: &Hello, me: &Identity) -> Option<ShardId> {
+    let is_other = hello.to_shard != me.shard && hello.to_shard.number() < me.shard_count;
+    is_other.then_some(hello.to_shard)
+}
+
+/// Checks the hello of a new connection.
+pub(crate) fn judge_arrival(
+    hello: &Hello,
+    me: &Identity,
+    wanted: &[PeerAddress],
+) -> Result<Arrival, Code> {
+    judge_common(hello, me)?;
+    if hello.to_shard != ShardId::ANY && hello.to_shard != me.shard {
+        return Err(Code::UnknownShard);
+    }
+    match hello.kind {
+        HelloKind::Client | HelloKind::Admin => {
+            if !hello.cluster.is_zero() && hello.cluster != me.cluster {
+                return Err(Code::OtherCluster);
+            }
+            Ok(Arrival::Client)
+        }
+        HelloKind::Peer => {
+            if hello.cluster.is_zero() || hello.cluster != me.cluster {
+                return Err(Code::OtherCluster);
+            }
+            let known = wanted.iter().find(|address| {
+                address.incarnation == hello.sender && address.peer.shard == hello.from_shard
+            });
+            known.map_or(Err(Code::UnknownPeer), |address| {
+                Ok(Arrival::Peer(address.peer, peer_hello(hello)))
+            })
+        }
+    }
+}
+
+/// Judges the answer to a hello by which we dialed `wanted`.
+pub(crate) fn judge_answer(
+    hello: &Hello,
+    me: &Identity,
+    wanted: &PeerAddress,
+) -> Result<PeerHello, Code> {
+    if let Some(refusal) = hello.refusal {
+        return Err(refusal);
+    }
+    judge_common(hello, me)?;
+    if hello.cluster != me.cluster {
+        return Err(Code::OtherCluster);
+    }
+    if hello.kind != HelloKind::Peer || hello.sender != wanted.incarnation {
+        return Err(Code::OtherNode);
+    }
+    if hello.from_shard != wanted.peer.shard {
+        return Err(Code::UnknownShard);
+    }
+    Ok(peer_hello(hello))
+}
+
+/// Why a hello was refused, by this node or by the other side, with the details that identify both.
+pub(crate) fn describe(code: Code, hello: &Hello, me: &Identity) -> String {
+    let text = code.text();
+    if code == Code::VersionRefused {
+        let (oldest, newest) = (hello.protocol_min, hello.protocol_max);
+        let own = oldest_for(me, hello.kind);
+        format!("{text}: it speaks {oldest} to {newest}, this node {own} to {PROTOCOL_MAX}")
+    } else if code == Code::OtherCluster {
+        let (other, own) = (cluster(hello.cluster), cluster(me.cluster));
+        format!("{text}: it belongs to {other}, this node to {own}")
+    } else if code == Code::UnknownPeer || code == Code::OtherNode {
+        format!("{text}: {}", whose_directory(code, hello, me))
+    } else {
+        text.to_owned()
+    }
+}
+
+/// Says which side has a data directory that the other does not expect.
+fn whose_directory(code: Code, hello: &Hello, me: &Identity) -> String {
+    const REMEDY: &str =
+        "if `node replace` has replaced this data directory, it cannot return: stop this process";
+    let (own, other, wanted) = (me.incarnation, hello.sender, hello.receiver);
+    match (code == Code::UnknownPeer, hello.refusal.is_some()) {
+        (true, true) => format!("it does not know this node, incarnation {own}; {REMEDY}"),
+        (true, false) => {
+            format!("the cluster does not know node incarnation {other}, or has replaced it")
+        }
+        (false, false) if !wanted.is_zero() && wanted != own => {
+            format!("it expects node incarnation {wanted} here, but this is {own}; {REMEDY}")
+        }
+        (false, _) => format!("node incarnation {other} runs there, but another one is expected"),
+    }
+}
+
+fn cluster(id: ClusterId) -> String {
+    if id.is_zero() {
+        "none".to_owned()
+    } else {
+        id.to_string()
+    }
+}
+
+/// Our answer to a hello of a version that we cannot read.
+pub(crate) fn unread_answer(me: &Identity) -> Hello {
+    Hello {
+        refusal: Some(Code::VersionRefused),
+        ..own_hello(me, HelloKind::Client)
+    }
+}
+
+fn judge_common(hello: &Hello, me: &Identity) -> Result<(), Code> {
+    let is_too_old = hello.protocol_max < oldest_for(me, hello.kind);
+    if hello.common_version().is_none() || is_too_old {
+        return Err(Code::VersionRefused);
+    }
+    if !hello.receiver.is_zero() && hello.receiver != me.incarnation {
+        return Err(Code::OtherNode);
+    }
+    let frame_bytes_max = usize::try_from(hello.frame_bytes_max).unwrap_or(usize::MAX);
+    if frame_bytes_max < FRAME_BYTES_MAX {
+        return Err(Code::FrameTooSmall);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::{Incarnation, NodeId, ProcessLife};
+
+    fn identity(node: u8) -> Identity {
+        Identity {
+            cluster: ClusterId::new([7; 16]),
+            node: NodeId::new(u16::from(node)),
+            incarnation: Incarnation::new([node; 16]),
+            life: ProcessLife::new(u64::from(node) + 100),
+            shard: ShardId::new(0),
+            shard_count: 1,
+            rules: Rules::FIRST,
+        }
+    }
+
+    /// What the test's nodes say of themselves.
+    fn said(life: u64) -> PeerHello {
+        PeerHello {
+            life: ProcessLife::new(life),
+            newest: Rules::NEWEST,
+        }
+    }
+
+    fn address(node: u8) -> PeerAddress {
+        PeerAddress {
+            peer: PeerId {
+                node: NodeId::new(u16::from(node)),
+                shard: ShardId::new(0),
+            },
+            incarnation: Incarnation::new([node; 16]),
+            address: "127.0.0.1:1".to_owned(),
+        }
+    }
+
+    fn judged(hello: Hello) -> Result<Arrival, Code> {
+        judge_arrival(&hello, &identity(2), &[address(1)])
+    }
+
+    #[test]
+    fn a_known_peer_is_let_in_and_its_answer_too() {
+        let hello = dialing_hello(&identity(1), &address(2));
+        let arrival = judged(hello);
+        assert_eq!(arrival, Ok(Arrival::Peer(address(1).peer, said(101))));
+        let answer = hello.answer(own_hello(&identity(2), HelloKind::Peer), None);
+        assert_eq!(
+            judge_answer(&answer, &identity(1), &address(2)),
+            Ok(said(102))
+        );
+    }
+
+    #[test]
+    fn a_peer_that_does_not_match_is_refused_with_the_reason() {
+        let good = dialing_hello(&identity(1), &address(2));
+        let cases = [
+            (
+                Hello {
+                    cluster: ClusterId::new([8; 16]),
+                    ..good
+                },
+                Code::OtherCluster,
+            ),
+            (
+                Hello {
+                    cluster: ClusterId::ZERO,
+                    ..good
+                },
+                Code::OtherCluster,
+            ),
+            (
+                Hello {
+                    receiver: Incarnation::new([9; 16]),
+                    ..good
+                },
+                Code::OtherNode,
+            ),
+            (
+                Hello {
+                    sender: Incarnation::new([9; 16]),
+                    ..good
+                },
+                Code::UnknownPeer,
+            ),
+            (
+                Hello {
+                    to_shard: ShardId::new(1),
+                    ..good
+                },
+                Code::UnknownShard,
+            ),
+            (
+                Hello {
+                    protocol_min: 900,
+                    protocol_max: 900,
+                    ..good
+                },
+                Code::VersionRefused,
+            ),
+            (
+                Hello {
+                    frame_bytes_max: 1,
+                    ..good
+                },
+                Code::FrameTooSmall,
+            ),
+        ];
+        for (hello, refusal) in cases {
+            assert_eq!(judged(hello), Err(refusal));
+        }
+    }
+
+    /// A node that was away when the rules were raised comes back with a binary of before.
+    #[test]
+    fn a_node_that_does_not_know_the_rules_in_force_is_refused() {
+        let me = Identity {
+            rules: Rules::NEWEST,
+            ..identity(2)
+        };
+        let older = |hello| Hello {
+            protocol_max: 1,
+            protocol_min: 1,
+            ..hello
+        };
+        let dialing = older(dialing_hello(&identity(1), &address(2)));
+        let judged = judge_arrival(&dialing, &me, &[address(1)]);
+        assert_eq!(judged, Err(Code::VersionRefused));
+        let hello = dialing_hello(&me, &address(1));
+        assert_eq!(hello.protocol_min, Rules::NEWEST.number());
+        let answer = older(hello.answer(own_hello(&identity(1), HelloKind::Peer), None));
+        let judged = judge_answer(&answer, &me, &address(1));
+        assert_eq!(judged, Err(Code::VersionRefused));
+        let client = older(Hello::of_client(HelloKind::Client, ClusterId::ZERO));
+        assert_eq!(judge_arrival(&client, &me, &[]), Ok(Arrival::Client));
+    }
+
+    #[test]
+    fn a_client_may_know_no_cluster_but_not_another_one() {
+        let hello = Hello::of_client(HelloKind::Client, ClusterId::ZERO);
+        assert_eq!(judged(hello), Ok(Arrival::Client));
+        let hello = Hello::of_client(HelloKind::Admin, ClusterId::new([8; 16]));
+        assert_eq!(judged(hello), Err(Code::OtherCluster));
+    }
+
+    #[test]
+    fn a_refusal_names_both_sides() {
+        let me = identity(2);
+        let hello = Hello {
+            protocol_min: 8,
+            protocol_max: 9,
+            cluster: ClusterId::ZERO,
+            ..dialing_hello(&identity(1), &address(3))
+        };
+        let said = |code| describe(code, &hello, &me);
+        let newest = Rules::NEWEST.number();
+        let speaks = format!("it speaks 8 to 9, this node 1 to {newest}");
+        assert!(said(Code::VersionRefused).ends_with(&speaks));
+        let other = said(Code::OtherCluster);
+        assert!(other.ends_with(&format!("it belongs to none, this node to {}", me.cluster)));
+        assert!(said(Code::UnknownPeer).contains(&hello.sender.to_string()));
+        assert_eq!(said(Code::UnknownShard), "unknown shard");
+    }
+
+    #[test]
+    fn a_replaced_directory_does_not_blame_the_healthy_nodes() {
+        let me = identity(2);
+        let for_successor = dialing_hello(&identity(1), &address(3));
+        let refused = Hello {
+            refusal: Some(Code::UnknownPeer),
+            ..own_hello(&identity(3), HelloKind::Peer)
+        };
+        for (code, hello) in [
+            (Code::OtherNode, for_successor),
+            (Code::UnknownPeer, refused),
+        ] {
+            let told = describe(code, &hello, &me);
+            assert!(told.contains(&me.incarnation.to_string()), "{told}");
+            assert!(told.ends_with("stop this process"), "{told}");
+        }
+    }
+
+    #[test]
+    fn an_answer_of_another_data_directory_is_not_taken() {
+        let hello = dialing_hello(&identity(1), &address(2));
+        let answer = hello.answer(own_hello(&identity(3), HelloKind::Peer), None);
+        assert_eq!(
+            judge_answer(&answer, &identity(1), &address(2)),
+            Err(Code::OtherNode)
+        );
+        let refused = hello.answer(
+            own_hello(&identity(2), HelloKind::Peer),
+            Some(Code::UnknownPeer),
+        );
+        assert_eq!(
+            judge_answer(&refused, &identity(1), &address(2)),
+            Err(Code::UnknownPeer)
+        );
+    }
+}

@@ -1,0 +1,610 @@
+//! `shard::Outbox` over the sockets of a core: what a turn appends for one connection leaves in one send.
+//!
+//! ```text
+//!     send_client, send_peer      copied behind what is queued
+//!     send_peer_records           small: copied; large: the slice itself, pinned until it has left
+//!
+//!     queue   [ bytes | records | bytes ] ── flush ──> one send under way ──> next flush
+//! ```
+//!
+//! Invariants:
+//! * A connection has at most one send under way, so its bytes leave in order.
+//! * The bytes that wait for all clients are limited. Beyond the limit, the slowest reader is disconnected. Before
+//!   that, the shard is told that there is no room, and holds large answers back. The backlog of a peer is reported to
+//!   the shard, which limits it.
+
+use crate::runtime::kernel::operation::Part;
+use crate::runtime::kernel::ring::SEND_PARTS_MAX;
+use crate::runtime::limits::{
+    COPIED_RECORDS_BYTES_MAX, KEPT_SEND_BUFFER_BYTES_MAX, KEPT_SEND_BUFFERS_BYTES_MAX,
+};
+use crate::runtime::slots::{Key, Slots};
+use margay_engine::shard::{ConnectionId, Outbox, PeerAddress, PeerId, SiblingMessage};
+use margay_engine::storage::Slice;
+use margay_types::ShardId;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+/// The receiver of the bytes in a queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Holder {
+    /// A client, an operator, or a connection whose hello has not arrived. They are counted together.
+    #[default]
+    Client,
+    /// Of a peer: the shard bounds them.
+    Peer,
+    /// None: the connection has ended.
+    Nobody,
+}
+
+/// Bytes for one connection.
+#[derive(Default)]
+pub(crate) struct Queue {
+    holder: Holder,
+    parts: Vec<Part>,
+    queued_bytes: u64,
+    sending_bytes: u64,
+    /// Since when bytes wait, and none have left.
+    since_ns: u64,
+    /// An empty buffer of an earlier send.
+    spare: Vec<u8>,
+    is_dirty: bool,
+    wants_close: bool,
+}
+
+/// What to do with a queue after a turn.
+#[derive(Debug)]
+pub(crate) enum Wish {
+    /// Nothing to do now.
+    Nothing,
+    /// Send these parts.
+    Send(Vec<Part>),
+    /// Everything has left, and the connection shall end.
+    Close,
+}
+
+impl Queue {
+    fn append(&mut self, bytes: &[u8], spares_bytes: &mut usize) {
+        if !matches!(self.parts.last(), Some(Part::Bytes(_))) {
+            *spares_bytes -= self.spare.capacity();
+            self.parts
+                .push(Part::Bytes(std::mem::take(&mut self.spare)));
+        }
+        if let Some(Part::Bytes(last)) = self.parts.last_mut() {
+            last.extend_from_slice(bytes);
+        }
+        self.queued_bytes += bytes.len() as u64;
+    }
+
+    fn append_records(&mut self, records: Slice, spares_bytes: &mut usize) {
+        if records.len() <= COPIED_RECORDS_BYTES_MAX {
+            self.append(&records, spares_bytes);
+        } else {
+            self.queued_bytes += records.len() as u64;
+            self.parts.push(Part::Records(records));
+        }
+    }
+
+    fn backlog_bytes(&self) -> u64 {
+        self.queued_bytes + self.sending_bytes
+    }
+
+    /// Bytes are about to wait; the first of them begin the time.
+    fn begin(&mut self, now_ns: u64) {
+        if self.backlog_bytes() == 0 {
+            self.since_ns = now_ns;
+        }
+    }
+
+    fn take_wish(&mut self) -> Wish {
+        self.is_dirty = false;
+        if self.sending_bytes > 0 {
+            Wish::Nothing
+        } else if self.queued_bytes > 0 {
+            Wish::Send(self.take_parts())
+        } else if self.wants_close {
+            Wish::Close
+        } else {
+            Wish::Nothing
+        }
+    }
+
+    fn take_parts(&mut self) -> Vec<Part> {
+        let count = self.parts.len().min(SEND_PARTS_MAX);
+        let behind = self.parts.split_off(count);
+        let parts = std::mem::replace(&mut self.parts, behind);
+        let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
+        self.sending_bytes = bytes as u64;
+        self.queued_bytes -= bytes as u64;
+        parts
+    }
+}
+
+/// If many bytes wait for all clients, the limit of each client is divided by this, so that slow readers do not hold up
+/// the others.
+const CROWDED_SHARE: u64 = 8;
+
+/// Bounds of what waits for clients.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BacklogLimits {
+    /// For one of them: past it large answers wait in the shard.
+    pub(crate) client_bytes_max: u64,
+    /// The limit for all clients. Beyond it, the slowest reader is disconnected.
+    pub(crate) clients_bytes_max: u64,
+}
+
+#[cfg(test)]
+impl BacklogLimits {
+    /// For tests in which nothing is sent.
+    pub(crate) const NONE: Self = Self {
+        client_bytes_max: 0,
+        clients_bytes_max: 0,
+    };
+}
+
+/// All queues of a core, and what the shard wishes of its connections.
+pub(crate) struct Outgoing {
+    queues: Slots<Queue>,
+    dirty: Dirty,
+    peers: BTreeMap<PeerId, Key>,
+    wanted: Option<Vec<PeerAddress>>,
+    /// Messages that wait for the mailboxes of other cores, in order.
+    siblings: BTreeMap<ShardId, VecDeque<SiblingMessage>>,
+    /// Bytes that wait for all clients.
+    clients_bytes: u64,
+    /// Bytes in spare buffers.
+    spares_bytes: usize,
+    limits: BacklogLimits,
+    /// When the last turn ended, in nanoseconds.
+    now_ns: u64,
+}
+
+impl Outgoing {
+    /// No connections yet.
+    pub(crate) fn new(limits: BacklogLimits) -> Rc<RefCell<Self>> {
+        Rc::new(RefCell::new(Self {
+            queues: Slots::new(),
+            dirty: Dirty::default(),
+            peers: BTreeMap::new(),
+            wanted: None,
+            siblings: BTreeMap::new(),
+            clients_bytes: 0,
+            spares_bytes: 0,
+            limits,
+            now_ns: 0,
+        }))
+    }
+
+    /// A queue for a new connection.
+    pub(crate) fn open(&mut self) -> Key {
+        self.queues.insert(Queue::default())
+    }
+
+    /// The kernel is done with the connection.
+    pub(crate) fn forget(&mut self, key: Key) {
+        self.give_up(key);
+        if let Some(queue) = self.queues.remove(key) {
+            self.spares_bytes -= queue.spare.capacity();
+        }
+    }
+
+    /// The connection is over: nothing more leaves on it.
+    pub(crate) fn give_up(&mut self, key: Key) {
+        self.set_holder(key, Holder::Nobody);
+        if let Some(queue) = self.queues.find_mut(key) {
+            queue.parts.clear();
+            queue.queued_bytes = 0;
+        }
+    }
+
+    fn set_holder(&mut self, key: Key, holder: Holder) {
+        if let Some(queue) = self.queues.find_mut(key) {
+            if queue.holder == Holder::Client {
+                self.clients_bytes -= queue.backlog_bytes();
+            }
+            queue.holder = holder;
+        }
+    }
+
+    /// Frames for `peer` go to connection `key` from now on.
+    pub(crate) fn bind_peer(&mut self, peer: PeerId, key: Key) {
+        self.set_holder(key, Holder::Peer);
+        self.peers.insert(peer, key);
+    }
+
+    /// Frames for `peer` go nowhere from now on.
+    pub(crate) fn unbind_peer(&mut self, peer: PeerId) {
+        self.peers.remove(&peer);
+    }
+
+    /// Appends bytes for a connection whatever it is: a hello.
+    pub(crate) fn append(&mut self, key: Key, bytes: &[u8]) {
+        let Some(queue) = self.queues.find_mut(key) else {
+            return;
+        };
+        match queue.holder {
+            Holder::Client => self.clients_bytes += bytes.len() as u64,
+            Holder::Peer => {}
+            Holder::Nobody => return,
+        }
+        queue.begin(self.now_ns);
+        queue.append(bytes, &mut self.spares_bytes);
+        mark(&mut self.dirty, queue, key);
+    }
+
+    /// Ends a connection when what was appended has left.
+    pub(crate) fn close_after(&mut self, key: Key) {
+        if let Some(queue) = self.queues.find_mut(key) {
+            queue.wants_close = true;
+            mark(&mut self.dirty, queue, key);
+        }
+    }
+
+    /// Bytes wait, or are on their way, for this connection.
+    pub(crate) fn is_owed(&self, key: Key) -> bool {
+        let queue = self.queues.find(key);
+        queue.is_some_and(|queue| queue.backlog_bytes() > 0)
+    }
+
+    /// Is there room for more bytes for a client? Always if nothing waits for it. If much waits for all clients, each
+    /// of them may have less.
+    fn has_room(&self, key: Key, bytes: usize) -> bool {
+        let queue = self.queues.find(key);
+        let waiting = queue.map_or(0, Queue::backlog_bytes);
+        let bytes_max = match self.clients_bytes > self.limits.clients_bytes_max / 2 {
+            true => self.limits.client_bytes_max / CROWDED_SHARE,
+            false => self.limits.client_bytes_max,
+        };
+        waiting == 0 || waiting + bytes as u64 <= bytes_max
+    }
+
+    /// The client that must go because too much waits for all of them: the one that has held most for longest.
+    pub(crate) fn take_victim(&mut self, now_ns: u64) -> Option<Key> {
+        self.now_ns = now_ns;
+        if self.clients_bytes <= self.limits.clients_bytes_max {
+            return None;
+        }
+        let clients = self.queues.iter();
+        let clients = clients.filter(|(_, queue)| queue.holder == Holder::Client);
+        let weight = |queue: &Queue| {
+            let time_ns = now_ns.saturating_sub(queue.since_ns) + 1;
+            u128::from(queue.backlog_bytes()) * u128::from(time_ns)
+        };
+        let heaviest = clients.max_by_key(|(_, queue)| weight(queue));
+        heaviest.map(|(key, _)| key)
+    }
+
+    /// Bytes wait, or are on their way, for any connection.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.queues
+            .iter()
+            .any(|(_, queue)| queue.backlog_bytes() > 0)
+    }
+
+    /// A connection that something changed for, and what it wants.
+    pub(crate) fn take_wish(&mut self) -> Option<(Key, Wish)> {
+        loop {
+            let key = self.dirty.take()?;
+            if let Some(queue) = self.queues.find_mut(key) {
+                return Some((key, queue.take_wish()));
+            }
+        }
+    }
+
+    /// A send is over, and all of it has left.
+    pub(crate) fn on_sent(&mut self, key: Key, parts: Vec<Part>) {
+        if let Some(queue) = self.queues.find_mut(key) {
+            if queue.holder == Holder::Client {
+                self.clients_bytes -= queue.sending_bytes;
+            }
+            queue.sending_bytes = 0;
+            queue.since_ns = self.now_ns;
+            mark(&mut self.dirty, queue, key);
+        }
+        for part in parts {
+            if let Part::Bytes(bytes) = part {
+                self.keep(key, bytes);
+            }
+        }
+    }
+
+    /// Keeps a buffer for the next send of its connection. If all connections together keep too much, most of the
+    /// buffers belong to idle ones. Then all are freed, and busy connections soon have one again.
+    fn keep(&mut self, key: Key, mut buffer: Vec<u8>) {
+        if buffer.capacity() > KEPT_SEND_BUFFER_BYTES_MAX {
+            return;
+        }
+        if self.spares_bytes + buffer.capacity() > KEPT_SEND_BUFFERS_BYTES_MAX {
+            for queue in self.queues.tenants_mut() {
+                queue.spare = Vec::new();
+            }
+            self.spares_bytes = 0;
+        }
+        if let Some(queue) = self.queues.find_mut(key) {
+            buffer.clear();
+            self.spares_bytes += buffer.capacity();
+            self.spares_bytes -= queue.spare.capacity();
+            queue.spare = buffer;
+        }
+    }
+
+    /// Passes the messages for other cores to `deliver`, which returns a message if the mailbox is full. That message
+    /// and all after it are tried again in the next turn.
+    pub(crate) fn deliver_to_siblings(
+        &mut self,
+        mut deliver: impl FnMut(ShardId, SiblingMessage) -> Result<(), SiblingMessage>,
+    ) {
+        for (shard, waiting) in &mut self.siblings {
+            while let Some(message) = waiting.pop_front() {
+                if let Err(message) = deliver(*shard, message) {
+                    waiting.push_front(message);
+                    break;
+                }
+            }
+        }
+    }
+
+    /// The list of peers, if the shard has given a new one.
+    pub(crate) fn take_wanted(&mut self) -> Option<Vec<PeerAddress>> {
+        self.wanted.take()
+    }
+}
+
+/// Queues that something changed for. Peers come first: commands wait for what is for them.
+#[derive(Default)]
+struct Dirty {
+    peers: VecDeque<Key>,
+    others: VecDeque<Key>,
+}
+
+impl Dirty {
+    fn take(&mut self) -> Option<Key> {
+        self.peers.pop_front().or_else(|| self.others.pop_front())
+    }
+}
+
+fn mark(dirty: &mut Dirty, queue: &mut Queue, key: Key) {
+    if queue.is_dirty {
+        return;
+    }
+    queue.is_dirty = true;
+    match queue.holder {
+        Holder::Peer => dirty.peers.push_back(key),
+        Holder::Client | Holder::Nobody => dirty.others.push_back(key),
+    }
+}
+
+/// The shard's handle to its sockets.
+#[derive(Clone)]
+pub struct RingOutbox {
+    outgoing: Rc<RefCell<Outgoing>>,
+}
+
+impl RingOutbox {
+    /// A handle to `outgoing`.
+    pub(crate) fn new(outgoing: Rc<RefCell<Outgoing>>) -> Self {
+        Self { outgoing }
+    }
+}
+
+impl Outbox for RingOutbox {
+    fn send_client(&mut self, connection: ConnectionId, frame: &[u8]) {
+        let key = Key::from_number(connection.number);
+        let mut outgoing = self.outgoing.borrow_mut();
+        let queue = outgoing.queues.find(key);
+        if queue.is_some_and(|queue| !queue.wants_close) {
+            outgoing.append(key, frame);
+        }
+    }
+
+    fn has_room(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
+        let key = Key::from_number(connection.number);
+        self.outgoing.borrow().has_room(key, frame_bytes)
+    }
+
+    fn send_peer(&mut self, peer: PeerId, bytes: &[u8]) {
+        let mut outgoing = self.outgoing.borrow_mut();
+        if let Some(key) = outgoing.peers.get(&peer).copied() {
+            outgoing.append(key, bytes);
+        }
+    }
+
+    fn send_peer_records(&mut self, peer: PeerId, records: Slice) {
+        let mut outgoing = self.outgoing.borrow_mut();
+        let Outgoing {
+            queues,
+            dirty,
+            peers,
+            spares_bytes,
+            now_ns,
+            ..
+        } = &mut *outgoing;
+        if let Some(key) = peers.get(&peer).copied()
+            && let Some(queue) = queues.find_mut(key)
+        {
+            queue.begin(*now_ns);
+            queue.append_records(records, spares_bytes);
+            mark(dirty, queue, key);
+        }
+    }
+
+    fn peer_backlog_bytes(&self, peer: PeerId) -> u64 {
+        let outgoing = self.outgoing.borrow();
+        let queue = outgoing
+            .peers
+            .get(&peer)
+            .and_then(|key| outgoing.queues.find(*key));
+        queue.map_or(0, Queue::backlog_bytes)
+    }
+
+    fn close(&mut self, connection: ConnectionId) {
+        self.outgoing
+            .borrow_mut()
+            .close_after(Key::from_number(connection.number));
+    }
+
+    fn set_peers(&mut self, peers: &[PeerAddress]) {
+        self.outgoing.borrow_mut().wanted = Some(peers.to_vec());
+    }
+
+    fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage) {
+        let siblings = &mut self.outgoing.borrow_mut().siblings;
+        siblings.entry(shard).or_default().push_back(message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wish(outgoing: &Rc<RefCell<Outgoing>>) -> Option<Wish> {
+        outgoing.borrow_mut().take_wish().map(|(_, wish)| wish)
+    }
+
+    fn peer_two() -> PeerId {
+        PeerId {
+            node: margay_types::NodeId::new(2),
+            shard: ShardId::FIRST,
+        }
+    }
+
+    fn connection(key: Key) -> ConnectionId {
+        ConnectionId {
+            shard: ShardId::FIRST,
+            number: key.number(),
+        }
+    }
+
+    fn connected(limit: u64) -> (Rc<RefCell<Outgoing>>, RingOutbox, Key) {
+        let outgoing = Outgoing::new(BacklogLimits {
+            client_bytes_max: limit,
+            clients_bytes_max: 4 * limit,
+        });
+        let key = outgoing.borrow_mut().open();
+        (Rc::clone(&outgoing), RingOutbox::new(outgoing), key)
+    }
+
+    #[test]
+    fn what_a_turn_appends_leaves_in_one_send_and_the_next_waits_for_it() {
+        let (outgoing, mut outbox, key) = connected(100);
+        let connection = connection(key);
+        outbox.send_client(connection, b"one ");
+        outbox.send_client(connection, b"two");
+        let Some(Wish::Send(parts)) = wish(&outgoing) else {
+            panic!("nothing to send");
+        };
+        assert_eq!(parts[0].bytes(), b"one two");
+        outbox.send_client(connection, b"three");
+        assert!(
+            matches!(wish(&outgoing), Some(Wish::Nothing)),
+            "a send is under way"
+        );
+        outgoing.borrow_mut().on_sent(key, parts);
+        assert!(matches!(wish(&outgoing), Some(Wish::Send(_))));
+        assert!(wish(&outgoing).is_none());
+    }
+
+    #[test]
+    fn a_client_has_room_for_so_much_and_always_when_nothing_waits_for_it() {
+        let (outgoing, mut outbox, key) = connected(8);
+        assert!(outbox.has_room(connection(key), 100));
+        outbox.send_client(connection(key), b"12345");
+        assert!(outbox.has_room(connection(key), 3));
+        assert!(!outbox.has_room(connection(key), 4));
+        let Some(Wish::Send(parts)) = wish(&outgoing) else {
+            panic!("nothing to send");
+        };
+        assert!(!outbox.has_room(connection(key), 4), "it has not left yet");
+        outgoing.borrow_mut().on_sent(key, parts);
+        assert!(outbox.has_room(connection(key), 100));
+    }
+
+    /// Four clients of whom nobody reads: the limit of all is reached before anybody's own.
+    #[test]
+    fn when_too_much_waits_for_all_whoever_held_most_for_longest_goes() {
+        let (outgoing, mut outbox, first) = connected(100);
+        let mut keys = vec![first];
+        keys.extend((1..4).map(|_| outgoing.borrow_mut().open()));
+        let peer = outgoing.borrow_mut().open();
+        outgoing.borrow_mut().bind_peer(peer_two(), peer);
+        outbox.send_peer(peer_two(), &[0; 1_000]);
+        let victim = |now_ns| outgoing.borrow_mut().take_victim(now_ns);
+        for (key, bytes) in keys.iter().zip([90, 60, 100, 150]) {
+            outbox.send_client(connection(*key), &vec![0; bytes]);
+            assert_eq!(victim(10), None);
+        }
+        assert!(!outbox.has_room(connection(keys[1]), 1), "there is a crowd");
+        outbox.send_client(connection(keys[1]), b"one more");
+        assert_eq!(
+            victim(11),
+            Some(keys[0]),
+            "it has waited since the beginning"
+        );
+        outgoing.borrow_mut().give_up(keys[0]);
+        assert_eq!(victim(11), None);
+        outbox.send_client(connection(keys[0]), &[0; 1_000]);
+        assert_eq!(victim(12), None, "nothing waits for whoever is gone");
+        outbox.send_client(connection(keys[1]), &[0; 100]);
+        assert!(victim(1_000).is_some_and(|key| key != keys[0] && key != peer));
+    }
+
+    /// Each client once got much, and is silent now.
+    #[test]
+    fn buffers_of_silent_connections_are_given_back() {
+        let (outgoing, mut outbox, _) = connected(u64::from(u32::MAX));
+        let answer = vec![0; KEPT_SEND_BUFFER_BYTES_MAX];
+        for _ in 0..2 * KEPT_SEND_BUFFERS_BYTES_MAX / answer.len() {
+            let key = outgoing.borrow_mut().open();
+            outbox.send_client(connection(key), &answer);
+            let parts = loop {
+                if let Some(Wish::Send(parts)) = wish(&outgoing) {
+                    break parts;
+                }
+            };
+            outgoing.borrow_mut().on_sent(key, parts);
+            let outgoing = outgoing.borrow();
+            let spares = outgoing.queues.iter().map(|(_, it)| it.spare.capacity());
+            assert_eq!(spares.sum::<usize>(), outgoing.spares_bytes);
+            assert!(outgoing.spares_bytes <= KEPT_SEND_BUFFERS_BYTES_MAX);
+        }
+    }
+
+    /// The kernel sends in the order in which it is asked: a turn appends for followers first, then for clients.
+    #[test]
+    fn what_followers_wait_for_leaves_before_answers() {
+        let (outgoing, mut outbox, client) = connected(100);
+        let follower = outgoing.borrow_mut().open();
+        outgoing.borrow_mut().bind_peer(peer_two(), follower);
+        outbox.send_peer(peer_two(), b"an append");
+        outbox.send_client(connection(client), b"an answer");
+        let (first, _) = outgoing.borrow_mut().take_wish().unwrap();
+        assert_eq!(first, follower);
+    }
+
+    #[test]
+    fn a_connection_closes_after_its_last_bytes_have_left() {
+        let (outgoing, mut outbox, key) = connected(100);
+        outbox.send_client(connection(key), b"bye");
+        outbox.close(connection(key));
+        outbox.send_client(connection(key), b"never heard");
+        let Some(Wish::Send(parts)) = wish(&outgoing) else {
+            panic!("nothing to send");
+        };
+        assert_eq!(parts[0].bytes(), b"bye");
+        outgoing.borrow_mut().on_sent(key, parts);
+        assert!(matches!(wish(&outgoing), Some(Wish::Close)));
+    }
+
+    #[test]
+    fn bytes_for_nobody_are_swallowed_and_a_peer_reports_its_backlog() {
+        let (outgoing, mut outbox, key) = connected(100);
+        let peer = peer_two();
+        outbox.send_peer(peer, b"lost");
+        assert_eq!(outbox.peer_backlog_bytes(peer), 0);
+        outgoing.borrow_mut().bind_peer(peer, key);
+        outbox.send_peer(peer, b"kept");
+        assert_eq!(outbox.peer_backlog_bytes(peer), 4);
+        outbox.send_client(connection(Key::from_number(u64::MAX)), b"lost");
+    }
+}

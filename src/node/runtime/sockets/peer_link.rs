@@ -1,0 +1,484 @@
+//! Keeps a connection to every peer that the shard wants: of two nodes the one with the smaller id dials. The other one
+//! dials once after its start: the first may have given up so often that it waits long before it tries again, and
+//! replicas ask the others what they remember before they vote. Later it dials only first shards, and slowly: the other
+//! node may not know it, or not its address.
+//!
+//! ```text
+//!                     due                 address            connected
+//!     Waiting(until) ─────> Resolving ──────────────> Dialing ────────> (hello) ──> Up
+//!        ^                      │                        │                 │         │
+//!        └── back-off doubles ──┴────────────────────────┴──── refused ────┘         │
+//!        └── back-off from the start ────────────────────────────────── lost ────────┘
+//!     Listening: the other side dials                      ── its hello ──> Up
+//! ```
+//!
+//! The host name of a peer is looked up before every attempt, because the peer may have moved. But an attempt does not
+//! wait for the name service, which may be down as well. It uses the address found since the last attempt, or else the
+//! last address of the peer; the hello shows whether it is the right node. Only a peer that was never up waits for its
+//! name: that of a peer which has dialed first is looked up while it is connected.
+//!
+//! The back-off has jitter, so that nodes that lost each other at the same time do not all retry at the same time.
+
+use crate::runtime::limits::{FIRST_DIAL, REASONS_TOLD_MAX, REDIAL_MAX, REDIAL_MIN};
+use crate::runtime::slots::Key;
+use margay_engine::shard::{PeerAddress, PeerId};
+use margay_types::{NodeId, ShardId};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+/// The state of a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// Dial when the time has come.
+    Waiting { until_ns: u64 },
+    /// It is due, and an address is awaited if none is known.
+    Resolving,
+    /// A connection is being made, its hello included.
+    Dialing(Key),
+    /// The connection is up.
+    Up(Key),
+}
+
+/// One peer that the shard wants.
+struct Link {
+    wanted: PeerAddress,
+    state: State,
+    back_off_ns: u64,
+    /// The address of the current or last attempt.
+    dialed: Option<SocketAddr>,
+    /// The last address at which it was reached, or else the one that its name had while it was up.
+    last: Option<SocketAddr>,
+    /// It came up by its own dial, and its name is still to be looked up.
+    lacks_address: bool,
+    /// The address that its name resolved to since the last attempt.
+    found: Option<SocketAddr>,
+    /// Its name is being looked up.
+    is_looked_up: bool,
+    /// It was neither up nor dialed yet.
+    is_new: bool,
+    /// The reasons that were logged since it was last up.
+    told: Vec<String>,
+}
+
+/// A peer to dial now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Due {
+    /// The peer.
+    pub(crate) wanted: PeerAddress,
+    /// Its address; `None` if the name must be resolved first.
+    pub(crate) at: Option<SocketAddr>,
+    /// Its name is to be looked up.
+    pub(crate) wants_name: bool,
+}
+
+/// How the result of a look-up is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LookedUp {
+    /// The peer can be dialed now.
+    Awaited,
+    /// The next dial goes there.
+    ForLater,
+    /// The peer is up, or not wanted any more.
+    ForNothing,
+}
+
+/// All of them.
+pub(crate) struct PeerLinks {
+    links: BTreeMap<PeerId, Link>,
+    jitter: u64,
+}
+
+/// A connection that must end because the list of peers has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Dropped(pub(crate) Key);
+
+impl PeerLinks {
+    /// No peers yet; `seed` makes this process's jitter differ from others'.
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            links: BTreeMap::new(),
+            jitter: seed | 1,
+        }
+    }
+
+    /// Replaces the list of peers. Returns the connections to peers that are no longer in it, or have another address
+    /// or data directory.
+    pub(crate) fn set(&mut self, wanted: Vec<PeerAddress>, now_ns: u64) -> Vec<Dropped> {
+        let mut before = std::mem::take(&mut self.links);
+        for wanted in wanted {
+            let link = match before.remove(&wanted.peer) {
+                Some(link) if link.wanted == wanted => link,
+                other => {
+                    if let Some(link) = other {
+                        before.insert(wanted.peer, link);
+                    }
+                    Link::new(wanted.clone(), now_ns)
+                }
+            };
+            self.links.insert(wanted.peer, link);
+        }
+        let keys = before
+            .into_values()
+            .filter_map(|link| link.state.connection());
+        keys.map(Dropped).collect()
+    }
+
+    /// The addresses of all peers.
+    pub(crate) fn wanted(&self) -> Vec<PeerAddress> {
+        self.links
+            .values()
+            .map(|link| link.wanted.clone())
+            .collect()
+    }
+
+    /// The address of one peer.
+    pub(crate) fn address_of(&self, peer: PeerId) -> Option<&PeerAddress> {
+        self.links.get(&peer).map(|link| &link.wanted)
+    }
+
+    /// Peers to dial now.
+    pub(crate) fn take_due(&mut self, me: NodeId, now_ns: u64) -> Vec<Due> {
+        let due = self.links.values_mut().filter(|link| {
+            let State::Waiting { until_ns } = link.state else {
+                return false;
+            };
+            match me < link.wanted.peer.node {
+                true => until_ns <= now_ns,
+                false if link.is_new => until_ns + FIRST_DIAL_NS <= now_ns,
+                false => {
+                    link.wanted.peer.shard == ShardId::FIRST && until_ns + REDIAL_MAX_NS <= now_ns
+                }
+            }
+        });
+        due.map(|link| {
+            link.state = State::Resolving;
+            link.is_new = false;
+            Due {
+                wanted: link.wanted.clone(),
+                at: link.found.take().or(link.last),
+                wants_name: !std::mem::replace(&mut link.is_looked_up, true),
+            }
+        })
+        .collect()
+    }
+
+    /// Peers that have dialed this node and whose address it does not know, each once. The name service may be gone by
+    /// the time that they are lost.
+    pub(crate) fn take_unknown(&mut self) -> Vec<PeerAddress> {
+        let unknown = self.links.values_mut().filter_map(|link| {
+            let is_due = std::mem::take(&mut link.lacks_address)
+                && !std::mem::replace(&mut link.is_looked_up, true);
+            is_due.then(|| link.wanted.clone())
+        });
+        unknown.collect()
+    }
+
+    /// The last address that the peer is known to have had.
+    pub(crate) fn last_address(&self, peer: PeerId) -> Option<SocketAddr> {
+        self.links.get(&peer)?.last
+    }
+
+    /// Is this another reason than those that were told since the peer was last up?
+    pub(crate) fn is_news(&self, peer: PeerId, reason: &str) -> bool {
+        let link = self.links.get(&peer);
+        link.is_some_and(|link| {
+            link.told.len() < REASONS_TOLD_MAX && link.told.iter().all(|told| told != reason)
+        })
+    }
+
+    /// The address of a peer of which something was told since it was last up.
+    pub(crate) fn missed(&self, peer: PeerId) -> Option<&str> {
+        let link = self.links.get(&peer)?;
+        (!link.told.is_empty()).then_some(link.wanted.address.as_str())
+    }
+
+    /// The reason was told.
+    pub(crate) fn on_told(&mut self, peer: PeerId, reason: String) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.told.push(reason);
+        }
+    }
+
+    /// The name of a peer was looked up, and leads there or nowhere. Says what it is good for.
+    pub(crate) fn on_looked_up(
+        &mut self,
+        wanted: &PeerAddress,
+        found: Option<SocketAddr>,
+    ) -> LookedUp {
+        let link = self.links.get_mut(&wanted.peer);
+        let Some(link) = link.filter(|link| link.wanted == *wanted) else {
+            return LookedUp::ForNothing;
+        };
+        link.is_looked_up = false;
+        match link.state {
+            State::Resolving => LookedUp::Awaited,
+            State::Waiting { .. } | State::Dialing(_) => {
+                link.found = found;
+                LookedUp::ForLater
+            }
+            State::Up(_) => {
+                link.last = link.last.or(found);
+                LookedUp::ForNothing
+            }
+        }
+    }
+
+    /// A connection to the peer is being made, at this address.
+    pub(crate) fn on_dialing(&mut self, peer: PeerId, key: Key, address: SocketAddr) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            assert!(
+                link.state == State::Resolving,
+                "dialing {peer:?} while {:?}",
+                link.state
+            );
+            link.state = State::Dialing(key);
+            link.dialed = Some(address);
+        }
+    }
+
+    /// Has it failed again and again? At a bootstrap the others dial a node that has not heard of its cluster yet.
+    pub(crate) fn keeps_failing(&self, peer: PeerId) -> bool {
+        let link = self.links.get(&peer);
+        link.is_some_and(|link| link.back_off_ns >= REDIAL_MAX_NS)
+    }
+
+    /// The peer could not be looked up or reached, or refused us.
+    pub(crate) fn on_failed(&mut self, peer: PeerId, now_ns: u64) {
+        self.jitter = next_random(self.jitter);
+        let Some(link) = self.links.get_mut(&peer) else {
+            return;
+        };
+        let half = link.back_off_ns / 2;
+        let wait_ns = half + self.jitter % (half + 1);
+        link.state = State::Waiting {
+            until_ns: now_ns + wait_ns,
+        };
+        link.back_off_ns = (link.back_off_ns * 2).min(REDIAL_MAX_NS);
+    }
+
+    /// Connection `key` to the peer is up. Returns the earlier connection to it, if there is one.
+    pub(crate) fn on_up(&mut self, peer: PeerId, key: Key) -> Option<Dropped> {
+        let link = self.links.get_mut(&peer)?;
+        link.back_off_ns = REDIAL_MIN_NS;
+        link.is_new = false;
+        link.told.clear();
+        link.found = None;
+        if link.state == State::Dialing(key) {
+            link.last = link.dialed;
+        }
+        link.lacks_address = link.last.is_none();
+        let before = std::mem::replace(&mut link.state, State::Up(key)).connection();
+        before.filter(|before| *before != key).map(Dropped)
+    }
+
+    /// Connection `key` is over. Another one of the same peer is not touched.
+    pub(crate) fn on_down(&mut self, peer: PeerId, key: Key, now_ns: u64) {
+        let Some(link) = self.links.get_mut(&peer) else {
+            return;
+        };
+        if link.state.connection() == Some(key) {
+            self.on_failed(peer, now_ns);
+        }
+    }
+}
+
+impl Link {
+    fn new(wanted: PeerAddress, now_ns: u64) -> Self {
+        Self {
+            wanted,
+            state: State::Waiting { until_ns: now_ns },
+            back_off_ns: REDIAL_MIN_NS,
+            dialed: None,
+            last: None,
+            lacks_address: false,
+            found: None,
+            is_looked_up: false,
+            is_new: true,
+            told: Vec::new(),
+        }
+    }
+}
+
+impl State {
+    fn connection(self) -> Option<Key> {
+        match self {
+            Self::Dialing(key) | Self::Up(key) => Some(key),
+            Self::Waiting { .. } | Self::Resolving => None,
+        }
+    }
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "milliseconds")]
+const REDIAL_MIN_NS: u64 = REDIAL_MIN.as_nanos() as u64;
+#[expect(clippy::cast_possible_truncation, reason = "a second")]
+const REDIAL_MAX_NS: u64 = REDIAL_MAX.as_nanos() as u64;
+#[expect(clippy::cast_possible_truncation, reason = "milliseconds")]
+const FIRST_DIAL_NS: u64 = FIRST_DIAL.as_nanos() as u64;
+const _: () = assert!(REDIAL_MIN_NS < REDIAL_MAX_NS, "the back-off grows");
+
+/// Marsaglia's xorshift: enough to spread dials.
+fn next_random(mut state: u64) -> u64 {
+    state ^= state << 13;
+    state ^= state >> 7;
+    state ^ (state << 17)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::slots::Slots;
+    use margay_types::Incarnation;
+
+    fn address(node: u16) -> PeerAddress {
+        PeerAddress {
+            peer: PeerId {
+                node: NodeId::new(node),
+                shard: ShardId::new(0),
+            },
+            incarnation: Incarnation::new([1; 16]),
+            address: "n:1".to_owned(),
+        }
+    }
+
+    fn place(port: u16) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], port))
+    }
+
+    fn links(nodes: &[u16]) -> PeerLinks {
+        let mut links = PeerLinks::new(7);
+        links.set(nodes.iter().map(|node| address(*node)).collect(), 0);
+        links
+    }
+
+    /// The smaller one may wait for up to a second, because it has tried in vain for long.
+    #[test]
+    fn the_greater_id_dials_soon_after_its_start_and_then_slowly() {
+        let mut links = links(&[1, 2]);
+        let me = NodeId::new(3);
+        links.on_up(address(2).peer, Slots::new().insert(()));
+        assert!(
+            links.take_due(me, 0).is_empty(),
+            "the other one comes first"
+        );
+        let due = links.take_due(me, FIRST_DIAL_NS);
+        assert_eq!(due.len(), 1);
+        assert_eq!(due[0].wanted, address(1));
+        links.on_failed(address(1).peer, FIRST_DIAL_NS);
+        assert!(links.take_due(me, FIRST_DIAL_NS + REDIAL_MAX_NS).is_empty());
+        assert_eq!(links.take_due(me, 2 * REDIAL_MAX_NS).len(), 1);
+    }
+
+    #[test]
+    fn only_the_smaller_id_dials() {
+        let mut links = links(&[1, 3]);
+        let due = Due {
+            wanted: address(3),
+            at: None,
+            wants_name: true,
+        };
+        assert_eq!(links.take_due(NodeId::new(2), 0), [due]);
+        assert!(
+            links.take_due(NodeId::new(2), 0).is_empty(),
+            "it is being looked up"
+        );
+    }
+
+    #[test]
+    fn the_back_off_doubles_up_to_a_second_and_starts_again_after_success() {
+        let mut links = links(&[2]);
+        let peer = address(2).peer;
+        let mut now = 0;
+        for _ in 0..20 {
+            assert_eq!(links.take_due(NodeId::new(1), now).len(), 1);
+            links.on_failed(peer, now);
+            assert!(links.take_due(NodeId::new(1), now).is_empty());
+            now += REDIAL_MAX_NS;
+        }
+        links.take_due(NodeId::new(1), now);
+        let key = Slots::new().insert(());
+        links.on_dialing(peer, key, place(1));
+        assert_eq!(links.on_up(peer, key), None);
+        links.on_down(peer, key, now);
+        assert_eq!(links.take_due(NodeId::new(1), now + REDIAL_MIN_NS).len(), 1);
+    }
+
+    /// A name service that is lost together with a peer must not keep it away, for however long it says nothing.
+    #[test]
+    fn a_peer_that_was_lost_is_dialed_where_it_was_until_its_name_says_where_it_is() {
+        let mut links = links(&[2]);
+        let peer = address(2).peer;
+        let key = Slots::new().insert(());
+        let me = NodeId::new(1);
+        let due = links.take_due(me, 0).remove(0);
+        assert_eq!((due.at, due.wants_name), (None, true));
+        let found = links.on_looked_up(&address(2), Some(place(1)));
+        assert_eq!(found, LookedUp::Awaited);
+        links.on_dialing(peer, key, place(1));
+        assert_eq!(links.last_address(peer), None, "nobody answered there yet");
+        links.on_up(peer, key);
+        links.on_down(peer, key, 0);
+        for round in 1..10 {
+            let due = links.take_due(me, round * REDIAL_MAX_NS).remove(0);
+            assert_eq!((due.at, due.wants_name), (Some(place(1)), round == 1));
+            links.on_dialing(peer, key, place(1));
+            links.on_down(peer, key, round * REDIAL_MAX_NS);
+        }
+        let found = links.on_looked_up(&address(2), Some(place(2)));
+        assert_eq!(found, LookedUp::ForLater);
+        let due = links.take_due(me, 10 * REDIAL_MAX_NS).remove(0);
+        assert_eq!((due.at, due.wants_name), (Some(place(2)), true));
+    }
+
+    /// At a bootstrap either node may be the first to dial.
+    #[test]
+    fn a_peer_that_has_dialed_first_is_dialed_where_its_name_led_then() {
+        let mut links = links(&[2]);
+        let (peer, key) = (address(2).peer, Slots::new().insert(()));
+        links.on_up(peer, key);
+        assert_eq!(links.take_unknown(), [address(2)]);
+        links.on_looked_up(&address(2), Some(place(1)));
+        assert_eq!(links.take_unknown(), []);
+        links.on_down(peer, key, 0);
+        let due = links.take_due(NodeId::new(1), REDIAL_MAX_NS).remove(0);
+        assert_eq!((due.at, due.wants_name), (Some(place(1)), true));
+    }
+
+    #[test]
+    fn a_reason_is_news_once_while_a_peer_is_away() {
+        let mut links = links(&[2]);
+        let peer = address(2).peer;
+        assert!(links.is_news(peer, "refused"));
+        assert_eq!(links.missed(peer), None);
+        links.on_told(peer, "refused".to_owned());
+        assert!(!links.is_news(peer, "refused"));
+        assert!(links.is_news(peer, "late"));
+        for number in 1..REASONS_TOLD_MAX {
+            links.on_told(peer, number.to_string());
+        }
+        assert!(!links.is_news(peer, "late"), "enough was told");
+        assert_eq!(links.missed(peer), Some("n:1"));
+        links.on_up(peer, Slots::new().insert(()));
+        assert!(links.is_news(peer, "refused"), "it was up meanwhile");
+    }
+
+    #[test]
+    fn the_newer_connection_of_a_peer_wins_and_the_end_of_the_older_changes_nothing() {
+        let mut links = links(&[1]);
+        let peer = address(1).peer;
+        let mut slots = Slots::new();
+        let (older, newer) = (slots.insert(()), slots.insert(()));
+        assert_eq!(links.on_up(peer, older), None);
+        assert_eq!(links.on_up(peer, newer), Some(Dropped(older)));
+        links.on_down(peer, older, 0);
+        assert_eq!(links.on_up(peer, newer), None, "still up by the newer one");
+    }
+
+    #[test]
+    fn a_peer_that_is_not_wanted_any_more_is_dropped() {
+        let mut links = links(&[1, 2]);
+        let key = Slots::new().insert(());
+        links.on_up(address(1).peer, key);
+        assert_eq!(links.set(vec![address(2)], 0), [Dropped(key)]);
+        assert!(links.address_of(address(1).peer).is_none());
+    }
+}

@@ -67,6 +67,7 @@ mod directories;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod events;
+mod executor_pauses;
 mod failures;
 mod flips;
 mod following;

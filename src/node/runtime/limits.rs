@@ -155,6 +155,21 @@ pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a stopping core waits for its last bytes to be sent.
 pub const LINGER: Duration = Duration::from_secs(1);
 
+/// How long a node that stops waits for its shards. A shard that takes longer hangs, and the process ends without it.
+/// Test: `sigterm_ends_a_node_whose_first_shard_hangs_and_nothing_is_lost`.
+pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(15);
+
+// A shard that does not hang keeps its own limits first.
+const _: () = assert!(STOP_TIMEOUT.as_secs() + LINGER.as_secs() < END_TIMEOUT.as_secs());
+
+/// After this time the executor would preempt its tasks: never. The loop of a core slices its time by itself.
+///
+/// glommio 0.9.0 goes to sleep, although tasks can run, if this timer fires before the first of them has run. Nothing
+/// would wake it again, and one pause of the thread is enough. Without the timer it never leaves its tasks, as long as
+/// no other thread wakes one of them: other threads answer through the mailbox.
+/// Test: `a_node_serves_and_stops_with_a_pause_at_each_system_call_of_its_executors`.
+pub(crate) const EXECUTOR_PREEMPT_TIME: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+
 /// Memory that each of the executor's three rings locks. They carry none of our I/O, and glommio takes no less.
 pub const EXECUTOR_IO_MEMORY_BYTES: usize = 64 << 10;
 

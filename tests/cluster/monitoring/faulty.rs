@@ -105,6 +105,26 @@ fn all_routes_answer_while_a_shard_hangs() {
 }
 
 #[test]
+fn sigterm_ends_a_node_whose_first_shard_hangs_and_nothing_is_lost() {
+    let (mut cluster, http) = cluster(1, 1);
+    cluster.create_keyspace("kv", "map", 1);
+    cluster.margay(&["kv", "put", "kv", "key", "value"]);
+    let file = tempfile::NamedTempFile::new().expect("there is room");
+    let fault = Fault::Hang(file.path().display().to_string());
+    cause(&cluster, &fault, || {
+        matches!(http.get("/livez"), Ok((503, _)))
+    });
+    assert_eq!(cluster.node_mut(1).stop().code(), Some(0));
+    let log = cluster.node(1).log();
+    let is_told = |line: &str| line.contains("M109") && line.contains("shard 0 hangs");
+    assert!(log.lines().any(is_told), "{log}");
+    drop(file);
+    cluster.start_node(1);
+    cluster.wait_until_healthy();
+    assert_eq!(cluster.margay(&["kv", "get", "kv", "key"]).trim(), "value");
+}
+
+#[test]
 fn a_new_client_of_another_shard_works_with_tls_while_the_first_hangs() {
     take_turn();
     let mut cluster = Cluster::start(1);

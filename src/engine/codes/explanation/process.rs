@@ -115,7 +115,8 @@ pub(super) const BUFFERS_NOT_REGISTERED: Explanation = Explanation {
 
 pub(super) const STOP_TOO_LONG: Explanation = Explanation {
     meaning: "The node was told to stop, but a shard was not ready after ten seconds, or an operation on the disk \
-              never completed. Margay stopped waiting for it.",
+              never completed. Margay stopped waiting for it. A shard that hangs, for example in a state machine that \
+              never returns, is left behind after 15 seconds.",
     danger: "Little: it has the same effect as a crash of the process. Groups that the shard led have no leader for \
              one election timeout.",
     done: "Closed the connections, dropped the shard and ended the process with 0. Everything that was acknowledged \

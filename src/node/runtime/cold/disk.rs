@@ -64,10 +64,9 @@ impl RingDisk {
         finished.result?;
         match finished.product {
             Product::Descriptor(descriptor) => Ok(Rc::new(descriptor)),
-            Product::Nothing
-            | Product::Received(_)
-            | Product::SizeBytes(_)
-            | Product::Signal(_) => unreachable!("an open that succeeds makes a descriptor"),
+            Product::Nothing | Product::Received(_) | Product::SizeBytes(_) => {
+                unreachable!("an open that succeeds makes a descriptor")
+            }
         }
     }
 }
@@ -100,10 +99,9 @@ impl Disk for RingDisk {
         finished.result?;
         match finished.product {
             Product::SizeBytes(size_bytes) => Ok(size_bytes),
-            Product::Nothing
-            | Product::Descriptor(_)
-            | Product::Received(_)
-            | Product::Signal(_) => unreachable!("a size that was read is a size"),
+            Product::Nothing | Product::Descriptor(_) | Product::Received(_) => {
+                unreachable!("a size that was read is a size")
+            }
         }
     }
 

@@ -22,7 +22,7 @@ use crate::runtime::driven::Core;
 use crate::runtime::error::RuntimeError;
 use crate::runtime::facts::Facts;
 use crate::runtime::kernel::operation::{Descriptor, Operation, Purpose};
-use crate::runtime::kernel::ring::{Completion, Product, Ring, Wait};
+use crate::runtime::kernel::ring::{Completion, Ring, Wait};
 use crate::runtime::limits::{COMPLETIONS_TIME, SLICE, TICK};
 use crate::runtime::mailbox::{Mailbox, MailboxSender};
 use crate::runtime::sockets::handed::HandedSocket;
@@ -72,11 +72,9 @@ pub(crate) struct Parts<C> {
     pub(crate) listener: Descriptor,
     pub(crate) mailbox: Mailbox<Letter<C>>,
     pub(crate) helper: Helper<Letter<C>>,
-    /// The signals, on the one core that reads them.
-    pub(crate) signals: Option<Descriptor>,
     pub(crate) made: Made<C>,
     pub(crate) facts: Arc<Facts>,
-    /// All shards of the process: a signal is for all of them.
+    /// All shards of the process.
     pub(crate) shards: Shards<C>,
 }
 
@@ -178,17 +176,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         self.parts
             .ring
             .start(Purpose::Bell, Operation::Watch { file: bell });
-        self.arm_signals();
         self.arm_tick(BootClock.now_ns());
         Ok(())
-    }
-
-    fn arm_signals(&mut self) {
-        if let Some(file) = self.parts.signals.clone() {
-            self.parts
-                .ring
-                .start(Purpose::Signal, Operation::ReadSignal { file });
-        }
     }
 
     /// The next tick is one tick after the one before, unless the process slept through it. The ring is told how long
@@ -314,15 +303,6 @@ impl<C: Core + 'static> CoreLoop<C> {
                     self.parts.ring.start(Purpose::Bell, watch);
                 }
             }
-            Purpose::Signal => {
-                if let Product::Signal(number) = completion.product {
-                    tracing::info!(signal = number, "asked to stop by a signal");
-                    self.parts.shards.stop();
-                }
-                if self.is_armed() {
-                    self.arm_signals();
-                }
-            }
             Purpose::Tick => self.on_tick(now_ns),
             Purpose::Nobody => {}
         }
@@ -350,7 +330,6 @@ impl<C: Core + 'static> CoreLoop<C> {
             | Purpose::Write(_)
             | Purpose::Cold(_)
             | Purpose::Bell
-            | Purpose::Signal
             | Purpose::Tick
             | Purpose::Nobody) => unreachable!("{other:?} is no socket's"),
         }

@@ -4,6 +4,7 @@
 //! sees two functions of it, `spawn` and `yield_once`.
 
 use super::core_loop::{CoreLoop, Made, Parts, Tasks};
+use super::ending::{Alive, Ending};
 use super::letter::Letter;
 use super::shards::Shards;
 use crate::runtime::clock::{BootClock, nanoseconds};
@@ -21,7 +22,7 @@ use crate::runtime::kernel::listener;
 use crate::runtime::kernel::ring::Ring;
 use crate::runtime::limits::{
     CLIENT_BACKLOG_BYTES_MAX, CLIENT_BACKLOGS_BYTES_MAX, EXECUTOR_IO_MEMORY_BYTES,
-    EXECUTOR_RING_ENTRIES, FRAME_PAUSE_MAX, HANDSHAKE_TIMEOUT, LETTERS_MAX,
+    EXECUTOR_PREEMPT_TIME, EXECUTOR_RING_ENTRIES, FRAME_PAUSE_MAX, HANDSHAKE_TIMEOUT, LETTERS_MAX,
     PARTIAL_FRAMES_BYTES_MAX,
 };
 use crate::runtime::mailbox::{Mailbox, MailboxSender};
@@ -128,15 +129,7 @@ pub struct Executor<C> {
     facts: Vec<Arc<Facts>>,
     threads: Vec<ExecutorJoinHandle<Result<Option<Code>, RuntimeError>>>,
     helper: JoinHandle<()>,
-}
-
-/// Asks all shards to stop when one ends, however it ends.
-struct StopOthers<C>(Shards<C>);
-
-impl<C> Drop for StopOthers<C> {
-    fn drop(&mut self) {
-        self.0.stop();
-    }
+    ending: Ending,
 }
 
 /// Everything that is moved to the thread of a shard.
@@ -148,7 +141,6 @@ struct Start<C> {
     budgets: Option<Arc<Budgets>>,
     mailbox: Mailbox<Letter<C>>,
     helper: Helper<Letter<C>>,
-    signals: Option<OwnedFd>,
 }
 
 impl<C: Core + 'static> Executor<C> {
@@ -179,20 +171,20 @@ impl<C: Core + 'static> Executor<C> {
         let listener = listener::bind(config.listen)?;
         let address = listener::local_address(&listener).map_err(kernel("read the port"))?;
         let (helper, helper_thread) = Helper::start().map_err(kernel("start the helper thread"))?;
+        let signals = signals.map(Signals::descriptor).transpose();
+        let signals = signals.map_err(kernel("read signals"))?;
+        let ending =
+            Ending::new(signals, config.shards.len()).map_err(kernel("make an eventfd"))?;
         let mut executor = Self {
             address,
             senders: Vec::new(),
             facts: Vec::new(),
             threads: Vec::new(),
             helper: helper_thread,
+            ending,
         };
         let mut starts = Vec::new();
         let budgets = (config.shards.len() > 1).then(Arc::default);
-        // The first shard takes them.
-        let mut signals = signals
-            .map(Signals::descriptor)
-            .transpose()
-            .map_err(kernel("read signals"))?;
         for number in 0..u16::try_from(config.shards.len()).expect("shards are cores") {
             let start = Start {
                 config: config.clone(),
@@ -202,7 +194,6 @@ impl<C: Core + 'static> Executor<C> {
                 budgets: budgets.clone(),
                 mailbox: Mailbox::new(LETTERS_MAX).map_err(kernel("make a mailbox"))?,
                 helper: helper.clone(),
-                signals: signals.take(),
             };
             executor.senders.push(start.mailbox.sender());
             executor.facts.push(Arc::default());
@@ -210,9 +201,9 @@ impl<C: Core + 'static> Executor<C> {
         }
         drop(helper);
         for start in starts {
-            executor
-                .threads
-                .push(start.spawn(executor.shards(), make_core.clone())?);
+            let alive = executor.ending.alive(start.shard, executor.shards());
+            let thread = start.spawn(alive, executor.shards(), make_core.clone())?;
+            executor.threads.push(thread);
         }
         Ok(executor)
     }
@@ -229,13 +220,22 @@ impl<C: Core + 'static> Executor<C> {
         Shards::new(&self.senders, &self.facts)
     }
 
-    /// Waits until all shards have stopped. When one ends, however it ends, the others are asked to stop.
+    /// Waits until all shards have stopped. A signal asks them to, and so does the end of any of them.
+    ///
+    /// A shard that has not ended 15 seconds later is left behind, and the caller should end the process.
     ///
     /// # Errors
     /// The first failure of a shard.
     pub fn wait(self) -> Result<Exit, RuntimeError> {
+        let deadline = self.ending.wait_for_stop();
+        self.shards().stop();
+        let deadline = deadline.map_err(kernel("wait for signals"))?;
         let mut ended = Ok(Exit { failure: None });
         for (number, thread) in (0..).zip(self.threads) {
+            if !deadline.wait_until(|| self.ending.has_ended(number)) {
+                tracing::error!(code = %Code::StopTooLong, "shard {number} hangs: the node ends without it");
+                continue;
+            }
             let result = thread
                 .join()
                 .unwrap_or_else(|error| Err(failure_of(number, error)));
@@ -244,6 +244,10 @@ impl<C: Core + 'static> Executor<C> {
                 (Err(error), Ok(_)) => ended = Err(error),
                 (Ok(_), Ok(_)) | (_, Err(_)) => {}
             }
+        }
+        // A shard that hangs keeps the helper, too, and a disk that hangs may hold it.
+        if !deadline.wait_until(|| self.helper.is_finished()) {
+            return ended;
         }
         self.helper.join().map_err(|_| RuntimeError::Kernel {
             what: "end the helper thread",
@@ -256,6 +260,7 @@ impl<C: Core + 'static> Executor<C> {
 impl<C: Core + 'static> Start<C> {
     fn spawn<F, M>(
         self,
+        alive: Alive<C>,
         shards: Shards<C>,
         make_core: F,
     ) -> Result<ExecutorJoinHandle<Result<Option<Code>, RuntimeError>>, RuntimeError>
@@ -268,7 +273,11 @@ impl<C: Core + 'static> Start<C> {
             .name(&format!("shard-{shard}"))
             .io_memory(EXECUTOR_IO_MEMORY_BYTES)
             .ring_depth(EXECUTOR_RING_ENTRIES)
-            .spawn(move || self.run(shards, make_core))
+            .preempt_timer(EXECUTOR_PREEMPT_TIME)
+            .spawn(move || async move {
+                let _alive = alive;
+                self.run(shards, make_core).await
+            })
             .map_err(|error| RuntimeError::Executor {
                 shard,
                 reason: error.to_string(),
@@ -295,7 +304,6 @@ impl<C: Core + 'static> Start<C> {
         F: FnOnce(CoreSeams) -> M,
         M: Future<Output = Result<C, RuntimeError>> + 'static,
     {
-        let _end = StopOthers(shards.clone());
         let shard = self.shard.number();
         if let Some(placement) = self.config.shards.get(usize::from(shard)) {
             placement.take().map_err(|error| RuntimeError::Executor {
@@ -338,7 +346,6 @@ impl<C: Core + 'static> Start<C> {
             listener: Rc::new(self.listener),
             mailbox: self.mailbox,
             helper: self.helper,
-            signals: self.signals.map(Rc::new),
             made,
             facts,
             shards,

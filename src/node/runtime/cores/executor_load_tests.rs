@@ -50,7 +50,7 @@ fn pass(server: &Server, count: usize) {
     }
 }
 
-/// The core that takes a signal is the only one that can make room in its own mailbox.
+/// A core that hangs makes no room in its mailbox, and whoever asks it to stop must not wait for that.
 #[test]
 fn a_stop_needs_no_room_in_a_full_mailbox() {
     let mut server = Server::start(1, two_shards());

@@ -8,6 +8,7 @@
 
 pub(crate) mod accepting;
 pub(crate) mod core_loop;
+mod ending;
 pub(crate) mod executor;
 pub(crate) mod letter;
 pub(crate) mod letters;

@@ -1,9 +1,9 @@
 //! SIGTERM and SIGINT as events: they end the process cleanly and interrupt nothing.
 //!
-//! A server's ring reads them; a command that has none waits for them with a time.
+//! The first thread of a server sleeps until one comes; a command waits for them with a time limit.
 //!
 //! The signals are blocked before anything else of a start, so that every thread inherits the mask, none of them is
-//! ever interrupted, and one that comes early waits until the first shard reads it; a signalfd says when one has come.
+//! ever interrupted, and one that comes early waits until it is read; a signalfd says when one has come.
 
 use crate::runtime::error::RuntimeError;
 use nix::sys::signal::{SigSet, Signal};
@@ -94,15 +94,21 @@ impl Signals {
             Ok(_) => {}
             Err(error) => return Err(refused(error.into())),
         }
-        let mut signal = [0; SIGNAL_BYTES];
-        let count = read(&self.descriptor, &mut signal).map_err(|error| refused(error.into()))?;
-        Ok(count > 0)
+        take(&self.descriptor).map(|_| true).map_err(refused)
     }
 
-    /// The descriptor, for the ring to read.
+    /// The descriptor, for another owner to wait on.
     pub(crate) fn descriptor(&self) -> io::Result<OwnedFd> {
         self.descriptor.as_fd().try_clone_to_owned()
     }
+}
+
+/// Takes the signal that waits at a descriptor, and returns its number.
+pub(crate) fn take(descriptor: impl AsFd) -> io::Result<u32> {
+    let mut signal = [0; SIGNAL_BYTES];
+    read(descriptor, &mut signal)?;
+    let [a, b, c, d, ..] = signal;
+    Ok(u32::from_ne_bytes([a, b, c, d]))
 }
 
 fn refused(source: io::Error) -> RuntimeError {

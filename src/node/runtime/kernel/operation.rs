@@ -31,8 +31,6 @@ pub(crate) enum Purpose {
     Cold(Key),
     /// Another thread put something into the mailbox.
     Bell,
-    /// A signal arrived.
-    Signal,
     /// Time for a tick.
     Tick,
     /// Nobody waits for the completion.
@@ -117,8 +115,6 @@ pub(crate) enum Operation {
     Pause { duration: Timespec },
     /// Tells whenever a descriptor becomes readable (many completions).
     Watch { file: Descriptor },
-    /// Reads what a signalfd has to say.
-    ReadSignal { file: Descriptor },
     /// Cancels another operation.
     Cancel { operation: Key },
 }
@@ -133,8 +129,7 @@ impl Operation {
             | Self::Send { .. }
             | Self::Connect { .. }
             | Self::Pause { .. }
-            | Self::Watch { .. }
-            | Self::ReadSignal { .. } => true,
+            | Self::Watch { .. } => true,
             Self::WriteDurable { .. }
             | Self::Open { .. }
             | Self::Size { .. }

@@ -23,11 +23,7 @@ pub(crate) enum Scratch {
     Address(RawAddress),
     Metadata(MaybeUninit<libc::statx>),
     Time(Timespec),
-    Signal([u8; SIGNAL_BYTES]),
 }
-
-/// Size of a `signalfd_siginfo`.
-pub(crate) const SIGNAL_BYTES: usize = 128;
 
 /// The small memory that an operation's request needs.
 pub(crate) fn scratch_of(operation: &Operation) -> Option<Scratch> {
@@ -41,7 +37,6 @@ pub(crate) fn scratch_of(operation: &Operation) -> Option<Scratch> {
         Operation::Connect { address, .. } => Some(Scratch::Address(RawAddress::new(*address))),
         Operation::Size { .. } => Some(Scratch::Metadata(MaybeUninit::zeroed())),
         Operation::Pause { duration: time } => Some(Scratch::Time(*time)),
-        Operation::ReadSignal { .. } => Some(Scratch::Signal([0; SIGNAL_BYTES])),
         Operation::Accept { .. }
         | Operation::Receive { .. }
         | Operation::Send { .. }
@@ -109,10 +104,6 @@ pub(crate) fn entry_of(operation: &mut Operation, scratch: Option<&mut Scratch>)
                 .build()
         }
         (Operation::Pause { .. }, Some(Scratch::Time(time))) => opcode::Timeout::new(time).build(),
-        (Operation::ReadSignal { file }, Some(Scratch::Signal(bytes))) => {
-            let size = u32::try_from(bytes.len()).expect("a constant");
-            opcode::Read::new(fd(file), bytes.as_mut_ptr(), size).build()
-        }
         (operation, _) => plain_entry(operation),
     }
 }
@@ -188,10 +179,7 @@ fn plain_entry(operation: &mut Operation) -> squeue::Entry {
             parts,
             sent_bytes,
         } => send_entry(fd(socket), parts, *sent_bytes),
-        Operation::Connect { .. }
-        | Operation::Size { .. }
-        | Operation::Pause { .. }
-        | Operation::ReadSignal { .. } => {
+        Operation::Connect { .. } | Operation::Size { .. } | Operation::Pause { .. } => {
             unreachable!("{operation:?} has scratch memory of its kind, see `scratch_of`")
         }
     }

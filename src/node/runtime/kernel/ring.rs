@@ -73,8 +73,6 @@ pub(crate) enum Product {
     Received(ReceivedBuffer),
     /// The length of a file.
     SizeBytes(u64),
-    /// The number of a signal.
-    Signal(u32),
 }
 
 /// May the core sleep until something happens?
@@ -306,10 +304,6 @@ impl Ring {
             (Operation::Size { .. }, Some(Scratch::Metadata(metadata))) => {
                 // SAFETY: the request succeeded, so the kernel has filled the structure; all of it is plain numbers.
                 Product::SizeBytes(unsafe { metadata.assume_init_ref() }.stx_size)
-            }
-            (Operation::ReadSignal { .. }, Some(Scratch::Signal(bytes))) => {
-                let [a, b, c, d, ..] = *bytes;
-                Product::Signal(u32::from_ne_bytes([a, b, c, d]))
             }
             _ => Product::Nothing,
         }

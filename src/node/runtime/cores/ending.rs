@@ -1,0 +1,111 @@
+//! Waits for the end of a node, on a thread that runs no shard, so that a shard that hangs cannot keep the node alive.
+//!
+//! ```text
+//!   running ── a signal, or a shard has ended ──> stopping ── all shards have ended, or END_TIMEOUT ──> over
+//! ```
+
+use super::shards::Shards;
+use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::host::signal;
+use crate::runtime::limits::END_TIMEOUT;
+use margay_engine::shard::Clock;
+use margay_types::ShardId;
+use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
+use rustix::io::{Errno, write};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+/// The pause between two looks at the threads of a node that stops.
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// Learns when a node should stop, and which of its shards have ended.
+pub(super) struct Ending {
+    signals: Option<OwnedFd>,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    /// Readable once any shard has ended.
+    bell: OwnedFd,
+    has_ended: Box<[AtomicBool]>,
+}
+
+/// Goes with the thread of a shard. When it is dropped the shard has ended, however it did, and all others stop.
+pub(super) struct Alive<C> {
+    shard: ShardId,
+    shards: Shards<C>,
+    shared: Arc<Shared>,
+}
+
+/// The time by which the threads of a node that stops must have ended.
+#[derive(Clone, Copy)]
+pub(super) struct Deadline {
+    at_ns: u64,
+}
+
+impl Ending {
+    pub(super) fn new(signals: Option<OwnedFd>, shard_count: usize) -> io::Result<Self> {
+        let shared = Arc::new(Shared {
+            bell: eventfd(0, EventfdFlags::CLOEXEC)?,
+            has_ended: (0..shard_count).map(|_| AtomicBool::new(false)).collect(),
+        });
+        Ok(Self { signals, shared })
+    }
+
+    pub(super) fn alive<C>(&self, shard: ShardId, shards: Shards<C>) -> Alive<C> {
+        let shared = Arc::clone(&self.shared);
+        Alive {
+            shard,
+            shards,
+            shared,
+        }
+    }
+
+    /// Sleeps until a signal comes or a shard ends.
+    pub(super) fn wait_for_stop(&self) -> io::Result<Deadline> {
+        let watched = [&self.shared.bell].into_iter().chain(&self.signals);
+        let mut watched: Vec<_> = watched.map(|it| PollFd::new(it, PollFlags::IN)).collect();
+        // A process that was stopped and goes on sees its wait interrupted.
+        while let Err(error) = poll(&mut watched, None) {
+            if error != Errno::INTR {
+                return Err(error.into());
+            }
+        }
+        if let Some(signals) = watched.get(1).filter(|it| !it.revents().is_empty()) {
+            let signal = signal::take(signals)?;
+            tracing::info!(signal, "asked to stop by a signal");
+        }
+        let at_ns = BootClock.now_ns() + nanoseconds(END_TIMEOUT);
+        Ok(Deadline { at_ns })
+    }
+
+    pub(super) fn has_ended(&self, shard: u16) -> bool {
+        self.shared.has_ended[usize::from(shard)].load(Ordering::Acquire)
+    }
+}
+
+impl<C> Drop for Alive<C> {
+    fn drop(&mut self) {
+        self.shared.has_ended[usize::from(self.shard.number())].store(true, Ordering::Release);
+        self.shards.stop();
+        // A counter that rises by one for each shard cannot be full.
+        let _ = write(&self.shared.bell, &1_u64.to_ne_bytes());
+    }
+}
+
+impl Deadline {
+    /// Waits until `is_done`, and says whether that came in time.
+    pub(super) fn wait_until(self, is_done: impl Fn() -> bool) -> bool {
+        while !is_done() {
+            if BootClock.now_ns() >= self.at_ns {
+                return false;
+            }
+            thread::sleep(PAUSE);
+        }
+        true
+    }
+}

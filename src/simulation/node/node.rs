@@ -458,12 +458,12 @@ impl Node {
                 let reason = format!("group {} is damaged: {}", damaged.group, damaged.reason);
                 return Err(self.ended(reason));
             }
-            let shard = Shard::new(
+            let shard = Shard::<VirtualSeams>::new(
                 self.facts(number),
                 registry(),
                 restored,
-                self.outboxes[usize::from(number.number())].clone(),
-                self.clock.clone(),
+                Box::new(self.outboxes[usize::from(number.number())].clone()),
+                Box::new(self.clock.clone()),
             );
             cores.push(Core {
                 shard: Box::new(shard),

@@ -11,12 +11,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The types that a simulated shard uses for its disk, clock and outbox.
+///
+/// Tests that bring a clock and an outbox of their own use them, too. The boxes spare the compiler a second shard.
 pub struct VirtualSeams;
 
 impl Seams for VirtualSeams {
     type Disk = VirtualDisk;
-    type Outbox = VirtualOutbox;
-    type Clock = VirtualClock;
+    type Outbox = Box<dyn Outbox>;
+    type Clock = Box<dyn Clock>;
 }
 
 /// The clock of a node. It shows the time that the world last set, and that as a date if it has one.

@@ -7,11 +7,11 @@ mod seams;
 use crate::machine;
 use margay_engine::shard::{ConnectionId, Shard};
 use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::node::seams::VirtualSeams;
 use margay_types::Rules;
 use margay_wire::Splitter;
 use margay_wire::genesis::{Genesis, GenesisNode};
 use node::peer;
-use seams::TestSeams;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use node::{Node, Turn, log_options};
@@ -95,7 +95,7 @@ impl World {
         &mut self.nodes[place]
     }
 
-    pub(crate) fn shard(&mut self, place: usize) -> &mut Shard<TestSeams> {
+    pub(crate) fn shard(&mut self, place: usize) -> &mut Shard<VirtualSeams> {
         self.nodes[place].shard.as_mut().expect("the node runs")
     }
 

@@ -1,6 +1,6 @@
 //! One node: its disk, its start and its turns.
 
-use super::seams::{Put, TestClock, TestOutbox, TestSeams};
+use super::seams::{Put, TestClock, TestOutbox};
 use crate::machine;
 use margay_engine::shard::{
     BootPlace, ConnectionId, NodeFacts, PeerId, Process, Shard, ShardError, boot, prepare,
@@ -9,6 +9,7 @@ use margay_engine::storage::LogOptions;
 use margay_simulation::booting::write_blank;
 use margay_simulation::disk::{Completion, DiskOptions, VirtualDisk};
 use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::node::seams::VirtualSeams;
 use margay_types::{GroupId, Incarnation, Index, NodeId, ProcessLife, ShardId};
 use margay_wire::Splitter;
 use margay_wire::admin::{Durability, IoSettings};
@@ -34,7 +35,7 @@ pub(crate) fn log_options() -> LogOptions {
 
 pub(crate) struct Node {
     pub(crate) disk: VirtualDisk,
-    pub(crate) shard: Option<Box<Shard<TestSeams>>>,
+    pub(crate) shard: Option<Box<Shard<VirtualSeams>>>,
     /// Whether its durable writes are held back.
     pub(crate) holds_writes: bool,
     /// Whether its work apart from the loop, such as reading a state back, is held back.
@@ -78,7 +79,7 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    fn of(shard: &Shard<TestSeams>, outbox: &TestOutbox) -> Self {
+    fn of(shard: &Shard<VirtualSeams>, outbox: &TestOutbox) -> Self {
         let groups = shard.replicas().map(|view| {
             let (applied, committed) = (view.host.applied_index(), view.replica.commit_index());
             (view.group, (applied, committed))
@@ -208,7 +209,13 @@ impl Node {
         };
         let (outbox, clock) = (self.outbox.clone(), self.clock.clone());
         let registry = machine::registry(self.has_counter, self.has_next_shelf);
-        let shard = Shard::new(facts, registry, restored, outbox, clock);
+        let shard = Shard::<VirtualSeams>::new(
+            facts,
+            registry,
+            restored,
+            Box::new(outbox),
+            Box::new(clock),
+        );
         self.shard = Some(Box::new(shard));
     }
 

@@ -1,22 +1,11 @@
 //! What a shard has around it in these tests: a clock that is set, and an outbox that the world empties.
 
-use margay_engine::shard::{
-    Clock, ConnectionId, Outbox, PeerAddress, PeerId, Seams, SiblingMessage,
-};
+use margay_engine::shard::{Clock, ConnectionId, Outbox, PeerAddress, PeerId, SiblingMessage};
 use margay_engine::storage::Slice;
-use margay_simulation::disk::VirtualDisk;
 use margay_types::ShardId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-
-pub(crate) struct TestSeams;
-
-impl Seams for TestSeams {
-    type Disk = VirtualDisk;
-    type Outbox = TestOutbox;
-    type Clock = TestClock;
-}
 
 /// The time, and the date if the test has set one.
 #[derive(Clone, Default)]

@@ -22,6 +22,24 @@ pub trait Clock {
     }
 }
 
+impl Clock for Box<dyn Clock> {
+    fn now_ns(&self) -> u64 {
+        (**self).now_ns()
+    }
+
+    fn waited_ns(&self) -> u64 {
+        (**self).waited_ns()
+    }
+
+    fn thread_time(&self) -> Option<ThreadTime> {
+        (**self).thread_time()
+    }
+
+    fn date_ms(&self) -> Option<u64> {
+        (**self).date_ms()
+    }
+}
+
 /// How a thread has spent its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThreadTime {

@@ -39,3 +39,37 @@ pub trait Outbox {
     /// two shards arrive in order.
     fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage);
 }
+
+impl Outbox for Box<dyn Outbox> {
+    fn send_client(&mut self, connection: ConnectionId, frame: &[u8]) {
+        (**self).send_client(connection, frame);
+    }
+
+    fn has_room(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
+        (**self).has_room(connection, frame_bytes)
+    }
+
+    fn send_peer(&mut self, peer: PeerId, bytes: &[u8]) {
+        (**self).send_peer(peer, bytes);
+    }
+
+    fn send_peer_records(&mut self, peer: PeerId, records: Slice) {
+        (**self).send_peer_records(peer, records);
+    }
+
+    fn peer_backlog_bytes(&self, peer: PeerId) -> u64 {
+        (**self).peer_backlog_bytes(peer)
+    }
+
+    fn close(&mut self, connection: ConnectionId) {
+        (**self).close(connection);
+    }
+
+    fn set_peers(&mut self, peers: &[PeerAddress]) {
+        (**self).set_peers(peers);
+    }
+
+    fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage) {
+        (**self).send_sibling(shard, message);
+    }
+}

@@ -24,6 +24,7 @@ use crate::reports::report::{
     Topology,
 };
 use crate::reports::{report_text, verdict};
+use crate::servers::build;
 use crate::servers::cluster::{self, Cluster, NodeFacts};
 use crate::servers::processes::Processes;
 use crate::stop::Stop;
@@ -176,7 +177,7 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
         let cluster = Cluster::join(options, stop)?;
         let facts = cluster.node_facts();
         let host = Host::of(None);
-        console.stage(&report_text::head(&Margay::parse(&facts.version), &host));
+        introduce(console, &facts.version, &host);
         cluster::announce(console, &cluster, &facts, since(started_ns));
         if options.is_other_group_count(cluster.groups().len()) {
             let line = "note    the keyspace exists already, so --groups has no effect";
@@ -192,7 +193,7 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
     let processes = Processes::prepare(nodes, options.server.as_deref())?;
     let host = Host::of(Some(processes.directory()));
     let version = processes.version().unwrap_or_default();
-    console.stage(&report_text::head(&Margay::parse(&version), &host));
+    introduce(console, &version, &host);
     // Measured before the nodes start, so that they do not use the disk at the same time.
     let floor = measure_line(processes.directory())?;
     let started_ns = now_ns();
@@ -207,6 +208,14 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
         floor: Some(floor),
         round: None,
     })
+}
+
+/// Prints what runs where. Nobody should wait for the end of a run to learn that it measures nothing.
+fn introduce(console: Console, version: &str, host: &Host) {
+    console.stage(&report_text::head(&Margay::parse(version), host));
+    if let Some(complaint) = build::complaint(&build::unoptimised(version)) {
+        console.stage(&format!("note    this is no measurement: {complaint}"));
+    }
 }
 
 fn since(started_ns: u64) -> Duration {
@@ -323,6 +332,7 @@ fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>)
         host_stolen: load.cores.map(|(_, stolen)| stolen),
         faults: load.faults.clone(),
         verdict: None,
+        unoptimised: build::unoptimised(&facts.version),
         round: testbed.round.clone(),
         command: std::env::args_os()
             .map(|word| word.to_string_lossy().into_owned())

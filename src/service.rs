@@ -361,7 +361,7 @@ fn facts(
         incarnation,
         life,
         address: config.listen.to_string(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: margay_node::VERSION.to_owned(),
         durability: match disk.durability {
             _ if disk.hazard == Some(Hazard::InMemory) => Durability::Memory,
             disk_probe::Durability::Proven => Durability::Proven,

@@ -75,6 +75,9 @@ pub(crate) struct Report {
     /// The words of the command line.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) command: Vec<String>,
+    /// The programs that were not optimised. A run with any is no measurement.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unoptimised: Vec<&'static str>,
 }
 
 /// Whether the numbers of a run show the cluster.

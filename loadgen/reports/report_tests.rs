@@ -71,6 +71,7 @@ pub(crate) fn report() -> Report {
         host_stolen: None,
         faults: Vec::new(),
         verdict: None,
+        unoptimised: Vec::new(),
         round: None,
         command: Vec::new(),
         per_second: vec![PerSecond {

@@ -39,6 +39,8 @@ pub(crate) struct Saved {
     pub(crate) faults: Vec<Inflicted>,
     #[serde(default)]
     pub(crate) command: Vec<String>,
+    #[serde(default)]
+    pub(crate) unoptimised: Vec<String>,
 }
 
 impl Saved {

@@ -5,6 +5,7 @@ use crate::latency::lateness::PART_MAX;
 use crate::plan::condition::Condition;
 use crate::reports::report::{BUSY_MAX, Operations, Report, Verdict};
 use crate::reports::report_text::{count, percent, time, value};
+use crate::servers::build;
 
 /// A hypervisor that takes more of the time than this can decide the 99th percentile.
 const STOLEN_MAX: f64 = 0.01;
@@ -35,10 +36,13 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
             unsent => format!("{} operations were not sent", count(unsent)),
         });
     }
-    let reasons = [reasons, generator, host].concat().join("; ");
+    let unoptimised = Vec::from_iter(build::complaint(&report.unoptimised));
+    let reasons = [unoptimised, reasons, generator, host].concat().join("; ");
     let valid = validity.is_ok() && report.incomplete.is_none();
     let text = if !valid {
         format!("INVALID: {reasons}")
+    } else if !report.unoptimised.is_empty() {
+        format!("NO MEASUREMENT: {reasons}")
     } else if !reasons.is_empty() {
         format!("limited, the cluster may be faster: {reasons}")
     } else if report.client_busy.and(report.host_busy).is_none() {
@@ -122,6 +126,10 @@ mod tests {
             assert!(verdict.text.contains(words), "{verdict:?}");
         };
         told(|_| {}, "valid: neither");
+        told(
+            |it| it.unoptimised = vec!["margay"],
+            "NO MEASUREMENT: margay is not optimised",
+        );
         told(|it| it.host_busy = None, "unknown");
         told(|it| it.host_busy = Some(0.95), "busy 95 %");
         told(|it| it.host_stolen = Some(0.04), "took 4 %");

@@ -8,6 +8,7 @@
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::options::Run;
+use crate::servers::build;
 use crate::servers::processes::Processes;
 use crate::stop::Stop;
 use margay_client::operator::{self, ChoiceError, Deadline, OperatorError};
@@ -202,7 +203,11 @@ impl Cluster {
             .filter_map(|it| status_of(it))
             .collect();
         let own_version = self.processes.as_ref().and_then(Processes::version);
-        let told = statuses.first().map(|status| status.version.clone());
+        let versions = statuses.iter().map(|status| &status.version);
+        // One unoptimised node is enough to spoil a measurement.
+        let told = versions
+            .min_by_key(|it| !build::is_unoptimised(it))
+            .cloned();
         NodeFacts {
             version: own_version.or(told).unwrap_or_default(),
             shards: statuses

@@ -1,5 +1,6 @@
 //! The cluster under load, which is started for the run or reached at given endpoints, and the resources that it uses.
 
+pub(crate) mod build;
 pub(crate) mod cluster;
 pub(crate) mod faults;
 #[path = "../../src/testing/left_over.rs"]

@@ -29,6 +29,8 @@ struct Comparison {
     durable: BTreeSet<String>,
     /// Whether all runs are valid.
     valid: bool,
+    /// How many of all runs had an unoptimised program.
+    unoptimised_count: usize,
     metrics: Vec<Row>,
 }
 
@@ -158,6 +160,7 @@ impl Comparison {
                 .count(),
             durable: all().filter_map(|run| run.durable.clone()).collect(),
             valid: all().all(Saved::is_valid),
+            unoptimised_count: all().filter(|run| !run.unoptimised.is_empty()).count(),
             metrics: subjects(&base[0].operations, metrics)
                 .into_iter()
                 .map(row)
@@ -185,6 +188,12 @@ impl Comparison {
         if limited > 0 {
             lines.push(format!(
                 "limit    the generator or its machine limited {limited} of the runs"
+            ));
+        }
+        if self.unoptimised_count > 0 {
+            lines.push(format!(
+                "NO MEASUREMENT: {} of the runs had a program that is not optimised",
+                self.unoptimised_count
             ));
         }
         if self.durable.len() > 1 {

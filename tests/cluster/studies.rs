@@ -63,7 +63,9 @@ fn two_threads_lose_nothing_when_the_leader_is_killed() {
     assert_eq!(report["check"]["replicas"], 3, "{report}");
     assert_eq!(report["faults"][0]["led_count"], 1, "{report}");
     assert!(report["client_threads_busy"][1].is_f64(), "{report}");
-    assert!(report["verdict"]["text"].is_string(), "{report}");
+    let verdict = report["verdict"]["text"].as_str().unwrap();
+    let is_marked = verdict.contains("margay and loadgen are not optimised");
+    assert_eq!(is_marked, cfg!(debug_assertions), "{report}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ const ARCHIVED: &str = "$Format:%h$";
 /// git history.
 pub(crate) fn version() -> &'static str {
     static VERSION: OnceLock<String> = OnceLock::new();
-    let version = env!("CARGO_PKG_VERSION");
+    let version = margay_node::VERSION;
     let archived = Some(ARCHIVED).filter(|commit| !commit.starts_with('$'));
     let commit = option_env!("MARGAY_COMMIT").or(archived);
     let commit = commit.or_else(|| checked_out(Path::new(env!("CARGO_MANIFEST_DIR"))));

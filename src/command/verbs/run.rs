@@ -23,6 +23,8 @@ use margay_node::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacemen
 use margay_node::runtime::{Security, huge_pages, probe};
 use std::sync::Arc;
 
+const UNOPTIMISED: &str = "this build is not optimised: do not deploy or measure it; `cargo build --release` makes the fast one";
+
 /// Run a node, until it is told to stop
 #[derive(Args, Debug)]
 pub(crate) struct Run {
@@ -72,6 +74,9 @@ impl Run {
         let cores = HostCores::find();
         let start = Start::prepare(console, config, &cores, signals)?;
         console.note_in_passing(start.greeting());
+        if !margay_node::IS_OPTIMISED {
+            console.note_in_passing(UNOPTIMISED.to_owned());
+        }
         let crowded = crowding(&start.config.cores, &cores, start.shards.len());
         let warnings = settings::warnings(&layers)
             .chain(ownership::warning(&start.config.data))

@@ -24,7 +24,7 @@ mod service;
 pub mod testing;
 
 #[doc(hidden)]
-pub use margay_command::decisions as recovery;
+pub use margay_engine::admin::recovery::decisions as recovery;
 pub use margay_engine::{admin, codes, limits, shard, storage};
 pub use margay_node::{config, runtime};
 /// The allocator of the `margay` binary. Many small buffers are made on one core and freed on it again, which is what

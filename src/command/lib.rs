@@ -28,7 +28,6 @@ use terminal::{Console, Outcome, print_error_object};
 use verbs::Verb;
 
 pub use cluster::describe_cluster;
-pub use verbs::decisions;
 pub use verbs::{Program, Start};
 
 /// How long a failed server tries to say why.

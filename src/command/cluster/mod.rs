@@ -37,7 +37,7 @@ pub(crate) use client_failure::{call_failure, client_failure};
 pub(crate) use group_number::demand_known;
 pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
 pub(crate) use leader::ask_leader;
-pub(crate) use logs::{entries_in_words, logs_of};
+pub(crate) use logs::logs_of;
 pub(crate) use machine_offers::MachineOffers;
 pub(crate) use map::read_map;
 pub(crate) use named_node::{NamedNode, demand_one_machine, node_at, node_name, node_names};

@@ -4,11 +4,12 @@ use super::changes;
 use super::named_node::node_at;
 use super::operator_failure::{Named, operator_failure};
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
+use margay_engine::admin::recovery::dropped_rows;
 use margay_engine::codes::{Code, Failure};
 use margay_types::{Incarnation, Rules};
 use margay_wire::Refusal;
 use margay_wire::admin::{
-    CLUSTER_NODES_MAX, KnownNodes, KnownNodesRequest, NodeAddress, NodeChange, NodeChangeAnswer,
+    CLUSTER_NODES_MAX, KnownNodes, KnownNodesRequest, NodeChange, NodeChangeAnswer,
     NodeChangeRequest, NodeChanged, NodeRefusal, NodeRow, NodeTable,
 };
 use std::time::Duration;
@@ -29,22 +30,6 @@ pub(crate) fn fetch_table(
         Err(error) if is_too_old(&error) => Ok(None),
         Err(error) => Err(operator_failure(error, Named::Plainly)),
     }
-}
-
-/// The newest of the tables, with the newest address that any node has for each row.
-pub(crate) fn newest_table(known: &[KnownNodes]) -> NodeTable {
-    let tables = known.iter().map(|it| &it.table);
-    let newest = tables.clone().reduce(|newest, table| {
-        match table.revision > newest.revision || newest.rows.is_empty() {
-            true => table,
-            false => newest,
-        }
-    });
-    let mut newest = newest.cloned().unwrap_or_default();
-    for row in tables.flat_map(|table| &table.rows) {
-        NodeAddress::of(row).apply_to(&mut newest.rows);
-    }
-    newest
 }
 
 /// The table that the leader of group 0 has. `None` before rules 6.
@@ -113,30 +98,6 @@ pub(crate) fn merge_tables(
     change_table(endpoints, &merge, deadline).map(|changed| Some(changed.table))
 }
 
-/// The rows of earlier histories that say more than `table`, each in its latest form. Forks have no say.
-pub(crate) fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow> {
-    let history = &table.revision.history;
-    let has_survived = |row: &NodeRow| survivors.iter().any(|it| it.incarnation == row.incarnation);
-    let mut rows: Vec<&NodeRow> = Vec::new();
-    for known in survivors {
-        if known.table.revision.history < *history {
-            rows.extend(&known.table.rows);
-        }
-        if known.table.revision.history <= *history {
-            // A former row may be from long ago, and must not end a node that has been a member since.
-            let former = known.former.iter();
-            rows.extend(former.filter(|row| !(row.is_gone() && has_survived(row))));
-        }
-    }
-    rows.sort_by_key(|row| {
-        let age = (row.is_gone(), !row.has_number(), row.move_count);
-        (row.incarnation, std::cmp::Reverse(age))
-    });
-    rows.dedup_by_key(|row| row.incarnation);
-    rows.retain(|row| table.row_of(row.incarnation) != Some(row));
-    rows.into_iter().cloned().collect()
-}
-
 /// `node 2 (10.0.0.2:7400)`.
 pub(crate) fn row_name(row: &NodeRow) -> String {
     node_at(row.node, &row.address)
@@ -180,33 +141,4 @@ pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
     };
     let failure = Failure::new(Code::Refused).with("reason", reason);
     failure.remedy(remedy)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cluster::samples::map;
-    use margay_types::{Ballot, History, Index, Revision};
-    use margay_wire::admin::NodeEnd;
-
-    #[test]
-    fn only_earlier_histories_have_a_say_in_a_merge() {
-        let map = map(&[]);
-        let mut rows: Vec<NodeRow> = map.nodes.iter().map(NodeRow::from).collect();
-        rows[1].incarnation = Incarnation::new([77; 16]);
-        let after = |ballot| {
-            History::FIRST
-                .and(Ballot::new(ballot), Index::ZERO)
-                .unwrap()
-        };
-        let table = |history, rows: &[NodeRow]| {
-            NodeTable::new(Revision::new(history, Index::ZERO), rows.to_vec())
-        };
-        let kept = table(after(1), &rows);
-        rows[1].end_as(NodeEnd::Removed);
-        let known =
-            |history| KnownNodes::new(map.cluster, rows[0].incarnation, table(history, &rows));
-        assert_eq!(dropped_rows(&kept, &[known(History::FIRST)]), rows[1..]);
-        assert_eq!(dropped_rows(&kept, &[known(after(2))]), []);
-    }
 }

@@ -43,7 +43,6 @@ use crate::terminal::{Console, Globals, Outcome};
 use clap::Subcommand;
 
 pub(crate) use inspect::Judge;
-pub use recover::decisions;
 pub(crate) use run::Serve;
 pub use run::Start;
 

@@ -10,6 +10,8 @@ mod founding;
 mod nodes;
 mod placements;
 mod places;
+#[doc(hidden)]
+pub mod recovery;
 mod restoring;
 pub mod system;
 

@@ -3,7 +3,7 @@
 use crate::network::Place;
 use crate::run::terminal::{PAUSE_NS, Terminal};
 use crate::world::world::Repair;
-use margay_command::decisions::{Decision, Decisions};
+use margay_engine::admin::recovery::decisions::{Decision, Decisions};
 use margay_types::{Ballot, GroupId, NodeId, Random, Stamp};
 use margay_wire::admin::{
     GroupsCountOn, KnownNodesRequest, MapRequest, NodeChange, NodeChangeRequest, NodeInfoRequest,

@@ -9,8 +9,8 @@
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::manifest_view::{SegmentView, counted, or_dash, segment_name, segment_table, size};
 use super::verdict::segments;
-use crate::cluster::entries_in_words;
 use crate::terminal::Output;
+use margay_engine::admin::recovery::entries_in_words;
 use margay_engine::storage::directory::RunClass;
 use margay_engine::storage::log_manifest::LogManifest;
 use margay_engine::storage::record::RecordKind;

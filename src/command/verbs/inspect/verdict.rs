@@ -2,8 +2,8 @@
 
 use super::data_directory::LogDirectory;
 use super::manifest_view::{CopiesView, SegmentView, counted, or_dash, segment_name, size, span};
-use crate::cluster::entries_in_words;
 use crate::terminal::table;
+use margay_engine::admin::recovery::entries_in_words;
 use margay_engine::storage::EntryId;
 use margay_engine::storage::recovery::inspecting::flaws::{Flaw, FlawKind};
 use margay_engine::storage::recovery::inspecting::outline::{Fate, Outline};

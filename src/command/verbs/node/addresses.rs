@@ -6,7 +6,7 @@
 //! ```
 
 use super::change::{self, demand_original, find};
-use crate::cluster::node_tables::{fetch_table, newest_table, node_refused, row_name};
+use crate::cluster::node_tables::{fetch_table, node_refused, row_name};
 use crate::cluster::{
     Named, NamedNode, at_once, demand_named, demand_one_machine, operator_failure,
 };
@@ -14,6 +14,7 @@ use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, ask, ask_cluster};
+use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_wire::admin::{
     AddressesSet, KnownNodes, NodeAddress, NodeChange, NodeInfo, NodeInfoRequest, NodeRefusal,

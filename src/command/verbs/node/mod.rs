@@ -10,11 +10,12 @@ mod replace;
 mod set;
 mod stop_check;
 
-use crate::cluster::node_tables::{fetch_table, newest_table};
+use crate::cluster::node_tables::fetch_table;
 use crate::cluster::{NodeOverview, Overview, Reason, Survey, UNTOLD, at_once};
 use crate::terminal::{Console, Globals, Outcome, table, time};
 use clap::{Args, Subcommand};
 use margay_client::operator::Deadline;
+use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::Exit;
 use margay_types::NodeId;
 use margay_wire::admin::{NodeState, NodeTable};

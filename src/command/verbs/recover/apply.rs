@@ -1,14 +1,16 @@
 //! `margay recover apply`: lets groups continue with the log of one node each.
 
-use super::choice::{Choice, Wishes, unfilled};
-use super::nodes::Nodes;
+use super::nodes;
 use super::report::Summary;
-use super::scene::{GROUPS_AT_ONCE, Scene};
-use super::steps::{PAUSE, Runner, insist, judge, refused, unknown};
+use super::scenes::{self, GROUPS_AT_ONCE};
+use super::steps::{PAUSE, Runner, insist, judge, unknown};
 use super::system::conclude;
-use crate::cluster::{NamedNode, at_once, entries_in_words};
+use crate::cluster::{NamedNode, at_once};
 use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
+use margay_engine::admin::recovery::{
+    Choice, Nodes, Scene, Wishes, entries_in_words, refused, unfilled,
+};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{LogEnd, RecoveryAction, RecoveryRestart};
@@ -134,7 +136,7 @@ impl Recovered {
 
 impl Apply {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let nodes = Nodes::of(globals)?;
+        let nodes = nodes::find(globals)?;
         let runner = Runner::looking(&nodes, globals.timeout());
         let (scenes, mut left_out) = self.scenes(&runner)?;
         let Some(mut recovered) = self.recover(console, runner, &scenes)? else {
@@ -145,7 +147,7 @@ impl Apply {
         };
         if self.all && recovered.groups.first().is_some_and(|it| it.group == 0) {
             // Group 0 has applied the rest of its log only now, and may have created groups.
-            let nodes = Nodes::with_births(globals)?;
+            let nodes = nodes::find_with_births(globals)?;
             let runner = Runner::looking(&nodes, globals.timeout());
             let (mut late, lacking) = self.scenes(&runner)?;
             late.retain(|it| scenes.iter().all(|known| known.group != it.group));
@@ -195,7 +197,7 @@ impl Apply {
         let runner = runner.with_promises()?;
         // No other run changes a replica after this look.
         let groups: Vec<GroupId> = scenes.iter().map(|scene| scene.group).collect();
-        let scenes = Scene::all_of(&groups, &runner)?;
+        let scenes = scenes::all_of(&groups, &runner)?;
         for (scene, choice) in scenes.iter().zip(&choices) {
             if wishes.choose(scene, nodes)? != *choice {
                 return Err(refused(scene.group, "its replicas have changed meanwhile"));
@@ -220,15 +222,19 @@ impl Apply {
 
     fn wishes(&self, runner: &Runner<'_>) -> Result<Wishes, Failure> {
         let nodes = runner.nodes;
-        let lost = self.lost.iter().map(|named| nodes.resolve(named));
-        let keep = self.keep.0.as_ref().map(|named| nodes.resolve(named));
+        let lost = self.lost.iter().map(|named| nodes::resolve(nodes, named));
+        let keep = self
+            .keep
+            .0
+            .as_ref()
+            .map(|named| nodes::resolve(nodes, named));
         Ok(Wishes {
             keep: keep.transpose()?,
             lost: lost.collect::<Result<_, _>>()?,
             may_lose_committed: self.lose_committed,
             may_start_empty: self.empty,
             homes: match self.empty {
-                true => Scene::named(GroupId::SYSTEM, runner)?.homes(),
+                true => scenes::named(GroupId::SYSTEM, runner)?.homes(),
                 false => Vec::new(),
             },
         })
@@ -240,9 +246,9 @@ impl Apply {
             let mut groups: Vec<GroupId> = self.groups.iter().copied().map(GroupId::new).collect();
             groups.sort_unstable();
             groups.dedup();
-            return Ok((Scene::all_of(&groups, runner)?, Vec::new()));
+            return Ok((scenes::all_of(&groups, runner)?, Vec::new()));
         }
-        let stuck = Scene::all_stuck(runner)?.into_iter();
+        let stuck = scenes::all_stuck(runner)?.into_iter();
         Ok(stuck.partition(|it| (!it.replicas.is_empty() || self.empty) && !it.has_only_new()))
     }
 }
@@ -289,7 +295,7 @@ fn unconfirmed(scenes: &[Scene], kept: &[Kept], lost: &[NodeId], runner: &Runner
     if !lost.is_empty() {
         failure = failure.with("would give up", nodes.names(lost));
     }
-    if nodes.has_old_rules(runner.deadline()) {
+    if nodes::has_old_rules(nodes, runner.deadline()) {
         let rules =
             "the rules in force set nothing aside: copy the directories of the survivors first";
         failure = failure.with("beware", rules);
@@ -335,7 +341,7 @@ fn start_empty(runner: &Runner<'_>, group: GroupId, node: NodeId) -> Result<(), 
         let answer = insist(address, &asked, deadline);
         let answer = answer.map_err(|error| unknown(group, &name, &error))?;
         judge(group, &name, &answer)?;
-        if Scene::named(group, runner)?.leader().is_some() {
+        if scenes::named(group, runner)?.leader().is_some() {
             return Ok(());
         }
         if !deadline.pause(PAUSE) {

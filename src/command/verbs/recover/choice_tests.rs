@@ -1,10 +1,7 @@
 //! What `recover` makes of the answers of the nodes.
 
-use super::choice::{Choice, Wishes};
-use super::lost_entries::Told;
-use super::nodes::Nodes;
 use super::report::{Report, Summary};
-use super::scene::Scene;
+use margay_engine::admin::recovery::{Choice, Nodes, Scene, Told, Wishes};
 use margay_types::{Ballot, GroupId, History, Index, NodeId, ReplicaNumber, Term};
 use margay_wire::admin::RemainsState::{self, Forgot, Whole};
 use margay_wire::admin::{LogEnd, Remains, Survivor};

@@ -1,11 +1,12 @@
 //! `margay recover drop`: deletes a replica that is set aside.
 
-use super::nodes::Nodes;
-use super::scene::Scene;
-use super::steps::{Runner, refused};
+use super::nodes;
+use super::scenes;
+use super::steps::Runner;
 use crate::cluster::NamedNode;
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
+use margay_engine::admin::recovery::refused;
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::GroupId;
 use margay_wire::admin::RecoveryAction;
@@ -39,13 +40,16 @@ struct Dropped {
 
 impl Drop {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let nodes = Nodes::of(globals)?;
-        let (group, node) = (GroupId::new(self.group), nodes.resolve(&self.node)?);
+        let nodes = nodes::find(globals)?;
+        let (group, node) = (
+            GroupId::new(self.group),
+            nodes::resolve(&nodes, &self.node)?,
+        );
         let (runner, name) = (Runner::looking(&nodes, globals.timeout()), nodes.name(node));
         if !nodes.up.contains_key(&node) {
             return Err(refused(group, format!("{name} does not answer")));
         }
-        let scene = Scene::named(group, &runner)?;
+        let scene = scenes::named(group, &runner)?;
         if let Some(replica) = scene.at(node) {
             if !replica.is_aside {
                 let reason = format!("the replica on {name} is not set aside");

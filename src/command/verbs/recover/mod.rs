@@ -9,15 +9,12 @@
 //! ```
 
 mod apply;
-mod choice;
 #[cfg(test)]
 mod choice_tests;
-pub mod decisions;
 mod drop;
-mod lost_entries;
 mod nodes;
 mod report;
-mod scene;
+mod scenes;
 mod steps;
 mod system;
 
@@ -26,9 +23,7 @@ use apply::Apply;
 use clap::{Args, Subcommand};
 use margay_engine::codes::Exit;
 use margay_types::GroupId;
-use nodes::Nodes;
 use report::{Report, Summary};
-use scene::Scene;
 use steps::Runner;
 
 /// Continue groups that have lost their quorum; `plan` shows first what that costs
@@ -57,15 +52,15 @@ impl Recover {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         match &self.verb {
             Verb::Plan(plan) => {
-                let nodes = Nodes::of(globals)?;
+                let nodes = nodes::find(globals)?;
                 let runner = Runner::looking(&nodes, globals.timeout());
                 match plan.group {
                     Some(group) => {
-                        let scene = Scene::named(GroupId::new(group), &runner)?;
+                        let scene = scenes::named(GroupId::new(group), &runner)?;
                         console.result(&Report::new(&scene, &nodes), Report::text);
                     }
                     None => {
-                        let summary = Summary::new(&Scene::all_stuck(&runner)?, &nodes);
+                        let summary = Summary::new(&scenes::all_stuck(&runner)?, &nodes);
                         console.result(&summary, Summary::text);
                     }
                 }

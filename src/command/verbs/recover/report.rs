@@ -1,8 +1,7 @@
 //! What an operator sees of groups that cannot go on by themselves.
 
-use super::nodes::Nodes;
-use super::scene::{Scene, leads};
 use crate::terminal::table;
+use margay_engine::admin::recovery::{Nodes, RESTORE_FIRST, Scene, leads, lost_option};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::admin::{RemainsState, Survivor};
 use serde::Serialize;
@@ -213,9 +212,6 @@ impl<'a> Report<'a> {
     }
 }
 
-/// What helps a group that waits for a backup.
-pub(super) const RESTORE_FIRST: &str = "repeat the restore first, or delete the keyspace";
-
 fn dash() -> String {
     "-".to_owned()
 }
@@ -353,13 +349,4 @@ fn advice_when_stuck(scene: &Scene, nodes: &Nodes) -> String {
          others have:\n  margay recover apply {group} --keep {}{lost}{option}",
         best.remains.node,
     )
-}
-
-/// Gives up these nodes.
-pub(super) fn lost_option(nodes: &[NodeId]) -> String {
-    let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
-    match names.is_empty() {
-        true => String::new(),
-        false => format!(" --lost {}", names.join(",")),
-    }
 }

@@ -1,8 +1,8 @@
 //! The requests of one run, and what their answers mean. A node of an older version gets them without the ballot.
 
-use super::nodes::Nodes;
 use crate::cluster::{Named, at_once, operator_failure};
 use margay_client::operator::{Deadline, OperatorError, Question, ask};
+use margay_engine::admin::recovery::{Nodes, refused};
 use margay_engine::codes::{Code, Failure};
 use margay_types::{Ballot, GroupId, NodeId, Rules, Stamp};
 use margay_wire::admin::{
@@ -163,16 +163,6 @@ pub(super) fn judge(group: GroupId, node: &str, answer: &RecoveryAnswer) -> Resu
         }
     };
     Err(refused(group, reason))
-}
-
-/// Why nothing was changed.
-pub(super) fn refused(group: GroupId, reason: impl Into<String>) -> Failure {
-    Failure::new(Code::Refused)
-        .with("group", group)
-        .with("reason", reason.into())
-        .remedy(format!(
-            "margay recover plan {group}   shows what can be done"
-        ))
 }
 
 pub(super) fn rules_needed(rules: Rules) -> Failure {

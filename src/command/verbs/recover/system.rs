@@ -1,6 +1,7 @@
 //! What group 0 must learn from a recovery: which nodes are given up, and what it may have forgotten.
 
-use super::scene::Scene;
+use super::nodes;
+use super::scenes;
 use super::steps::{Runner, unknown};
 use crate::cluster::node_tables::merge_tables;
 use crate::terminal::Console;
@@ -28,12 +29,14 @@ pub(super) fn conclude(
             ));
         }
     };
-    if Scene::named(GroupId::SYSTEM, runner)?.is_stuck() {
+    if scenes::named(GroupId::SYSTEM, runner)?.is_stuck() {
         unrecorded("group 0 is not recovered");
         return Ok(());
     }
     let addresses: Vec<String> = nodes.up.values().cloned().collect();
-    let last = nodes.groups(runner.deadline())?.into_keys().next_back();
+    let last = nodes::groups(nodes, runner.deadline())?
+        .into_keys()
+        .next_back();
     let asked = GroupsCountOn(nodes.cluster, last.unwrap_or_default());
     match ask_cluster(&addresses, &asked, runner.deadline()) {
         Ok(()) => {

@@ -1,9 +1,9 @@
 //! What `recover apply` decides, without its connections, so that the operators of the simulator decide the same.
 
 use super::choice::{Choice, Wishes};
+use super::node_tables::dropped_rows;
 use super::nodes::Nodes;
 use super::scene::Scene;
-use crate::cluster::node_tables::dropped_rows;
 use margay_types::{ClusterId, GroupId, NodeId, Stamp};
 use margay_wire::admin::{KnownNodes, Map, NodeChange, NodeInfo, NodeTable, RecoverStep, Survivor};
 

@@ -1,28 +1,32 @@
 //! Which replica a group continues with, or why the operator may not choose it.
 
 use super::nodes::Nodes;
-use super::report::{RESTORE_FIRST, lost_option};
 use super::scene::Scene;
-use super::steps::refused;
-use margay_engine::codes::Failure;
+use crate::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{LogEnd, Survivor};
 
+/// What helps a group that waits for a backup.
+pub const RESTORE_FIRST: &str = "repeat the restore first, or delete the keyspace";
+
 /// What the operator has said.
 #[derive(Debug, Default)]
-pub(super) struct Wishes {
+pub struct Wishes {
     /// `None` keeps the newest log of each group.
-    pub(super) keep: Option<NodeId>,
-    pub(super) lost: Vec<NodeId>,
-    pub(super) may_lose_committed: bool,
-    pub(super) may_start_empty: bool,
+    pub keep: Option<NodeId>,
+    /// The silent nodes that are given up.
+    pub lost: Vec<NodeId>,
+    /// `--lose-committed`.
+    pub may_lose_committed: bool,
+    /// `--empty`.
+    pub may_start_empty: bool,
     /// The nodes on which groups can start again. If none is known, all that answer are taken.
-    pub(super) homes: Vec<NodeId>,
+    pub homes: Vec<NodeId>,
 }
 
 /// What is done with a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Choice {
+pub enum Choice {
     /// It continues with the log of this node, which ends here.
     Keep(NodeId, LogEnd),
     /// It starts again on this node, empty.
@@ -36,7 +40,7 @@ impl Wishes {
     ///
     /// # Errors
     /// If the group needs no recovery, or this one would lose more than the operator has accepted.
-    pub(super) fn choose(&self, scene: &Scene, nodes: &Nodes) -> Result<Choice, Failure> {
+    pub fn choose(&self, scene: &Scene, nodes: &Nodes) -> Result<Choice, Failure> {
         let refused = |reason: &str| refused(scene.group, reason);
         if scene.is_forked() {
             return Err(refused("it was recovered twice, and has two histories"));
@@ -171,7 +175,7 @@ impl Wishes {
 }
 
 /// The refusal for a group of which nothing can be kept, with the ways out. `more` is added to the reason.
-pub(super) fn unfilled(scene: &Scene, more: &str) -> Failure {
+pub fn unfilled(scene: &Scene, more: &str) -> Failure {
     let group = scene.group;
     let reason = format!("no node that answers has a filled replica of it{more}");
     let failure = refused(group, reason).remedy("start the other nodes, with their data");
@@ -197,4 +201,23 @@ fn named<'a>(scene: &'a Scene, node: NodeId, nodes: &Nodes) -> Result<&'a Surviv
     };
     let failure = refused(scene.group, reason);
     Err(failure.remedy("leave out --keep, and each group keeps its newest log"))
+}
+
+/// Why nothing was changed.
+pub fn refused(group: GroupId, reason: impl Into<String>) -> Failure {
+    Failure::new(Code::Refused)
+        .with("group", group)
+        .with("reason", reason.into())
+        .remedy(format!(
+            "margay recover plan {group}   shows what can be done"
+        ))
+}
+
+/// Gives up these nodes.
+pub fn lost_option(nodes: &[NodeId]) -> String {
+    let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+    match names.is_empty() {
+        true => String::new(),
+        false => format!(" --lost {}", names.join(",")),
+    }
 }

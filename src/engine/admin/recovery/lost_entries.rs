@@ -1,66 +1,38 @@
 //! A group whose machines have all stopped, because no member has some entries that they keep.
 
 use super::nodes::Nodes;
-use super::steps::{Runner, insist};
-use crate::cluster::{Named, at_once, entries_in_words, operator_failure};
-use margay_engine::codes::Failure;
-use margay_types::{GroupId, Index, NodeId};
-use margay_wire::admin::{KeptReport, KeptRequest, RemainsState, Survivor};
+use margay_types::{Index, NodeId};
+use margay_wire::admin::KeptReport;
 use std::collections::BTreeMap;
+
+/// Most entries that a text names. The others are counted.
+const ENTRIES_NAMED_MAX: usize = 8;
 
 /// What the replicas of a group say about their kept entries. Empty unless one has stopped for lack of some.
 #[derive(Debug, Default)]
-pub(super) struct LostEntries(pub(super) BTreeMap<NodeId, Told>);
+pub struct LostEntries(pub BTreeMap<NodeId, Told>);
 
 /// What one replica says.
 #[derive(Debug, Default)]
-pub(super) struct Told {
+pub struct Told {
     /// The entries for lack of which its machine has stopped.
-    pub(super) lost: Vec<Index>,
+    pub lost: Vec<Index>,
     /// Whether it may lack more than it lists.
-    pub(super) may_lack_more: bool,
+    pub may_lack_more: bool,
     /// How far its machine has come, unless it has stopped.
-    pub(super) runs_at: Option<Index>,
+    pub runs_at: Option<Index>,
     /// What it has of the entries that others have lost. `None` if it cannot say, because it is damaged.
-    pub(super) held: Option<Vec<Index>>,
+    pub held: Option<Vec<Index>>,
 }
 
 impl LostEntries {
-    /// Asks these replicas what they have lost, and then what they have of that.
-    ///
-    /// # Errors
-    /// If a node that ran a moment ago does not answer.
-    pub(super) fn ask(
-        group: GroupId,
-        replicas: &[&Survivor],
-        runner: &Runner<'_>,
-    ) -> Result<Self, Failure> {
-        let mut sought = Vec::new();
-        // What is lost may change between the two rounds. Then it is asked again.
-        loop {
-            let asked = KeptRequest::new(group, sought.clone());
-            let told = at_once(replicas, |it| ask_replica(it, &asked, runner));
-            let told = told.into_iter().collect::<Result<BTreeMap<_, _>, _>>()?;
-            let lost = told.values().flat_map(|it| &it.lost);
-            if lost.clone().next().is_none() {
-                return Ok(Self::default());
-            }
-            if lost.clone().all(|it| sought.binary_search(it).is_ok()) {
-                return Ok(Self(told));
-            }
-            sought.extend(lost);
-            sought.sort_unstable();
-            sought.dedup();
-        }
-    }
-
     /// The entries for lack of which the machine of this node has stopped.
-    pub(super) fn of(&self, node: NodeId) -> &[Index] {
+    pub fn of(&self, node: NodeId) -> &[Index] {
         self.0.get(&node).map_or(&[], |it| &it.lost)
     }
 
     /// The first entry that a machine lacks.
-    pub(super) fn first(&self) -> Option<Index> {
+    pub fn first(&self) -> Option<Index> {
         self.0
             .values()
             .filter_map(|it| it.lost.first())
@@ -69,7 +41,7 @@ impl LostEntries {
     }
 
     /// The nodes whose machines have not stopped, and have come as far as the lost entries.
-    pub(super) fn running(&self) -> Vec<NodeId> {
+    pub fn running(&self) -> Vec<NodeId> {
         let running = self
             .0
             .iter()
@@ -89,7 +61,7 @@ impl LostEntries {
     }
 
     /// Why the entries that this node has lost must not be given up yet.
-    pub(super) fn objection(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
+    pub fn objection(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
         let holders = Some(self.holders(node)).filter(|it| !it.is_empty())?;
         Some(format!(
             "{} may still have entries that {} lacks: let the nodes reach each other, and damaged replicas be \
@@ -100,38 +72,13 @@ impl LostEntries {
     }
 
     /// Names the entries that this node has lost.
-    pub(super) fn in_words(&self, node: NodeId) -> String {
+    pub fn in_words(&self, node: NodeId) -> String {
         let more = match self.0.get(&node).is_some_and(|it| it.may_lack_more) {
             true => ", and later ones that no member has sent either",
             false => "",
         };
         format!("kept {}{more}", entries_in_words(self.of(node)))
     }
-}
-
-fn ask_replica(
-    replica: &Survivor,
-    asked: &KeptRequest,
-    runner: &Runner<'_>,
-) -> Result<(NodeId, Told), Failure> {
-    let remains = &replica.remains;
-    if remains.state == RemainsState::Damaged {
-        return Ok((remains.node, Told::default()));
-    }
-    let address = runner
-        .nodes
-        .up
-        .get(&remains.node)
-        .map_or("", String::as_str);
-    let told = match insist(address, asked, runner.deadline()) {
-        Ok(report) => Told::from(report),
-        // It is too old to keep entries, or its replica has just ended.
-        Err(error) if error.refusal().is_some() => Told::default(),
-        Err(error) => {
-            return Err(operator_failure(error, Named::WithEndpoints).with("group", asked.group));
-        }
-    };
-    Ok((remains.node, told))
 }
 
 impl From<KeptReport> for Told {
@@ -143,5 +90,16 @@ impl From<KeptReport> for Told {
             runs_at: (!report.is_stopped).then_some(report.applied),
             held: Some(report.held),
         }
+    }
+}
+
+/// `entry 5`, or `entries 5, 9 and 20 more`.
+pub fn entries_in_words(entries: &[Index]) -> String {
+    let named = entries.iter().take(ENTRIES_NAMED_MAX).map(Index::to_string);
+    let named = named.collect::<Vec<_>>().join(", ");
+    match entries.len() {
+        1 => format!("entry {named}"),
+        ..=ENTRIES_NAMED_MAX => format!("entries {named}"),
+        count => format!("entries {named} and {} more", count - ENTRIES_NAMED_MAX),
     }
 }

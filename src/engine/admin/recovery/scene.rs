@@ -1,103 +1,29 @@
-//! What all nodes have of one group. Each node is asked, because the group may have no leader that knows it.
+//! What all nodes have of one group, and what follows from that.
 
 use super::lost_entries::LostEntries;
 use super::nodes::Nodes;
-use super::steps::{Runner, rules_needed};
-use crate::cluster::{Named, at_once, demand_known, operator_failure};
-use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Stamp};
-use margay_wire::admin::{
-    LogEnd, RecoverStep, RecoveryAction, RecoveryAnswer, Remains, RemainsState, ReplicaRecovered,
-    Survivor,
-};
+use margay_wire::admin::{LogEnd, RecoverStep, Remains, RemainsState, Survivor};
 use std::collections::BTreeSet;
-
-/// Groups that are asked about, or recovered, at the same time.
-pub(super) const GROUPS_AT_ONCE: usize = 16;
 
 /// The replicas of a group that could be asked.
 #[derive(Debug)]
-pub(super) struct Scene {
-    pub(super) group: GroupId,
+pub struct Scene {
+    /// Its number.
+    pub group: GroupId,
     /// By node.
-    pub(super) replicas: Vec<Survivor>,
+    pub replicas: Vec<Survivor>,
     /// The nodes that may have a vote, and do not answer.
-    pub(super) silent: Vec<NodeId>,
-    pub(super) lost_entries: LostEntries,
+    pub silent: Vec<NodeId>,
+    /// What the replicas say about their kept entries.
+    pub lost_entries: LostEntries,
     /// The nodes that have said what they have.
     answered: BTreeSet<NodeId>,
 }
 
 impl Scene {
-    /// Asks about a group that the operator named.
-    ///
-    /// # Errors
-    /// As for [`Self::of`], and if there is no such group.
-    pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<Self, Failure> {
-        let scene = Self::of(group, runner)?;
-        if let Some(map) = runner
-            .nodes
-            .map
-            .as_ref()
-            .filter(|_| scene.replicas.is_empty())
-        {
-            demand_known(group, map)?;
-        }
-        Ok(scene)
-    }
-
-    /// All groups that need an operator's decision.
-    ///
-    /// # Errors
-    /// As for [`Self::of`].
-    pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<Self>, Failure> {
-        let groups = runner.nodes.groups(runner.deadline())?.into_iter();
-        let unled: Vec<GroupId> = groups.filter(|(_, led)| !led).map(|(id, _)| id).collect();
-        let mut scenes = Self::all_of(&unled, runner)?;
-        // Replicas that group 0 does not know are no group.
-        scenes.retain(|it| it.is_stuck() && !it.is_unknown());
-        Ok(scenes)
-    }
-
-    /// Asks about these groups.
-    ///
-    /// # Errors
-    /// As for [`Self::named`].
-    pub(super) fn all_of(groups: &[GroupId], runner: &Runner<'_>) -> Result<Vec<Self>, Failure> {
-        let chunks = groups.chunks(GROUPS_AT_ONCE);
-        let scenes = chunks.flat_map(|it| at_once(it, |group| Self::named(*group, runner)));
-        scenes.collect()
-    }
-
-    /// Asks all nodes. There may be no replica of the group left.
-    ///
-    /// # Errors
-    /// If the cluster goes by rules without recoveries, or a node that ran a moment ago cannot say what it has.
-    fn of(group: GroupId, runner: &Runner<'_>) -> Result<Self, Failure> {
-        let look = RecoveryAction::Step(RecoverStep::Look);
-        let up: Vec<&String> = runner.nodes.up.values().collect();
-        let answers = at_once(&up, |at| runner.ask(at, (group, Stamp::default()), look));
-        let mut replicas = Vec::new();
-        for answer in answers {
-            let failure =
-                |error| operator_failure(error, Named::WithEndpoints).with("group", group);
-            let answer = answer.map_err(failure)?;
-            if let RecoveryAnswer::Step(ReplicaRecovered::RulesNeeded(rules)) = answer {
-                return Err(rules_needed(rules));
-            }
-            if let RecoveryAnswer::Found(survivor) = answer {
-                replicas.push(*survivor);
-            }
-        }
-        let mut scene = Self::new(group, replicas, runner.nodes);
-        if group != GroupId::SYSTEM {
-            let current: Vec<&Survivor> = scene.current().collect();
-            scene.lost_entries = LostEntries::ask(group, &current, runner)?;
-        }
-        Ok(scene)
-    }
-
-    pub(super) fn new(group: GroupId, replicas: Vec<Survivor>, nodes: &Nodes) -> Self {
+    /// The scene of a group, from the replicas that the nodes have told of.
+    pub fn new(group: GroupId, replicas: Vec<Survivor>, nodes: &Nodes) -> Self {
         let mut scene = Self {
             group,
             replicas,
@@ -127,7 +53,7 @@ impl Scene {
     }
 
     /// What speaks against the replica of this node, though it may look well.
-    pub(super) fn warning(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
+    pub fn warning(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
         let mapped = nodes.map.as_ref()?.group(self.group)?;
         let (group, name) = (self.group, nodes.name(node));
         (!mapped.members.contains(&node)).then(|| {
@@ -135,12 +61,13 @@ impl Scene {
         })
     }
 
-    pub(super) fn at(&self, node: NodeId) -> Option<&Survivor> {
+    /// The replica of this node.
+    pub fn at(&self, node: NodeId) -> Option<&Survivor> {
         self.replicas.iter().find(|it| it.remains.node == node)
     }
 
     /// The replicas that count: group 0 knows their group, and none that could be kept has a later history.
-    pub(super) fn current(&self) -> impl Iterator<Item = &Survivor> {
+    pub fn current(&self) -> impl Iterator<Item = &Survivor> {
         let is_usable = |it: &&Survivor| {
             it.is_filled || it.history.is_first() || is_among(&it.remains, &it.remains.voters)
         };
@@ -164,19 +91,20 @@ impl Scene {
         remains.max_by_key(|it| (!it.voters.is_empty(), it.last))
     }
 
-    pub(super) fn is_unknown(&self) -> bool {
+    /// Does group 0 know none of the replicas?
+    pub fn is_unknown(&self) -> bool {
         !self.replicas.is_empty() && self.replicas.iter().all(|it| it.is_unknown)
     }
 
     /// Are only replicas left that were never filled?
-    pub(super) fn has_only_new(&self) -> bool {
+    pub fn has_only_new(&self) -> bool {
         let is_new =
             |it: &Survivor| it.is_aside && !it.is_filled && it.remains.state == RemainsState::Whole;
         !self.replicas.is_empty() && self.replicas.iter().all(is_new)
     }
 
     /// Is the group being restored, and has no replica that answers got its state?
-    pub(super) fn awaits_restore(&self) -> bool {
+    pub fn awaits_restore(&self) -> bool {
         let is_empty = |it: &Survivor| it.remains.last == LogEnd::default();
         self.current().any(Survivor::lacks_first_state) && self.current().all(is_empty)
     }
@@ -187,7 +115,7 @@ impl Scene {
     }
 
     /// Have two survivors been recovered, each without the other?
-    pub(super) fn is_forked(&self) -> bool {
+    pub fn is_forked(&self) -> bool {
         let numbers: BTreeSet<u32> = self.current().map(|it| it.history.number()).collect();
         numbers.len() > 1
     }
@@ -211,7 +139,7 @@ impl Scene {
     }
 
     /// The node that leads the group.
-    pub(super) fn leader(&self) -> Option<NodeId> {
+    pub fn leader(&self) -> Option<NodeId> {
         let mut remains = self.current().map(|it| &it.remains);
         remains.find(|it| leads(it)).map(|it| it.node)
     }
@@ -228,7 +156,7 @@ impl Scene {
     }
 
     /// How many voters are well, and how many elect a leader. The outgoing ones count if they have no majority.
-    pub(super) fn quorum(&self) -> (usize, usize) {
+    pub fn quorum(&self) -> (usize, usize) {
         let Some(newest) = self.newest() else {
             return (0, 1);
         };
@@ -246,13 +174,13 @@ impl Scene {
     }
 
     /// Can the group not go on by itself?
-    pub(super) fn is_stuck(&self) -> bool {
+    pub fn is_stuck(&self) -> bool {
         let (well, needed) = self.quorum();
         self.is_starved() || self.leader().is_none() && well < needed
     }
 
     /// Is no machine left that could go on, because kept entries are lost? A leader that does not answer may have one.
-    pub(super) fn is_starved(&self) -> bool {
+    pub fn is_starved(&self) -> bool {
         let answers = |leader| self.current().any(|it| it.remains.replica == Some(leader));
         self.lost_entries.first().is_some()
             && self.lost_entries.running().is_empty()
@@ -263,14 +191,14 @@ impl Scene {
     }
 
     /// Has its machine stopped for lack of kept entries?
-    pub(super) fn has_lost_entries(&self, it: &Survivor) -> bool {
+    pub fn has_lost_entries(&self, it: &Survivor) -> bool {
         !self.lost_entries.of(it.remains.node).is_empty()
     }
 
     /// The replica with the longest log of the latest term. Of two equal ones, the one that is well. A log that lacks
     /// what another replica knows to be committed is not the best: old copies of disks can go on in later terms. A
     /// replica that has lost kept entries is the best only if no machine runs, and then one whose entries nobody has.
-    pub(super) fn best(&self) -> Option<&Survivor> {
+    pub fn best(&self) -> Option<&Survivor> {
         let is_fit =
             |it: &&Survivor| self.can_keep(it) && self.has_lost_entries(it) == self.is_starved();
         let candidates = || self.replicas.iter().filter(is_fit);
@@ -285,7 +213,7 @@ impl Scene {
 
     /// Of group 0: the nodes that have a working replica once it has a leader. Only they can start a group again, and
     /// one that is set aside stays so until an operator drops it.
-    pub(super) fn homes(&self) -> Vec<NodeId> {
+    pub fn homes(&self) -> Vec<NodeId> {
         let kept = self.best().map(|it| it.remains.last);
         let will_work = |it: &&Survivor| match self.is_stuck() {
             true => Some(it.remains.last) == kept,
@@ -296,11 +224,7 @@ impl Scene {
     }
 
     /// The steps by which the group continues with the log of this node: all others stand aside, then it takes over.
-    pub(super) fn steps_to_keep(
-        &self,
-        node: NodeId,
-        last: LogEnd,
-    ) -> Vec<(NodeId, Stamp, RecoverStep)> {
+    pub fn steps_to_keep(&self, node: NodeId, last: LogEnd) -> Vec<(NodeId, Stamp, RecoverStep)> {
         let (stamp, kept) = self
             .at(node)
             .map_or((None, None), |it| (it.stamp, it.remains.replica));
@@ -321,7 +245,7 @@ impl Scene {
     }
 
     /// The nodes that have committed entries which this replica lacks.
-    pub(super) fn ahead_of(&self, kept: &Survivor) -> Vec<NodeId> {
+    pub fn ahead_of(&self, kept: &Survivor) -> Vec<NodeId> {
         let others = self
             .current()
             .filter(|it| it.stamp == kept.stamp || it.stamp.is_none());
@@ -330,7 +254,8 @@ impl Scene {
     }
 }
 
-pub(super) fn leads(remains: &Remains) -> bool {
+/// Does this replica believe that it leads?
+pub fn leads(remains: &Remains) -> bool {
     remains.leader.is_some() && remains.leader == remains.replica
 }
 

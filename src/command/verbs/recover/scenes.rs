@@ -1,0 +1,136 @@
+//! Asks what all nodes have of a group. Each node is asked, because the group may have no leader that knows it.
+
+use super::nodes;
+use super::steps::{Runner, insist, rules_needed};
+use crate::cluster::{Named, at_once, demand_known, operator_failure};
+use margay_engine::admin::recovery::{LostEntries, Scene, Told};
+use margay_engine::codes::Failure;
+use margay_types::{GroupId, NodeId, Stamp};
+use margay_wire::admin::{
+    KeptRequest, RecoverStep, RecoveryAction, RecoveryAnswer, RemainsState, ReplicaRecovered,
+    Survivor,
+};
+use std::collections::BTreeMap;
+
+/// Groups that are asked about, or recovered, at the same time.
+pub(super) const GROUPS_AT_ONCE: usize = 16;
+
+/// Asks about a group that the operator named.
+///
+/// # Errors
+/// As for [`of`], and if there is no such group.
+pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<Scene, Failure> {
+    let scene = of(group, runner)?;
+    if let Some(map) = runner
+        .nodes
+        .map
+        .as_ref()
+        .filter(|_| scene.replicas.is_empty())
+    {
+        demand_known(group, map)?;
+    }
+    Ok(scene)
+}
+
+/// All groups that need an operator's decision.
+///
+/// # Errors
+/// As for [`of`].
+pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<Scene>, Failure> {
+    let groups = nodes::groups(runner.nodes, runner.deadline())?.into_iter();
+    let unled: Vec<GroupId> = groups.filter(|(_, led)| !led).map(|(id, _)| id).collect();
+    let mut scenes = all_of(&unled, runner)?;
+    // Replicas that group 0 does not know are no group.
+    scenes.retain(|it| it.is_stuck() && !it.is_unknown());
+    Ok(scenes)
+}
+
+/// Asks about these groups.
+///
+/// # Errors
+/// As for [`named`].
+pub(super) fn all_of(groups: &[GroupId], runner: &Runner<'_>) -> Result<Vec<Scene>, Failure> {
+    let chunks = groups.chunks(GROUPS_AT_ONCE);
+    let scenes = chunks.flat_map(|it| at_once(it, |group| named(*group, runner)));
+    scenes.collect()
+}
+
+/// Asks all nodes. There may be no replica of the group left.
+///
+/// # Errors
+/// If the cluster goes by rules without recoveries, or a node that ran a moment ago cannot say what it has.
+fn of(group: GroupId, runner: &Runner<'_>) -> Result<Scene, Failure> {
+    let look = RecoveryAction::Step(RecoverStep::Look);
+    let up: Vec<&String> = runner.nodes.up.values().collect();
+    let answers = at_once(&up, |at| runner.ask(at, (group, Stamp::default()), look));
+    let mut replicas = Vec::new();
+    for answer in answers {
+        let failure = |error| operator_failure(error, Named::WithEndpoints).with("group", group);
+        let answer = answer.map_err(failure)?;
+        if let RecoveryAnswer::Step(ReplicaRecovered::RulesNeeded(rules)) = answer {
+            return Err(rules_needed(rules));
+        }
+        if let RecoveryAnswer::Found(survivor) = answer {
+            replicas.push(*survivor);
+        }
+    }
+    let mut scene = Scene::new(group, replicas, runner.nodes);
+    if group != GroupId::SYSTEM {
+        let current: Vec<&Survivor> = scene.current().collect();
+        scene.lost_entries = lost_entries(group, &current, runner)?;
+    }
+    Ok(scene)
+}
+
+/// Asks these replicas what they have lost, and then what they have of that.
+///
+/// # Errors
+/// If a node that ran a moment ago does not answer.
+fn lost_entries(
+    group: GroupId,
+    replicas: &[&Survivor],
+    runner: &Runner<'_>,
+) -> Result<LostEntries, Failure> {
+    let mut sought = Vec::new();
+    // What is lost may change between the two rounds. Then it is asked again.
+    loop {
+        let asked = KeptRequest::new(group, sought.clone());
+        let told = at_once(replicas, |it| ask_replica(it, &asked, runner));
+        let told = told.into_iter().collect::<Result<BTreeMap<_, _>, _>>()?;
+        let lost = told.values().flat_map(|it| &it.lost);
+        if lost.clone().next().is_none() {
+            return Ok(LostEntries::default());
+        }
+        if lost.clone().all(|it| sought.binary_search(it).is_ok()) {
+            return Ok(LostEntries(told));
+        }
+        sought.extend(lost);
+        sought.sort_unstable();
+        sought.dedup();
+    }
+}
+
+fn ask_replica(
+    replica: &Survivor,
+    asked: &KeptRequest,
+    runner: &Runner<'_>,
+) -> Result<(NodeId, Told), Failure> {
+    let remains = &replica.remains;
+    if remains.state == RemainsState::Damaged {
+        return Ok((remains.node, Told::default()));
+    }
+    let address = runner
+        .nodes
+        .up
+        .get(&remains.node)
+        .map_or("", String::as_str);
+    let told = match insist(address, asked, runner.deadline()) {
+        Ok(report) => Told::from(report),
+        // It is too old to keep entries, or its replica has just ended.
+        Err(error) if error.refusal().is_some() => Told::default(),
+        Err(error) => {
+            return Err(operator_failure(error, Named::WithEndpoints).with("group", asked.group));
+        }
+    };
+    Ok((remains.node, told))
+}

@@ -1,10 +1,11 @@
 //! Both versions at once: clients with servers, nodes with nodes, servers with directories.
 //!
 //! `.ci/released` runs these tests with the newest release, or with one that it is given. Without programs of a release
-//! they are skipped. `events` has what the first release cannot do.
+//! they are skipped. `events` has what the first release cannot do, and `workers` what the second cannot.
 
 mod events;
 mod growth;
+mod workers;
 
 use crate::directories::{COMMANDS, ONE, THREE};
 use crate::harness::{Cluster, Load, Shape, Version};

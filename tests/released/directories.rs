@@ -49,6 +49,18 @@ pub(crate) const PENDING: Kept = Kept {
     shards: 2,
 };
 
+/// Four nodes that were killed, of which the last one joined: see `grown`.
+pub(crate) const GROWN: Kept = Kept {
+    name: "grown",
+    addresses: &[
+        "127.64.4.1:17400",
+        "127.64.4.2:17400",
+        "127.64.4.3:17400",
+        "127.64.4.4:17400",
+    ],
+    shards: 1,
+};
+
 /// The groups with checkpoints are those of the second shard.
 fn has_checkpoint(group: GroupId) -> bool {
     group.number() % 2 == 1
@@ -61,7 +73,7 @@ pub(crate) struct Written {
 }
 
 impl Kept {
-    fn cluster(&self) -> Cluster {
+    pub(crate) fn cluster(&self) -> Cluster {
         let addresses: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
         Cluster::existing(&addresses, self.shards)
     }
@@ -176,7 +188,7 @@ impl Written {
         for node in &mut cluster.nodes {
             if is_one { node.stop() } else { node.kill() }
         }
-        let folders = ["n1", "n2", "n3"];
+        let folders = ["n1", "n2", "n3", "n4"];
         Self {
             files: packed::pack(cluster.directory(), &folders[..cluster.nodes.len()]),
             recorded: recorded.text(),
@@ -206,8 +218,8 @@ impl Written {
 }
 
 /// The folders of the kept files, oldest first.
-pub(crate) fn formats() -> [PathBuf; 3] {
-    ["format-1", "format-2", "format-3"]
+pub(crate) fn formats() -> [PathBuf; 4] {
+    ["format-1", "format-2", "format-3", "format-8"]
         .map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join(name))
 }
 

@@ -1,10 +1,11 @@
 //! What was written with a release, and stored by it, stays usable.
 //!
-//! * `program`, `0c491be` — a program for each release, which is never edited. They are one package with these tests.
+//! * `program`, `0c491be`, `3f5461bd` — a program for each release, which is never edited.
 //! * `harness` — nodes and programs of both versions.
 //! * `programs` — their clients, built today.
 //! * `directories` — files that older versions wrote, and what they had answered.
 //! * `pending` — the same with events and timers.
+//! * `grown` — the same with queues, leases, grants, a node that joined, and a backup.
 //! * `both` — what takes programs that were built then: both versions meet.
 //! * `machine_versions` — the version that a keyspace begins with.
 //! * `workload`, `conversation`, `recorded`, `packed` — what it was asked, by whom, and how both are kept.
@@ -13,6 +14,9 @@
 #[allow(warnings, unreachable_pub, reason = "it is never edited")]
 mod alarms;
 mod harness;
+#[path = "3f5461bd/notes.rs"]
+#[allow(warnings, unreachable_pub, reason = "it is never edited")]
+mod notes;
 
 mod programs;
 
@@ -20,6 +24,7 @@ mod both;
 
 mod conversation;
 mod directories;
+mod grown;
 mod machine_versions;
 mod packed;
 mod pending;

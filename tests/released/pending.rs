@@ -186,11 +186,13 @@ fn demand_watch(cluster: &Cluster, session: &Session) {
 
 #[test]
 fn events_and_timers_that_a_release_left_pending_arrive_and_fire() {
-    let written = Written::read(&formats()[2], PENDING.name);
-    let fired = demand(Version::Today, &written);
-    assert_eq!(fired.len(), 4);
-    for (group, index) in fired {
-        let stopped_at = stopped_at(&written.recorded(), group);
-        assert!(index > stopped_at, "{group} fired at {index} already");
+    for format in &formats()[2..] {
+        let written = Written::read(format, PENDING.name);
+        let fired = demand(Version::Today, &written);
+        assert_eq!(fired.len(), 4);
+        for (group, index) in fired {
+            let stopped_at = stopped_at(&written.recorded(), group);
+            assert!(index > stopped_at, "{group} fired at {index} already");
+        }
     }
 }

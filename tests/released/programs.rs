@@ -12,19 +12,49 @@ pub(crate) fn demand_clients(of: Version, cluster: &Cluster) {
     }
 }
 
-/// Makes the keyspaces of the program with events, unless they are there. Each has a group on each of two shards.
-pub(crate) fn create_keyspaces_with_events(by: Version, cluster: &Cluster) {
-    if cluster
-        .succeeds(by, &["keyspace", "list"])
-        .contains("alarms")
-    {
-        return;
-    }
-    for (name, machine) in [("alarms", "alarms"), ("locks", "lock"), ("spread", "map")] {
+/// A keyspace that a program needs: its name, its machine, and more words for `keyspace create`.
+type Needed = (&'static str, &'static str, &'static [&'static str]);
+
+/// A group on each of two shards.
+const SPREAD: &[&str] = &["--groups", "2", "--spread"];
+
+pub(crate) const KEYSPACES_OF_WORKERS: [Needed; 5] = [
+    ("store", "kv", &[]),
+    ("work", "work", &[]),
+    ("notes", "notes", &[]),
+    ("locks", "lock", SPREAD),
+    ("spread", "map", SPREAD),
+];
+
+/// Makes those of these keyspaces that are not there.
+pub(crate) fn create_keyspaces(by: Version, cluster: &Cluster, needed: &[Needed]) {
+    let listed = cluster.succeeds(by, &["keyspace", "list"]);
+    let is_there = |name| {
+        listed
+            .lines()
+            .any(|it| it.split_whitespace().next() == Some(name))
+    };
+    for (name, machine, more) in needed.iter().filter(|it| !is_there(it.0)) {
         let create = ["keyspace", "create", name, "--machine", machine];
-        cluster.succeeds(by, &[&create[..], &["--groups", "2", "--spread"]].concat());
+        cluster.succeeds(by, &[&create, *more].concat());
     }
     cluster.demand_health(by);
+}
+
+/// Makes the keyspaces of the program with events, unless they are there.
+pub(crate) fn create_keyspaces_with_events(by: Version, cluster: &Cluster) {
+    let needed = [
+        ("alarms", "alarms", SPREAD),
+        ("locks", "lock", SPREAD),
+        ("spread", "map", SPREAD),
+    ];
+    create_keyspaces(by, cluster, &needed);
+}
+
+/// Runs the client that needs queues, `kv` and kept entries, and demands that all is well.
+pub(crate) fn demand_workers(of: Version, cluster: &Cluster) {
+    create_keyspaces(of, cluster, &KEYSPACES_OF_WORKERS);
+    of.demand_client("released-workers", &cluster.endpoints());
 }
 
 /// Runs the client that needs events and timers, and demands that all is well.
@@ -38,5 +68,6 @@ fn the_programs_of_all_releases_are_built_and_work_today() {
     let cluster = Cluster::form(&[Version::Today; 3]);
     demand_clients(Version::Today, &cluster);
     demand_short_client(Version::Today, &cluster);
+    demand_workers(Version::Today, &cluster);
     cluster.demand_agreement();
 }

@@ -67,8 +67,12 @@ const ROOMS: [Room; 59] = [
         &["links", "disk", "checkpoint", "catch_up", "requests"],
     ),
     room("shard", "requests", &["links"]),
-    room("shard", "links", &["membership", "timing", "versions"]),
-    room("shard", "disk", &["membership", "checkpoint"]),
+    room(
+        "shard",
+        "links",
+        &["control", "membership", "timing", "versions"],
+    ),
+    room("shard", "disk", &["control", "membership", "checkpoint"]),
     room("shard", "facts", &[]),
     room(
         "runtime",

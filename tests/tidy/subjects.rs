@@ -1,7 +1,8 @@
 //! The state of a subject of the shard is private to it, so all that can change it is in one file or folder.
 //!
-//! Whatever lies directly in `shard` is a subject, unless [`PARTS`] names it. The compiler enforces visibility;
-//! this rule sees to it that nobody widens it, or goes round it with a loose field in one of the [`HOLDERS`].
+//! Whatever lies directly in `shard` or in `shard/control` is a subject, unless [`PARTS`] names it. The compiler
+//! enforces visibility; this rule sees to it that nobody widens it, or goes round it with a loose field in one of the
+//! [`HOLDERS`].
 
 use crate::source::{Finding, Source, demand_nothing, rust_files};
 
@@ -9,9 +10,10 @@ use crate::source::{Finding, Source, demand_nothing, rust_files};
 const PARTS: [&str; 5] = ["disk", "facts", "links", "requests", "schedule"];
 
 /// The structs that hold the state of subjects, and lend it to them.
-const HOLDERS: [&str; 6] = [
+const HOLDERS: [&str; 7] = [
     "Shard",
     "ShardContext",
+    "SystemGroup",
     "Group",
     "Leader",
     "LeaderState",
@@ -59,6 +61,7 @@ fn open_state(source: &Source) -> Vec<Finding> {
     let Some(inside) = source.path.strip_prefix("src/engine/shard/") else {
         return Vec::new();
     };
+    let inside = inside.strip_prefix("control/").unwrap_or(inside);
     let (subject, file) = inside.split_once('/').unwrap_or((inside, "mod.rs"));
     if PARTS.contains(&subject.trim_end_matches(".rs")) {
         return Vec::new();
@@ -131,6 +134,10 @@ fn open_state_is_found() {
         );
     }
     assert_eq!(found("src/engine/shard/repair/scrub.rs", &with("")), 0);
+    assert_eq!(
+        found("src/engine/shard/control/audit.rs", &with("pub(super) ")),
+        1
+    );
     assert_eq!(
         found("src/engine/shard/repair/scrub.rs", &with("pub(super) ")),
         0

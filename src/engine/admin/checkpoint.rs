@@ -3,9 +3,9 @@
 
 use super::access::Grants;
 use super::audit::Audit;
-use super::creation::Founded;
 use super::deletions::Deletions;
 use super::eras::Eras;
+use super::keyspace_creation::Founded;
 use super::nodes::Table;
 use super::placements::Placements;
 use super::system::{Founding, System};

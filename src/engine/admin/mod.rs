@@ -3,10 +3,10 @@
 mod access;
 mod audit;
 mod checkpoint;
-mod creation;
 mod deletions;
 mod eras;
 mod founding;
+mod keyspace_creation;
 mod nodes;
 mod placements;
 mod places;

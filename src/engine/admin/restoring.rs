@@ -1,8 +1,8 @@
 //! Creates keyspaces whose groups begin with states from a backup. Each group is told which one, and in which era it
 //! opens. Group 0 does not follow how far they are: only they can know.
 
-use super::creation::Keys;
 use super::eras;
+use super::keyspace_creation::Keys;
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, Host, Settings, View, era_of};
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace, Seed};

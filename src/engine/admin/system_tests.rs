@@ -1,6 +1,6 @@
 use super::*;
-use crate::admin::creation::{GROUPS_PER_CLUSTER_MAX, Keys, Options};
 use crate::admin::deletions::DELETIONS_MAX;
+use crate::admin::keyspace_creation::{GROUPS_PER_CLUSTER_MAX, Keys, Options};
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, GROUPS_PER_NODE_MAX};
 use margay_machine::{
     Answers, CommandHeader, CommandView, Host, Input, Limits, Registry, Settings,

@@ -3,6 +3,8 @@
 use crate::shard::catch_up::Pacer;
 use crate::shard::checkpoint::{Pins, Workers};
 use crate::shard::cleaning::Cleaner;
+use crate::shard::control::nodes::NodeStates;
+use crate::shard::error::ShardError;
 use crate::shard::facts::NodeFacts;
 use crate::shard::group::agenda::Agenda;
 use crate::shard::group::budget::Budget;
@@ -12,11 +14,11 @@ use crate::shard::journal::Journal;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::exit::Exit;
-use crate::shard::links::message::SiblingMessage;
+use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::peers::Peers;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::{NodeStates, Steps};
+use crate::shard::membership::{GroupInventory, Steps};
 use crate::shard::requests::attachments::{Attachment, Attachments, NotAttached};
 use crate::shard::requests::origins::Origins;
 use crate::shard::requests::requester::Requester;
@@ -31,13 +33,18 @@ use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Log, StorageError};
 use margay_machine::{Answers, Registry};
 use margay_raft::Effect;
-use margay_types::{GroupId, NodeId, Rules, ShardId};
+use margay_types::{ClusterId, GroupId, NodeId, Rules, ShardId};
+use margay_wire::admin::{Request, write_answer};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
 use std::rc::Rc;
 
 /// Shared by all groups of a shard, and lent to one group at a time.
 pub(crate) struct ShardContext<S: Seams> {
+    /// What this node knew about itself at its start.
+    pub(crate) facts: NodeFacts,
+    /// The cluster of this node, as the manifest has it. Zero while the node is blank.
+    pub(crate) cluster: ClusterId,
     /// The id of this node.
     pub(crate) node: NodeId,
     /// The log of all groups.
@@ -64,6 +71,8 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) peers: Peers,
     /// The nodes of the cluster, and where each is in its life.
     pub(crate) nodes: NodeStates,
+    /// The groups that group 0 has created and deleted.
+    pub(crate) inventory: GroupInventory,
     /// The sessions that are attached to connections.
     pub(crate) attachments: Attachments,
     /// Encodes responses.
@@ -105,20 +114,24 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) meters: Meters,
     /// The first failure of the log in this turn. It ends the shard.
     pub(crate) failure: Option<StorageError>,
+    /// Why the shard cannot continue, until its driver has taken that.
+    failed: Option<ShardError>,
 }
 
 impl<S: Seams> ShardContext<S> {
     /// Creates the shared parts when the shard starts.
     pub(crate) fn new(
-        facts: &NodeFacts,
-        (manifest, log): (&NodeManifest, Log<S::Disk>),
+        facts: NodeFacts,
+        manifest: &NodeManifest,
+        log: Log<S::Disk>,
         outbox: S::Outbox,
         clock: S::Clock,
         registry: Registry,
     ) -> Self {
         let now_ns = clock.now_ns();
-        let timing = Timing::new(facts, manifest.honoured_election);
+        let timing = Timing::new(&facts, manifest.honoured_election);
         Self {
+            cluster: manifest.cluster,
             node: manifest.node,
             log,
             outbox: Exit::new(outbox, facts.shard),
@@ -132,6 +145,7 @@ impl<S: Seams> ShardContext<S> {
             steps: Steps::default(),
             peers: Peers::default(),
             nodes: NodeStates::default(),
+            inventory: GroupInventory::default(),
             attachments: Attachments::new(facts.shard, facts.shard_count),
             responses: Responses::default(),
             cold: ColdInbox::default(),
@@ -153,7 +167,14 @@ impl<S: Seams> ShardContext<S> {
             agenda: Agenda::default(),
             budget: Budget::default(),
             failure: None,
+            failed: None,
+            facts,
         }
+    }
+
+    /// The rules in force in the cluster, as far as this shard knows.
+    pub(crate) fn rules(&self) -> Rules {
+        self.versions.rules()
     }
 
     /// Answers a request with an output.
@@ -201,7 +222,7 @@ impl<S: Seams> ShardContext<S> {
 
     /// Records the result of a write to the log. If the write was refused, nothing that depends on it may happen, and
     /// the shard ends.
-    pub(crate) fn note<T>(&mut self, written: Result<T, StorageError>) {
+    pub(crate) fn fail_on_error<T>(&mut self, written: Result<T, StorageError>) {
         if let Err(error) = written {
             self.failure.get_or_insert(error);
         }
@@ -213,7 +234,7 @@ impl<S: Seams> ShardContext<S> {
         let can = self.format.demand(Rules::HEALING) && self.log.make_room(recollections.len());
         if can {
             let written = self.log.save_recollections(group, recollections.to_vec());
-            self.note(written);
+            self.fail_on_error(written);
         }
         can
     }
@@ -221,5 +242,53 @@ impl<S: Seams> ShardContext<S> {
     /// Hands the collected messages for peers to the outbox.
     pub(crate) fn flush_peers(&mut self) {
         self.peers.flush(&mut self.outbox);
+    }
+
+    /// Answers a request of an operator.
+    pub(crate) fn send_answer<R: Request>(
+        &mut self,
+        to: Requester,
+        answer: &R::Answer,
+    ) -> Result<(), Refusal> {
+        let mut bytes = Vec::new();
+        write_answer::<R>(&mut bytes, to.request, ResponseHead::default(), answer)
+            .map_err(|_| Refusal::BadRequest)?;
+        self.send_client(to.connection, &bytes);
+        Ok(())
+    }
+
+    /// The shard of this node that a group belongs to.
+    pub(crate) fn home_of(&self, group: GroupId) -> ShardId {
+        group.shard(self.facts.shard_count)
+    }
+
+    /// All other shards of this node.
+    pub(crate) fn siblings(&self) -> impl Iterator<Item = ShardId> + use<S> {
+        let own = self.facts.shard;
+        (0..self.facts.shard_count)
+            .map(ShardId::new)
+            .filter(move |shard| *shard != own)
+    }
+
+    /// Sends a message to all other shards of this node.
+    pub(crate) fn tell_siblings(&mut self, word: impl Fn() -> Word) {
+        for shard in self.siblings() {
+            self.send_sibling(shard, SiblingMessage(word()));
+        }
+    }
+
+    /// Ends the shard: the end of this turn sends and applies nothing. The first reason counts.
+    pub(crate) fn fail(&mut self, error: ShardError) {
+        self.failed.get_or_insert(error);
+    }
+
+    /// Has [`Self::fail`] been called?
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed.is_some()
+    }
+
+    /// Returns once why the shard cannot continue.
+    pub(crate) fn take_failed(&mut self) -> Option<ShardError> {
+        self.failed.take()
     }
 }

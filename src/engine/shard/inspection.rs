@@ -1,12 +1,13 @@
 //! Read-only views for simulators and assertions: replicas and machines as they are between two turns.
 
+use crate::shard::cleaning;
 use crate::shard::group::leader::LeaderState;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::storage::{Lent, Room, Slice};
 use margay_machine::{Host, Stopped};
 use margay_raft::Replica;
-use margay_types::{GroupId, Index, Rules, Stamp};
+use margay_types::{ClusterId, GroupId, Index, NodeId, Rules, Stamp};
 
 /// A replica with its machine.
 #[derive(Clone, Copy)]
@@ -68,5 +69,37 @@ impl<S: Seams> Shard<S> {
             Lent::Memory(entries) => entries.pieces().cloned().collect(),
             Lent::OnDisk | Lent::Absent => Vec::new(),
         }
+    }
+
+    /// The cluster of this node and its number there, as sent in hellos.
+    pub fn membership(&self) -> Option<(ClusterId, NodeId)> {
+        let context = &self.context;
+        (!context.cluster.is_zero()).then_some((context.cluster, context.node))
+    }
+
+    /// The rules in force in the cluster, as far as this shard knows.
+    pub fn rules(&self) -> Rules {
+        self.context.rules()
+    }
+
+    /// The address by which the cluster knows this node.
+    pub fn known_address(&self) -> Option<&str> {
+        let own = self.context.nodes.row_of(self.context.facts.incarnation);
+        own.map(|row| row.address.as_str())
+    }
+
+    /// Bytes of kept entries that were copied to free segments, since the start of the process.
+    pub fn copied_bytes(&self) -> u64 {
+        self.context.log.copied_bytes()
+    }
+
+    /// The numbers of the segments with entries that may be kept. For simulators.
+    pub fn kept_segments(&self) -> Vec<u32> {
+        self.context.log.kept_segments().collect()
+    }
+
+    /// The entries that live at the newest checkpoint of a group, and are not in the log. For simulators.
+    pub fn absent_kept_entries(&self, group: GroupId) -> Vec<Index> {
+        cleaning::absent_entries(&self.groups, &self.context, group)
     }
 }

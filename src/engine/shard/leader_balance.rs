@@ -16,9 +16,8 @@
 
 use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, NOT_READY_RETRY_MS};
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use margay_raft::{Member, Way};
 use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};
@@ -87,6 +86,45 @@ fn preferred_among(group: GroupId, voters: &[Member]) -> Option<ReplicaNumber> {
 }
 
 impl Group {
+    /// An operator wants a node to lead a group. Commands wait during a transfer, so it begins only when the node has
+    /// nearly everything.
+    pub(crate) fn transfer<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        asked: GroupTransfer,
+    ) -> Result<Transferred, Refusal> {
+        let leader = self.leading()?;
+        if asked.to == context.node {
+            self.tenure.is_chosen |= asked.intent == Intent::Begin;
+            return Ok(Transferred::Done);
+        }
+        let mut voters = leader.replica.configuration().voters.iter();
+        let number = voters.find(|it| it.node == asked.to).map(|it| it.number);
+        let Some(member) = leader
+            .replica
+            .progress()
+            .find(|it| Some(it.number) == number)
+        else {
+            return Ok(Transferred::NoVoter);
+        };
+        if member.silent >= leader.replica.election_timeout() {
+            return Ok(Transferred::Silent);
+        }
+        if member.is_fenced || (member.honoured.is_some() && !member.applies) {
+            return Ok(Transferred::Unfit);
+        }
+        if asked.intent == Intent::Plan {
+            return Ok(Transferred::Possible(context.node));
+        }
+        let is_close = member.way == Way::Replicate && !leader.state.is_behind(member.match_index);
+        if is_close && context.peers.is_up(asked.to, asked.group) {
+            self.hand_over(context, |it| it.number == member.number);
+        }
+        Err(Refusal::NotReady {
+            retry_after_ms: NOT_READY_RETRY_MS,
+        })
+    }
+
     /// The member that should lead. `None` if the replica does not know the voters yet.
     pub(crate) fn preferred_leader(&self) -> Option<ReplicaNumber> {
         preferred_among(self.id(), &self.replica.configuration().voters)
@@ -151,64 +189,20 @@ impl Default for Balancer {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// An operator wants a node to lead a group. Commands wait during a transfer, so it begins only when the node has
-    /// nearly everything.
-    pub(crate) fn transfer(&mut self, asked: GroupTransfer) -> Result<Transferred, Refusal> {
-        let (group, context) = self.enter(asked.group)?;
-        let leader = group.leading()?;
-        if asked.to == context.node {
-            group.tenure.is_chosen |= asked.intent == Intent::Begin;
-            return Ok(Transferred::Done);
-        }
-        let mut voters = leader.replica.configuration().voters.iter();
-        let number = voters.find(|it| it.node == asked.to).map(|it| it.number);
-        let Some(member) = leader
-            .replica
-            .progress()
-            .find(|it| Some(it.number) == number)
-        else {
-            return Ok(Transferred::NoVoter);
-        };
-        if member.silent >= leader.replica.election_timeout() {
-            return Ok(Transferred::Silent);
-        }
-        if member.is_fenced || (member.honoured.is_some() && !member.applies) {
-            return Ok(Transferred::Unfit);
-        }
-        if asked.intent == Intent::Plan {
-            return Ok(Transferred::Possible(context.node));
-        }
-        let is_close = member.way == Way::Replicate && !leader.state.is_behind(member.match_index);
-        if is_close && context.peers.is_up(asked.to, asked.group) {
-            group.hand_over(context, |it| it.number == member.number);
-        }
-        Err(Refusal::NotReady {
-            retry_after_ms: NOT_READY_RETRY_MS,
-        })
-    }
-
+impl Balancer {
     /// Every [`HOMING_PAUSE_TICKS`], hands over one group that is led here but should be led on another node.
-    pub(crate) fn balance_leaders(&mut self) {
-        if !self
-            .context
-            .alarms
-            .tick()
-            .is_multiple_of(HOMING_PAUSE_TICKS)
-        {
+    pub(crate) fn balance<S: Seams>(&mut self, groups: &mut Groups, context: &mut ShardContext<S>) {
+        if !context.alarms.tick().is_multiple_of(HOMING_PAUSE_TICKS) {
             return;
         }
-        let behind = self.groups.from(self.balancer.last).map(|(id, _)| id);
-        let behind = behind.filter(|id| *id != self.balancer.last);
-        let before = self
-            .groups
-            .keys()
-            .take_while(|id| *id <= self.balancer.last);
+        let behind = groups.from(self.last).map(|(id, _)| id);
+        let behind = behind.filter(|id| *id != self.last);
+        let before = groups.keys().take_while(|id| *id <= self.last);
         let next: Vec<GroupId> = behind.chain(before).take(HOMING_LOOKS).collect();
         for id in next {
-            self.balancer.last = id;
-            if let Some(group) = self.groups.get_mut(&id)
-                && group.hand_over_to_preferred(&mut self.context)
+            self.last = id;
+            if let Some(group) = groups.get_mut(&id)
+                && group.hand_over_to_preferred(context)
             {
                 return;
             }

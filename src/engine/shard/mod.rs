@@ -4,57 +4,59 @@
 //!   frames, ticks, completed writes ──> input ──> shard ──> group ──> storage::Log, links (Outbox, Clock)
 //!                                                 the turn  commands, queries, events
 //!                                                   │ ▲       │ ▲
-//!                                                   v │       v │
-//!                                                   the subjects
+//!                                 lends the groups, │ │       │ │
+//!                                 the context, or   v │       v │
+//!                                 only group 0      the subjects: control, forced_recovery, checkpoint, ..
 //! ```
 //!
 //! | subject | what it decides |
 //! | --- | --- |
-//! | `membership` | which nodes and replicas there are: bootstrap, creation, deletion, replacement |
-//! | `changes` | on which nodes the replicas of each group should be, and which groups move now |
+//! | `control` | what shard 0 does for its node and the cluster: bootstrap, nodes, keyspaces, placement, audit, map |
+//! | `membership` | which replicas there are: creation, deletion, replacement, changes of members |
 //! | `checkpoint` | when a state is written, which entries may go, and how a member gets a state |
 //! | `cleaning` | which kept entries may go or are copied, and how a machine gets them back |
 //! | `catch_up` | how fast a follower that is far behind gets its entries |
-//! | `repair` | what becomes of a damaged replica, a lost quorum, and a callback that fails everywhere |
+//! | `repair` | what becomes of a damaged replica, and of a callback that fails everywhere |
+//! | `forced_recovery` | how a group goes on without its quorum, and what follows from a second history |
 //! | `divergence` | which replica stops when results differ |
 //! | `health` | what operators see |
 //! | `journal` | what the node's log tells of leaders, members, versions and the commands of operators |
 //! | `access` | what principals may do, and whose a session is |
-//! | `audit` | how the commands of operators get into group 0 |
 //! | `quiescence` | when an idle group stops its heartbeats |
 //! | `leader_balance` | which member should lead |
 //! | `space` | what groups do when a log is full |
 //! | `timing` | how long replicas wait for each other, and whether leaders use leases |
 //! | `versions` | which rules and machine versions are in force |
-//! | `keyspaces`, `cluster_map` | what operators and clients ask of group 0, by way of `system_group` |
 //! | `stand_in` | when another shard tells the map in place of shard 0 |
 //!
 //! A subject has its state, its rules and its handlers in one file or folder. [`Shard`], `Group`, `LeaderState` and
-//! `ShardContext` hold that state and cannot look inside it; subjects and holders call each other. `input::ticks`
-//! starts all periodic work, and `upkeep` lists what runs every `HOUSE_TICKS`. `links`, `requests`, `schedule` and
-//! `disk` are parts that call none of the holders.
+//! `ShardContext` hold that state and cannot look inside it. A subject gets what it needs as parameters, and returns a
+//! value if the shard must act. So the methods of [`Shard`] are the turn, the dispatch in `input`, the creation and
+//! deletion of replicas in `membership`, and the reports in `health` that gather from all subjects.
+//!
+//! `input::ticks` starts all periodic work, and `upkeep` lists what runs every `HOUSE_TICKS`. `invariants` lists what
+//! the simulator asserts. `links`, `requests`, `schedule` and `disk` are parts that call none of the holders.
 //!
 //! The end of a turn sends appends to followers, then submits the open batch, then sends answers. Nothing here blocks,
 //! and the time comes only from `links::clock`.
 
 mod access;
-mod audit;
 mod catch_up;
-mod changes;
 mod checkpoint;
 mod cleaning;
-mod cluster_map;
 mod context;
+mod control;
 mod disk;
 mod divergence;
+mod error;
 mod facts;
+mod forced_recovery;
 mod group;
 mod health;
 mod input;
 mod inspection;
 mod invariants;
 mod journal;
-mod keyspaces;
 mod leader_balance;
 mod links;
 mod membership;
@@ -69,15 +71,16 @@ mod schedule;
 mod shard;
 mod space;
 mod stand_in;
-mod system_group;
 mod timing;
 mod upkeep;
 mod versions;
 
 pub use checkpoint::{Replay, StoredReplica};
+pub use control::nodes::NodeCopy;
 pub use disk::boot::{BootError, BootPlace, Node, Process, RecoveredShard, boot, prepare};
 pub use disk::recovery::{DamagedGroup, RecoveredReplica, RecoveredReplicas, ReplicaError};
 pub use disk::{boot, recovery};
+pub use error::ShardError;
 pub use facts::NodeFacts;
 pub use health::News;
 pub use health::{Counts, Inventory, KeyspaceInventory, Latencies, Pulse};
@@ -89,7 +92,6 @@ pub use links::outbox::Outbox;
 pub use links::principal::Principal;
 pub use links::seams::Seams;
 pub use links::{clock, message as siblings, outbox};
-pub use membership::NodeCopy;
 pub use membership::trial_of;
-pub use shard::{Shard, ShardError};
+pub use shard::Shard;
 pub use timing::timeout_ticks;

@@ -12,10 +12,10 @@
 
 use crate::limits::REST_AFTER_TICKS;
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
+use crate::shard::space::Space;
 use margay_raft::Member;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::peer::{RestSays, RestWord, rest};
@@ -142,50 +142,54 @@ impl Group {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// Sends a beat to all peers, and wakes the groups that rely on a peer that has gone silent.
-    pub(crate) fn beat(&mut self) {
-        if !self.context.alarms.is_beat() || self.context.versions.rules() == Rules::FIRST {
-            return;
+/// Sends a beat to all peers, and wakes the groups that rely on a peer that has gone silent.
+pub(crate) fn beat<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, space: &Space) {
+    if !context.alarms.is_beat() || context.versions.rules() == Rules::FIRST {
+        return;
+    }
+    context.peers.beat(space.is_free(), &mut context.outbox);
+    let tick = context.alarms.tick();
+    for peer in context
+        .peers
+        .take_silent(tick.saturating_sub(context.timing.rest_silence_ticks()))
+    {
+        wake_groups_with(groups, context, peer);
+    }
+}
+
+/// Wakes the quiescent groups that rely on this peer.
+pub(crate) fn wake_groups_with<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+) {
+    for (id, group) in groups.iter_mut() {
+        let relies = group.quiescence.is_quiescent
+            && group.relied_on().any(|(_, node)| node == peer.node)
+            && context.peers.peer_of(peer.node, id) == peer;
+        if relies {
+            group.advance_ticks(context);
         }
-        let context = &mut self.context;
-        context
-            .peers
-            .beat(self.space.is_free(), &mut context.outbox);
-        let tick = context.alarms.tick();
-        for peer in context
-            .peers
-            .take_silent(tick.saturating_sub(context.timing.rest_silence_ticks()))
+    }
+}
+
+/// A beat of a peer arrived. It may carry messages about individual groups.
+pub(crate) fn on_peer_beat<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+    body: &[u8],
+) {
+    let tick = context.alarms.tick();
+    context.peers.on_beat(peer, tick);
+    let Ok(words) = rest(body) else { return };
+    for word in words {
+        let id = word.envelope.group;
+        if let Some(group) = groups.get_mut(&id)
+            && group.accepts(&word.envelope, peer.node)
+            && context.peers.peer_of(peer.node, id) == peer
         {
-            self.wake_groups_with(peer);
-        }
-    }
-
-    /// Wakes the quiescent groups that rely on this peer.
-    pub(crate) fn wake_groups_with(&mut self, peer: PeerId) {
-        for (id, group) in self.groups.iter_mut() {
-            let relies = group.quiescence.is_quiescent
-                && group.relied_on().any(|(_, node)| node == peer.node)
-                && self.context.peers.peer_of(peer.node, id) == peer;
-            if relies {
-                group.advance_ticks(&mut self.context);
-            }
-        }
-    }
-
-    /// A beat of a peer arrived. It may carry messages about individual groups.
-    pub(crate) fn on_peer_beat(&mut self, peer: PeerId, body: &[u8]) {
-        let tick = self.context.alarms.tick();
-        self.context.peers.on_beat(peer, tick);
-        let Ok(words) = rest(body) else { return };
-        for word in words {
-            let id = word.envelope.group;
-            if let Some(group) = self.groups.get_mut(&id)
-                && group.accepts(&word.envelope, peer.node)
-                && self.context.peers.peer_of(peer.node, id) == peer
-            {
-                group.on_quiescence_message(&mut self.context, word, peer.node);
-            }
+            group.on_quiescence_message(context, word, peer.node);
         }
     }
 }

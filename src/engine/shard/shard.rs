@@ -12,71 +12,64 @@
 
 use crate::limits::{GROUPS_AT_ONCE, STOP_TICKS, STOP_TICKS_MAX};
 use crate::shard::access::Access;
-use crate::shard::audit::Audit;
-use crate::shard::changes::Changes;
 use crate::shard::context::ShardContext;
+use crate::shard::control::SystemGroup;
+use crate::shard::control::audit::Audit;
+use crate::shard::control::bootstrap::Founding;
+use crate::shard::control::changes::Changes;
+use crate::shard::control::manifest::Manifest;
+use crate::shard::control::nodes::{Leaving, NodeCopy};
 use crate::shard::disk::boot::RecoveredShard;
+use crate::shard::error::ShardError;
 use crate::shard::facts::NodeFacts;
-use crate::shard::group::Group;
+use crate::shard::forced_recovery::{OtherHistories, Promise, TakeOvers};
+use crate::shard::group::{Group, Groups};
 use crate::shard::health::{Health, News};
 use crate::shard::input::hops::Siblings;
 use crate::shard::leader_balance::Balancer;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::Membership;
+use crate::shard::membership::{Membership, Tombstones};
 use crate::shard::repair::Repairs;
 use crate::shard::requests::askers::Operators;
 use crate::shard::schedule::cold::ColdDone;
 use crate::shard::space::Space;
 use crate::shard::stand_in::StandIn;
-use crate::storage::{GroupTable, StorageError, WriteToken};
+use crate::shard::{catch_up, checkpoint, cleaning, versions};
+use crate::storage::WriteToken;
 use margay_machine::Registry;
 use margay_types::{GroupId, ReplicaNumber};
-use margay_wire::admin::NodeEnd;
 use margay_wire::refusal::Refusal;
 use std::io;
-
-/// Why a shard cannot continue. The process ends.
-#[derive(Debug, thiserror::Error)]
-pub enum ShardError {
-    /// The log or the node's manifest failed. All earlier promises hold, but no new ones can be made.
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    /// This node's replica of group 0 differs from the others, so nothing that it knows about the cluster is reliable.
-    #[error("group 0 on this node differs from group 0 on most nodes")]
-    Diverged,
-    /// The node has left its cluster just now. That is no failure.
-    #[error("this node has left its cluster")]
-    Left,
-    /// The cluster has ended this data directory.
-    #[error("this node belongs to its cluster no more: {0}")]
-    Gone(NodeEnd),
-    /// This version cannot read a `created` record.
-    #[error("this version cannot read the creation record of group {group}")]
-    Birth {
-        /// The group of the record.
-        group: GroupId,
-    },
-}
 
 /// All replicas of one core.
 //
 // A field whose type belongs to a subject is that subject's state, and only it can look inside.
 pub struct Shard<S: Seams> {
-    pub(crate) facts: NodeFacts,
-    /// Boxed, so that a lookup among thousands of groups touches few cache lines.
-    pub(crate) groups: GroupTable<Box<Group>>,
+    pub(crate) groups: Groups,
     pub(crate) context: ShardContext<S>,
-    pub(crate) membership: Membership<S::Disk>,
+
+    // `control`
+    pub(crate) manifest: Manifest<S::Disk>,
+    pub(crate) founding: Founding,
+    pub(crate) nodes: NodeCopy<S::Disk>,
+    pub(crate) leaving: Leaving,
     pub(crate) changes: Changes,
+    pub(crate) audit: Audit,
+    // `forced_recovery`
+    pub(crate) promise: Promise,
+    pub(crate) take_overs: TakeOvers,
+    pub(crate) histories: OtherHistories,
+    // The other subjects
+    pub(crate) membership: Membership,
+    pub(crate) tombstones: Tombstones,
     pub(crate) repairs: Repairs,
     pub(crate) health: Health,
     pub(crate) balancer: Balancer,
     pub(crate) space: Space,
     pub(crate) operators: Operators,
     pub(crate) access: Access,
-    pub(crate) audit: Audit,
     pub(crate) siblings: Siblings,
     pub(crate) stand_in: StandIn,
     pub(crate) turns: u64,
@@ -86,7 +79,6 @@ pub struct Shard<S: Seams> {
     /// Group 0 has applied entries in this turn and may have created groups.
     is_system_served: bool,
     stop_by_ticks: Option<u64>,
-    failed: Option<ShardError>,
 }
 
 impl<S: Seams> Shard<S> {
@@ -100,20 +92,24 @@ impl<S: Seams> Shard<S> {
         clock: S::Clock,
     ) -> Self {
         let context = ShardContext::new(
-            &facts,
-            (&recovered.manifest, recovered.log),
+            facts,
+            &recovered.manifest,
+            recovered.log,
             outbox,
             clock,
             registry,
         );
         let mut shard = Self {
-            facts,
-            groups: GroupTable::default(),
-            membership: Membership::new(
-                recovered.manifest,
-                recovered.manifest_files,
-                recovered.nodes,
-            ),
+            groups: Groups::default(),
+            membership: Membership::new(recovered.manifest.created_up_to),
+            promise: Promise::new(recovered.manifest.promised),
+            manifest: Manifest::new(recovered.manifest, recovered.manifest_files),
+            founding: Founding::default(),
+            nodes: recovered.nodes,
+            leaving: Leaving::default(),
+            take_overs: TakeOvers::default(),
+            histories: OtherHistories::default(),
+            tombstones: Tombstones::default(),
             changes: Changes::default(),
             repairs: Repairs::new(recovered.found.damaged),
             health: Health::new(context.now_ns),
@@ -131,18 +127,20 @@ impl<S: Seams> Shard<S> {
             // The first turn learns the versions and continues creations. The log writes nothing before that.
             is_system_served: true,
             stop_by_ticks: None,
-            failed: None,
         };
         for damaged in shard.repairs.damaged() {
             shard.context.news.tell(News::of_damaged(damaged));
         }
         shard.restart_replicas(recovered.found.whole);
-        shard.tell_siblings(|| Word::Ready);
+        shard.context.tell_siblings(|| Word::Ready);
         shard.follow_format();
         shard.resume_bootstrap();
-        shard.persist_peers();
-        shard.update_peers();
-        shard.end_if_gone();
+        let system = &mut SystemGroup::of(&mut shard.groups, &mut shard.context);
+        shard.manifest.persist_peers(system);
+        shard
+            .nodes
+            .update_peers(system, &shard.manifest, &shard.repairs);
+        shard.nodes.end_if_gone(&mut shard.context);
         shard
     }
 
@@ -152,14 +150,12 @@ impl<S: Seams> Shard<S> {
         &mut self,
         id: GroupId,
     ) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
-        if self.membership.cluster().is_zero() {
-            return Err(Refusal::NotFormed);
-        }
-        let group = self.groups.get_mut(&id);
-        let group = group.filter(|group| !group.is_set_aside());
-        let group = group.ok_or_else(|| self.membership.refusal_of(id))?;
-        group.advance_ticks(&mut self.context);
-        Ok((&mut **group, &mut self.context))
+        self.groups.enter(&mut self.context, id)
+    }
+
+    /// Lends group 0 with the context.
+    pub(crate) fn system(&mut self) -> SystemGroup<'_, S> {
+        SystemGroup::of(&mut self.groups, &mut self.context)
     }
 
     /// Begins a turn. All its events have the same time.
@@ -178,6 +174,7 @@ impl<S: Seams> Shard<S> {
     }
 
     fn on_cold_done(&mut self, done: ColdDone<S::Disk>) {
+        let (groups, context) = (&mut self.groups, &mut self.context);
         match done {
             ColdDone::Loaded {
                 group: id,
@@ -187,7 +184,7 @@ impl<S: Seams> Shard<S> {
             } => {
                 self.give_load_places();
                 if let Err(error) = &result {
-                    self.on_unread(error);
+                    self.context.on_unread(error);
                 }
                 let group = self.groups.get_mut(&id);
                 let Some(group) = group.filter(|it| it.replica.number() == replica) else {
@@ -221,14 +218,18 @@ impl<S: Seams> Shard<S> {
                 peer,
                 missing,
                 result,
-            } => self.on_lent(peer, &missing, result),
+            } => self.repairs.on_lent(context, peer, &missing, result),
             ColdDone::Repaired { group: id, result } => self.on_repaired(id, result),
-            ColdDone::Scrubbed { segment, is_intact } => self.on_scrubbed(segment, is_intact),
-            ColdDone::NodesKept { files, result } => self.on_nodes_kept(files, result),
-            ColdDone::ForBackup { key, to, read } => self.on_read_for_backup(key, to, read),
-            ColdDone::Cleaning(done) => self.on_cleaned(done),
-            ColdDone::Free(bytes) => self.on_free_bytes(bytes),
-            ColdDone::CatchUpsDue => self.on_catch_ups_due(),
+            ColdDone::Scrubbed { segment, is_intact } => {
+                self.repairs.on_scrubbed(context, segment, is_intact)
+            }
+            ColdDone::NodesKept { files, result } => self.nodes.on_written(context, files, result),
+            ColdDone::ForBackup { key, to, read } => {
+                checkpoint::on_read_for_backup(context, key, to, read)
+            }
+            ColdDone::Cleaning(done) => cleaning::on_cleaned(groups, context, done),
+            ColdDone::Free(bytes) => self.health.on_free_bytes(bytes),
+            ColdDone::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
             ColdDone::Recorded {
                 files,
                 manifest,
@@ -244,7 +245,7 @@ impl<S: Seams> Shard<S> {
                 group.on_load_place(&mut self.context);
             }
         }
-        self.give_places_to_followers();
+        catch_up::give_places_to_followers(&mut self.groups, &mut self.context);
     }
 
     /// Hands a result to the replica that asked for it, unless that was replaced or deleted meanwhile.
@@ -265,13 +266,13 @@ impl<S: Seams> Shard<S> {
         let durable = match self.context.log.on_written(token, result) {
             Ok(durable) => durable.to_vec(),
             Err(error) => {
-                self.fail(error.into());
+                self.context.fail(error.into());
                 return;
             }
         };
         for (at, (id, write)) in durable.iter().enumerate() {
             if let Some((later, _)) = durable.get(at + 2) {
-                self.prefetch_for_step(*later);
+                self.groups.prefetch_for_step(*later);
             }
             if let Some(group) = self.groups.get_mut(id) {
                 group.on_written(&mut self.context, *write);
@@ -282,39 +283,41 @@ impl<S: Seams> Shard<S> {
         self.context.pacer.on_write_completed(log_durable, now_ns);
         self.context.meters.on_write_completed(log_durable, now_ns);
         self.on_records_durable(log_durable);
-        self.start_repaired();
+        self.repairs.start_repaired(&mut self.context);
         self.start_invited();
     }
 
     /// Ends a turn: sends and applies what its events made possible, in the only correct order.
     pub fn end_turn(&mut self) {
-        if self.failed.is_some() {
+        if self.context.has_failed() {
             return;
         }
         self.announce_started();
         self.run_ticks();
         if let Some(error) = self.context.failure.take() {
             // The refused write is not in the log, so nothing of this turn may be sent or applied.
-            self.fail(error.into());
+            self.context.fail(error.into());
             return;
         }
         self.flush_groups();
         self.submit();
         self.apply_groups();
         if std::mem::take(&mut self.is_system_served) {
-            self.learn_versions();
-            self.learn_access();
+            let (groups, context) = (&mut self.groups, &mut self.context);
+            versions::learn(groups, context, &self.space, &self.repairs);
+            self.access.learn(groups, context);
             self.follow_system();
         }
         self.answer_maps();
         self.flush_steps();
-        self.raise_format();
+        let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+        versions::raise_format(system, &mut self.manifest);
         self.flush_groups();
         self.submit();
-        self.acknowledge_hops();
+        self.siblings.acknowledge(&mut self.context);
         self.context.flush_peers();
         if let Some(error) = self.context.failure.take() {
-            self.fail(error.into());
+            self.context.fail(error.into());
         }
     }
 
@@ -344,7 +347,8 @@ impl<S: Seams> Shard<S> {
             }
             if served.is_multiple_of(GROUPS_AT_ONCE) {
                 let end = to_apply.len().min(served + GROUPS_AT_ONCE);
-                self.prefetch_for_apply(&to_apply[served..end]);
+                self.groups
+                    .prefetch_for_apply(&self.context, &to_apply[served..end]);
             }
             served += 1;
             if let Some(group) = self.groups.get_mut(id) {
@@ -362,7 +366,7 @@ impl<S: Seams> Shard<S> {
 
     fn submit(&mut self) {
         let submitted = self.context.log.submit();
-        self.context.note(submitted);
+        self.context.fail_on_error(submitted);
         if let Some(newest) = self.context.log.newest_submitted() {
             let now_ns = self.context.now_ns;
             self.context.pacer.on_write_submitted(newest, now_ns);
@@ -423,19 +427,16 @@ impl<S: Seams> Shard<S> {
                 && !group.is_set_aside()
         };
         self.context.alarms.tick() >= until
-            || !(self.has_audit_to_send() || self.groups.values().any(|it| is_shared_leader(it)))
+            || !(self.audit.has_to_send(&self.context)
+                || self.groups.values().any(|it| is_shared_leader(it)))
     }
 
     /// Returns once why this shard cannot continue.
     pub fn take_failure(&mut self) -> Option<ShardError> {
-        self.failed.take()
+        self.context.take_failed()
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        self.failed.is_some() || self.context.failure.is_some()
-    }
-
-    pub(crate) fn fail(&mut self, error: ShardError) {
-        self.failed.get_or_insert(error);
+        self.context.has_failed() || self.context.failure.is_some()
     }
 }

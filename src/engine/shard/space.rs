@@ -10,12 +10,13 @@
 use crate::codes::Code;
 use crate::limits::LATELY_FULL_NS;
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
+use crate::shard::group::{Group, Groups};
+use crate::shard::health;
 use crate::shard::health::News;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
+use crate::shard::repair::Repairs;
 use crate::storage::record::{RecordKind, RecordView};
 use crate::storage::{Disk, Log, Room};
 use margay_raft::{EntryKind, MemberProgress};
@@ -43,6 +44,53 @@ impl Space {
     /// Did the log accept commands at the last check?
     pub(crate) fn is_free(&self) -> bool {
         self.is_free
+    }
+
+    /// Checks whether the log has become full, or has space again. Informs peers and operators of a change. While the
+    /// log is full, leaders here hand over to nodes with space.
+    pub(crate) fn check<S: Seams>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+        repairs: &Repairs,
+    ) {
+        let has_space = takes_commands(&context.log);
+        if has_space != self.is_free {
+            self.is_free = has_space;
+            self.changed_ns = Some(context.now_ns);
+            self.send(context, None);
+            context.news.tell(News {
+                code: Code::LittleSpace,
+                group: None,
+                text: match health::little_space(groups, context, repairs) {
+                    Some(reason) => reason.text,
+                    None => "there is enough space again: commands are accepted".to_owned(),
+                },
+            });
+        }
+        if !has_space && context.peers.is_any_free() {
+            for group in groups.values_mut() {
+                if group.is_leading() {
+                    group.hand_over_if_full(context);
+                }
+            }
+        }
+    }
+
+    /// Is the log full, or was it a moment ago? On a full disk it has room whenever it reuses a segment.
+    pub(crate) fn was_lately_full<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let is_recent = |at_ns: u64| context.now_ns - at_ns < LATELY_FULL_NS;
+        let is_full = !self.is_free || !takes_commands(&context.log);
+        is_full || self.changed_ns.is_some_and(is_recent)
+    }
+
+    /// Tells one peer, or all, whether the log here accepts commands.
+    pub(crate) fn send<S: Seams>(&self, context: &mut ShardContext<S>, to: Option<PeerId>) {
+        if context.versions.rules() > Rules::FIRST {
+            context
+                .peers
+                .tell_room(to, self.is_free, &mut context.outbox);
+        }
     }
 }
 
@@ -77,55 +125,10 @@ impl Group {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// Checks whether the log has become full, or has space again. Informs peers and operators of a change. While the
-    /// log is full, leaders here hand over to nodes with space.
-    pub(crate) fn check_space(&mut self) {
-        let has_space = takes_commands(&self.context.log);
-        if has_space != self.space.is_free {
-            self.space.is_free = has_space;
-            self.space.changed_ns = Some(self.context.now_ns);
-            self.send_space(None);
-            self.context.news.tell(News {
-                code: Code::LittleSpace,
-                group: None,
-                text: match self.little_space() {
-                    Some(reason) => reason.text,
-                    None => "there is enough space again: commands are accepted".to_owned(),
-                },
-            });
-        }
-        if !has_space && self.context.peers.is_any_free() {
-            for group in self.groups.values_mut() {
-                if group.is_leading() {
-                    group.hand_over_if_full(&mut self.context);
-                }
-            }
-        }
-    }
-
-    /// Is the log full, or was it a moment ago? On a full disk it has room whenever it reuses a segment.
-    pub(crate) fn was_lately_full(&self) -> bool {
-        let is_recent = |at_ns: u64| self.context.now_ns - at_ns < LATELY_FULL_NS;
-        let is_full = !self.space.is_free || !takes_commands(&self.context.log);
-        is_full || self.space.changed_ns.is_some_and(is_recent)
-    }
-
-    /// Tells one peer, or all, whether the log here accepts commands.
-    pub(crate) fn send_space(&mut self, to: Option<PeerId>) {
-        let context = &mut self.context;
-        if context.versions.rules() > Rules::FIRST {
-            context
-                .peers
-                .tell_room(to, self.space.is_free, &mut context.outbox);
-        }
-    }
-
-    /// A peer reported whether its log accepts commands.
-    pub(crate) fn on_peer_space(&mut self, peer: PeerId, body: &[u8]) {
-        if let Ok(has_space) = room(body) {
-            self.context.peers.on_room(peer, has_space);
-        }
+/// A peer reported whether its log accepts commands.
+pub(crate) fn on_peer_space<S: Seams>(context: &mut ShardContext<S>, peer: PeerId, body: &[u8]) {
+    if let Ok(has_space) = room(body) {
+        context.peers.on_room(peer, has_space);
     }
 }
 

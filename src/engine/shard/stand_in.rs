@@ -9,19 +9,19 @@
 //! At most one knock and one copy are under way for each sibling, and nothing is sent while nothing changes.
 
 use crate::limits::HOUSE_TICKS;
+use crate::shard::context::ShardContext;
+use crate::shard::control::{SystemGroup, cluster_map};
+use crate::shard::input::hops::Siblings;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::seams::Seams;
-use crate::shard::requests::askers::Asked;
 use crate::shard::requests::requester::{Purpose, Requester};
-use crate::shard::shard::Shard;
-use margay_types::{GroupId, Index, ShardId};
+use margay_types::{Index, ShardId};
 use margay_wire::admin::system::SpreadKeyspaces;
 use margay_wire::admin::{ClusterMap, MapFields};
 use margay_wire::client::ResponseHead;
 use margay_wire::frame::{AnyFrame, AnyKind};
 use margay_wire::refusal::Refusal;
-use margay_wire::splitter::Splitter;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -75,16 +75,32 @@ impl StandIn {
         has_room
     }
 
-    fn take_held(&mut self) -> Vec<(Requester, Vec<u8>)> {
+    /// The copy, if shard 0 has not answered the knock in time. The shard then handles the held requests itself.
+    pub(crate) fn copy_if_overdue(&self, tick: u64) -> Option<Arc<ClusterMap>> {
+        let is_overdue = self.knocked.is_some_and(|it| it + KNOCK_TICKS <= tick);
+        self.copy.clone().filter(|_| is_overdue)
+    }
+
+    /// Answers the requests for the map that have passed all checks.
+    pub(crate) fn answer_from<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        copy: &ClusterMap,
+    ) {
+        for (fields, to) in std::mem::take(&mut self.due) {
+            cluster_map::send_map(context, &to, copy, fields);
+        }
+    }
+
+    pub(crate) fn take_held(&mut self) -> Vec<(Requester, Vec<u8>)> {
         self.held_bytes = 0;
         std::mem::take(&mut self.held)
     }
-}
 
-impl<S: Seams> Shard<S> {
     /// Holds a frame that is about to hop, if this shard could answer it. Returns whether it does.
-    pub(crate) fn hold_for_first(
+    pub(crate) fn hold_for_first<S: Seams>(
         &mut self,
+        context: &mut ShardContext<S>,
         connection: ConnectionId,
         frame: &AnyFrame<'_>,
         bytes: &[u8],
@@ -95,71 +111,60 @@ impl<S: Seams> Shard<S> {
             purpose: Purpose::Output,
         };
         let is_held = matches!(frame.kind, AnyKind::Map | AnyKind::NodeInfo)
-            && self.stand_in.copy.is_some()
-            && self.stand_in.try_hold(to, bytes);
-        if is_held && self.stand_in.knocked.is_none() {
-            self.stand_in.knocked = Some(self.context.alarms.tick());
-            self.context
-                .send_sibling(ShardId::FIRST, SiblingMessage(Word::Knock));
+            && self.copy.is_some()
+            && self.try_hold(to, bytes);
+        if is_held && self.knocked.is_none() {
+            self.knocked = Some(context.alarms.tick());
+            context.send_sibling(ShardId::FIRST, SiblingMessage(Word::Knock));
         }
         is_held
     }
 
     /// Shard 0 has answered the knock.
-    pub(crate) fn on_first_present(&mut self) {
-        self.stand_in.knocked = None;
-        for (to, bytes) in self.stand_in.take_held() {
-            if let Err(refusal) = self.hop_to(ShardId::FIRST, to.connection, bytes) {
-                self.context.refuse(to, ResponseHead::default(), &refusal);
+    pub(crate) fn on_first_present<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        siblings: &mut Siblings,
+    ) {
+        self.knocked = None;
+        for (to, bytes) in self.take_held() {
+            if let Err(refusal) = siblings.hop_to(context, ShardId::FIRST, to.connection, bytes) {
+                context.refuse(to, ResponseHead::default(), &refusal);
             }
         }
     }
 
-    pub(crate) fn on_map_copy(&mut self, copy: Arc<ClusterMap>) {
+    pub(crate) fn on_map_copy<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        copy: Arc<ClusterMap>,
+    ) {
         let word = Word::MapCopied(copy.map.version);
-        self.stand_in.copy = Some(copy);
-        self.context
-            .send_sibling(ShardId::FIRST, SiblingMessage(word));
+        self.copy = Some(copy);
+        context.send_sibling(ShardId::FIRST, SiblingMessage(word));
     }
 
-    /// Shard 0 renews the copies. The others answer what it has kept waiting.
-    pub(crate) fn tend_stand_in(&mut self) {
-        let tick = self.context.alarms.tick();
-        if tick.is_multiple_of(MAP_COPY_TICKS) {
-            // While group 0 cannot tell the map, the siblings keep the one that they have.
-            let _ = self.copy_map();
+    /// Periodic: shard 0 renews the copies of its siblings.
+    pub(crate) fn copy_map<S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+    ) -> Result<(), Refusal> {
+        if !system.context.alarms.tick().is_multiple_of(MAP_COPY_TICKS) {
+            return Ok(());
         }
-        if self
-            .stand_in
-            .knocked
-            .is_some_and(|it| it + KNOCK_TICKS <= tick)
-            && let Some(copy) = self.stand_in.copy.clone()
-        {
-            for (to, bytes) in self.stand_in.take_held() {
-                for frame in Splitter::default().split_any(&bytes).flatten() {
-                    self.take_client_frame(to.connection, &frame, Asked::decode(&frame));
-                }
-            }
-            for (fields, to) in std::mem::take(&mut self.stand_in.due) {
-                self.send_map(&to, &copy, fields);
-            }
-        }
-    }
-
-    fn copy_map(&mut self) -> Result<(), Refusal> {
-        let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
+        let Some(group) = system.replica() else {
             return Ok(());
         };
-        let version = system.applied_revision().flat();
-        if self.stand_in.versions.values().all(|it| *it >= version) {
+        let version = group.applied_revision().flat();
+        if self.versions.values().all(|it| *it >= version) {
             return Ok(());
         }
-        let mut copy = ClusterMap::from(self.map(&BTreeMap::new())?);
-        (copy.slots, copy.is_unconfirmed) = (self.ask_system(&SpreadKeyspaces)?, true);
+        let mut copy = ClusterMap::from(cluster_map::map(system, &BTreeMap::new())?);
+        (copy.slots, copy.is_unconfirmed) = (system.ask(&SpreadKeyspaces)?, true);
         let copy = Arc::new(copy);
-        for (shard, _) in self.stand_in.versions.extract_if(.., |_, it| *it < version) {
+        for (shard, _) in self.versions.extract_if(.., |_, it| *it < version) {
             let word = Word::MapCopy(Arc::clone(&copy));
-            self.context.send_sibling(shard, SiblingMessage(word));
+            system.context.send_sibling(shard, SiblingMessage(word));
         }
         Ok(())
     }

@@ -12,12 +12,15 @@
 //! keep the faster of both paces during a change, because nodes learn of it at different times.
 
 use crate::limits::TICK_NS;
+use crate::shard::context::ShardContext;
+use crate::shard::control::SystemGroup;
+use crate::shard::control::manifest::Manifest;
 use crate::shard::facts::NodeFacts;
+use crate::shard::group::Groups;
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use margay_raft::Options;
-use margay_types::{GroupId, Index, Rules, ShardId, Ticks};
+use margay_types::{Index, Rules, ShardId, Ticks};
 use margay_wire::admin::placement::PlacementsRead;
 use margay_wire::admin::{ClusterSetting, Leases, NodeTiming};
 use std::collections::BTreeSet;
@@ -151,121 +154,133 @@ impl Timing {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// Periodic: takes the next step of a change, or begins one.
-    pub(crate) fn follow_timing(&mut self) {
-        let (tick, timing) = (self.context.alarms.tick(), &mut self.context.timing);
-        if timing.change_end.take_if(|end| *end <= tick).is_some() {
-            let TimingOrder {
-                change, timeout, ..
-            } = timing.order;
-            let options = with_timeout(*timing.options, timeout, heartbeat_for(timeout));
-            if self.facts.shard == ShardId::FIRST {
-                timing.on_changed(ShardId::FIRST, change);
-            } else {
-                let word = SiblingMessage(Word::TimingChanged(change));
-                self.context.send_sibling(ShardId::FIRST, word);
-            }
-            self.set_options(options);
+/// Periodic: takes the next step of a change, or begins one.
+pub(crate) fn follow<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    manifest: &mut Manifest<S::Disk>,
+) {
+    let (tick, timing) = (context.alarms.tick(), &mut context.timing);
+    if timing.change_end.take_if(|end| *end <= tick).is_some() {
+        let TimingOrder {
+            change, timeout, ..
+        } = timing.order;
+        let options = with_timeout(*timing.options, timeout, heartbeat_for(timeout));
+        if context.facts.shard == ShardId::FIRST {
+            timing.on_changed(ShardId::FIRST, change);
+        } else {
+            let word = SiblingMessage(Word::TimingChanged(change));
+            context.send_sibling(ShardId::FIRST, word);
         }
-        if self.facts.shard != ShardId::FIRST {
-            return;
-        }
-        let mut order = self.context.timing.order;
-        self.read_timing(&mut order);
-        self.keep_timeout(&mut order);
-        if order != self.context.timing.order {
-            self.tell_siblings(|| Word::Timing(order));
-            self.on_timing_order(order);
-        }
+        set_options(groups, context, options);
     }
-
-    /// Reads the settings, if group 0 has applied something since the last time.
-    fn read_timing(&mut self, order: &mut TimingOrder) {
-        let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
-            return;
-        };
-        let (replica, host) = (&system.replica, &system.machine.host);
-        let applied = host.applied_index();
-        // After a start or a refill, group 0 passes through old settings, with which it may never find a leader.
-        let is_new = match self.context.timing.read {
-            Some(read) if read <= applied => read < applied,
-            Some(_) | None => {
-                replica.leader().is_some()
-                    && applied >= replica.last_index().max(system.leader_commit())
-            }
-        };
-        if !is_new || host.rules() < Rules::READERS {
-            return;
-        }
-        let Ok(list) = self.ask_system(&PlacementsRead::of(Vec::new())) else {
-            return;
-        };
-        self.context.timing.read = Some(applied);
-        let set = ClusterSetting::ELECTION_TIMEOUT.among(&list.settings);
-        let timeout = set.map_or(self.context.timing.usual, timeout_ticks);
-        let timeout = timeout.max(self.facts.election_timeout_min);
-        if timeout != order.timeout {
-            (order.timeout, order.change) = (timeout, order.change + 1);
-            self.context.timing.changed.clear();
-        }
-        let leases = ClusterSetting::LEASES.among(&list.settings);
-        order.leases = match ClusterSetting::LEASES.word(leases.unwrap_or_default()) {
-            Some("auto") if !self.facts.is_bare_metal => Leases::Virtual,
-            Some("auto" | "on") => Leases::On,
-            Some(_) | None => Leases::Off,
-        };
+    if context.facts.shard != ShardId::FIRST {
+        return;
     }
-
-    /// Brings the manifest to the timeout: up at once, and down when no shard keeps a longer one.
-    fn keep_timeout(&mut self, order: &mut TimingOrder) {
-        let timing = &self.context.timing;
-        // Under older rules nothing relies on a promise, and nothing new is written.
-        let Some(kept) = self.kept_timeout().filter(|_| timing.read.is_some()) else {
-            return;
-        };
-        if kept.number() > 0 {
-            order.durable = kept;
-        }
-        let has_ended = timing.changed.len() == usize::from(self.facts.shard_count);
-        if order.timeout > order.durable || (order.timeout < order.durable && has_ended) {
-            order.durable = order.durable.min(order.timeout);
-            self.write_timeout(order.timeout);
-        }
+    let mut order = context.timing.order;
+    read_timing(&mut SystemGroup::of(groups, context), &mut order);
+    keep_timeout(&SystemGroup::of(groups, context), manifest, &mut order);
+    if order != context.timing.order {
+        context.tell_siblings(|| Word::Timing(order));
+        on_order(groups, context, order);
     }
+}
 
-    /// Shard 0 has decided anew.
-    pub(crate) fn on_timing_order(&mut self, order: TimingOrder) {
-        let (tick, timing) = (self.context.alarms.tick(), &mut self.context.timing);
-        if order.change != timing.order.change {
-            let ticks = timing.election_ticks().max(TIMEOUT_CHANGE_TICKS_MIN);
-            timing.change_end = Some(tick + ticks);
+/// Reads the settings, if group 0 has applied something since the last time.
+fn read_timing<S: Seams>(system: &mut SystemGroup<'_, S>, order: &mut TimingOrder) {
+    let Some(group) = system.replica() else {
+        return;
+    };
+    let (replica, host) = (&group.replica, &group.machine.host);
+    let applied = host.applied_index();
+    // After a start or a refill, group 0 passes through old settings, with which it may never find a leader.
+    let is_new = match system.context.timing.read {
+        Some(read) if read <= applied => read < applied,
+        Some(_) | None => {
+            replica.leader().is_some() && applied >= replica.last_index().max(group.leader_commit())
         }
-        timing.order = order;
-        let before = *timing.options;
-        let timeout = before.election_ticks_min.max(order.timeout);
-        let heartbeat = before.heartbeat_ticks.min(heartbeat_for(order.timeout));
-        self.set_options(Options {
+    };
+    if !is_new || host.rules() < Rules::READERS {
+        return;
+    }
+    let Ok(list) = system.ask(&PlacementsRead::of(Vec::new())) else {
+        return;
+    };
+    system.context.timing.read = Some(applied);
+    let set = ClusterSetting::ELECTION_TIMEOUT.among(&list.settings);
+    let timeout = set.map_or(system.context.timing.usual, timeout_ticks);
+    let timeout = timeout.max(system.context.facts.election_timeout_min);
+    if timeout != order.timeout {
+        (order.timeout, order.change) = (timeout, order.change + 1);
+        system.context.timing.changed.clear();
+    }
+    let leases = ClusterSetting::LEASES.among(&list.settings);
+    order.leases = match ClusterSetting::LEASES.word(leases.unwrap_or_default()) {
+        Some("auto") if !system.context.facts.is_bare_metal => Leases::Virtual,
+        Some("auto" | "on") => Leases::On,
+        Some(_) | None => Leases::Off,
+    };
+}
+
+/// Brings the manifest to the timeout: up at once, and down when no shard keeps a longer one.
+fn keep_timeout<S: Seams>(
+    system: &SystemGroup<'_, S>,
+    manifest: &mut Manifest<S::Disk>,
+    order: &mut TimingOrder,
+) {
+    let timing = &system.context.timing;
+    // Under older rules nothing relies on a promise, and nothing new is written.
+    let Some(kept) = manifest.kept_timeout().filter(|_| timing.read.is_some()) else {
+        return;
+    };
+    if kept.number() > 0 {
+        order.durable = kept;
+    }
+    let has_ended = timing.changed.len() == usize::from(system.context.facts.shard_count);
+    if order.timeout > order.durable || (order.timeout < order.durable && has_ended) {
+        order.durable = order.durable.min(order.timeout);
+        manifest.try_write(system, |it| it.honoured_election = order.timeout);
+    }
+}
+
+/// Shard 0 has decided anew.
+pub(crate) fn on_order<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    order: TimingOrder,
+) {
+    let (tick, timing) = (context.alarms.tick(), &mut context.timing);
+    if order.change != timing.order.change {
+        let ticks = timing.election_ticks().max(TIMEOUT_CHANGE_TICKS_MIN);
+        timing.change_end = Some(tick + ticks);
+    }
+    timing.order = order;
+    let before = *timing.options;
+    let timeout = before.election_ticks_min.max(order.timeout);
+    let heartbeat = before.heartbeat_ticks.min(heartbeat_for(order.timeout));
+    set_options(
+        groups,
+        context,
+        Options {
             promised_ticks_max: order.timeout.min(order.durable),
             ..with_timeout(before, timeout, heartbeat)
-        });
-    }
+        },
+    );
+}
 
-    fn set_options(&mut self, options: Options) {
-        let context = &mut self.context;
-        if options == *context.timing.options {
-            return;
-        }
-        for group in self.groups.values_mut() {
-            group.advance_ticks(context);
-        }
-        context.timing.options = Arc::new(options);
-        let beat_ticks = u64::from(options.heartbeat_ticks.number());
-        context.alarms.set_beat(beat_ticks);
-        for group in self.groups.values_mut() {
-            let options = Arc::clone(&context.timing.options);
-            group.replica.set_options(options);
-            group.set_alarm(context);
-        }
+fn set_options<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, options: Options) {
+    if options == *context.timing.options {
+        return;
+    }
+    for group in groups.values_mut() {
+        group.advance_ticks(context);
+    }
+    context.timing.options = Arc::new(options);
+    let beat_ticks = u64::from(options.heartbeat_ticks.number());
+    context.alarms.set_beat(beat_ticks);
+    for group in groups.values_mut() {
+        let options = Arc::clone(&context.timing.options);
+        group.replica.set_options(options);
+        group.set_alarm(context);
     }
 }

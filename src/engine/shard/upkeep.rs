@@ -13,6 +13,7 @@
 use crate::limits::{HOUSE_TICKS, TICK_NS};
 use crate::shard::checkpoint::Checkpoints;
 use crate::shard::context::ShardContext;
+use crate::shard::control::SystemGroup;
 use crate::shard::divergence::OwnChain;
 use crate::shard::group::Group;
 use crate::shard::group::events::listeners::Listeners;
@@ -24,6 +25,7 @@ use crate::shard::membership::Reconfiguration;
 use crate::shard::repair::Skips;
 use crate::shard::shard::Shard;
 use crate::shard::versions::Versions;
+use crate::shard::{checkpoint, cleaning, divergence, journal, timing};
 use margay_types::GroupId;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -101,20 +103,31 @@ impl<S: Seams> Shard<S> {
         if self.is_stopping() {
             self.hand_over_all();
         }
-        self.check_space();
-        self.watch_health();
-        self.write_journal(Moment::Running);
-        self.send_audit();
-        self.learn_access();
-        self.request_replacements();
-        self.ask_about_removals();
-        self.persist_peers();
-        self.follow_timing();
-        self.follow_own_row();
-        self.drive_changes();
-        self.scrub_if_due();
-        self.end_pins();
-        self.look_at_kept_entries();
+        let Self {
+            groups,
+            context,
+            repairs,
+            manifest,
+            ..
+        } = self;
+        self.space.check(groups, context, repairs);
+        self.health.watch(groups, context, repairs);
+        journal::write(groups, context, &mut self.audit, Moment::Running);
+        self.audit.send(&mut SystemGroup::of(groups, context));
+        self.access.learn(groups, context);
+        repairs.request_replacements(context);
+        self.tombstones.ask_about_removals(groups, context, repairs);
+        manifest.persist_peers(&SystemGroup::of(groups, context));
+        timing::follow(groups, context, manifest);
+        self.nodes.persist(context);
+        let (system, changes) = (&mut SystemGroup::of(groups, context), &mut self.changes);
+        self.nodes.commit_addresses(system, changes, manifest);
+        self.leaving
+            .follow_own_row(groups, context, &self.nodes, repairs, &self.membership);
+        changes.drive(&mut SystemGroup::of(groups, context));
+        repairs.scrub_if_due(context);
+        checkpoint::end_pins(groups, context);
+        cleaning::look_at_kept_entries(groups, context);
         self.visit_groups();
         self.retry_removals();
         let elapsed = Duration::from_nanos(HOUSE_TICKS * TICK_NS);
@@ -123,12 +136,17 @@ impl<S: Seams> Shard<S> {
         self.retry_creations();
         self.end_late_surveys();
         self.tend_stand_in();
-        self.end_if_outvoted();
+        divergence::end_if_outvoted(&self.groups, &mut self.context);
     }
 
     /// Visits the groups that have a due task, and those that keep the log from freeing a segment.
     fn visit_groups(&mut self) {
-        let holders = self.mark_holders();
+        let holders = checkpoint::mark_holders(
+            &mut self.groups,
+            &mut self.context,
+            &self.space,
+            &mut self.tombstones,
+        );
         let mut ids = self.context.upkeep.take_all();
         ids.extend(holders);
         for id in &ids {
@@ -139,6 +157,11 @@ impl<S: Seams> Shard<S> {
                 group.arrange_upkeep(&mut self.context);
             }
         }
+    }
+
+    /// Reads the next segment of the log, and has it emptied if it is damaged.
+    pub fn check_next_segment(&mut self) {
+        self.repairs.scrub_next(&self.context);
     }
 }
 

@@ -14,13 +14,15 @@
 //! disk were full, and requests the new manifest format.
 
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
-use crate::shard::links::address::PeerId;
+use crate::shard::control::SystemGroup;
+use crate::shard::control::manifest::Manifest;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::message::{SiblingMessage, Word};
-use crate::shard::links::question::Question;
 use crate::shard::links::seams::Seams;
+use crate::shard::membership;
+use crate::shard::repair::Repairs;
 use crate::shard::requests::requester::Requester;
-use crate::shard::shard::Shard;
+use crate::shard::space::Space;
 use crate::shard::upkeep::Task;
 use crate::storage::node_manifest;
 use crate::storage::record::{RecordKind, RecordView};
@@ -126,194 +128,155 @@ impl Format {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// The rules in force in the cluster, as far as this shard knows.
-    pub fn rules(&self) -> Rules {
-        self.context.versions.rules
+/// Group 0 applied an entry, which may have raised versions.
+pub(crate) fn learn<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    space: &Space,
+    repairs: &Repairs,
+) {
+    let Some(system) = groups.get(&GroupId::SYSTEM) else {
+        return;
+    };
+    let rules = system.machine.host.rules();
+    if rules == Rules::FIRST {
+        return;
     }
+    let machines = SystemGroup::of(groups, context)
+        .ask(&MachineVersions)
+        .unwrap_or_default();
+    let versions = Versions { rules, machines };
+    // A new replica of group 0 begins with the versions of its creation.
+    if *context.versions != versions && !versions.are_before(&context.versions) {
+        context.tell_siblings(|| Word::Versions(versions.clone()));
+        follow(groups, context, space, repairs, versions);
+    }
+}
 
-    /// The newest rules that a peer knows. Called before the peer is up.
-    pub fn on_peer_offer(&mut self, peer: PeerId, newest: Rules) {
-        self.context.peers.on_offer(peer.node, newest);
+/// Adopts the versions that groups should have, and schedules upkeep for the groups that are led here.
+pub(crate) fn follow<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    space: &Space,
+    repairs: &Repairs,
+    versions: Versions,
+) {
+    let is_raised = context.versions.rules < versions.rules;
+    context.versions = Rc::new(versions);
+    if is_raised {
+        space.send(context, None);
+        membership::send_all_stamps(groups, context, repairs);
+        for group in groups.values_mut() {
+            group.begin_healing(context);
+        }
     }
+    for (id, group) in groups.iter() {
+        if group.is_leading() {
+            context.upkeep.add(id);
+        }
+    }
+}
 
-    /// Group 0 applied an entry, which may have raised versions.
-    pub(crate) fn learn_versions(&mut self) {
-        let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
-            return;
-        };
-        let rules = system.machine.host.rules();
-        if rules == Rules::FIRST {
-            return;
-        }
-        let machines = self.ask_system(&MachineVersions).unwrap_or_default();
-        let versions = Versions { rules, machines };
-        // A new replica of group 0 begins with the versions of its creation.
-        if *self.context.versions != versions && !versions.are_before(&self.context.versions) {
-            self.tell_siblings(|| Word::Versions(versions.clone()));
-            self.follow_versions(versions);
-        }
+/// A record waits for the newest manifest format. Shard 0 writes the manifest and tells the other shards.
+pub(crate) fn raise_format<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    manifest: &mut Manifest<S::Disk>,
+) {
+    let Some(wanted) = system.context.format.take_wanted() else {
+        return;
+    };
+    if system.context.facts.shard != ShardId::FIRST {
+        let word = SiblingMessage(Word::RaiseFormat(wanted));
+        system.context.send_sibling(ShardId::FIRST, word);
+        return;
     }
+    if !manifest.try_write_in_format(system, wanted, |_| ()) {
+        // A later turn checks again.
+        system.context.format.want(wanted);
+    }
+}
 
-    /// Adopts the versions that groups should have, and schedules upkeep for the groups that are led here.
-    pub(crate) fn follow_versions(&mut self, versions: Versions) {
-        let is_raised = self.context.versions.rules < versions.rules;
-        self.context.versions = Rc::new(versions);
-        if is_raised {
-            self.send_space(None);
-            self.send_all_stamps();
-            for group in self.groups.values_mut() {
-                group.begin_healing(&mut self.context);
-            }
-        }
-        for (id, group) in self.groups.iter() {
-            if group.is_leading() {
-                self.context.upkeep.add(id);
-            }
-        }
+/// Another shard waits for this format of the manifest.
+pub(crate) fn on_format_wanted<S: Seams>(context: &mut ShardContext<S>, wanted: u16) {
+    let written = context.format.written();
+    if written >= wanted {
+        context.tell_siblings(|| Word::FormatRaised(written));
     }
+    context.format.want(wanted);
+}
 
-    /// A record waits for the newest manifest format. Shard 0 writes the manifest and tells the other shards.
-    pub(crate) fn raise_format(&mut self) {
-        let Some(wanted) = self.context.format.take_wanted() else {
-            return;
-        };
-        if self.facts.shard != ShardId::FIRST {
-            let word = SiblingMessage(Word::RaiseFormat(wanted));
-            self.context.send_sibling(ShardId::FIRST, word);
-            return;
-        }
-        if !self.try_raise_format(wanted) {
-            // A later turn checks again.
-            self.context.format.want(wanted);
-        }
-    }
+/// The number of replicas on this shard whose versions are behind.
+pub(crate) fn count_behind<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> u32 {
+    let behind = groups.values();
+    let behind = behind.filter(|group| group.is_behind(&context.versions));
+    u32::try_from(behind.count()).unwrap_or(u32::MAX)
+}
 
-    /// Another shard waits for this format of the manifest.
-    pub(crate) fn on_format_wanted(&mut self, wanted: u16) {
-        let written = self.context.format.written();
-        if written >= wanted {
-            self.tell_siblings(|| Word::FormatRaised(written));
-        }
-        self.context.format.want(wanted);
+/// Answers with the versions of this node.
+pub(crate) fn answer<S: Seams>(
+    context: &mut ShardContext<S>,
+    to: Requester,
+    groups_behind: u32,
+    lacking: Vec<NodeId>,
+) -> Result<(), Refusal> {
+    if context.cluster.is_zero() {
+        return Err(Refusal::NotFormed);
     }
+    let answer = Upgrade {
+        node: context.node,
+        binary: context.facts.version.clone(),
+        rules_newest: Rules::NEWEST,
+        rules_in_force: context.rules(),
+        machines: context.machine_offers(),
+        groups_behind,
+        lacking,
+    };
+    context.send_answer::<UpgradeRequest>(to, &answer)
+}
 
-    /// The manifest is durable: records that waited for its format may be written.
-    pub(crate) fn follow_format(&mut self) {
-        let Some(written) = self.membership.manifest_format() else {
-            return;
-        };
-        if self.context.format.on_written(written) {
-            self.tell_siblings(|| Word::FormatRaised(written));
-            self.continue_bootstrap();
-        }
+/// Raises versions, one step per request. Returns the nodes that prevent it, because they do not know the rules or
+/// are not connected.
+pub(crate) fn raise<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    raise: &Raise,
+) -> Result<Vec<NodeId>, Refusal> {
+    system.demand_leader()?;
+    let nodes = system.ask(&Directory)?.nodes;
+    let own = system.context.node;
+    let lacking = nodes.iter().map(|node| node.node).filter(|node| {
+        *node != own
+            && !raise.without.contains(node)
+            && system.context.peers.offer_of(*node) < Some(raise.rules)
+    });
+    let lacking: Vec<NodeId> = lacking.collect();
+    if !lacking.is_empty() || raise.rules > Rules::NEWEST {
+        return Ok(lacking);
     }
-
-    /// An operator asks for the versions, or wants them raised. The number of replicas that are behind comes from all
-    /// shards.
-    pub(crate) fn on_upgrade(
-        &mut self,
-        to: Requester,
-        asked: &UpgradeRequest,
-    ) -> Result<(), Refusal> {
-        let lacking = match &asked.raise {
-            Some(raise) => self.raise(raise)?,
-            None => Vec::new(),
-        };
-        if lacking.is_empty() {
-            return self.survey(to, Question::Behind);
-        }
-        self.answer_versions(to, 0, lacking)
+    let has = |(name, version): &(String, u32)| {
+        let versions = system.context.registry.versions(name);
+        versions.is_ok_and(|(_, newest)| *version <= newest)
+    };
+    if !raise.machines.iter().all(has) {
+        return Err(Refusal::BadRequest);
     }
-
-    /// The number of replicas on this shard whose versions are behind.
-    pub(crate) fn count_behind(&self) -> u32 {
-        let behind = self.groups.values();
-        let behind = behind.filter(|group| group.is_behind(&self.context.versions));
-        u32::try_from(behind.count()).unwrap_or(u32::MAX)
-    }
-
-    /// Answers with the versions of this node.
-    pub(crate) fn answer_versions(
-        &mut self,
-        to: Requester,
-        groups_behind: u32,
-        lacking: Vec<NodeId>,
-    ) -> Result<(), Refusal> {
-        let (Some(node), binary) = (
-            self.membership().map(|(_, node)| node),
-            self.facts.version.clone(),
-        ) else {
-            return Err(Refusal::NotFormed);
-        };
-        let answer = Upgrade {
-            node,
-            binary,
-            rules_newest: Rules::NEWEST,
-            rules_in_force: self.rules(),
-            machines: self.machine_offers(),
-            groups_behind,
-            lacking,
-        };
-        self.send_answer::<UpgradeRequest>(to, &answer)
-    }
-
-    /// The machines of this binary.
-    pub(crate) fn machine_offers(&self) -> Vec<MachineOffer> {
-        let machines = self.context.registry.names().filter_map(|name| {
-            let (oldest, newest) = self.context.registry.versions(name).ok()?;
-            Some(MachineOffer {
-                name: name.to_owned(),
-                oldest,
-                newest,
-                in_force: self.context.versions.of(name),
-            })
-        });
-        machines.collect()
-    }
-
-    /// Raises versions, one step per request. Returns the nodes that prevent it, because they do not know the rules or
-    /// are not connected.
-    fn raise(&mut self, raise: &Raise) -> Result<Vec<NodeId>, Refusal> {
-        self.demand_system_leader()?;
-        let nodes = self.ask_system(&Directory)?.nodes;
-        let own = self.context.node;
-        let lacking = nodes.iter().map(|node| node.node).filter(|node| {
-            *node != own
-                && !raise.without.contains(node)
-                && self.context.peers.offer_of(*node) < Some(raise.rules)
-        });
-        let lacking: Vec<NodeId> = lacking.collect();
-        if !lacking.is_empty() || raise.rules > Rules::NEWEST {
-            return Ok(lacking);
+    let (group, context) = system.enter()?;
+    // The version of group 0's machine follows the rules.
+    let version = u32::from(raise.rules.number());
+    if let Some(settings) = group.machine.host.raised_settings(raise.rules, version) {
+        if context.format.demand(raise.rules)
+            && let Some(mut leader) = group.as_leader()
+            && !leader.is_housekeeping()
+        {
+            leader.append_housekeeping(context, EntryKind::Settings, &settings);
         }
-        let has = |(name, version): &(String, u32)| {
-            let versions = self.context.registry.versions(name);
-            versions.is_ok_and(|(_, newest)| *version <= newest)
-        };
-        if !raise.machines.iter().all(has) {
-            return Err(Refusal::BadRequest);
-        }
-        let (group, context) = self.enter_system()?;
-        // The version of group 0's machine follows the rules.
-        let version = u32::from(raise.rules.number());
-        if let Some(settings) = group.machine.host.raised_settings(raise.rules, version) {
-            if context.format.demand(raise.rules)
-                && let Some(mut leader) = group.as_leader()
-                && !leader.is_housekeeping()
-            {
-                leader.append_housekeeping(context, EntryKind::Settings, &settings);
-            }
-            return Ok(Vec::new());
-        }
-        let is_known =
-            |(name, version): &(String, u32)| context.versions.of(name) >= Some(*version);
-        if !raise.machines.iter().all(is_known) {
-            let machines = raise.machines.clone();
-            self.propose_to_system(None, &MachinesRaise { machines })?;
-        }
-        Ok(Vec::new())
+        return Ok(Vec::new());
     }
+    let is_known = |(name, version): &(String, u32)| context.versions.of(name) >= Some(*version);
+    if !raise.machines.iter().all(is_known) {
+        let machines = raise.machines.clone();
+        system.propose(None, &MachinesRaise { machines })?;
+    }
+    Ok(Vec::new())
 }
 
 /// A leader appends the entry that raises the versions of its group, once the cluster has put newer ones in force.
@@ -377,6 +340,20 @@ impl<S: Seams> ShardContext<S> {
             .max()
             .max(members)
             .is_none_or(|rules| self.format.demand(rules))
+    }
+
+    /// The machines of this binary.
+    pub(crate) fn machine_offers(&self) -> Vec<MachineOffer> {
+        let machines = self.registry.names().filter_map(|name| {
+            let (oldest, newest) = self.registry.versions(name).ok()?;
+            Some(MachineOffer {
+                name: name.to_owned(),
+                oldest,
+                newest,
+                in_force: self.versions.of(name),
+            })
+        });
+        machines.collect()
     }
 }
 

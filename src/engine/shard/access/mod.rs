@@ -15,15 +15,17 @@ mod owners;
 
 use crate::codes::Code;
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::group::Group;
+use crate::shard::context::ShardContext;
+use crate::shard::control::SystemGroup;
+use crate::shard::group::{Group, Groups};
+use crate::shard::journal;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::message::Word;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::askers::Asked;
 use crate::shard::requests::requester::Requester;
-use crate::shard::shard::Shard;
-use margay_types::{GroupId, Index, Rules};
+use margay_types::{GroupId, Index};
 use margay_wire::admin::access::{AccessChange, AccessRead, AccessTable, Role};
 use margay_wire::admin::security::SecurityReport;
 use margay_wire::refusal::Refusal;
@@ -62,6 +64,88 @@ impl Access {
     pub(crate) fn table(&self) -> Result<AccessTable, Refusal> {
         self.table.as_deref().cloned().ok_or(NOT_READY)
     }
+
+    /// The driver tells the first shard how the node protects its connections.
+    pub(crate) fn on_security(&mut self, report: SecurityReport, problems: Vec<(Code, String)>) {
+        (self.report, self.problems) = (report, problems);
+    }
+
+    /// Takes newer grants from the replica of group 0, if this shard has it.
+    pub(crate) fn learn<S: Seams>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
+        let Some(system) = groups.get(&GroupId::SYSTEM) else {
+            return;
+        };
+        let known = self.table.as_ref().map(|it| it.revision);
+        let is_ahead = known.is_some_and(|(index, _)| index < system.machine.host.applied_index());
+        let has_caught_up = system.has_caught_up();
+        if !has_caught_up && !is_ahead {
+            return;
+        }
+        // Not by way of `enter`: a look at the grants must not make a group send anything.
+        let read = system.ask_as_system(&AccessRead::new(known));
+        if let Ok(Some(table)) = read
+            && (has_caught_up || known < Some(table.revision))
+        {
+            let table = Arc::new(table);
+            context.tell_siblings(|| Word::Access(Arc::clone(&table)));
+            self.follow(context, table);
+        }
+    }
+
+    /// Goes by these grants from now on. Events need no request, and an opening may be under way: so the connections of
+    /// a principal that has lost a grant are closed. Its clients connect again, with the roles that are left.
+    pub(crate) fn follow<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        table: Arc<AccessTable>,
+    ) {
+        let has_lost = |name: &str| {
+            let mut former = self.table.iter().flat_map(|it| it.of(name));
+            former.any(|old| table.of(name).all(|new| new.keyspaces != old.keyspaces))
+        };
+        let limited = context.origins.limited();
+        let revoked = limited.filter(|(_, principal)| has_lost(&principal.name));
+        for connection in revoked.map(|it| it.0).collect::<Vec<ConnectionId>>() {
+            // At once, or a client that does not read could keep its sessions alive.
+            context.attachments.on_closed(connection);
+            context.outbox.close(connection);
+        }
+        self.table = Some(table);
+    }
+
+    /// Checks a request against the roles of its principal.
+    #[inline(never)]
+    pub(crate) fn check<S: Seams>(
+        &self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+        connection: ConnectionId,
+        asked: &Asked<'_>,
+    ) -> Result<(), Refusal> {
+        let Some(origin) = context.origins.get(connection) else {
+            return Ok(());
+        };
+        let Some(principal) = origin.limited() else {
+            return Ok(());
+        };
+        let need = needs::need_of(groups, context, connection, asked)?;
+        let table = match &self.table {
+            _ if need == Need::Certificate => return Ok(()),
+            Some(table) => table,
+            None if context.cluster.is_zero() => &AccessTable::default(),
+            None => return Err(NOT_READY),
+        };
+        if need.is_met(table, &principal.name) {
+            // Or a flood of commands would hide one of them from the log and the audit.
+            let must_wait = matches!(need, Need::In(_, Role::Admin))
+                && journal::has_many_commands(context)
+                && !Need::Cluster.is_met(table, &principal.name);
+            return if must_wait { Err(NOT_READY) } else { Ok(()) };
+        }
+        let text = format!("{} at {} needs {need}", principal.name, origin.address);
+        context.record(Code::AccessDenied, &text);
+        Err(Refusal::DENIED)
+    }
 }
 
 impl Group {
@@ -77,108 +161,15 @@ impl Group {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// The driver tells the first shard how the node protects its connections.
-    pub fn on_security(&mut self, report: SecurityReport, problems: Vec<(Code, String)>) {
-        (self.access.report, self.access.problems) = (report, problems);
+/// An administrator grants or revokes a role.
+pub(crate) fn change<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    to: Requester,
+    change: &AccessChange,
+) -> Result<(), Refusal> {
+    system.demand_access_rules()?;
+    if !change.is_valid() {
+        return Err(Refusal::BadRequest);
     }
-
-    /// The address by which the cluster knows this node.
-    pub fn known_address(&self) -> Option<&str> {
-        let own = self.context.nodes.row_of(self.facts.incarnation);
-        own.map(|row| row.address.as_str())
-    }
-
-    /// Takes newer grants from the replica of group 0, if this shard has it.
-    pub(crate) fn learn_access(&mut self) {
-        let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
-            return;
-        };
-        let known = self.access.table.as_ref().map(|it| it.revision);
-        let is_ahead = known.is_some_and(|(index, _)| index < system.machine.host.applied_index());
-        let has_caught_up = system.has_caught_up();
-        if !has_caught_up && !is_ahead {
-            return;
-        }
-        // Not by way of `enter`: a look at the grants must not make a group send anything.
-        let read = system.ask_as_system(&AccessRead::new(known));
-        if let Ok(Some(table)) = read
-            && (has_caught_up || known < Some(table.revision))
-        {
-            let table = Arc::new(table);
-            self.tell_siblings(|| Word::Access(Arc::clone(&table)));
-            self.follow_access(table);
-        }
-    }
-
-    /// Goes by these grants from now on. Events need no request, and an opening may be under way: so the connections of
-    /// a principal that has lost a grant are closed. Its clients connect again, with the roles that are left.
-    pub(crate) fn follow_access(&mut self, table: Arc<AccessTable>) {
-        let has_lost = |name: &str| {
-            let mut former = self.access.table.iter().flat_map(|it| it.of(name));
-            former.any(|old| table.of(name).all(|new| new.keyspaces != old.keyspaces))
-        };
-        let limited = self.context.origins.limited();
-        let revoked = limited.filter(|(_, principal)| has_lost(&principal.name));
-        for connection in revoked.map(|it| it.0).collect::<Vec<ConnectionId>>() {
-            // At once, or a client that does not read could keep its sessions alive.
-            self.context.attachments.on_closed(connection);
-            self.context.outbox.close(connection);
-        }
-        self.access.table = Some(table);
-    }
-
-    /// Checks a request against the roles of its principal.
-    #[inline(never)]
-    pub(crate) fn check_access(
-        &mut self,
-        connection: ConnectionId,
-        asked: &Asked<'_>,
-    ) -> Result<(), Refusal> {
-        let Some(origin) = self.context.origins.get(connection) else {
-            return Ok(());
-        };
-        let Some(principal) = origin.limited() else {
-            return Ok(());
-        };
-        let need = self.need_of(connection, asked)?;
-        let table = match &self.access.table {
-            _ if need == Need::Certificate => return Ok(()),
-            Some(table) => table,
-            None if self.membership.cluster().is_zero() => &AccessTable::default(),
-            None => return Err(NOT_READY),
-        };
-        if need.is_met(table, &principal.name) {
-            // Or a flood of commands would hide one of them from the log and the audit.
-            let must_wait = matches!(need, Need::In(_, Role::Admin))
-                && self.has_many_commands()
-                && !Need::Cluster.is_met(table, &principal.name);
-            return if must_wait { Err(NOT_READY) } else { Ok(()) };
-        }
-        let text = format!("{} at {} needs {need}", principal.name, origin.address);
-        self.record(Code::AccessDenied, &text);
-        Err(Refusal::DENIED)
-    }
-
-    /// An administrator grants or revokes a role.
-    pub(crate) fn change_access(
-        &mut self,
-        to: Requester,
-        change: &AccessChange,
-    ) -> Result<(), Refusal> {
-        self.demand_access_rules()?;
-        if !change.is_valid() {
-            return Err(Refusal::BadRequest);
-        }
-        self.propose_to_system(Some(to), change)
-    }
-
-    /// Checks that this replica leads group 0, and that the group knows grants and the audit.
-    pub(crate) fn demand_access_rules(&mut self) -> Result<(), Refusal> {
-        self.demand_system_leader()?;
-        let rules = self.enter_system()?.0.machine.host.rules();
-        (rules >= Rules::ACCESS)
-            .then_some(())
-            .ok_or(Refusal::BadRequest)
-    }
+    system.propose(Some(to), change)
 }

@@ -1,9 +1,10 @@
 //! The role that each request needs. A request that is not named here needs an administrator of the cluster.
 
+use crate::shard::context::ShardContext;
+use crate::shard::group::Groups;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::askers::Asked;
-use crate::shard::shard::Shard;
 use margay_machine::CommandView;
 use margay_types::GroupId;
 use margay_wire::admin::access::{ALL_KEYSPACES, AccessTable, Role};
@@ -50,88 +51,94 @@ impl fmt::Display for Need<'_> {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// # Errors
-    /// If the group of the request is not here. Its keyspace is unknown then, and the asker must look elsewhere.
-    pub(super) fn need_of<'a>(
-        &'a self,
-        connection: ConnectionId,
-        asked: &'a Asked<'_>,
-    ) -> Result<Need<'a>, Refusal> {
-        match asked {
-            Asked::Client(request) => Ok(self.need_of_client(connection, request)),
-            Asked::Operator(request) => self.need_of_operator(request),
-            Asked::Malformed => Ok(Need::Certificate),
+/// # Errors
+/// If the group of the request is not here. Its keyspace is unknown then, and the asker must look elsewhere.
+pub(super) fn need_of<'a, S: Seams>(
+    groups: &'a Groups,
+    context: &ShardContext<S>,
+    connection: ConnectionId,
+    asked: &'a Asked<'_>,
+) -> Result<Need<'a>, Refusal> {
+    match asked {
+        Asked::Client(request) => Ok(need_of_client(groups, context, connection, request)),
+        Asked::Operator(request) => need_of_operator(groups, context, request),
+        Asked::Malformed => Ok(Need::Certificate),
+    }
+}
+
+/// For a request of a client. One for a group that is not here is refused by its subject.
+fn need_in(groups: &Groups, group: GroupId, role: Role) -> Need<'_> {
+    let keyspace = keyspace_of(groups, group);
+    keyspace.map_or(Need::Certificate, |it| Need::In(it, role))
+}
+
+fn keyspace_of(groups: &Groups, group: GroupId) -> Option<&str> {
+    let group = groups.get(&group).filter(|_| group != GroupId::SYSTEM);
+    Some(group?.identity.description().keyspace())
+}
+
+/// A keep-alive names no group, but a connection has no session that it may not read.
+fn need_of_client<'a, S: Seams>(
+    groups: &'a Groups,
+    context: &ShardContext<S>,
+    connection: ConnectionId,
+    request: &ClientRequest<'_>,
+) -> Need<'a> {
+    let attachments = &context.attachments;
+    let attached = || attachments.find(connection, request.attachment()?.0);
+    let Some(group) = request.group().or_else(|| Some(attached()?.group)) else {
+        return Need::Certificate;
+    };
+    let role = if let ClientRequest::Command(command) = request {
+        let host = groups.get(&group).map(|it| &it.machine.host);
+        let read = CommandView::decode(command.payload).ok().zip(host);
+        match read.is_some_and(|(it, host)| host.is_for_readers(it.operation)) {
+            true => Role::Read,
+            false => Role::Write,
         }
-    }
+    } else if matches!(request, ClientRequest::LooseCommand(_)) {
+        Role::Write
+    } else {
+        Role::Read
+    };
+    need_in(groups, group, role)
+}
 
-    /// For a request of a client. One for a group that is not here is refused by its subject.
-    fn need_in(&self, group: GroupId, role: Role) -> Need<'_> {
-        let keyspace = self.keyspace_of(group);
-        keyspace.map_or(Need::Certificate, |it| Need::In(it, role))
-    }
-
-    fn keyspace_of(&self, group: GroupId) -> Option<&str> {
-        let group = self.groups.get(&group).filter(|_| group != GroupId::SYSTEM);
-        Some(group?.identity.description().keyspace())
-    }
-
-    /// A keep-alive names no group, but a connection has no session that it may not read.
-    fn need_of_client(&self, connection: ConnectionId, request: &ClientRequest<'_>) -> Need<'_> {
-        let attachments = &self.context.attachments;
-        let attached = || attachments.find(connection, request.attachment()?.0);
-        let Some(group) = request.group().or_else(|| Some(attached()?.group)) else {
-            return Need::Certificate;
-        };
-        let role = if let ClientRequest::Command(command) = request {
-            let host = self.groups.get(&group).map(|it| &it.machine.host);
-            let read = CommandView::decode(command.payload).ok().zip(host);
-            match read.is_some_and(|(it, host)| host.is_for_readers(it.operation)) {
-                true => Role::Read,
-                false => Role::Write,
-            }
-        } else if matches!(request, ClientRequest::LooseCommand(_)) {
-            Role::Write
-        } else {
-            Role::Read
-        };
-        self.need_in(group, role)
-    }
-
-    fn need_of_operator<'a>(&'a self, request: &'a OperatorRequest) -> Result<Need<'a>, Refusal> {
-        use OperatorRequest as Asked;
-        let (group, admin) = (request.group(), |name| Need::In(name, Role::Admin));
-        #[expect(clippy::wildcard_enum_match_arm, reason = "all others need the most")]
-        Ok(match request {
-            Asked::Map(_) | Asked::NodeInfo(_) => Need::Certificate,
-            Asked::Status(_)
-            | Asked::Security(_)
-            | Asked::Timing(_)
-            | Asked::Logs(_)
-            | Asked::Kept(_)
-            | Asked::Chain(_)
-            | Asked::KnownNodes(_)
-            | Asked::ChangeList(_)
-            | Asked::KeyspaceList(_) => Need::SomeRole,
-            Asked::Upgrade(it) if it.raise.is_none() => Need::SomeRole,
-            Asked::Settings(it) if it.put.is_none() => Need::SomeRole,
-            Asked::KeyspaceDetails(it) => Need::In(&it.name, Role::Read),
-            Asked::KeyspaceCreate(it) => admin(&it.name),
-            Asked::KeyspaceCreateSpread(it) => admin(&it.asked.name),
-            Asked::KeyspaceDelete(it) => admin(&it.name),
-            Asked::ChangeOrder(it) if let Order::Alter { keyspace, .. } = &it.order => {
-                admin(keyspace)
-            }
-            Asked::SessionList(_)
-            | Asked::SessionExpire(_)
-            | Asked::GroupTransfer(_)
-            | Asked::GroupSkip(_)
-                if group != GroupId::SYSTEM =>
-            {
-                let absent = || self.membership.refusal_of(group);
-                admin(self.keyspace_of(group).ok_or_else(absent)?)
-            }
-            _ => Need::Cluster,
-        })
-    }
+fn need_of_operator<'a, S: Seams>(
+    groups: &'a Groups,
+    context: &ShardContext<S>,
+    request: &'a OperatorRequest,
+) -> Result<Need<'a>, Refusal> {
+    use OperatorRequest as Asked;
+    let (group, admin) = (request.group(), |name| Need::In(name, Role::Admin));
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all others need the most")]
+    Ok(match request {
+        Asked::Map(_) | Asked::NodeInfo(_) => Need::Certificate,
+        Asked::Status(_)
+        | Asked::Security(_)
+        | Asked::Timing(_)
+        | Asked::Logs(_)
+        | Asked::Kept(_)
+        | Asked::Chain(_)
+        | Asked::KnownNodes(_)
+        | Asked::ChangeList(_)
+        | Asked::KeyspaceList(_) => Need::SomeRole,
+        Asked::Upgrade(it) if it.raise.is_none() => Need::SomeRole,
+        Asked::Settings(it) if it.put.is_none() => Need::SomeRole,
+        Asked::KeyspaceDetails(it) => Need::In(&it.name, Role::Read),
+        Asked::KeyspaceCreate(it) => admin(&it.name),
+        Asked::KeyspaceCreateSpread(it) => admin(&it.asked.name),
+        Asked::KeyspaceDelete(it) => admin(&it.name),
+        Asked::ChangeOrder(it) if let Order::Alter { keyspace, .. } = &it.order => admin(keyspace),
+        Asked::SessionList(_)
+        | Asked::SessionExpire(_)
+        | Asked::GroupTransfer(_)
+        | Asked::GroupSkip(_)
+            if group != GroupId::SYSTEM =>
+        {
+            let absent = || context.inventory.refusal_of(group);
+            admin(keyspace_of(groups, group).ok_or_else(absent)?)
+        }
+        _ => Need::Cluster,
+    })
 }

@@ -19,11 +19,10 @@ mod rate;
 
 use crate::limits::{FEED_ENTRIES_LEFT, FEED_ENTRIES_MIN, FEED_PIECE_BYTES};
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
-use crate::shard::shard::Shard;
 use crate::storage::{Disk, Lent, Loaded, Room};
 use follower::CatchUp;
 use margay_raft::{AppendEntries, Position};
@@ -307,31 +306,36 @@ impl Leader<'_> {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    fn resume_catch_up(&mut self, catch_up: CatchUpId) {
-        let group = self.groups.get_mut(&catch_up.group);
-        if let Some(mut leader) = group.and_then(|group| group.as_leader()) {
-            leader.on_turn(&mut self.context, catch_up);
-        }
+fn resume_catch_up<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    catch_up: CatchUpId,
+) {
+    let group = groups.get_mut(&catch_up.group);
+    if let Some(mut leader) = group.and_then(|group| group.as_leader()) {
+        leader.on_turn(context, catch_up);
     }
+}
 
-    /// A read of entries ended: the followers that wait for a place get their turn.
-    pub(crate) fn give_places_to_followers(&mut self) {
-        while let Some(catch_up) = self.context.loads.next_catch_up() {
-            self.resume_catch_up(catch_up);
-        }
+/// A read of entries ended: the followers that wait for a place get their turn.
+pub(crate) fn give_places_to_followers<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+) {
+    while let Some(catch_up) = context.loads.next_catch_up() {
+        resume_catch_up(groups, context, catch_up);
     }
+}
 
-    /// The pause is over: catch-ups continue, as many as the pace allows.
-    pub(crate) fn on_catch_ups_due(&mut self) {
-        let now_ns = self.context.now_ns;
-        self.context.pacer.is_timed = false;
-        while self.context.pacer.is_due(now_ns)
-            && let Some(catch_up) = self.context.pacer.waiting.pop_front()
-        {
-            self.resume_catch_up(catch_up);
-        }
-        let pause = self.context.pacer.pause(now_ns);
-        self.context.begin_pause(pause);
+/// The pause is over: catch-ups continue, as many as the pace allows.
+pub(crate) fn on_catch_ups_due<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    let now_ns = context.now_ns;
+    context.pacer.is_timed = false;
+    while context.pacer.is_due(now_ns)
+        && let Some(catch_up) = context.pacer.waiting.pop_front()
+    {
+        resume_catch_up(groups, context, catch_up);
     }
+    let pause = context.pacer.pause(now_ns);
+    context.begin_pause(pause);
 }

@@ -163,7 +163,7 @@ impl Group {
         });
         let written = context.log.write_copies(group, &entries, why);
         let count = *written.as_ref().unwrap_or(&0);
-        context.note(written);
+        context.fail_on_error(written);
         if count > 0 {
             (fetch.has_received, fetch.advanced_ns) = (true, now_ns);
             fetch.stored = context.log.newest();

@@ -78,7 +78,7 @@ impl Group {
         };
         let in_force = configuration.0;
         let written = context.log.write_refill(group, &pointer, in_force, write);
-        context.note(written);
+        context.fail_on_error(written);
         self.on_log_replaced();
     }
 }

@@ -51,7 +51,8 @@ pub(crate) use decoding::{DecodedState, NotRead};
 pub(crate) use encoding::Piece;
 pub(crate) use format::Stream;
 pub(crate) use incoming::StreamNumber;
-pub(crate) use pins::Pins;
+pub(crate) use pins::{Pins, end_pins, on_read_for_backup};
+pub(crate) use release::mark_holders;
 pub use replay::{Replay, StoredReplica};
 pub(crate) use sending::waits_for_stream;
 

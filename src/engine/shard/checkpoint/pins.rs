@@ -13,11 +13,10 @@ use crate::limits::{BACKUP_PATIENCE_NS, BACKUP_PINS_MAX, KEPT_IDS_MAX, NOT_READY
 use crate::shard::checkpoint::format::Opening;
 use crate::shard::cleaning::id_of;
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use crate::shard::schedule::cold::{ColdDone, ForBackup};
-use crate::shard::shard::Shard;
 use crate::storage::{Disk, PinnedCheckpoint, Room};
 use margay_machine::LiveSet;
 use margay_raft::Position;
@@ -56,18 +55,69 @@ impl Pins {
     }
 }
 
-impl<S: Seams> Shard<S> {
+/// A piece was read. Damage is repaired like any that a read finds, so a later run may succeed.
+pub(crate) fn on_read_for_backup<S: Seams>(
+    context: &mut ShardContext<S>,
+    key: (GroupId, u64),
+    to: Requester,
+    read: ForBackup,
+) {
+    if let Some(pin) = context.pins.0.get_mut(&key) {
+        pin.is_reading = false;
+    }
+    let piece = match read {
+        ForBackup::Chunk(0, Ok(chunk)) => {
+            let opening = Opening::read(&mut std::iter::once(chunk));
+            opening
+                .map(|(_, state)| state)
+                .ok_or_else(|| "its options are too large".to_owned())
+        }
+        ForBackup::Chunk(_, Ok(chunk)) => Ok(chunk),
+        ForBackup::Chunk(_, Err(error)) | ForBackup::Entries(Err(error)) => {
+            context.on_unread(&error);
+            Err(error.to_string())
+        }
+        ForBackup::Entries(Ok(loaded)) => {
+            context.doubt_segments(&loaded.damaged);
+            match loaded.lacking.first() {
+                Some(lacking) => Err(format!("the kept entry {} cannot be read", lacking.index)),
+                None => Ok(loaded.bytes),
+            }
+        }
+    };
+    let answer = piece.map_or_else(BackupAnswer::Ended, |it| BackupAnswer::Piece(Blob::new(it)));
+    // A piece fits into a frame.
+    let _ = context.send_answer::<BackupStep>(to, &answer);
+}
+
+/// Periodic: gives back what no backup needs any more, or may keep.
+pub(crate) fn end_pins<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+    let over = context.pins.0.iter().filter(|((id, _), pin)| {
+        let group = groups.get(id).filter(|it| !it.is_set_aside());
+        let Some(group) = group.filter(|it| it.replica.number() == pin.replica) else {
+            return true;
+        };
+        let is_old =
+            |(it, _): &(PinnedCheckpoint, LiveSet)| it.pointer.at.index < group.checkpoints.newest;
+        let is_costly = context.log.room() > Room::Free && pin.kept.as_ref().is_some_and(is_old);
+        is_costly || context.now_ns - pin.asked_ns > BACKUP_PATIENCE_NS
+    });
+    for key in over.map(|(key, _)| *key).collect::<Vec<_>>() {
+        context.unpin(key);
+    }
+}
+
+impl Group {
     /// A step of a backup. A piece is sent when it was read.
-    pub(crate) fn on_backup_step(
+    pub(crate) fn on_backup_step<S: Seams>(
         &mut self,
+        context: &mut ShardContext<S>,
         to: Requester,
         asked: BackupStep,
     ) -> Result<(), Refusal> {
         let key = (asked.group, asked.run);
-        self.end_pins();
-        let (group, context) = self.enter(asked.group)?;
         let answer = match asked.action {
-            BackupAction::Pin => Some(group.pin(context, asked.run)?),
+            BackupAction::Pin => Some(self.pin(context, asked.run)?),
             BackupAction::Chunk(number) => context.read_pinned(key, to, Wanted::Chunk(number))?,
             BackupAction::Entries(operation, index) => {
                 context.read_pinned(key, to, Wanted::Entries(operation, index))?
@@ -78,69 +128,9 @@ impl<S: Seams> Shard<S> {
             }
             _ => return Err(Refusal::BadRequest),
         };
-        answer.map_or(Ok(()), |it| self.send_answer::<BackupStep>(to, &it))
+        answer.map_or(Ok(()), |it| context.send_answer::<BackupStep>(to, &it))
     }
 
-    /// A piece was read. Damage is repaired like any that a read finds, so a later run may succeed.
-    pub(crate) fn on_read_for_backup(
-        &mut self,
-        key: (GroupId, u64),
-        to: Requester,
-        read: ForBackup,
-    ) {
-        if let Some(pin) = self.context.pins.0.get_mut(&key) {
-            pin.is_reading = false;
-        }
-        let piece = match read {
-            ForBackup::Chunk(0, Ok(chunk)) => {
-                let opening = Opening::read(&mut std::iter::once(chunk));
-                opening
-                    .map(|(_, state)| state)
-                    .ok_or_else(|| "its options are too large".to_owned())
-            }
-            ForBackup::Chunk(_, Ok(chunk)) => Ok(chunk),
-            ForBackup::Chunk(_, Err(error)) | ForBackup::Entries(Err(error)) => {
-                self.on_unread(&error);
-                Err(error.to_string())
-            }
-            ForBackup::Entries(Ok(loaded)) => {
-                self.doubt_segments(&loaded.damaged);
-                match loaded.lacking.first() {
-                    Some(lacking) => {
-                        Err(format!("the kept entry {} cannot be read", lacking.index))
-                    }
-                    None => Ok(loaded.bytes),
-                }
-            }
-        };
-        let answer =
-            piece.map_or_else(BackupAnswer::Ended, |it| BackupAnswer::Piece(Blob::new(it)));
-        // A piece fits into a frame.
-        let _ = self.send_answer::<BackupStep>(to, &answer);
-    }
-
-    /// Periodic: gives back what no backup needs any more, or may keep.
-    pub(crate) fn end_pins(&mut self) {
-        let (context, groups) = (&self.context, &self.groups);
-        let over = context.pins.0.iter().filter(|((id, _), pin)| {
-            let group = groups.get(id).filter(|it| !it.is_set_aside());
-            let Some(group) = group.filter(|it| it.replica.number() == pin.replica) else {
-                return true;
-            };
-            let is_old = |(it, _): &(PinnedCheckpoint, LiveSet)| {
-                it.pointer.at.index < group.checkpoints.newest
-            };
-            let is_costly =
-                context.log.room() > Room::Free && pin.kept.as_ref().is_some_and(is_old);
-            is_costly || context.now_ns - pin.asked_ns > BACKUP_PATIENCE_NS
-        });
-        for key in over.map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.context.unpin(key);
-        }
-    }
-}
-
-impl Group {
     fn pin<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,

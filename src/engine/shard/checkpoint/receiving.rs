@@ -172,7 +172,7 @@ impl Group {
         };
         let batch = match context.log.write_chunk(group, at.index, header, bytes) {
             Ok(batch) => batch,
-            Err(error) => return context.note::<()>(Err(error)),
+            Err(error) => return context.fail_on_error::<()>(Err(error)),
         };
         if incoming.on_stored(bytes, batch, now_ns) {
             self.ask_for_chunks(context);

@@ -5,12 +5,14 @@
 
 use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_KEPT_SHARE, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
 use crate::shard::checkpoint::Checkpoints;
+use crate::shard::cleaning;
 use crate::shard::cleaning::KeptEntries;
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
+use crate::shard::membership::Tombstones;
+use crate::shard::space::Space;
 use crate::storage::Room;
 use margay_raft::Position;
 use margay_types::{GroupId, Index, Rules};
@@ -73,43 +75,51 @@ impl Group {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// Tells the groups that keep the log from freeing a segment, and returns them. Their next visit acts on it.
-    pub(crate) fn mark_holders(&mut self) -> Vec<GroupId> {
-        let mut holders = self.holders();
-        holders.extend(self.releasers());
-        for id in &holders {
-            if let Some(group) = self.groups.get_mut(id) {
-                group.checkpoints.holds_space = true;
-            } else {
-                self.move_tombstone(*id);
-            }
+/// Tells the groups that keep the log from freeing a segment, and returns them. Their next visit acts on it.
+pub(crate) fn mark_holders<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    space: &Space,
+    tombstones: &mut Tombstones,
+) -> Vec<GroupId> {
+    let mut holders = holders(groups, context, space, tombstones);
+    holders.extend(cleaning::releasers(groups, context));
+    for id in &holders {
+        if let Some(group) = groups.get_mut(id) {
+            group.checkpoints.holds_space = true;
+        } else {
+            tombstones.rewrite(context, *id);
         }
-        holders
     }
+    holders
+}
 
-    /// The groups that prevent segments from being freed and should take a checkpoint, ordered by id. While the log has
-    /// space, a checkpoint must not be larger than the entries in the log. Otherwise it must fit into the space that is
-    /// left.
-    fn holders(&self) -> Vec<GroupId> {
-        let log = &self.context.log;
-        let bytes_max = match self.space.is_free() {
-            true => log.entry_bytes(),
-            false => log.upkeep_bytes_left(),
-        };
-        log.oldest_holders_for_checkpoint(|id| match self.groups.get(&id) {
-            Some(group)
-                if group.can_take_checkpoint(match log.is_in_doubt(id) {
-                    true => log.upkeep_bytes_left(),
-                    false => bytes_max,
-                }) =>
-            {
-                group.machine.host.applied_index()
-            }
-            None if self.has_tombstone(id) => Index::ZERO.next(),
-            Some(_) | None => Index::ZERO,
-        })
-    }
+/// The groups that prevent segments from being freed and should take a checkpoint, ordered by id. While the log has
+/// space, a checkpoint must not be larger than the entries in the log. Otherwise it must fit into the space that is
+/// left.
+fn holders<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    space: &Space,
+    tombstones: &Tombstones,
+) -> Vec<GroupId> {
+    let log = &context.log;
+    let bytes_max = match space.is_free() {
+        true => log.entry_bytes(),
+        false => log.upkeep_bytes_left(),
+    };
+    log.oldest_holders_for_checkpoint(|id| match groups.get(&id) {
+        Some(group)
+            if group.can_take_checkpoint(match log.is_in_doubt(id) {
+                true => log.upkeep_bytes_left(),
+                false => bytes_max,
+            }) =>
+        {
+            group.machine.host.applied_index()
+        }
+        None if tombstones.has(id) => Index::ZERO.next(),
+        Some(_) | None => Index::ZERO,
+    })
 }
 
 impl Leader<'_> {

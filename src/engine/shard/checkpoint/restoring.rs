@@ -17,7 +17,6 @@ use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Copied, Room};
 use margay_raft::{EntryKind, Position};
@@ -30,16 +29,19 @@ const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };
 
-impl<S: Seams> Shard<S> {
+impl Group {
     /// A step of a restore. One that does not fit the stage of the replica changes nothing.
-    pub(crate) fn restore_step(&mut self, asked: RestoreStep) -> Result<RestoreStage, Refusal> {
-        let (group, context) = self.enter(asked.group)?;
-        let seed = group.identity.description().seed();
+    pub(crate) fn restore_step<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        asked: RestoreStep,
+    ) -> Result<RestoreStage, Refusal> {
+        let seed = self.identity.description().seed();
         if seed.is_none_or(|seed| seed.state != asked.state) {
             return Err(Refusal::BadRequest);
         }
-        let stage = group.restore_stage();
-        let is_empty = group.replica.lacks_first_state()
+        let stage = self.restore_stage();
+        let is_empty = self.replica.lacks_first_state()
             && matches!(stage, RestoreStage::Empty | RestoreStage::Failed(_));
         match asked.action {
             RestoreAction::Begin {
@@ -48,25 +50,25 @@ impl<S: Seams> Shard<S> {
                 chunks,
                 bytes,
             } if is_empty => {
-                group.begin_restore(context, Position { term, index }, (chunks, bytes))?;
+                self.begin_restore(context, Position { term, index }, (chunks, bytes))?;
             }
             RestoreAction::Chunk(number, chunk) if stage == RestoreStage::WantsChunk(number) => {
-                group.store_restored_chunk(context, chunk.bytes())?;
+                self.store_restored_chunk(context, chunk.bytes())?;
             }
             RestoreAction::Entries(records) if stage == RestoreStage::WantsEntries => {
-                let stored = group.store_restored_entries(context, records.bytes());
+                let stored = self.store_restored_entries(context, records.bytes());
                 if stored == Err(Refusal::BadRequest) {
                     // The list in the state may be what is wrong. Then no repeat would get past it.
-                    group.drop_incoming(context);
+                    self.drop_incoming(context);
                 }
                 stored?;
             }
             RestoreAction::End(hash)
                 if matches!(stage, RestoreStage::Reading | RestoreStage::WantsEntries) =>
             {
-                group.end_restore(context, hash);
+                self.end_restore(context, hash);
             }
-            RestoreAction::Open if stage == RestoreStage::Ready => group.open(context)?,
+            RestoreAction::Open if stage == RestoreStage::Ready => self.open(context)?,
             RestoreAction::Look
             | RestoreAction::Begin { .. }
             | RestoreAction::Chunk(..)
@@ -75,11 +77,9 @@ impl<S: Seams> Shard<S> {
             | RestoreAction::Open => {}
             _ => return Err(Refusal::BadRequest),
         }
-        Ok(group.restore_stage())
+        Ok(self.restore_stage())
     }
-}
 
-impl Group {
     /// Tells the core and a new host that the group began with a backup, if it did.
     pub(crate) fn follow_seed(&mut self) {
         if let Some(seed) = self.identity.description().seed() {
@@ -233,7 +233,7 @@ impl Group {
         });
         let written = context.log.write_copies(group, &entries, Copied::ForStream);
         let count = *written.as_ref().unwrap_or(&0);
-        context.note(written);
+        context.fail_on_error(written);
         if count > 0 {
             fetch.stored = context.log.newest();
             // If the state is dropped, nothing needs these copies.

@@ -296,7 +296,7 @@ impl Group {
                 let is_short = context.log.room() > Room::Free;
                 let is_hurried = is_ahead || is_short || context.workers.encoders.is_waited_for();
                 writing.flow.is_hurried.set(is_hurried);
-                context.note(written);
+                context.fail_on_error(written);
                 self.continue_checkpoint(context);
             }
             Piece::End(Ok(())) => {
@@ -332,7 +332,7 @@ impl Group {
         let written = context
             .log
             .write_pointer(group, &pointer, writing.configuration);
-        context.note(written);
+        context.fail_on_error(written);
         self.checkpoints.newest = writing.at.index;
         self.checkpoints.newest_bytes = writing.stream_bytes;
         self.checkpoints.outgrew_bytes = 0;

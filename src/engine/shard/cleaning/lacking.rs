@@ -178,7 +178,7 @@ impl Group {
         self.on_fetched(context, others);
         let written = context.log.write_copies(group, &mended, Copied::ForRepair);
         let count = *written.as_ref().unwrap_or(&0);
-        context.note(written);
+        context.fail_on_error(written);
         let lacking = &mut self.kept.lacking;
         for entry in &mended[..count] {
             lacking.ids.remove(&EntryId::of(entry));

@@ -19,10 +19,9 @@ mod sweeping;
 
 use crate::limits::{REBUILDS_MAX, REMAINS_PER_STEP};
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{Cleaned, ColdDone};
-use crate::shard::shard::Shard;
 use crate::storage::{Disk, EntryId};
 use copying::Copier;
 use lacking::Lacking;
@@ -34,7 +33,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use sweeping::Sweeps;
 
+pub(crate) use lending::on_kept_word;
 pub(crate) use progress::KeptProgress;
+pub(crate) use sweeping::{absent_entries, releasers};
 
 /// The pause between two steps that leave the disk and the processor to others.
 const STEP_PAUSE: Duration = Duration::from_millis(1);
@@ -124,67 +125,69 @@ impl<S: Seams> ShardContext<S> {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// Periodic: looks for work that nothing else announces.
-    pub(crate) fn look_at_kept_entries(&mut self) {
-        let keeping: Vec<GroupId> = self.context.log.keeping_groups().collect();
-        for id in keeping {
-            if let Some(group) = self.groups.get_mut(&id) {
-                group.look_at_pins(&mut self.context);
-            }
+/// Periodic: looks for work that nothing else announces.
+pub(crate) fn look_at_kept_entries<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    let keeping: Vec<GroupId> = context.log.keeping_groups().collect();
+    for id in keeping {
+        if let Some(group) = groups.get_mut(&id) {
+            group.look_at_pins(context);
         }
-        for id in self.context.cleaner.busy.clone() {
-            if let Some(group) = self.groups.get_mut(&id).filter(|it| it.is_rebuilding()) {
-                group.hand_over(&mut self.context, |member| member.applies);
-                group.report_rebuild(&mut self.context);
-            }
-        }
-        self.choose_source();
-        self.step_cleaning();
     }
+    for id in context.cleaner.busy.clone() {
+        if let Some(group) = groups.get_mut(&id).filter(|it| it.is_rebuilding()) {
+            group.hand_over(context, |member| member.applies);
+            group.report_rebuild(context);
+        }
+    }
+    copying::choose_source(groups, context);
+    step_cleaning(groups, context);
+}
 
-    /// A cold task has ended.
-    pub(crate) fn on_cleaned(&mut self, done: Cleaned) {
-        match done {
-            Cleaned::Step => {
-                self.context.cleaner.is_step_queued = false;
-                return self.step_cleaning();
-            }
-            Cleaned::Pause => self.context.cleaner.is_pausing = false,
-            Cleaned::ToCopy(loaded) => self.on_source_read(loaded),
-            Cleaned::ToLend(to, loaded) => self.on_read_for_member(to, loaded),
-            Cleaned::ToReinstate(group, piece, loaded) => {
-                self.doubt_segments(&loaded.damaged);
-                if let Some(group) = self.groups.get_mut(&group) {
-                    group.on_piece_to_reinstate(piece, loaded);
-                }
+/// A cold task has ended.
+pub(crate) fn on_cleaned<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    done: Cleaned,
+) {
+    match done {
+        Cleaned::Step => {
+            context.cleaner.is_step_queued = false;
+            return step_cleaning(groups, context);
+        }
+        Cleaned::Pause => context.cleaner.is_pausing = false,
+        Cleaned::ToCopy(loaded) => copying::on_source_read(groups, context, loaded),
+        Cleaned::ToLend(to, loaded) => lending::on_read_for_member(groups, context, to, loaded),
+        Cleaned::ToReinstate(group, piece, loaded) => {
+            context.doubt_segments(&loaded.damaged);
+            if let Some(group) = groups.get_mut(&group) {
+                group.on_piece_to_reinstate(piece, loaded);
             }
         }
-        self.context.plan_cleaning(Next::Now);
     }
+    context.plan_cleaning(Next::Now);
+}
 
-    /// Takes one step of each kind of work.
-    fn step_cleaning(&mut self) {
-        let mut next = self.step_copying().max(self.step_lending());
-        let context = &mut self.context;
-        let (mut rebuilds_left, mut may_sweep) = (REBUILDS_MAX, true);
-        for id in std::mem::take(&mut context.cleaner.busy) {
-            let Some(group) = self.groups.get_mut(&id).filter(|it| !it.is_set_aside()) else {
-                continue;
-            };
-            let wanted = group.step_kept(context, &mut rebuilds_left, &mut may_sweep);
-            if wanted > Next::Never {
-                context.cleaner.busy.insert(id);
-            }
-            next = next.max(wanted);
+/// Takes one step of each kind of work.
+fn step_cleaning<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    let mut next =
+        copying::step_copying(groups, context).max(lending::step_lending(groups, context));
+    let (mut rebuilds_left, mut may_sweep) = (REBUILDS_MAX, true);
+    for id in std::mem::take(&mut context.cleaner.busy) {
+        let Some(group) = groups.get_mut(&id).filter(|it| !it.is_set_aside()) else {
+            continue;
+        };
+        let wanted = group.step_kept(context, &mut rebuilds_left, &mut may_sweep);
+        if wanted > Next::Never {
+            context.cleaner.busy.insert(id);
         }
-        let remains = &mut context.cleaner.remains;
-        remains.pop_if(|last| !last.drop_some(REMAINS_PER_STEP));
-        if !remains.is_empty() {
-            next = next.max(Next::Soon);
-        }
-        context.plan_cleaning(next);
+        next = next.max(wanted);
     }
+    let remains = &mut context.cleaner.remains;
+    remains.pop_if(|last| !last.drop_some(REMAINS_PER_STEP));
+    if !remains.is_empty() {
+        next = next.max(Next::Soon);
+    }
+    context.plan_cleaning(next);
 }
 
 impl Group {

@@ -6,9 +6,8 @@
 use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER_STEP};
 use crate::shard::cleaning::{KeptEntries, Next, id_of};
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use crate::storage::{EntryId, Room, Sequence};
 use margay_machine::LiveSet;
 use margay_types::mutant::{self, Mutant};
@@ -201,31 +200,36 @@ impl<S: Seams> ShardContext<S> {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// The groups that should take a checkpoint, because they have released much, or the last entry of a version. One
-    /// small command can release gigabytes, so the bytes that were appended do not tell.
-    pub(crate) fn releasers(&self) -> impl Iterator<Item = GroupId> {
-        let log = &self.context.log;
-        let is_short = log.room() > Room::Free;
-        log.keeping_groups().filter(move |id| {
-            let group = self.groups.get(id).filter(|it| !it.is_writing_checkpoint());
-            let group = group.filter(|it| it.can_take_checkpoint(log.upkeep_bytes_left()));
-            group.is_some_and(|group| {
-                let bytes = group.unswept_bytes();
-                let cost = group.checkpoints.bytes() * CHECKPOINT_TRIGGER_FACTOR;
-                (group.is_leading() && bytes > log.segment_bytes().max(cost))
-                    || (group.is_leading() && group.has_released_a_version())
-                    || (is_short && bytes >= log.segment_bytes() / 4)
-                    || (bytes > 0 && self.context.cleaner.copier.waits_for(*id))
-            })
+/// The groups that should take a checkpoint, because they have released much, or the last entry of a version. One
+/// small command can release gigabytes, so the bytes that were appended do not tell.
+pub(crate) fn releasers<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+) -> impl Iterator<Item = GroupId> {
+    let log = &context.log;
+    let is_short = log.room() > Room::Free;
+    log.keeping_groups().filter(move |id| {
+        let group = groups.get(id).filter(|it| !it.is_writing_checkpoint());
+        let group = group.filter(|it| it.can_take_checkpoint(log.upkeep_bytes_left()));
+        group.is_some_and(|group| {
+            let bytes = group.unswept_bytes();
+            let cost = group.checkpoints.bytes() * CHECKPOINT_TRIGGER_FACTOR;
+            (group.is_leading() && bytes > log.segment_bytes().max(cost))
+                || (group.is_leading() && group.has_released_a_version())
+                || (is_short && bytes >= log.segment_bytes() / 4)
+                || (bytes > 0 && context.cleaner.copier.waits_for(*id))
         })
-    }
+    })
+}
 
-    /// The entries that live at the newest checkpoint of a group, and are not in the log. For simulators.
-    pub fn absent_kept_entries(&self, group: GroupId) -> Vec<Index> {
-        let live = self.groups.get(&group).into_iter();
-        let live = live.flat_map(|it| it.kept.live_at_checkpoint().from(Index::ZERO));
-        let absent = live.filter(|it| self.context.log.kept_bytes(group, id_of(*it)).is_none());
-        absent.map(|it| it.index).collect()
-    }
+/// The entries that live at the newest checkpoint of a group, and are not in the log. For simulators.
+pub(crate) fn absent_entries<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    group: GroupId,
+) -> Vec<Index> {
+    let live = groups.get(&group).into_iter();
+    let live = live.flat_map(|it| it.kept.live_at_checkpoint().from(Index::ZERO));
+    let absent = live.filter(|it| context.log.kept_bytes(group, id_of(*it)).is_none());
+    absent.map(|it| it.index).collect()
 }

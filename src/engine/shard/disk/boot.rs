@@ -7,8 +7,8 @@
 //!
 //! The node promises nothing before the restart batch of a log is durable. `recover` ends with that batch.
 
+use crate::shard::control::nodes::NodeCopy;
 use crate::shard::disk::recovery::{RecoveredReplicas, ReplicaError};
-use crate::shard::membership::NodeCopy;
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::node_manifest::{LogEntry, NodeManifest};
 use crate::storage::recovery::{self, Peers, RecoveryError, RecoveryOptions};

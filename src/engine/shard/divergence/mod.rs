@@ -15,15 +15,14 @@
 //! when a group becomes idle, and the same from time to time while it is busy.
 
 mod chains;
-mod lineages;
 
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
+use crate::shard::error::ShardError;
 use crate::shard::group::leader::Leader;
 use crate::shard::group::members::Routing;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::{Shard, ShardError};
 use crate::shard::upkeep::Task;
 use chains::{Chain, Difference, Verdict};
 use margay_machine::{Host, StopReason};
@@ -180,29 +179,32 @@ impl Group {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// Compares the chains that a peer sent with those of the replicas here.
-    pub(crate) fn on_chains(&mut self, peer: PeerId, body: &[u8]) {
-        let Ok(words) = chains(body) else { return };
-        for word in words {
-            let id = word.envelope.group;
-            let Some(group) = self.groups.get_mut(&id) else {
-                continue;
-            };
-            if group.accepts(&word.envelope, peer.node) {
-                group.on_chain(&mut self.context, &word);
-            }
+/// Compares the chains that a peer sent with those of the replicas here.
+pub(crate) fn on_chains<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+    body: &[u8],
+) {
+    let Ok(words) = chains(body) else { return };
+    for word in words {
+        let id = word.envelope.group;
+        let Some(group) = groups.get_mut(&id) else {
+            continue;
+        };
+        if group.accepts(&word.envelope, peer.node) {
+            group.on_chain(context, &word);
         }
-        self.end_if_outvoted();
     }
+    end_if_outvoted(groups, context);
+}
 
-    /// What this node knows about the cluster comes from its replica of group 0. If that replica diverged from the
-    /// majority, nothing here can be relied on.
-    pub(crate) fn end_if_outvoted(&mut self) {
-        let system = self.groups.get(&GroupId::SYSTEM);
-        if system.is_some_and(|system| system.machine.chain.is_outvoted) {
-            self.fail(ShardError::Diverged);
-        }
+/// What this node knows about the cluster comes from its replica of group 0. If that replica diverged from the
+/// majority, nothing here can be relied on.
+pub(crate) fn end_if_outvoted<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+    let system = groups.get(&GroupId::SYSTEM);
+    if system.is_some_and(|system| system.machine.chain.is_outvoted) {
+        context.fail(ShardError::Diverged);
     }
 }
 

@@ -327,7 +327,7 @@ impl Group {
         match *effect {
             Effect::SaveHardState { write, hard_state } => {
                 let written = context.log.save_hard_state(group, hard_state, write);
-                context.note(written);
+                context.fail_on_error(written);
             }
             Effect::SaveMemory { ref memory } => {
                 let is_new = self.replica.compares_lineages();
@@ -338,7 +338,7 @@ impl Group {
             }
             Effect::Truncate { write, from } => {
                 let written = context.log.truncate(group, from, write);
-                context.note(written);
+                context.fail_on_error(written);
                 self.tail.last = self.tail.last.min(from.previous());
             }
             Effect::Store { write, first, last } => {
@@ -386,7 +386,7 @@ impl Group {
         let (_, new) = received.split_at(received.partition_point(|it| it.index() < first));
         let (new, _) = new.split_at(new.partition_point(|it| it.index() <= last));
         let written = context.log.append_all_received(new, write);
-        context.note(written);
+        context.fail_on_error(written);
         for record in new {
             self.tail.last = record.index();
             self.machine.triggers.on_appended(record.bytes().len());
@@ -476,7 +476,7 @@ impl Leader<'_> {
             payload,
         };
         let written = context.log.append_entry(&entry, write);
-        context.note(written);
+        context.fail_on_error(written);
         self.tail.last = position.index;
         let payload_bytes = payload.iter().map(|piece| piece.len()).sum();
         self.machine

@@ -30,6 +30,7 @@ pub(crate) mod reads;
 pub(crate) mod renewals;
 mod session_list;
 pub(crate) mod sessions;
+mod table;
 mod ticks;
 pub(crate) mod timers;
 
@@ -57,6 +58,8 @@ use margay_wire::refusal::Refusal;
 use members::Members;
 use reads::Reads;
 use std::collections::BTreeMap;
+
+pub(crate) use table::Groups;
 
 /// A replica and its machine. A field whose type belongs to a subject is that subject's state, and only it can look
 /// inside.

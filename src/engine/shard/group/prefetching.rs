@@ -3,9 +3,9 @@
 //! A visit to a cold group waits for memory about ten times, one wait after the other. Asked for together, the lines
 //! arrive in the time of one or two. Where the next groups are known, they are fetched while the present one is served.
 
-use crate::shard::group::Group;
+use crate::shard::context::ShardContext;
+use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use margay_machine::Host;
 use margay_machine::shared::{prefetch, prefetch_ends};
 use margay_types::GroupId;
@@ -22,7 +22,7 @@ impl Group {
     }
 }
 
-impl<S: Seams> Shard<S> {
+impl Groups {
     /// Before an answer of a member, or a completed write.
     #[inline]
     pub(crate) fn prefetch_for_step(&self, id: GroupId) {
@@ -33,38 +33,35 @@ impl<S: Seams> Shard<S> {
 
     /// Before entries from the leader.
     #[inline]
-    pub(crate) fn prefetch_for_append(&self, id: GroupId) {
+    pub(crate) fn prefetch_for_append<S: Seams>(&self, context: &ShardContext<S>, id: GroupId) {
         if let Some(group) = self.cold_group(id) {
             group.prefetch_replica();
-            self.prefetch_log(id, group);
+            prefetch_log(context, id, group);
         }
     }
 
     /// Before a command of a client.
     #[inline]
-    pub(crate) fn prefetch_for_command(&self, id: GroupId) {
+    pub(crate) fn prefetch_for_command<S: Seams>(&self, context: &ShardContext<S>, id: GroupId) {
         if let Some(group) = self.cold_group(id) {
             group.prefetch_replica();
             group.machine.host.prefetch(0);
             prefetch(&group.leader);
-            self.prefetch_log(id, group);
+            prefetch_log(context, id, group);
         }
     }
 
     /// Before these groups apply.
     #[inline]
-    pub(crate) fn prefetch_for_apply(&self, ids: &[GroupId]) {
-        if self.groups.len() < COLD_GROUPS_MIN {
+    pub(crate) fn prefetch_for_apply<S: Seams>(&self, context: &ShardContext<S>, ids: &[GroupId]) {
+        if self.len() < COLD_GROUPS_MIN {
             return;
         }
-        let groups = || {
-            ids.iter()
-                .filter_map(|id| Some((*id, self.groups.get(id)?)))
-        };
+        let groups = || ids.iter().filter_map(|id| Some((*id, self.get(id)?)));
         for (id, group) in groups() {
             prefetch_ends(&group.reads);
             prefetch_ends(&group.upkeep_ns);
-            self.prefetch_log(id, group);
+            prefetch_log(context, id, group);
         }
         for step in 0..Host::PREFETCH_STEPS {
             groups().for_each(|(_, group)| group.machine.host.prefetch(step));
@@ -73,17 +70,17 @@ impl<S: Seams> Shard<S> {
 
     #[inline]
     fn cold_group(&self, id: GroupId) -> Option<&Group> {
-        if self.groups.len() < COLD_GROUPS_MIN {
+        if self.len() < COLD_GROUPS_MIN {
             return None;
         }
-        self.groups.get(&id).map(|group| &**group)
+        self.get(&id).map(|group| &**group)
     }
+}
 
-    /// Takes the id apart from the group, because reading it there would wait.
-    fn prefetch_log(&self, id: GroupId, group: &Group) {
-        prefetch_ends(&group.machine.triggers);
-        if let Some(memory) = self.context.log.memory_of(id) {
-            prefetch(memory);
-        }
+/// Takes the id apart from the group, because reading it there would wait.
+fn prefetch_log<S: Seams>(context: &ShardContext<S>, id: GroupId, group: &Group) {
+    prefetch_ends(&group.machine.triggers);
+    if let Some(memory) = context.log.memory_of(id) {
+        prefetch(memory);
     }
 }

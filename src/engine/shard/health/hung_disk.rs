@@ -4,9 +4,10 @@
 
 use crate::codes::Code;
 use crate::limits::TICK_NS;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Groups;
 use crate::shard::health::reason::reason;
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use crate::storage::Sequence;
 use margay_types::Ticks;
 use margay_wire::admin::HealthReason;
@@ -36,46 +37,41 @@ impl DiskWatch {
         self.silent_ns = (tick - self.tick) * TICK_NS;
         Ticks::new(u32::try_from(tick - self.tick).unwrap_or(u32::MAX))
     }
-}
 
-impl<S: Seams> Shard<S> {
     /// For how long the disk has finished no write, if that is too long.
-    pub(super) fn hung_disk_reason(&self) -> Option<HealthReason> {
-        let (log, watch) = (&self.context.log, &self.health.disk_watch);
-        let silent_ns = (self.context.alarms.tick() - watch.tick) * TICK_NS;
+    pub(super) fn reason<S: Seams>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
+        let (log, watch) = (&context.log, self);
+        let silent_ns = (context.alarms.tick() - watch.tick) * TICK_NS;
         let is_hung = log.is_writing() && log.durable() == watch.durable && silent_ns >= HUNG_NS;
         is_hung.then(|| {
             let text = "a durable write to the log is under way, and the disk has finished none";
             HealthReason {
                 since_ms: silent_ns / 1_000_000,
-                ..reason(self.facts.shard, Code::DiskHangs, None, text.to_owned())
+                ..reason(context.facts.shard, Code::DiskHangs, None, text.to_owned())
             }
         })
     }
 
     /// Checks whether the disk answers. Informs the leaders here when it has been silent for longer than an election
     /// takes.
-    pub(super) fn check_disk(&mut self) {
-        let log = &self.context.log;
-        let tick = self.context.alarms.tick();
-        let before_ns = self.health.disk_watch.silent_ns;
-        let silent = self
-            .health
-            .disk_watch
-            .look(log.durable(), log.is_writing(), tick);
-        if self.health.disk_watch.silent_ns == 0 && before_ns >= SLOW_NS {
-            let (shard, ms) = (self.facts.shard, before_ns / 1_000_000);
+    pub(super) fn check<S: Seams>(&mut self, groups: &mut Groups, context: &mut ShardContext<S>) {
+        let log = &context.log;
+        let tick = context.alarms.tick();
+        let before_ns = self.silent_ns;
+        let silent = self.look(log.durable(), log.is_writing(), tick);
+        if self.silent_ns == 0 && before_ns >= SLOW_NS {
+            let (shard, ms) = (context.facts.shard, before_ns / 1_000_000);
             let text = format!(
                 "the disk answers again: a write to the log of shard {shard} took about {ms} ms"
             );
-            self.record(Code::SlowWrite, &text);
+            context.record(Code::SlowWrite, &text);
         }
-        if silent < self.context.timing.options().election_ticks_max {
+        if silent < context.timing.options().election_ticks_max {
             return;
         }
-        for group in self.groups.values_mut() {
+        for group in groups.values_mut() {
             if group.is_leading() {
-                group.on_silent_disk(&mut self.context, silent);
+                group.on_silent_disk(context, silent);
             }
         }
     }

@@ -2,64 +2,74 @@
 
 use crate::codes::Code;
 use crate::limits::KEPT_IDS_MAX;
-use crate::shard::group::Group;
+use crate::shard::context::ShardContext;
+use crate::shard::group::{Group, Groups};
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
+use crate::shard::space::Space;
 use margay_machine::{LiveOperation, LiveSet};
 use margay_types::GroupId;
 use margay_wire::admin::{KeptReport, KeptRequest, LiveCommands, LogsReport};
 use margay_wire::refusal::Refusal;
 
-impl<S: Seams> Shard<S> {
-    /// What the replica of a group keeps, even if it is set aside.
-    pub(crate) fn report_kept(&mut self, asked: KeptRequest) -> Result<KeptReport, Refusal> {
-        let group = self.groups.get(&asked.group);
-        let group = group.ok_or_else(|| self.membership.refusal_of(asked.group))?;
-        let (host, context) = (&group.machine.host, &self.context);
-        let mut report = KeptReport::default();
-        report.live = host.live().map(|it| it.operations().map(told).collect());
-        report.rebuilding_at = host.next_to_reinstate().map(|it| it.index);
-        report.is_stopped = group.machine.stopped.is_some();
-        report.applied = host.applied_index();
-        report.lost = group.lost_entries(context.now_ns);
-        report.may_lack_more = report.lost.len() >= KEPT_IDS_MAX;
-        report.held = asked.sought;
-        report.held.retain(|index| group.holds(context, *index));
-        report.written_bytes = context.log.written_bytes();
-        report.copied_bytes = self.copied_bytes();
-        Ok(report)
-    }
+/// What the replica of a group keeps, even if it is set aside.
+pub(crate) fn report_kept<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    asked: KeptRequest,
+) -> Result<KeptReport, Refusal> {
+    let group = groups.get(&asked.group);
+    let group = group.ok_or_else(|| context.inventory.refusal_of(asked.group))?;
+    let host = &group.machine.host;
+    let mut report = KeptReport::default();
+    report.live = host.live().map(|it| it.operations().map(told).collect());
+    report.rebuilding_at = host.next_to_reinstate().map(|it| it.index);
+    report.is_stopped = group.machine.stopped.is_some();
+    report.applied = host.applied_index();
+    report.lost = group.lost_entries(context.now_ns);
+    report.may_lack_more = report.lost.len() >= KEPT_IDS_MAX;
+    report.held = asked.sought;
+    report.held.retain(|index| group.holds(context, *index));
+    report.written_bytes = context.log.written_bytes();
+    report.copied_bytes = context.log.copied_bytes();
+    Ok(report)
+}
 
-    /// The state of this shard's log.
-    pub(super) fn logs_part(&self) -> LogsReport {
-        let mut part = LogsReport::default();
-        if self.was_lately_full() {
-            part.lately_full.push(self.facts.shard);
-        }
-        for (id, group) in self.groups.iter() {
-            let (machine, _) = group.machine.host.machine();
-            if let Some(version) = group.oldest_live_version() {
-                note_version(&mut part, machine, (version, id));
-            }
-        }
-        part
+/// The state of this shard's log.
+pub(super) fn logs_part<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    space: &Space,
+) -> LogsReport {
+    let mut part = LogsReport::default();
+    if space.was_lately_full(context) {
+        part.lately_full.push(context.facts.shard);
     }
+    for (id, group) in groups.iter() {
+        let (machine, _) = group.machine.host.machine();
+        if let Some(version) = group.oldest_live_version() {
+            note_version(&mut part, machine, (version, id));
+        }
+    }
+    part
+}
 
-    /// Merges the states of the shards' logs into that of the node.
-    pub(super) fn merge_logs(&self, parts: Vec<LogsReport>) -> LogsReport {
-        let (mut all, registry) = (LogsReport::default(), &self.context.registry);
-        let keeps = |name: &&str| registry.keeps(name, u32::MAX);
-        all.keeping_machines = registry.names().filter(keeps).map(str::to_owned).collect();
-        all.is_partial = parts.len() < usize::from(self.facts.shard_count);
-        for part in parts {
-            all.lately_full.extend(part.lately_full);
-            for (machine, version, group) in part.oldest_versions {
-                note_version(&mut all, &machine, (version, group));
-            }
+/// Merges the states of the shards' logs into that of the node.
+pub(super) fn merge_logs<S: Seams>(
+    context: &ShardContext<S>,
+    parts: Vec<LogsReport>,
+) -> LogsReport {
+    let (mut all, registry) = (LogsReport::default(), &context.registry);
+    let keeps = |name: &&str| registry.keeps(name, u32::MAX);
+    all.keeping_machines = registry.names().filter(keeps).map(str::to_owned).collect();
+    all.is_partial = parts.len() < usize::from(context.facts.shard_count);
+    for part in parts {
+        all.lately_full.extend(part.lately_full);
+        for (machine, version, group) in part.oldest_versions {
+            note_version(&mut all, &machine, (version, group));
         }
-        all
     }
+    all
 }
 
 impl Group {

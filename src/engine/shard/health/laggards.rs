@@ -3,9 +3,11 @@
 //! how long.
 
 use crate::codes::Code;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Groups;
+use crate::shard::health::Health;
 use crate::shard::health::reason::{reason, seconds_at_pace, spoken};
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use margay_types::NodeId;
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeMap;
@@ -37,80 +39,86 @@ impl Laggards {
         let gained = before.checked_sub(lacking.entries)?;
         seconds_at_pace(lacking.entries, gained, watched_ns)
     }
-}
-
-/// A member that is silent for this long counts as away. Another reason reports that, and the entries that it has are
-/// unknown.
-const SILENT_TICKS: u32 = 200;
-
-impl<S: Seams> Shard<S> {
-    /// Checks at intervals how far the members of the groups led here have come.
-    pub(super) fn check_laggards(&mut self) {
-        let now_ns = self.context.now_ns;
-        let looked_ns = self.health.laggards.looked_ns;
-        if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
-            return;
-        }
-        self.health.laggards = Laggards {
-            looked_ns: Some(now_ns),
-            lacking: self.lacking(),
-        };
-        for group in self.groups.values_mut() {
-            if let Some(mut leader) = group.as_leader() {
-                leader.note_commit();
-            }
-        }
-        let mut lasting: Vec<HealthReason> = self.forecast_reason().into_iter().collect();
-        lasting.extend(self.hung_disk_reason());
-        if !self.health.laggards.lacking.is_empty() {
-            lasting.extend(self.laggard_reasons());
-        }
-        self.context.news.tell_lasting(&lasting);
-    }
-
-    /// The connected nodes that lack old entries.
-    fn lacking(&self) -> BTreeMap<NodeId, Lacking> {
-        let mut lacking: BTreeMap<NodeId, Lacking> = BTreeMap::new();
-        for (id, group) in self.groups.iter() {
-            let Some(state) = group.leader_state() else {
-                continue;
-            };
-            for member in group.replica.progress() {
-                let is_silent = member.silent.number() >= SILENT_TICKS;
-                if is_silent || !state.is_behind(member.match_index) {
-                    continue;
-                }
-                let node = group.routing().node_of(member.number);
-                if let Some(node) = node.filter(|node| self.context.peers.is_up(*node, id)) {
-                    let commit = group.replica.commit_index();
-                    let lacks = lacking.entry(node).or_default();
-                    lacks.entries += commit.since(member.match_index);
-                    lacks.groups += 1;
-                }
-            }
-        }
-        lacking
-    }
 
     /// The nodes that are behind, each with an estimate of how long it will take.
-    pub(super) fn laggard_reasons(&self) -> Vec<HealthReason> {
-        let lacking = self.lacking().into_iter();
+    pub(super) fn reasons<S: Seams>(
+        &self,
+        groups: &Groups,
+        context: &ShardContext<S>,
+    ) -> Vec<HealthReason> {
+        let lacking = lacking(groups, context).into_iter();
         let reasons = lacking.map(|(node, lacks)| {
             let Lacking { entries, groups } = lacks;
             let left = self
-                .health
-                .laggards
-                .seconds_left(self.context.now_ns, node, lacks)
+                .seconds_left(context.now_ns, node, lacks)
                 .map_or_else(String::new, |seconds| {
                     format!("; it will catch up in about {}", spoken(seconds))
                 });
             let noun = if groups == 1 { "group" } else { "groups" };
             let entries = super::reason::entries(entries);
             let text = format!("node {node} is {entries} behind in {groups} {noun}{left}");
-            reason(self.facts.shard, Code::MemberBehind, None, text)
+            reason(context.facts.shard, Code::MemberBehind, None, text)
         });
         reasons.collect()
     }
+}
+
+/// A member that is silent for this long counts as away. Another reason reports that, and the entries that it has are
+/// unknown.
+const SILENT_TICKS: u32 = 200;
+
+impl Health {
+    /// Checks at intervals how far the members of the groups led here have come.
+    pub(super) fn check_laggards<S: Seams>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+    ) {
+        let now_ns = context.now_ns;
+        let looked_ns = self.laggards.looked_ns;
+        if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
+            return;
+        }
+        self.laggards = Laggards {
+            looked_ns: Some(now_ns),
+            lacking: lacking(groups, context),
+        };
+        for group in groups.values_mut() {
+            if let Some(mut leader) = group.as_leader() {
+                leader.note_commit();
+            }
+        }
+        let mut lasting: Vec<HealthReason> = self.forecast.reason(context).into_iter().collect();
+        lasting.extend(self.disk_watch.reason(context));
+        if !self.laggards.lacking.is_empty() {
+            lasting.extend(self.laggards.reasons(groups, context));
+        }
+        context.news.tell_lasting(&lasting);
+    }
+}
+
+/// The connected nodes that lack old entries.
+fn lacking<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> BTreeMap<NodeId, Lacking> {
+    let mut lacking: BTreeMap<NodeId, Lacking> = BTreeMap::new();
+    for (id, group) in groups.iter() {
+        let Some(state) = group.leader_state() else {
+            continue;
+        };
+        for member in group.replica.progress() {
+            let is_silent = member.silent.number() >= SILENT_TICKS;
+            if is_silent || !state.is_behind(member.match_index) {
+                continue;
+            }
+            let node = group.routing().node_of(member.number);
+            if let Some(node) = node.filter(|node| context.peers.is_up(*node, id)) {
+                let commit = group.replica.commit_index();
+                let lacks = lacking.entry(node).or_default();
+                lacks.entries += commit.since(member.match_index);
+                lacks.groups += 1;
+            }
+        }
+    }
+    lacking
 }
 
 #[cfg(test)]

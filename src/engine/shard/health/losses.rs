@@ -5,13 +5,17 @@ use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::health::news::News;
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use margay_machine::StopReason;
 use margay_raft::{PossibleLosses, Replica};
-use margay_wire::admin::GroupAcknowledge;
-use margay_wire::refusal::Refusal;
 
 impl Group {
+    /// An operator knows what a replica may have lost. Returns whether there was anything.
+    pub(crate) fn acknowledge_losses<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+        let had_any = self.replica.possible_losses() != PossibleLosses::default();
+        self.step(context, Replica::acknowledge_losses);
+        had_any
+    }
+
     /// The state of the others is about to replace the machine's. That is no news if the machine runs or never began,
     /// or if an operator's skip asks for it.
     pub(crate) fn note_state_replaced<S: Seams>(&mut self, context: &mut ShardContext<S>) {
@@ -37,15 +41,5 @@ impl Group {
         let deleted = losses.tail_deleted;
         let deleted = deleted.map(|from| News::of_deleted_tail(group, from));
         replaced.into_iter().chain(deleted)
-    }
-}
-
-impl<S: Seams> Shard<S> {
-    /// An operator knows what a replica may have lost. Returns whether there was anything.
-    pub(crate) fn acknowledge_losses(&mut self, asked: GroupAcknowledge) -> Result<bool, Refusal> {
-        let (group, context) = self.enter(asked.group)?;
-        let had_any = group.replica.possible_losses() != PossibleLosses::default();
-        group.step(context, Replica::acknowledge_losses);
-        Ok(had_any)
     }
 }

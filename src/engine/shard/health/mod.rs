@@ -26,9 +26,12 @@ mod surveys;
 
 use crate::codes::Code;
 use crate::limits::FULL_RATIO;
-use crate::shard::group::Group;
+use crate::shard::context::ShardContext;
+use crate::shard::group::{Group, Groups};
+use crate::shard::journal;
 use crate::shard::journal::Moment;
 use crate::shard::links::seams::Seams;
+use crate::shard::repair::Repairs;
 use crate::shard::shard::Shard;
 use crate::storage::Room;
 use hung_disk::DiskWatch;
@@ -39,11 +42,11 @@ use reason::{HOLDERS_NAMED_MAX, entries};
 use space_forecast::SpaceForecast;
 use surveys::Surveys;
 
+pub(crate) use kept::report_kept;
 pub(crate) use meters::Meters;
 pub use meters::{Counts, Latencies};
 pub use news::News;
-pub(crate) use news::Notices;
-pub(crate) use news::lost_in_words;
+pub(crate) use news::{Notices, lost_in_words};
 pub(crate) use reason::reason;
 pub use samples::{Inventory, KeyspaceInventory, Pulse};
 pub(crate) use slow_machine::{BUDGET_NS, Overruns, SLOW_APPLY_NS, SlowEntries};
@@ -65,20 +68,25 @@ impl Health {
             ..Self::default()
         }
     }
+
+    /// Periodic: takes the observations that are due.
+    pub(crate) fn watch<S: Seams>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+        repairs: &Repairs,
+    ) {
+        self.disk_watch.check(groups, context);
+        self.forecast.update(groups, context, repairs);
+        self.check_laggards(groups, context);
+    }
 }
 
 impl<S: Seams> Shard<S> {
-    /// Periodic: takes the observations that are due.
-    pub(crate) fn watch_health(&mut self) {
-        self.check_disk();
-        self.update_forecast();
-        self.check_laggards();
-    }
-
     /// All problems of this shard. Empty if there are none.
     fn health_reasons(&mut self) -> Vec<HealthReason> {
         let mut reasons: Vec<HealthReason> = Vec::new();
-        let own = self.facts.shard;
+        let own = self.context.facts.shard;
         let stopped = self.groups.iter().filter_map(|(id, group)| {
             let stopped = group.machine.stopped.as_ref();
             group
@@ -103,13 +111,16 @@ impl<S: Seams> Shard<S> {
         if self.is_stopping() {
             reasons.push(reason(own, Code::NodeStopping, None, String::new()));
         }
-        reasons.extend(self.hung_disk_reason());
-        reasons.extend(self.little_space().or_else(|| self.forecast_reason()));
-        reasons.extend(self.laggard_reasons());
-        reasons.extend(self.stuck_changes());
-        reasons.extend(self.short_groups());
+        reasons.extend(self.health.disk_watch.reason(&self.context));
+        reasons.extend(
+            little_space(&self.groups, &self.context, &self.repairs)
+                .or_else(|| self.health.forecast.reason(&self.context)),
+        );
+        reasons.extend(self.health.laggards.reasons(&self.groups, &self.context));
+        reasons.extend(self.changes.stuck());
+        reasons.extend(self.changes.short_groups());
         reasons.extend(self.groups.values().filter_map(|it| full(own, it)));
-        for (code, text) in self.access.problems(!self.membership.cluster().is_zero()) {
+        for (code, text) in self.access.problems(!self.context.cluster.is_zero()) {
             reasons.push(reason(own, code, None, text));
         }
         for (id, group) in self.groups.iter_mut() {
@@ -119,45 +130,49 @@ impl<S: Seams> Shard<S> {
         reasons
     }
 
-    /// Why the log has no space: the groups that hold its oldest segment, and the member that each of them waits for.
-    /// While a group is damaged, no segment is freed, whatever the other groups need.
-    pub(crate) fn little_space(&self) -> Option<HealthReason> {
-        let mark = match self.context.log.room() {
-            Room::Free => return None,
-            Room::Soft => "ordinary commands are refused",
-            Room::Hard => "appends are refused",
-            Room::Reserve => "only the reserve is left",
-        };
-        let holders = self.context.log.oldest_holders();
-        let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
-        let damaged = damaged
-            .take(HOLDERS_NAMED_MAX)
-            .map(|id| format!("group {id}, which is damaged"));
-        let holding = holders.iter().take(HOLDERS_NAMED_MAX).map(|id| {
-            match self.groups.get(id).and_then(|group| laggard(group)) {
-                Some(member) => format!("group {id} ({member})"),
-                None => format!("group {id}"),
-            }
-        });
-        let holding: Vec<String> = damaged.chain(holding).collect();
-        let used = self.context.log.used_bytes() >> 20;
-        let text = format!(
-            "{mark}; the log uses {used} MiB; its oldest segment is still needed by {}",
-            holding.join(", ")
-        );
-        Some(reason(self.facts.shard, Code::LittleSpace, None, text))
-    }
-
     /// Every group that has a replica on this shard: intact, damaged or being created. Or one that it has removed:
     /// group 0 learns of that a little later. Those come with the number of their tombstone.
     fn known_groups(&self) -> Vec<(GroupId, Option<ReplicaNumber>)> {
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let intact = self.groups.keys();
         let here = intact.chain(damaged).map(|group| (group, None));
-        let left = self.membership.left_groups();
+        let left = self.tombstones.left_groups();
         let left = left.map(|(group, greatest)| (group, Some(greatest)));
         left.chain(here).collect()
     }
+}
+
+/// Why the log has no space: the groups that hold its oldest segment, and the member that each of them waits for.
+/// While a group is damaged, no segment is freed, whatever the other groups need.
+pub(crate) fn little_space<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    repairs: &Repairs,
+) -> Option<HealthReason> {
+    let mark = match context.log.room() {
+        Room::Free => return None,
+        Room::Soft => "ordinary commands are refused",
+        Room::Hard => "appends are refused",
+        Room::Reserve => "only the reserve is left",
+    };
+    let holders = context.log.oldest_holders();
+    let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
+    let damaged = damaged
+        .take(HOLDERS_NAMED_MAX)
+        .map(|id| format!("group {id}, which is damaged"));
+    let holding = holders.iter().take(HOLDERS_NAMED_MAX).map(|id| {
+        match groups.get(id).and_then(|group| laggard(group)) {
+            Some(member) => format!("group {id} ({member})"),
+            None => format!("group {id}"),
+        }
+    });
+    let holding: Vec<String> = damaged.chain(holding).collect();
+    let used = context.log.used_bytes() >> 20;
+    let text = format!(
+        "{mark}; the log uses {used} MiB; its oldest segment is still needed by {}",
+        holding.join(", ")
+    );
+    Some(reason(context.facts.shard, Code::LittleSpace, None, text))
 }
 
 /// That a machine is at its limit. Only the leader says so.
@@ -189,7 +204,12 @@ impl<S: Seams> Shard<S> {
     /// Takes the events since the last call, for the node's log.
     pub fn take_news(&mut self) -> Vec<News> {
         if self.has_failed() || self.is_ready_to_stop() {
-            self.write_journal(Moment::Last);
+            journal::write(
+                &self.groups,
+                &mut self.context,
+                &mut self.audit,
+                Moment::Last,
+            );
         }
         std::mem::take(&mut self.context.news.lines)
     }

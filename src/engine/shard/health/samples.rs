@@ -4,6 +4,8 @@
 
 use super::meters::Counts;
 use crate::limits::monitor::PEER_SILENT_TICKS;
+use crate::shard::context::ShardContext;
+use crate::shard::control::SystemGroup;
 use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
@@ -143,13 +145,18 @@ impl<S: Seams> Shard<S> {
         let context = &self.context;
         let peers = context.peers.addresses().iter();
         let peers = peers
-            .filter(|it| self.facts.shard == ShardId::FIRST && it.peer.node != context.node)
-            .map(|it| (it.peer.node, (it.address.clone(), self.hears(it.peer.node))));
+            .filter(|it| self.context.facts.shard == ShardId::FIRST && it.peer.node != context.node)
+            .map(|it| {
+                (
+                    it.peer.node,
+                    (it.address.clone(), hears(&self.context, it.peer.node)),
+                )
+            });
         Pulse {
-            formation: self.membership.formation(),
+            formation: self.manifest.formation(),
             state: context.nodes.state_of(context.node),
             is_stopping: self.is_stopping(),
-            is_disk_hung: self.hung_disk_reason().is_some(),
+            is_disk_hung: self.health.disk_watch.reason(&self.context).is_some(),
             peers: peers.collect(),
             counts: context.meters.counts().clone(),
             turns: self.turns,
@@ -161,16 +168,6 @@ impl<S: Seams> Shard<S> {
             expiry_seconds: self.access.report().expiry_seconds,
             address: self.known_address().map(str::to_owned),
         }
-    }
-
-    /// Is a node connected, and does it beat? Under the first rules nobody does.
-    fn hears(&self, node: NodeId) -> bool {
-        let context = &self.context;
-        let election = u64::from(context.timing.options().election_ticks_max.number());
-        context.peers.heard_tick(node).is_some_and(|tick| {
-            context.versions.rules() == Rules::FIRST
-                || context.alarms.tick() <= tick + PEER_SILENT_TICKS.max(election)
-        })
     }
 
     #[doc(hidden)]
@@ -194,6 +191,21 @@ impl<S: Seams> Shard<S> {
         known: &BTreeMap<GroupId, Option<ReplicaNumber>>,
         answered: &BTreeSet<ShardId>,
     ) -> u64 {
-        self.lost_replicas(known, answered).len() as u64
+        self.membership
+            .lost_replicas(
+                &mut SystemGroup::of(&mut self.groups, &mut self.context),
+                known,
+                answered,
+            )
+            .len() as u64
     }
+}
+
+/// Is a node connected, and does it beat? Under the first rules nobody does.
+fn hears<S: Seams>(context: &ShardContext<S>, node: NodeId) -> bool {
+    let election = u64::from(context.timing.options().election_ticks_max.number());
+    context.peers.heard_tick(node).is_some_and(|tick| {
+        context.versions.rules() == Rules::FIRST
+            || context.alarms.tick() <= tick + PEER_SILENT_TICKS.max(election)
+    })
 }

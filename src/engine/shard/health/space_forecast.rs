@@ -3,10 +3,13 @@
 //! operator can help before all groups of the log have to wait.
 
 use crate::codes::Code;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Groups;
+use crate::shard::health::Health;
 use crate::shard::health::reason::{HOLDERS_NAMED_MAX, reason, seconds_at_pace, spoken};
 use crate::shard::links::seams::Seams;
+use crate::shard::repair::Repairs;
 use crate::shard::schedule::cold::ColdDone;
-use crate::shard::shard::Shard;
 use crate::storage::Disk;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::HealthReason;
@@ -92,80 +95,86 @@ impl SpaceForecast {
         let seconds = seconds_at_pace(self.free_bytes?, grown_bytes, watched_ns);
         seconds.filter(|seconds| *seconds <= HORIZON_SECONDS)
     }
-}
 
-impl<S: Seams> Shard<S> {
     /// Checks at intervals whether a group or a node keeps the log from shrinking, and how much free space the disk
     /// has.
-    pub(super) fn update_forecast(&mut self) {
-        let now_ns = self.context.now_ns;
-        let looked_ns = self.health.forecast.looked_ns;
+    pub(super) fn update<S: Seams>(
+        &mut self,
+        groups: &Groups,
+        context: &ShardContext<S>,
+        repairs: &Repairs,
+    ) {
+        let now_ns = context.now_ns;
+        let looked_ns = self.looked_ns;
         if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
             return;
         }
-        let groups = self.groups.iter();
         // A machine that waits for its state keeps no entries. The log grows by that state, and then no more.
-        let stopped = groups.filter_map(|(id, group)| {
+        let stopped = groups.iter().filter_map(|(id, group)| {
             let stopped = group.machine.stopped.as_ref()?;
             (!stopped.awaits_state()).then_some(id)
         });
-        let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
+        let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
         let kept = damaged.chain(stopped).map(Keeper::Group);
-        self.health.forecast.keepers = kept.chain(self.away().map(Keeper::Node)).collect();
-        self.health.forecast.looked_ns = Some(now_ns);
-        if self.health.forecast.keepers.is_empty() {
-            (self.health.forecast.since, self.health.forecast.grown) = (None, None);
+        self.keepers = kept
+            .chain(away(groups, context).map(Keeper::Node))
+            .collect();
+        self.looked_ns = Some(now_ns);
+        if self.keepers.is_empty() {
+            (self.since, self.grown) = (None, None);
             return;
         }
-        let now = self.log_reading();
-        self.health.forecast.see(now);
-        let (free, inbox) = (self.context.log.free_bytes(), self.context.cold.clone());
-        self.context.log.disk().spawn(Box::pin(async move {
+        let now = log_reading(context);
+        self.see(now);
+        let (free, inbox) = (context.log.free_bytes(), context.cold.clone());
+        context.log.disk().spawn(Box::pin(async move {
             if let Ok(bytes) = free.await {
                 inbox.push(ColdDone::Free(bytes));
             }
         }));
     }
 
-    fn log_reading(&self) -> Reading {
-        Reading {
-            at_ns: self.context.now_ns,
-            used_bytes: self.context.log.used_bytes(),
-            written_bytes: self.context.log.written_bytes(),
-        }
-    }
-
-    /// Nodes that have a member of a group led here, but no connection.
-    fn away(&self) -> impl Iterator<Item = NodeId> {
-        let led = self.groups.iter().filter(|(_, it)| it.is_leading());
-        led.flat_map(move |(id, group)| {
-            let configuration = group.replica.configuration();
-            let members = group
-                .replica
-                .progress()
-                .filter(|it| !configuration.is_passive(it.number));
-            let nodes = members.filter_map(|member| group.routing().node_of(member.number));
-            nodes.filter(move |node| !self.context.peers.is_up(*node, id))
-        })
-    }
-
-    /// The log can grow by this many bytes.
-    pub(crate) fn on_free_bytes(&mut self, bytes: u64) {
-        self.health.forecast.free_bytes = Some(bytes);
-    }
-
     /// How long there is space, if the log grows because entries must be kept.
-    pub(super) fn forecast_reason(&self) -> Option<HealthReason> {
-        let seconds = self.health.forecast.seconds_left(self.log_reading())?;
-        let named = self.health.forecast.keepers.iter().take(HOLDERS_NAMED_MAX);
+    pub(super) fn reason<S: Seams>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
+        let seconds = self.seconds_left(log_reading(context))?;
+        let named = self.keepers.iter().take(HOLDERS_NAMED_MAX);
         let named: Vec<String> = named.map(Keeper::to_string).collect();
         let text = format!(
             "the log keeps growing, because it cannot free what {} still needs; at this rate it is full in {}",
             named.join(", "),
             spoken(seconds)
         );
-        Some(reason(self.facts.shard, Code::LittleSpace, None, text))
+        Some(reason(context.facts.shard, Code::LittleSpace, None, text))
     }
+}
+
+impl Health {
+    /// The log can grow by this many bytes.
+    pub(crate) fn on_free_bytes(&mut self, bytes: u64) {
+        self.forecast.free_bytes = Some(bytes);
+    }
+}
+
+fn log_reading<S: Seams>(context: &ShardContext<S>) -> Reading {
+    Reading {
+        at_ns: context.now_ns,
+        used_bytes: context.log.used_bytes(),
+        written_bytes: context.log.written_bytes(),
+    }
+}
+
+/// Nodes that have a member of a group led here, but no connection.
+fn away<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> impl Iterator<Item = NodeId> {
+    let led = groups.iter().filter(|(_, it)| it.is_leading());
+    led.flat_map(move |(id, group)| {
+        let configuration = group.replica.configuration();
+        let members = group
+            .replica
+            .progress()
+            .filter(|it| !configuration.is_passive(it.number));
+        let nodes = members.filter_map(|member| group.routing().node_of(member.number));
+        nodes.filter(move |node| !context.peers.is_up(*node, id))
+    })
 }
 
 #[cfg(test)]

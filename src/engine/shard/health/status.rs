@@ -4,6 +4,8 @@
 //! shards, and leaves out no replica.
 
 use crate::limits::{GROUPS_PER_STATUS_MAX, TICK_NS};
+use crate::shard::context::ShardContext;
+use crate::shard::control::SystemGroup;
 use crate::shard::group::Group;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::question::StatusPart;
@@ -25,7 +27,7 @@ impl<S: Seams> Shard<S> {
         let groups: Vec<GroupStatus> = page
             .by_ref()
             .take(count_max)
-            .map(|(_, group)| self.group_status(group))
+            .map(|(_, group)| group_status(&self.context, group))
             .collect();
         let more_from = page.next().map(|(id, _)| id);
         drop(page);
@@ -47,7 +49,11 @@ impl<S: Seams> Shard<S> {
     ) -> Status {
         let known = parts.iter().flat_map(|part| part.known.iter().copied());
         let answered = parts.iter().map(|part| part.shard.shard).collect();
-        let lost = self.lost_replicas(&known.collect(), &answered);
+        let lost = self.membership.lost_replicas(
+            &mut SystemGroup::of(&mut self.groups, &mut self.context),
+            &known.collect(),
+            &answered,
+        );
         // The next page starts at the first replica that any shard has after its page, so none is left out.
         let mut more_from = parts.iter().filter_map(|part| part.more_from).min();
         let (mut shards, mut groups, mut health) = (Vec::new(), Vec::new(), silent);
@@ -69,11 +75,11 @@ impl<S: Seams> Shard<S> {
             .now_ns()
             .saturating_sub(self.health.started_ns);
         Status {
-            version: self.facts.version.clone(),
-            incarnation: self.facts.incarnation,
-            life: self.facts.life,
-            formation: self.membership.formation(),
-            address: self.facts.address.clone(),
+            version: self.context.facts.version.clone(),
+            incarnation: self.context.facts.incarnation,
+            life: self.context.facts.life,
+            formation: self.manifest.formation(),
+            address: self.context.facts.address.clone(),
             up_ms: up_ns / 1_000_000,
             shards,
             groups,
@@ -93,7 +99,7 @@ impl<S: Seams> Shard<S> {
             sessions += group.machine.host.session_count();
         }
         ShardStatus {
-            shard: self.facts.shard,
+            shard: self.context.facts.shard,
             replicas: u32::try_from(self.groups.len()).unwrap_or(u32::MAX),
             leads: led,
             sessions: u32::try_from(sessions).unwrap_or(u32::MAX),
@@ -107,57 +113,57 @@ impl<S: Seams> Shard<S> {
                 Room::Soft => SpaceMark::Soft,
                 Room::Hard | Room::Reserve => SpaceMark::Hard,
             },
-            durability: self.facts.durability,
-            io: self.facts.io.clone(),
+            durability: self.context.facts.durability,
+            io: self.context.facts.io.clone(),
         }
     }
+}
 
-    fn group_status(&self, group: &Group) -> GroupStatus {
-        let replica = &group.replica;
-        let configuration = replica.configuration();
-        let is_voter = configuration.is_voter(replica.number());
-        let members = configuration.members().map(|member| {
-            let known = replica
-                .progress()
-                .find(|progress| progress.number == member.number);
-            MemberStatus {
-                node: member.node,
-                replica: member.number,
-                member_type: if configuration.is_voter(member.number) {
-                    MemberType::Active
-                } else {
-                    MemberType::Passive
-                },
-                match_index: known.map(|progress| progress.match_index),
-                silent_ms: known.map(|progress| milliseconds(progress.silent)),
-            }
-        });
-        GroupStatus {
-            group: group.id(),
-            replica: replica.number(),
-            keyspace: group.identity.description().keyspace().to_owned(),
-            shard: self.facts.shard,
-            role: if group.machine.stopped.is_some() || replica.standing() != Standing::Whole {
-                ReplicaRole::Inactive
+fn group_status<S: Seams>(context: &ShardContext<S>, group: &Group) -> GroupStatus {
+    let replica = &group.replica;
+    let configuration = replica.configuration();
+    let is_voter = configuration.is_voter(replica.number());
+    let members = configuration.members().map(|member| {
+        let known = replica
+            .progress()
+            .find(|progress| progress.number == member.number);
+        MemberStatus {
+            node: member.node,
+            replica: member.number,
+            member_type: if configuration.is_voter(member.number) {
+                MemberType::Active
             } else {
-                role(replica.role(), is_voter)
+                MemberType::Passive
             },
-            term: replica.term(),
-            leader: group.routing().leader_node(),
-            commit: replica.commit_index(),
-            applied: group.machine.host.applied_index(),
-            last: replica.last_index(),
-            durable: replica.durable_index(),
-            checkpoint: group.checkpoints.index(),
-            sessions: u32::try_from(group.machine.host.session_count()).unwrap_or(u32::MAX),
-            members: members.collect(),
-            stopped: group.machine.stopped.as_ref().map(|stopped| {
-                format!(
-                    "{:?} at index {}: {}",
-                    stopped.reason, stopped.index, stopped.message
-                )
-            }),
+            match_index: known.map(|progress| progress.match_index),
+            silent_ms: known.map(|progress| milliseconds(progress.silent)),
         }
+    });
+    GroupStatus {
+        group: group.id(),
+        replica: replica.number(),
+        keyspace: group.identity.description().keyspace().to_owned(),
+        shard: context.facts.shard,
+        role: if group.machine.stopped.is_some() || replica.standing() != Standing::Whole {
+            ReplicaRole::Inactive
+        } else {
+            role(replica.role(), is_voter)
+        },
+        term: replica.term(),
+        leader: group.routing().leader_node(),
+        commit: replica.commit_index(),
+        applied: group.machine.host.applied_index(),
+        last: replica.last_index(),
+        durable: replica.durable_index(),
+        checkpoint: group.checkpoints.index(),
+        sessions: u32::try_from(group.machine.host.session_count()).unwrap_or(u32::MAX),
+        members: members.collect(),
+        stopped: group.machine.stopped.as_ref().map(|stopped| {
+            format!(
+                "{:?} at index {}: {}",
+                stopped.reason, stopped.index, stopped.message
+            )
+        }),
     }
 }
 

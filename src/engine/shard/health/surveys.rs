@@ -1,7 +1,10 @@
 //! Shard 0 asks the other shards of its node, and answers an operator or a client for all of them.
 
+use super::kept::{logs_part, merge_logs};
 use crate::codes::Code;
 use crate::limits::{OVERLOADED_RETRY_MS, SURVEY_TICKS, SURVEYS_MAX};
+use crate::shard::context::ShardContext;
+use crate::shard::control::{SystemGroup, cluster_map};
 use crate::shard::health::reason::reason;
 use crate::shard::links::crossing::Crossing;
 use crate::shard::links::message::{SiblingMessage, Word};
@@ -9,6 +12,7 @@ use crate::shard::links::question::{Part, Question};
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
+use crate::shard::versions;
 use margay_types::ShardId;
 use margay_wire::admin::{HealthReason, LogsRequest, StatusRequest};
 use margay_wire::client::ResponseHead;
@@ -84,13 +88,7 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn survey_for(&mut self, to: Vec<Requester>, question: Question) {
         let all = to.clone();
         if let Err(refusal) = self.begin_survey(to, question) {
-            self.refuse_all(&all, &refusal);
-        }
-    }
-
-    fn refuse_all(&mut self, all: &[Requester], refusal: &Refusal) {
-        for to in all {
-            self.context.refuse(*to, ResponseHead::default(), refusal);
+            refuse_all(&mut self.context, &all, &refusal);
         }
     }
 
@@ -101,14 +99,14 @@ impl<S: Seams> Shard<S> {
             parts: BTreeMap::new(),
             until_ticks: self.context.alarms.tick() + SURVEY_TICKS,
         })?;
-        for shard in self.siblings() {
+        for shard in self.context.siblings() {
             if self.health.surveys.asked.try_cross(shard, 1) {
                 let word = Word::Asked { survey, question };
                 self.context.send_sibling(shard, SiblingMessage(word));
             }
         }
         let own = self.part_of(&question);
-        self.on_part(survey, self.facts.shard, own);
+        self.on_part(survey, self.context.facts.shard, own);
         Ok(())
     }
 
@@ -116,9 +114,13 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn part_of(&mut self, question: &Question) -> Part {
         match question {
             Question::Status(asked) => Part::Status(self.status_part(asked)),
-            Question::Leaders => Part::Leaders(self.leader_hints()),
-            Question::Behind => Part::Behind(self.count_behind()),
-            Question::Logs => Part::Logs(Box::new(self.logs_part())),
+            Question::Leaders => Part::Leaders(cluster_map::leader_hints(&self.groups)),
+            Question::Behind => Part::Behind(versions::count_behind(&self.groups, &self.context)),
+            Question::Logs => Part::Logs(Box::new(logs_part(
+                &self.groups,
+                &self.context,
+                &self.space,
+            ))),
         }
     }
 
@@ -147,7 +149,7 @@ impl<S: Seams> Shard<S> {
     }
 
     fn end_if_complete(&mut self, number: u64) {
-        let count = usize::from(self.facts.shard_count);
+        let count = usize::from(self.context.facts.shard_count);
         let survey = self.health.surveys.open.get(&number);
         if survey.is_some_and(|survey| survey.parts.len() == count) {
             self.end_survey(number);
@@ -158,7 +160,7 @@ impl<S: Seams> Shard<S> {
         let Some(survey) = self.health.surveys.open.remove(&number) else {
             return;
         };
-        let silent = survey.silent(self.siblings());
+        let silent = survey.silent(self.context.siblings());
         let to = survey.to[0];
         let answered = match survey.question {
             Question::Status(asked) => {
@@ -167,7 +169,7 @@ impl<S: Seams> Shard<S> {
                     Part::Leaders(_) | Part::Behind(_) | Part::Logs(_) => None,
                 });
                 let status = self.merge_status(&asked, parts.collect(), silent);
-                self.send_answer::<StatusRequest>(to, &status)
+                self.context.send_answer::<StatusRequest>(to, &status)
             }
             Question::Leaders => {
                 let parts = survey.parts.into_values().flat_map(|part| match part {
@@ -175,8 +177,17 @@ impl<S: Seams> Shard<S> {
                     Part::Status(_) | Part::Behind(_) | Part::Logs(_) => Vec::new(),
                 });
                 let hints = parts.collect();
-                let map = self.map(&hints);
-                map.and_then(|map| self.send_maps(&survey.to, map))
+                let map = cluster_map::map(
+                    &mut SystemGroup::of(&mut self.groups, &mut self.context),
+                    &hints,
+                );
+                map.and_then(|map| {
+                    cluster_map::send_maps(
+                        &mut SystemGroup::of(&mut self.groups, &mut self.context),
+                        &survey.to,
+                        map,
+                    )
+                })
             }
             Question::Behind => {
                 let parts = survey.parts.into_values().map(|part| match part {
@@ -186,20 +197,35 @@ impl<S: Seams> Shard<S> {
                 // A silent shard may still have replicas that are behind, so it counts as one.
                 let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
                 let behind = parts.fold(silent, u32::saturating_add);
-                self.answer_versions(to, behind, Vec::new())
+                versions::answer(&mut self.context, to, behind, Vec::new())
             }
             Question::Logs => {
                 let parts = survey.parts.into_values().filter_map(|part| match part {
                     Part::Logs(part) => Some(*part),
                     Part::Status(_) | Part::Leaders(_) | Part::Behind(_) => None,
                 });
-                let logs = self.merge_logs(parts.collect());
-                self.send_answer::<LogsRequest>(to, &logs)
+                let logs = merge_logs(&self.context, parts.collect());
+                self.context.send_answer::<LogsRequest>(to, &logs)
             }
         };
         if let Err(refusal) = answered {
-            self.refuse_all(&survey.to, &refusal);
+            refuse_all(&mut self.context, &survey.to, &refusal);
         }
+    }
+
+    /// Answers the requests for the map that are ready. The shards are asked only once for the leaders, for all
+    /// requests.
+    pub(crate) fn answer_maps(&mut self) {
+        let due = self.context.deferred.take_maps();
+        if !due.is_empty() {
+            self.survey_for(due, Question::Leaders);
+        }
+    }
+}
+
+fn refuse_all<S: Seams>(context: &mut ShardContext<S>, all: &[Requester], refusal: &Refusal) {
+    for to in all {
+        context.refuse(*to, ResponseHead::default(), refusal);
     }
 }
 

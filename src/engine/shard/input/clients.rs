@@ -3,6 +3,7 @@
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::events::listeners::Way;
+use crate::shard::journal;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::principal::{Origin, Principal};
 use crate::shard::links::seams::Seams;
@@ -11,6 +12,7 @@ use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::{Purpose, Requester};
 use crate::shard::shard::Shard;
 use margay_types::{GroupId, Overflow, Term};
+use margay_wire::admin::security::SecurityReport;
 use margay_wire::client::{
     Attach, Attachment as AttachmentNumber, ClientRequest, Close, Command, Detached, Identify,
     Listen, LooseCommand, Open, Query, Receipt, Renew, ResponseHead, keep_alive, write_detached,
@@ -67,7 +69,11 @@ impl<S: Seams> Shard<S> {
                 request: frame.request,
                 purpose: Purpose::Output,
             };
-            self.note_number((connection, frame.request));
+            journal::note_number(
+                &mut self.context,
+                &mut self.audit,
+                (connection, frame.request),
+            );
             self.context.refuse(to, ResponseHead::default(), &refusal);
         }
     }
@@ -126,8 +132,15 @@ impl<S: Seams> Shard<S> {
             purpose,
         };
         if self.context.origins.has_limited() {
-            self.note_number((connection, frame.request));
-            if let Err(refusal) = self.check_access(connection, &asked) {
+            journal::note_number(
+                &mut self.context,
+                &mut self.audit,
+                (connection, frame.request),
+            );
+            if let Err(refusal) =
+                self.access
+                    .check(&self.groups, &mut self.context, connection, &asked)
+            {
                 return self.context.refuse(to, ResponseHead::default(), &refusal);
             }
         }
@@ -138,7 +151,7 @@ impl<S: Seams> Shard<S> {
                 ClientRequest::LooseCommand(command) => {
                     let group = command.group;
                     let taken = self.on_loose_command(to, command);
-                    taken.map_err(|refusal| self.membership.send_on(group, refusal))
+                    taken.map_err(|refusal| self.tombstones.send_on(group, refusal))
                 }
                 ClientRequest::Query(query) => self.on_query(to, query, None),
                 ClientRequest::Open(open, overflow) => self.on_open(to, open, overflow),
@@ -156,7 +169,7 @@ impl<S: Seams> Shard<S> {
             },
             Asked::Operator(request) => {
                 let taken = self.on_operator_frame(to, *request);
-                taken.inspect(|()| self.note_handled(to))
+                taken.inspect(|()| journal::note_handled(&mut self.context, to))
             }
             Asked::Malformed => Err(Refusal::BadRequest),
         };
@@ -173,7 +186,8 @@ impl<S: Seams> Shard<S> {
 
     fn on_command(&mut self, to: Requester, command: Command<'_>) -> Result<(), Refusal> {
         let attachment = self.attached(to, command.attachment)?;
-        self.prefetch_for_command(attachment.group);
+        self.groups
+            .prefetch_for_command(&self.context, attachment.group);
         let (group, context) = self.enter(attachment.group)?;
         group.on_command(context, to, &attachment, command.payload);
         Ok(())
@@ -225,7 +239,7 @@ impl<S: Seams> Shard<S> {
         age_ms_max: Option<u32>,
     ) -> Result<(), Refusal> {
         let taken = self.try_query(to, query, age_ms_max);
-        taken.map_err(|refusal| self.membership.send_on(query.group, refusal))
+        taken.map_err(|refusal| self.tombstones.send_on(query.group, refusal))
     }
 
     fn try_query(
@@ -301,5 +315,14 @@ impl<S: Seams> Shard<S> {
         write_detached(&mut frame, to.request, detached.into_iter());
         self.context.send_client(to.connection, &frame);
         Ok(())
+    }
+
+    /// The driver tells the first shard how the node protects its connections.
+    pub fn on_security(
+        &mut self,
+        report: SecurityReport,
+        problems: Vec<(crate::codes::Code, String)>,
+    ) {
+        self.access.on_security(report, problems);
     }
 }

@@ -1,38 +1,41 @@
 //! Frames from other nodes, and the connections to them.
 
-use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
+use crate::shard::control::{SystemGroup, audit, nodes};
+use crate::shard::forced_recovery::Replicas;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
+use crate::shard::{cleaning, divergence, forced_recovery, membership, quiescence, repair, space};
 use crate::storage::record::{self, RecordView};
 use margay_raft::AppendEntries;
-use margay_types::ProcessLife;
-use margay_wire::frame::{AnyKind, Frame};
-use margay_wire::peer::{Envelope, PeerFrame, StreamWord};
+use margay_types::{ProcessLife, Rules};
+use margay_wire::admin::NodeTable;
+use margay_wire::frame::{AnyFrame, AnyKind, Frame};
+use margay_wire::peer::{Envelope, NodeWord, PeerFrame, StreamWord};
 use smallvec::SmallVec;
 
 impl<S: Seams> Shard<S> {
     /// A connection to a peer is established. It concerns the groups that live on exactly that shard of the other node.
     pub fn on_peer_up(&mut self, peer: PeerId, life: ProcessLife) {
-        self.wake_groups_with(peer);
-        self.context.peers.on_up(peer, self.context.alarms.tick());
+        let (groups, context) = (&mut self.groups, &mut self.context);
+        quiescence::wake_groups_with(groups, context, peer);
+        context.peers.on_up(peer, context.alarms.tick());
         // Nothing about a group may leave before its stamp.
-        self.send_stamps_to(peer);
-        self.send_space(Some(peer));
-        self.send_places(peer);
-        self.send_table(peer);
-        self.membership.doubt_leaders();
-        for (id, group) in self.groups.iter_mut() {
-            if self.context.peers.peer_of(peer.node, id) == peer {
-                group.on_peer_up(&mut self.context, peer.node, life);
+        membership::send_stamps_to(groups, context, &self.repairs, peer);
+        self.space.send(context, Some(peer));
+        self.nodes.send_places(context, peer);
+        self.nodes.send_table(context, peer);
+        self.tombstones.doubt_leaders();
+        for (id, group) in groups.iter_mut() {
+            if context.peers.peer_of(peer.node, id) == peer {
+                group.on_peer_up(context, peer.node, life);
             }
         }
     }
 
     /// The connection to a peer is closed.
     pub fn on_peer_down(&mut self, peer: PeerId) {
-        self.wake_groups_with(peer);
+        quiescence::wake_groups_with(&mut self.groups, &mut self.context, peer);
         self.context.peers.on_down(peer);
     }
 
@@ -41,6 +44,12 @@ impl<S: Seams> Shard<S> {
         let Ok(frame) = PeerFrame::decode(&frame.any()) else {
             return;
         };
+        let Self {
+            groups,
+            context,
+            repairs,
+            ..
+        } = self;
         match frame {
             PeerFrame::Append(envelope, append, records) => {
                 self.on_peer_append(peer, envelope, &append, records);
@@ -49,7 +58,7 @@ impl<S: Seams> Shard<S> {
                 let mut messages = messages.map_while(Result::ok).peekable();
                 while let Some((envelope, message)) = messages.next() {
                     if let Some((next, _)) = messages.peek() {
-                        self.prefetch_for_step(next.group);
+                        self.groups.prefetch_for_step(next.group);
                     }
                     let Some(group) = self.groups.get_mut(&envelope.group) else {
                         continue;
@@ -62,7 +71,13 @@ impl<S: Seams> Shard<S> {
                         group.on_message(&mut self.context, from, message);
                         self.go_on_if_many();
                     } else if group.must_ask(&envelope, peer.node) {
-                        self.ask_for_stamp(peer, envelope.group);
+                        membership::ask_for_stamp(
+                            &self.groups,
+                            &mut self.context,
+                            &self.repairs,
+                            peer,
+                            envelope.group,
+                        );
                     } else if envelope.to > group.replica.number()
                         && group.stamps.is_same(peer.node)
                     {
@@ -70,37 +85,40 @@ impl<S: Seams> Shard<S> {
                     }
                 }
             }
-            PeerFrame::Chains(body) => self.on_chains(peer, body),
-            PeerFrame::Room(body) => self.on_peer_space(peer, body),
-            PeerFrame::Rest(body) => self.on_peer_beat(peer, body),
+            PeerFrame::Chains(body) => divergence::on_chains(groups, context, peer, body),
+            PeerFrame::Room(body) => space::on_peer_space(context, peer, body),
+            PeerFrame::Rest(body) => quiescence::on_peer_beat(groups, context, peer, body),
             PeerFrame::Invitation(body) => self.on_invitation(peer, body),
-            PeerFrame::Stamps(body) => self.on_peer_stamps(peer, body),
+            PeerFrame::Stamps(body) => {
+                membership::on_peer_stamps(groups, context, repairs, peer, body)
+            }
             PeerFrame::History(body) => self.on_peer_history(peer, body),
             PeerFrame::Stream(word) => self.on_peer_stream(peer, &word),
-            PeerFrame::Pleas(body) => self.on_replacement_requests(peer, body),
+            PeerFrame::Pleas(body) => repair::on_replacement_requests(groups, context, peer, body),
             PeerFrame::Nodes(body) => self.on_node_word(peer, body),
-            PeerFrame::Places(body) => self.on_places(body),
+            PeerFrame::Places(body) => {
+                let system = &mut SystemGroup::of(groups, context);
+                self.nodes.on_places(system, &self.manifest, repairs, body);
+            }
             PeerFrame::Steps(body) => self.on_peer_step_word(peer.node, body),
             PeerFrame::Removals(body) => self.on_removal_word(peer, body),
-            PeerFrame::Lineage(body) => self.on_lineage(peer, body),
-            PeerFrame::Missing(body) => self.on_missing(peer, body),
-            PeerFrame::Kept(body) => self.on_kept_word(peer, body),
-            PeerFrame::Audit(body) => self.on_peer_audit(body),
+            PeerFrame::Lineage(body) => forced_recovery::on_lineage(groups, context, peer, body),
+            PeerFrame::Missing(body) => repairs.on_missing(groups, context, peer, body),
+            PeerFrame::Kept(body) => cleaning::on_kept_word(groups, context, peer, body),
+            PeerFrame::Audit(body) => {
+                audit::on_peer_records(&mut SystemGroup::of(groups, context), body)
+            }
             // Clippy names a frame that has no arm.
             _ => {}
         }
     }
 
-    /// The group that an envelope is for, if it came on the connection of that group and the replica accepts it.
-    #[inline]
-    pub(crate) fn receiver_of(
-        &mut self,
-        peer: PeerId,
-        envelope: &Envelope,
-    ) -> Option<(&mut Group, &mut ShardContext<S>)> {
-        let group = self.groups.get_mut(&envelope.group)?.as_mut();
-        let is_its_way = self.context.peers.peer_of(peer.node, envelope.group) == peer;
-        (is_its_way && group.accepts(envelope, peer.node)).then_some((group, &mut self.context))
+    fn on_peer_history(&mut self, peer: PeerId, body: &[u8]) {
+        let (groups, context, repairs) = (&mut self.groups, &mut self.context, &mut self.repairs);
+        if let Some(told) = membership::on_peer_history(groups, context, repairs, peer, body) {
+            let replicas = &mut Replicas::of(groups, context, repairs);
+            self.histories.compare(replicas, peer.node, &told);
+        }
     }
 
     fn on_peer_stream(&mut self, peer: PeerId, word: &StreamWord<'_>) {
@@ -121,14 +139,16 @@ impl<S: Seams> Shard<S> {
         records: &[u8],
     ) {
         // The group's memory arrives while the records are checked.
-        self.prefetch_for_append(envelope.group);
+        self.groups
+            .prefetch_for_append(&self.context, envelope.group);
         let Some(records) = checked_records(records, append.last.since(append.previous.index))
         else {
             return;
         };
-        let Some((group, context)) = self.receiver_of(peer, &envelope) else {
+        let Some(group) = self.groups.receiver_of(&self.context, peer, &envelope) else {
             return;
         };
+        let context = &mut self.context;
         if records
             .iter()
             .all(|record| record.group() == envelope.group)
@@ -136,6 +156,45 @@ impl<S: Seams> Shard<S> {
             group.on_append(context, envelope.from, append, &records);
             self.go_on_if_many();
         }
+    }
+
+    /// A peer says something about the nodes.
+    fn on_node_word(&mut self, from: PeerId, body: &[u8]) {
+        let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+        match NodeWord::decode(body) {
+            Ok(NodeWord::Table(table)) => self.on_table(table),
+            Ok(NodeWord::Empty(revision)) => {
+                nodes::on_node_empty(system, &self.changes, from.node, &revision)
+            }
+            Ok(NodeWord::Machines(offers)) => self.changes.on_machine_offers(from.node, offers),
+            Ok(_) | Err(_) => {}
+        }
+    }
+
+    fn on_table(&mut self, table: NodeTable) {
+        let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+        let promised = self.promise.ballot();
+        self.nodes
+            .on_table(system, &self.manifest, &self.repairs, promised, table);
+    }
+
+    /// What to send to a node of this cluster that is refused, or has refused this one. It may be nothing.
+    pub fn introduction(&self) -> Vec<u8> {
+        self.nodes.introduction(&self.context)
+    }
+
+    /// The [`Shard::introduction`] of such a node has arrived.
+    pub fn on_introduction(&mut self, frame: &AnyFrame<'_>) {
+        if frame.kind == AnyKind::PeerNodes
+            && let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
+        {
+            self.on_table(table);
+        }
+    }
+
+    /// The newest rules that a peer knows. Called before the peer is up.
+    pub fn on_peer_offer(&mut self, peer: PeerId, newest: Rules) {
+        self.context.peers.on_offer(peer.node, newest);
     }
 }
 

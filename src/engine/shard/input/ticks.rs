@@ -3,6 +3,7 @@
 use crate::limits::TICK_NS;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
+use crate::shard::{membership, quiescence};
 use std::time::Duration;
 
 impl<S: Seams> Shard<S> {
@@ -26,7 +27,7 @@ impl<S: Seams> Shard<S> {
                 group.on_alarm(&mut self.context);
             }
         }
-        self.beat();
+        quiescence::beat(&mut self.groups, &mut self.context, &self.space);
         for id in self.context.deferred.take_blocked() {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.will_apply(&mut self.context);
@@ -39,11 +40,11 @@ impl<S: Seams> Shard<S> {
         }
         let idle = Duration::from_nanos(TICK_NS);
         let told = self.context.log.on_idle(idle);
-        self.context.note(told);
-        self.hurry_changes();
+        self.context.fail_on_error(told);
+        membership::hurry_changes(&mut self.groups, &mut self.context);
         self.run_upkeep();
         if !self.is_stopping() {
-            self.balance_leaders();
+            self.balancer.balance(&mut self.groups, &mut self.context);
         }
     }
 }

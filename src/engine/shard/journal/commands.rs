@@ -7,13 +7,14 @@ use crate::codes::Code;
 use crate::limits::{
     JOURNAL_COMMANDS_MAX, JOURNAL_LINES_MAX, JOURNAL_PATIENCE_NS, JOURNAL_WINDOW_NS,
 };
+use crate::shard::context::ShardContext;
+use crate::shard::control::audit::Audit;
 use crate::shard::journal::Moment;
 use crate::shard::journal::wording::{Wording, wording_of};
 use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
 use crate::shard::links::taps::Tapped;
 use crate::shard::requests::requester::Requester;
-use crate::shard::shard::Shard;
 use margay_wire::admin::OperatorRequest;
 use margay_wire::admin::audit::AuditRecord;
 use margay_wire::refusal::Refusal;
@@ -39,125 +40,136 @@ pub(super) struct Commands {
     last: Option<(String, u64)>,
 }
 
-impl<S: Seams> Shard<S> {
-    /// An operator's request has reached the shard that it is for.
-    pub(crate) fn note_command(&mut self, to: Requester, request: &OperatorRequest) {
-        let Some(wording) = wording_of(request, &self.context.nodes) else {
-            return;
-        };
-        self.tell_commands(Moment::Running);
-        let waiting = &mut self.context.journal.commands.waiting;
-        if waiting.len() >= JOURNAL_COMMANDS_MAX {
-            let oldest = waiting.remove(0);
-            self.tell_command(&oldest);
-        }
-        let (context, request) = (&mut self.context, (to.connection, to.request));
-        let from = context
+/// An operator's request has reached the shard that it is for.
+pub(crate) fn note_command<S: Seams>(
+    context: &mut ShardContext<S>,
+    audit: &mut Audit,
+    to: Requester,
+    request: &OperatorRequest,
+) {
+    let Some(wording) = wording_of(request, &context.nodes) else {
+        return;
+    };
+    tell_commands(context, audit, Moment::Running);
+    let waiting = &mut context.journal.commands.waiting;
+    if waiting.len() >= JOURNAL_COMMANDS_MAX {
+        let oldest = waiting.remove(0);
+        tell_command(context, audit, &oldest);
+    }
+    let request = (to.connection, to.request);
+    let from = context
+        .origins
+        .of(to.connection)
+        .unwrap_or("an unknown address");
+    context.outbox.taps.add(request);
+    context.journal.commands.waiting.push(Waiting {
+        request,
+        from: from.to_owned(),
+        principal: context
             .origins
-            .of(to.connection)
-            .unwrap_or("an unknown address");
-        context.outbox.taps.add(request);
-        context.journal.commands.waiting.push(Waiting {
-            request,
-            from: from.to_owned(),
-            principal: context
-                .origins
-                .principal(to.connection)
-                .map(|it| it.name.clone()),
-            date_ms: context.clock.date_ms(),
-            wording,
-            since_ns: context.now_ns,
-            is_under_way: false,
-        });
-    }
+            .principal(to.connection)
+            .map(|it| it.name.clone()),
+        date_ms: context.clock.date_ms(),
+        wording,
+        since_ns: context.now_ns,
+        is_under_way: false,
+    });
+}
 
-    /// The command that came last has been handled. Nothing of it is left to wait for if it has its answer.
-    pub(crate) fn note_handled(&mut self, to: Requester) {
-        let (context, request) = (&mut self.context, (to.connection, to.request));
-        let is_limited = context
-            .origins
-            .get(to.connection)
-            .and_then(|it| it.limited())
-            .is_some();
-        let last = context.journal.commands.waiting.last_mut();
-        if let Some(last) = last.filter(|it| is_limited && it.request == request) {
-            last.is_under_way = !context.outbox.taps.is_answered(request);
+/// The command that came last has been handled. Nothing of it is left to wait for if it has its answer.
+pub(crate) fn note_handled<S: Seams>(context: &mut ShardContext<S>, to: Requester) {
+    let request = (to.connection, to.request);
+    let is_limited = context
+        .origins
+        .get(to.connection)
+        .and_then(|it| it.limited())
+        .is_some();
+    let last = context.journal.commands.waiting.last_mut();
+    if let Some(last) = last.filter(|it| is_limited && it.request == request) {
+        last.is_under_way = !context.outbox.taps.is_answered(request);
+    }
+}
+
+/// A request comes with the number of a command that waits. Its answer must not pass for that of the command.
+pub(crate) fn note_number<S: Seams>(
+    context: &mut ShardContext<S>,
+    audit: &mut Audit,
+    request: Tapped,
+) {
+    let waiting = &mut context.journal.commands.waiting;
+    if let Some(at) = waiting.iter().position(|it| it.request == request) {
+        let command = waiting.remove(at);
+        tell_command(context, audit, &command);
+    }
+}
+
+/// Is there a command with its answer, and without its record?
+pub(crate) fn has_commands_to_tell<S: Seams>(context: &ShardContext<S>) -> bool {
+    let mut waiting = context.journal.commands.waiting.iter();
+    waiting.any(|it| it.date_ms.is_some() && context.outbox.taps.is_answered(it.request))
+}
+
+/// Have commands taken half of the lines that the journal has for them at present?
+pub(crate) fn has_many_commands<S: Seams>(context: &ShardContext<S>) -> bool {
+    let journal = &context.journal;
+    let told = journal.lines.told(Code::OperatorCommand);
+    told + journal.commands.waiting.len() >= JOURNAL_LINES_MAX as usize / 2
+}
+
+/// Writes down the commands that are answered, or have waited long enough.
+pub(super) fn tell_commands<S: Seams>(
+    context: &mut ShardContext<S>,
+    audit: &mut Audit,
+    moment: Moment,
+) {
+    let (taps, now_ns) = (&context.outbox.taps, context.now_ns);
+    let is_over = |it: &mut Waiting| {
+        taps.is_answered(it.request)
+            || now_ns - it.since_ns >= JOURNAL_PATIENCE_NS
+            || moment == Moment::Last
+    };
+    let waiting = &mut context.journal.commands.waiting;
+    let over: Vec<Waiting> = waiting.extract_if(.., is_over).collect();
+    for command in &over {
+        tell_command(context, audit, command);
+    }
+}
+
+fn tell_command<S: Seams>(context: &mut ShardContext<S>, audit: &mut Audit, command: &Waiting) {
+    let outcome = match context.outbox.taps.remove(command.request) {
+        Some(Ok(output)) => command.wording.outcome(&output),
+        // The operator asks again, here or elsewhere.
+        Some(Err(
+            Refusal::NotLeader { .. }
+            | Refusal::NotReady { .. }
+            | Refusal::UnknownGroup
+            | Refusal::NotFormed,
+        )) if !command.is_under_way => return,
+        Some(Err(Refusal::LeadershipLost { .. })) => {
+            "the leader changed; it may still take effect".to_owned()
         }
+        Some(Err(refusal)) => format!("refused: {refusal}"),
+        None => "no answer yet; it may still take effect".to_owned(),
+    };
+    let (from, wording) = (&command.from, &command.wording);
+    let host = from.rsplit_once(':').map_or("", |(host, _)| host);
+    let who = command.principal.as_deref().unwrap_or("operator");
+    let gist = format!("{who} {host} {wording} {outcome}");
+    let (journal, now_ns) = (&mut context.journal, context.now_ns);
+    let last = journal.commands.last.as_ref();
+    if last.is_some_and(|(last, at_ns)| *last == gist && now_ns < at_ns + JOURNAL_WINDOW_NS) {
+        return journal.lines.leave_out(Code::OperatorCommand);
     }
-
-    /// A request comes with the number of a command that waits. Its answer must not pass for that of the command.
-    pub(crate) fn note_number(&mut self, request: Tapped) {
-        let waiting = &mut self.context.journal.commands.waiting;
-        if let Some(at) = waiting.iter().position(|it| it.request == request) {
-            let command = waiting.remove(at);
-            self.tell_command(&command);
-        }
-    }
-
-    /// Is there a command with its answer, and without its record?
-    pub(crate) fn has_commands_to_tell(&self) -> bool {
-        let mut waiting = self.context.journal.commands.waiting.iter();
-        waiting.any(|it| it.date_ms.is_some() && self.context.outbox.taps.is_answered(it.request))
-    }
-
-    /// Have commands taken half of the lines that the journal has for them at present?
-    pub(crate) fn has_many_commands(&self) -> bool {
-        let journal = &self.context.journal;
-        let told = journal.lines.told(Code::OperatorCommand);
-        told + journal.commands.waiting.len() >= JOURNAL_LINES_MAX as usize / 2
-    }
-
-    /// Writes down the commands that are answered, or have waited long enough.
-    pub(super) fn tell_commands(&mut self, moment: Moment) {
-        let (taps, now_ns) = (&self.context.outbox.taps, self.context.now_ns);
-        let is_over = |it: &mut Waiting| {
-            taps.is_answered(it.request)
-                || now_ns - it.since_ns >= JOURNAL_PATIENCE_NS
-                || moment == Moment::Last
-        };
-        let waiting = &mut self.context.journal.commands.waiting;
-        let over: Vec<Waiting> = waiting.extract_if(.., is_over).collect();
-        for command in &over {
-            self.tell_command(command);
-        }
-    }
-
-    fn tell_command(&mut self, command: &Waiting) {
-        let outcome = match self.context.outbox.taps.remove(command.request) {
-            Some(Ok(output)) => command.wording.outcome(&output),
-            // The operator asks again, here or elsewhere.
-            Some(Err(
-                Refusal::NotLeader { .. }
-                | Refusal::NotReady { .. }
-                | Refusal::UnknownGroup
-                | Refusal::NotFormed,
-            )) if !command.is_under_way => return,
-            Some(Err(Refusal::LeadershipLost { .. })) => {
-                "the leader changed; it may still take effect".to_owned()
-            }
-            Some(Err(refusal)) => format!("refused: {refusal}"),
-            None => "no answer yet; it may still take effect".to_owned(),
-        };
-        let (from, wording) = (&command.from, &command.wording);
-        let host = from.rsplit_once(':').map_or("", |(host, _)| host);
-        let who = command.principal.as_deref().unwrap_or("operator");
-        let gist = format!("{who} {host} {wording} {outcome}");
-        let (journal, now_ns) = (&mut self.context.journal, self.context.now_ns);
-        let last = journal.commands.last.as_ref();
-        if last.is_some_and(|(last, at_ns)| *last == gist && now_ns < at_ns + JOURNAL_WINDOW_NS) {
-            return journal.lines.leave_out(Code::OperatorCommand);
-        }
-        journal.commands.last = Some((gist, now_ns));
-        self.record(
-            Code::OperatorCommand,
-            &format!("{who} at {from}: {wording}: {outcome}"),
-        );
-        if let Some(date_ms) = command.date_ms {
-            let mut record = AuditRecord::default();
-            (record.time_ms, record.principal) = (date_ms, command.principal.clone());
-            (record.address, record.action) = (from.clone(), wording.to_string());
-            record.outcome = outcome;
-            self.audit(record);
-        }
+    journal.commands.last = Some((gist, now_ns));
+    context.record(
+        Code::OperatorCommand,
+        &format!("{who} at {from}: {wording}: {outcome}"),
+    );
+    if let Some(date_ms) = command.date_ms {
+        let mut record = AuditRecord::default();
+        (record.time_ms, record.principal) = (date_ms, command.principal.clone());
+        (record.address, record.action) = (from.clone(), wording.to_string());
+        record.outcome = outcome;
+        audit.record(context, record);
     }
 }

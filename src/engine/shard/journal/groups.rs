@@ -7,11 +7,10 @@
 use crate::codes::Code;
 use crate::limits::JOURNAL_SUMS_MAX;
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
+use crate::shard::group::{Group, Groups};
 use crate::shard::journal::wording::listed;
 use crate::shard::journal::{Journal, Moment};
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use margay_raft::{Configuration, Member, Replica};
 use margay_types::{GroupId, Index, NodeId, Term};
 use std::collections::btree_map::Entry;
@@ -159,46 +158,43 @@ impl Group {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// Finds the groups that have been without a leader for a while, and forgets those that are gone.
-    pub(super) fn look_at_leaderless(&mut self) {
-        let (journal, now_ns) = (&mut self.context.journal, self.context.now_ns);
-        let Leaderless { since_ns, untold } = &mut journal.leaderless;
-        let here = |id: &GroupId| self.groups.get(id).filter(|it| !it.is_set_aside());
-        since_ns.retain(|id, _| {
-            here(id).is_some_and(|it| it.replica.leader().is_none() && !it.awaits_backup())
-        });
-        let is_over = |id: &GroupId| {
-            since_ns
-                .get(id)
-                .is_none_or(|it| now_ns - it >= LEADERLESS_NS)
-        };
-        let over = untold.extract_if(.., is_over);
-        let over: Vec<GroupId> = over.filter(|id| since_ns.contains_key(id)).collect();
-        for group in over.iter().filter_map(here) {
-            let text = format!(
-                "this node has known no leader for {} s",
-                LEADERLESS_NS / SECOND_NS
-            );
-            journal.add(Code::LeaderMissing, text, group);
-        }
+/// Finds the groups that have been without a leader for a while, and forgets those that are gone.
+pub(super) fn look_at_leaderless<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+    let (journal, now_ns) = (&mut context.journal, context.now_ns);
+    let Leaderless { since_ns, untold } = &mut journal.leaderless;
+    let here = |id: &GroupId| groups.get(id).filter(|it| !it.is_set_aside());
+    since_ns.retain(|id, _| {
+        here(id).is_some_and(|it| it.replica.leader().is_none() && !it.awaits_backup())
+    });
+    let is_over = |id: &GroupId| {
+        since_ns
+            .get(id)
+            .is_none_or(|it| now_ns - it >= LEADERLESS_NS)
+    };
+    let over = untold.extract_if(.., is_over);
+    let over: Vec<GroupId> = over.filter(|id| since_ns.contains_key(id)).collect();
+    for group in over.iter().filter_map(here) {
+        let text = format!(
+            "this node has known no leader for {} s",
+            LEADERLESS_NS / SECOND_NS
+        );
+        journal.add(Code::LeaderMissing, text, group);
     }
+}
 
-    pub(super) fn tell_sums(&mut self, moment: Moment) {
-        let context = &mut self.context;
-        let Journal { sums, lines, .. } = &mut context.journal;
-        if sums.open.is_empty() || (context.now_ns < sums.due_ns && moment == Moment::Running) {
-            return;
-        }
-        sums.due_ns = context.now_ns + GATHERING_NS;
-        for Sum { code, text, groups } in sums.open.drain(..) {
-            let named = listed("group", groups.keys());
-            let only = groups.first_key_value().filter(|_| groups.len() == 1);
-            let term = only
-                .map(|(_, term)| format!(" (term {term})"))
-                .unwrap_or_default();
-            let text = format!("{named}: {text}{term}");
-            lines.tell((code, only.map(|(id, _)| *id)), &text, &mut context.news);
-        }
+pub(super) fn tell_sums<S: Seams>(context: &mut ShardContext<S>, moment: Moment) {
+    let Journal { sums, lines, .. } = &mut context.journal;
+    if sums.open.is_empty() || (context.now_ns < sums.due_ns && moment == Moment::Running) {
+        return;
+    }
+    sums.due_ns = context.now_ns + GATHERING_NS;
+    for Sum { code, text, groups } in sums.open.drain(..) {
+        let named = listed("group", groups.keys());
+        let only = groups.first_key_value().filter(|_| groups.len() == 1);
+        let term = only
+            .map(|(_, term)| format!(" (term {term})"))
+            .unwrap_or_default();
+        let text = format!("{named}: {text}{term}");
+        lines.tell((code, only.map(|(id, _)| *id)), &text, &mut context.news);
     }
 }

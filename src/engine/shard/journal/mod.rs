@@ -15,13 +15,17 @@ mod wording;
 
 use crate::codes::Code;
 use crate::shard::context::ShardContext;
+use crate::shard::control::audit::Audit;
+use crate::shard::group::Groups;
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
 use commands::Commands;
 use groups::{Leaderless, Sums};
 use lines::Lines;
 use margay_wire::admin::NodeRow;
 
+pub(crate) use commands::{
+    has_commands_to_tell, has_many_commands, note_command, note_handled, note_number,
+};
 pub(crate) use groups::GroupJournal;
 
 /// What a shard has to tell, and has told lately.
@@ -41,27 +45,24 @@ pub(crate) enum Moment {
     Last,
 }
 
-impl<S: Seams> Shard<S> {
-    /// Periodic: writes the lines that are due.
-    pub(crate) fn write_journal(&mut self, moment: Moment) {
-        self.tell_commands(moment);
-        self.look_at_leaderless();
-        self.tell_sums(moment);
-        let context = &mut self.context;
-        context
-            .journal
-            .lines
-            .end_window(context.now_ns, moment, &mut context.news);
-    }
-
-    /// Writes a line, unless there were too many of its code.
-    pub(crate) fn record(&mut self, code: Code, text: &str) {
-        self.context.record(code, text);
-    }
+/// Periodic: writes the lines that are due.
+pub(crate) fn write<S: Seams>(
+    groups: &Groups,
+    context: &mut ShardContext<S>,
+    audit: &mut Audit,
+    moment: Moment,
+) {
+    commands::tell_commands(context, audit, moment);
+    groups::look_at_leaderless(groups, context);
+    groups::tell_sums(context, moment);
+    context
+        .journal
+        .lines
+        .end_window(context.now_ns, moment, &mut context.news);
 }
 
 impl<S: Seams> ShardContext<S> {
-    /// See [`Shard::record`].
+    /// Writes a line, unless there were too many of its code.
     pub(crate) fn record(&mut self, code: Code, text: &str) {
         self.journal.lines.tell((code, None), text, &mut self.news);
     }

@@ -3,7 +3,7 @@
 //! A request gets a line unless it is named here as one that changes nothing, or is only a step. One that is not
 //! named at all gets a line with the name of its type.
 
-use crate::shard::membership::NodeStates;
+use crate::shard::control::nodes::NodeStates;
 use margay_types::{GroupId, Incarnation, NodeId};
 use margay_wire::admin::backup::BackupAction;
 use margay_wire::admin::{

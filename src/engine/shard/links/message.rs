@@ -1,10 +1,11 @@
 //! Messages between the shards of one node.
 
 use crate::limits::HOP_ANSWER_BYTES_TOLD;
+use crate::shard::control::nodes::NodeStates;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::principal::Origin;
 use crate::shard::links::question::{Part, Question};
-use crate::shard::membership::{NewReplica, NodeStates};
+use crate::shard::membership::NewReplica;
 use crate::shard::timing::TimingOrder;
 use crate::shard::versions::Versions;
 use crate::storage::node_manifest::NodeManifest;

@@ -7,10 +7,14 @@
 //!                          unknown       the replica is set aside: it takes part in nothing, and is not deleted
 //! ```
 
+use super::stamps::ask_for_stamps;
 use crate::codes::Code;
+use crate::shard::context::ShardContext;
+use crate::shard::control::manifest::Manifest;
 use crate::shard::health::News;
 use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
+use crate::shard::membership::Membership;
 use crate::shard::shard::Shard;
 use crate::storage::{Sequence, record};
 use margay_types::mutant::{self, Mutant};
@@ -22,7 +26,7 @@ use std::sync::Arc;
 
 /// What a shard knows about the groups that group 0 created and deleted.
 #[derive(Debug, Default)]
-pub(crate) struct Inventory {
+pub(crate) struct GroupInventory {
     /// `None` until group 0 has applied what it had applied in earlier lives, and under rules without stamps.
     pub(super) census: Option<Arc<Census>>,
     /// After a recovery of group 0: the census knows all groups up to this one. The index at which a forgotten group
@@ -40,7 +44,7 @@ pub(crate) struct Inventory {
     pub(super) barred: Option<String>,
 }
 
-impl Inventory {
+impl GroupInventory {
     /// What became of a group. `None` if that is not known.
     pub(super) fn standing_of(
         &self,
@@ -52,8 +56,13 @@ impl Inventory {
             .then(|| census.standing_of(group, stamp))
     }
 
+    /// Has group 0 said which groups there are?
+    pub(crate) fn has_census(&self) -> bool {
+        self.census.is_some()
+    }
+
     /// The stamp of a group that exists.
-    pub(super) fn stamp_of(&self, group: GroupId) -> Stamp {
+    pub(crate) fn stamp_of(&self, group: GroupId) -> Stamp {
         let census = self.census.as_ref();
         census
             .and_then(|census| census.stamp_of(group))
@@ -94,53 +103,37 @@ impl<S: Seams> Shard<S> {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
         };
-        let is_early = system.machine.host.applied_index() < self.membership.manifest.created_up_to;
+        let is_early = system.machine.host.applied_index() < self.manifest.current().created_up_to;
         if is_early || system.machine.host.rules() < Rules::HEALING {
             return;
         }
-        let last_group = match self.membership.manifest.created_history {
+        let last_group = match self.manifest.current().created_history {
             0 => GroupId::SYSTEM,
-            _ => self.ask_system(&LastGroup).unwrap_or_default(),
+            _ => self.system().ask(&LastGroup).unwrap_or_default(),
         };
-        let known = self.membership.inventory.census.as_ref();
-        let known = known.filter(|_| last_group == self.membership.inventory.last_group);
+        let known = self.context.inventory.census.as_ref();
+        let known = known.filter(|_| last_group == self.context.inventory.last_group);
         let known = known.map(|census| census.changed);
-        let Ok(Some(census)) = self.ask_system(&CensusRequest { known }) else {
+        let Ok(Some(census)) = self.system().ask(&CensusRequest { known }) else {
             return;
         };
-        self.compare_history(&census);
+        compare_history(&mut self.context, &self.manifest, &census);
         let census = Arc::new(census);
-        self.tell_siblings(|| Word::Census(Arc::clone(&census), last_group));
+        self.context
+            .tell_siblings(|| Word::Census(Arc::clone(&census), last_group));
         self.follow_census(census, last_group);
-    }
-
-    /// Checks that group 0, up to the manifest's `created_up_to`, still has the groups that this node created.
-    fn compare_history(&mut self, census: &Census) {
-        let (created, stamp) = (
-            self.membership.manifest.created_up_to,
-            self.membership.manifest.created_stamp,
-        );
-        if census.fits(created, stamp) {
-            self.membership.inventory.barred = None;
-            return;
-        }
-        let text = format!("entry {created} is another one than when this node carried it out");
-        if self.membership.inventory.barred.is_none() {
-            self.context.news.tell(News::of_other_history(text.clone()));
-        }
-        self.membership.inventory.barred = Some(text);
     }
 
     /// Compares all replicas of this shard with a newer census.
     pub(crate) fn follow_census(&mut self, census: Arc<Census>, last_group: GroupId) {
-        self.membership.inventory.last_group = last_group;
-        self.membership.inventory.census = Some(census);
+        self.context.inventory.last_group = last_group;
+        self.context.inventory.census = Some(census);
         self.compare_all();
     }
 
     /// Compares all replicas of this shard with the census.
     pub(super) fn compare_all(&mut self) {
-        self.membership.inventory.is_behind = false;
+        self.context.inventory.is_behind = false;
         for group in self.groups.keys().collect::<Vec<_>>() {
             self.compare(group);
         }
@@ -153,13 +146,13 @@ impl<S: Seams> Shard<S> {
             .chain(damaged)
             .collect();
         for (group, origin) in unused {
-            if self.membership.inventory.standing_of(group, origin) == Some(Standing::Deleted) {
+            if self.context.inventory.standing_of(group, origin) == Some(Standing::Deleted) {
                 self.remove_replica(group);
             }
         }
         // If its creation cannot be read, the number says enough: none is used twice.
         let is_deleted = |group| {
-            let census = self.membership.inventory.census.as_ref();
+            let census = self.context.inventory.census.as_ref();
             census.is_some_and(|census| census.is_deleted(group))
         };
         let nameless = self
@@ -171,33 +164,22 @@ impl<S: Seams> Shard<S> {
         for group in nameless.collect::<Vec<_>>() {
             self.remove_replica(group);
         }
-        self.drop_tombstones_of_deleted();
-        self.report_deleted();
-    }
-
-    fn report_deleted(&mut self) {
-        let deleted = std::mem::take(&mut self.membership.inventory.deleted);
-        if deleted > 0 {
-            self.context.news.tell(News {
-                code: Code::GroupsDeleted,
-                group: None,
-                text: format!("replicas of deleted keyspaces that were removed here: {deleted}"),
-            });
-        }
+        self.tombstones.drop_those_of_deleted(&mut self.context);
+        report_deleted(&mut self.context);
     }
 
     /// Replicas were created or found on the disk: compares them with the census, and tells the peers of their groups
     /// before any other message does.
     pub(crate) fn announce_started(&mut self) {
-        if self.membership.inventory.started.is_empty() {
+        if self.context.inventory.started.is_empty() {
             return;
         }
-        let started = std::mem::take(&mut self.membership.inventory.started);
+        let started = std::mem::take(&mut self.context.inventory.started);
         for group in &started {
             self.compare(*group);
         }
-        self.report_deleted();
-        self.ask_for_stamps(&started);
+        report_deleted(&mut self.context);
+        ask_for_stamps(&self.groups, &mut self.context, &self.repairs, &started);
     }
 
     fn compare(&mut self, id: GroupId) {
@@ -205,7 +187,7 @@ impl<S: Seams> Shard<S> {
             return;
         };
         let origin = group.identity.description.origin();
-        match self.membership.inventory.standing_of(id, origin) {
+        match self.context.inventory.standing_of(id, origin) {
             Some(Standing::Living) | None => {}
             Some(Standing::Deleted) => self.remove_replica(id),
             Some(Standing::Unknown) if group.is_set_aside() => {}
@@ -223,7 +205,7 @@ impl<S: Seams> Shard<S> {
             .log
             .make_room_for_upkeep(record::record_bytes(0))
         {
-            self.membership.inventory.is_behind = true;
+            self.context.inventory.is_behind = true;
             return;
         }
         if mutant::is(Mutant::DeletionUnrecorded) {
@@ -231,40 +213,73 @@ impl<S: Seams> Shard<S> {
         }
         match self.context.log.remove_group(group) {
             Ok(removed) => {
-                self.membership.inventory.removing.insert(group, removed);
+                self.context.inventory.removing.insert(group, removed);
                 let bytes = self.groups.get(&group).map_or(0, |it| it.state_bytes());
                 self.context.log.on_deleted(bytes);
                 self.drop_replica(group);
             }
-            Err(error) => self.fail(error.into()),
+            Err(error) => self.context.fail(error.into()),
         }
     }
 
     /// An operator deletes a replica that is set aside. Returns whether the log had room to say so.
     pub(crate) fn discard_replica(&mut self, group: GroupId) -> bool {
-        let deleted = self.membership.inventory.deleted;
+        let deleted = self.context.inventory.deleted;
         self.remove_replica(group);
-        let is_removed =
-            std::mem::replace(&mut self.membership.inventory.deleted, deleted) > deleted;
+        let is_removed = std::mem::replace(&mut self.context.inventory.deleted, deleted) > deleted;
         if is_removed && self.repairs.damaged().is_empty() {
             self.context.log.let_go_of_damage();
         }
         is_removed
     }
 
-    /// Is a replica of this group being created, or its removal not durable yet?
-    pub(crate) fn is_in_flux(&self, group: GroupId) -> bool {
-        self.membership.inventory.removing.contains_key(&group)
-            || self.membership.pending.has(group)
-    }
-
     fn drop_replica(&mut self, id: GroupId) {
-        self.membership.other_histories.forget(id);
+        self.histories.forget(id);
         self.membership.pending.forget_interrupted(id);
         self.repairs.forget(id);
+        self.take_overs.forget(id);
         if let Some(group) = self.groups.remove(&id) {
             group.end(&mut self.context);
         }
-        self.membership.inventory.deleted += 1;
+        self.context.inventory.deleted += 1;
+    }
+}
+
+impl Membership {
+    /// Is a replica of this group being created, or its removal not durable yet?
+    pub(crate) fn is_in_flux<S: Seams>(&self, context: &ShardContext<S>, group: GroupId) -> bool {
+        context.inventory.removing.contains_key(&group) || self.pending.has(group)
+    }
+}
+
+/// Checks that group 0, up to the manifest's `created_up_to`, still has the groups that this node created.
+fn compare_history<S: Seams>(
+    context: &mut ShardContext<S>,
+    manifest: &Manifest<S::Disk>,
+    census: &Census,
+) {
+    let (created, stamp) = (
+        manifest.current().created_up_to,
+        manifest.current().created_stamp,
+    );
+    if census.fits(created, stamp) {
+        context.inventory.barred = None;
+        return;
+    }
+    let text = format!("entry {created} is another one than when this node carried it out");
+    if context.inventory.barred.is_none() {
+        context.news.tell(News::of_other_history(text.clone()));
+    }
+    context.inventory.barred = Some(text);
+}
+
+fn report_deleted<S: Seams>(context: &mut ShardContext<S>) {
+    let deleted = std::mem::take(&mut context.inventory.deleted);
+    if deleted > 0 {
+        context.news.tell(News {
+            code: Code::GroupsDeleted,
+            group: None,
+            text: format!("replicas of deleted keyspaces that were removed here: {deleted}"),
+        });
     }
 }

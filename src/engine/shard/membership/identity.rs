@@ -237,7 +237,7 @@ impl NewReplica {
     }
 
     /// Records the settings that are in force from the group's creation. There are none under the first rules.
-    pub(super) fn put_in_force(&mut self, settings: &Option<Vec<u8>>) {
+    pub(crate) fn put_in_force(&mut self, settings: &Option<Vec<u8>>) {
         if let Some(settings) = settings {
             let format = self.description.format.max(FORMAT_WITH_SETTINGS);
             self.description.format = format;
@@ -325,7 +325,7 @@ impl NewReplica {
     }
 
     /// The only replica of a group that starts again empty, in a new history.
-    pub(super) fn of_restart(
+    pub(crate) fn of_restart(
         creation: &Creation,
         (node, incarnation): (NodeId, Incarnation),
         history: History,
@@ -378,6 +378,14 @@ impl NewReplica {
             created: self.created.clone(),
             description: self.description.clone(),
         }
+    }
+
+    pub(crate) fn group(&self) -> GroupId {
+        self.group
+    }
+
+    pub(crate) fn created(&self) -> &Created {
+        &self.created
     }
 }
 

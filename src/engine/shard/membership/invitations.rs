@@ -8,9 +8,11 @@
 //! No number is created twice. The log keeps a replica of the group or its tombstone, and only a greater number takes
 //! its place. So an invitation that is repeated, late, or from a leader that was deposed long ago changes nothing.
 
+use super::stamps::ask_for_stamp;
+use crate::shard::context::ShardContext;
+use crate::shard::forced_recovery::Succession;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::histories::Succession;
 use crate::shard::membership::identity::NewReplica;
 use crate::shard::membership::replica_replacement::is_overtaken;
 use crate::shard::shard::Shard;
@@ -27,7 +29,7 @@ impl<S: Seams> Shard<S> {
         };
         let group = invitation.envelope.group;
         let is_its_way = self.context.peers.peer_of(peer.node, group) == peer;
-        if !is_its_way || (self.is_leaving() && group != GroupId::SYSTEM) {
+        if !is_its_way || (self.context.is_leaving() && group != GroupId::SYSTEM) {
             return;
         }
         // Leaders invite under later rules only. A node that has just joined does not know them yet.
@@ -35,7 +37,7 @@ impl<S: Seams> Shard<S> {
             0 => Rules::HEALING,
             _ => Rules::MEMBERS,
         };
-        let new_replica = NewReplica::of_invitation(&invitation, self.facts.incarnation);
+        let new_replica = NewReplica::of_invitation(&invitation, self.context.facts.incarnation);
         let first = new_replica.as_ref().map(|it| it.description.rules());
         if !self
             .context
@@ -44,10 +46,7 @@ impl<S: Seams> Shard<S> {
         {
             return;
         }
-        let new_replica = new_replica.filter(|new_replica| {
-            let succession = self.succession_of(peer, new_replica);
-            succession != Succession::Barred && self.is_replaced_by(new_replica, succession)
-        });
+        let new_replica = new_replica.filter(|new_replica| self.admit_invited(peer, new_replica));
         if new_replica.is_some() && !self.has_slot_for(group) && self.rules() >= Rules::MEMBERS {
             self.context.steps.send(None, StepWord::NoSlot(group));
         }
@@ -56,13 +55,29 @@ impl<S: Seams> Shard<S> {
             return;
         };
         self.repairs.on_replaced(group);
+        self.take_overs.forget(group);
         if let Some(ended) = self.groups.remove(&group) {
             ended.end(&mut self.context);
         }
-        match self.log_replica(&new_replica) {
+        match self.tombstones.log_replica(&mut self.context, &new_replica) {
             Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
-            Err(error) => self.fail(error.into()),
+            Err(error) => self.context.fail(error.into()),
         }
+    }
+
+    /// Returns whether an invited replica may be created now. If a later invitation could succeed, prepares for that.
+    fn admit_invited(&mut self, peer: PeerId, invited: &NewReplica) -> bool {
+        let (groups, context, repairs) = (&self.groups, &mut self.context, &self.repairs);
+        let histories = &mut self.histories;
+        match histories.succession_of(groups, context, repairs, peer.node, invited) {
+            succession @ (Succession::Same | Succession::Descendant) => {
+                return self.is_replaced_by(invited, succession);
+            }
+            Succession::Namesake => _ = self.discard_replica(invited.group),
+            Succession::Unknown => ask_for_stamp(groups, context, repairs, peer, invited.group),
+            Succession::Barred => {}
+        }
+        false
     }
 
     /// May this replica take the place of the one that this node has, or had? Not while one is being created.
@@ -104,27 +119,22 @@ impl<S: Seams> Shard<S> {
             (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
             // Group 0 has not created the first replica yet, and would do it later.
             (None, None)
-                if new_replica.description.created > self.membership.manifest.created_up_to
+                if new_replica.description.created > self.manifest.current().created_up_to
                     && new_replica
                         .description
                         .has_first_member_at(self.context.node) =>
             {
                 return false;
             }
-            (None, None) if self.membership.tombstones.bars(new_replica) => return false,
+            (None, None) if self.tombstones.bars(new_replica) => return false,
             // An old leader may ask for a replica of a deleted group.
-            (None, None) if !self.is_living(id, origin) => return false,
+            (None, None) if !is_living(&self.context, id, origin) => return false,
             (None, None) => ReplicaNumber::default(),
         };
         if mutant::is(Mutant::BornTwice) {
             return number >= known;
         }
         number > known
-    }
-
-    fn is_living(&self, group: GroupId, origin: (Index, Stamp)) -> bool {
-        group == GroupId::SYSTEM
-            || self.membership.inventory.standing_of(group, origin) == Some(Standing::Living)
     }
 
     /// The records of invited replicas are durable, so they may act.
@@ -135,11 +145,32 @@ impl<S: Seams> Shard<S> {
             .take_invited(self.context.log.durable())
         {
             if let Err(error) = self.start_replica(&new_replica) {
-                self.fail(error);
+                self.context.fail(error);
             }
         }
         if self.repairs.damaged().is_empty() && !self.membership.pending.has_invited() {
             self.context.log.let_go_of_damage();
         }
     }
+
+    /// Creates the first replica of a new history, unless this node has one of the group.
+    pub(crate) fn create_empty(&mut self, new_replica: NewReplica) {
+        let id = new_replica.group;
+        let pending = &self.membership.pending;
+        let is_here = self.groups.contains_key(&id) || self.repairs.is_damaged(id);
+        if is_here || pending.has(id) || pending.is_interrupted(id) {
+            return;
+        }
+        if self.context.format.demand(Rules::MEMBERS) && self.make_space_for(&new_replica) {
+            match self.tombstones.log_replica(&mut self.context, &new_replica) {
+                Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
+                Err(error) => self.context.fail(error.into()),
+            }
+        }
+    }
+}
+
+fn is_living<S: Seams>(context: &ShardContext<S>, group: GroupId, origin: (Index, Stamp)) -> bool {
+    group == GroupId::SYSTEM
+        || context.inventory.standing_of(group, origin) == Some(Standing::Living)
 }

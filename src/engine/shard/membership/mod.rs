@@ -1,145 +1,78 @@
-//! Which nodes and replicas there are: how a node becomes part of a cluster, and how replicas come and go.
+//! Which replicas a shard has: how they come and go, and how a leader changes the members of its group.
 //!
 //! ```text
-//!   node      bootstrap ─┬──> manifest <── node_replacement <── node_changes ──> node_table ──> leaving
-//!                        v
-//!   replica   group 0 ──> creation, sibling_creation ──────┐
-//!             leader: reconfiguration ──> invitations ─────┼──> it runs ──> census: it is deleted, or set aside
-//!             an earlier life of the process: restart ─────┘                tombstones: it has left its group
-//!                                                               stamps: do the peers mean the same group?
-//!   recovery  promises ──> histories: which replicas end, which are set aside; system_history; lost_groups
+//!   group 0 ──> replica_creation, sibling_creation ─┐
+//!   leader: reconfiguration ──> invitations ────────┼──> it runs ──> census: it is deleted, or set aside
+//!   an earlier life of the process: restart ────────┘                tombstones: it has left its group
+//!                                                                    stamps: do the peers mean the same group?
 //! ```
 //!
-//! A leader changes its members when group 0 wants others (`steps`), or when one must be replaced
+//! A leader changes its members when group 0 wants others (`step_routing`), or when one must be replaced
 //! (`replica_replacement`). `next_step` decides how.
+//!
+//! What adds a replica to the shard or removes one is a method of `Shard`, because every subject must learn of it.
+//! Which *nodes* there are is in `control`.
 
-mod bootstrap;
 mod census;
-mod creation;
-mod histories;
 mod identity;
 mod invitations;
-mod leaving;
 mod lost;
-mod lost_groups;
-mod manifest;
 mod next_step;
-mod node_changes;
-mod node_replacement;
-mod node_table;
 mod pending;
-mod promises;
 mod reconfiguration;
+mod replica_creation;
 mod replica_replacement;
 mod restart;
 mod sibling_creation;
 mod stamps;
-mod steps;
-mod system_history;
+mod step_routing;
 mod tombstones;
 
+use crate::shard::control::SystemGroup;
 use crate::shard::disk::recovery::RecoveredReplica;
+use crate::shard::forced_recovery::SystemHistory;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
-use crate::storage::manifest::ManifestFiles;
-use crate::storage::node_manifest::NodeManifest;
-use crate::storage::{Disk, Sequence};
-use bootstrap::Reservation;
-use census::Inventory;
-use histories::OtherHistories;
-use margay_types::{Ballot, ClusterId, GroupId, Index};
-use margay_wire::admin::Formation;
-use margay_wire::admin::system::Placed;
-use margay_wire::genesis::Genesis;
-use margay_wire::refusal::Refusal;
+use crate::storage::Sequence;
+use margay_types::{GroupId, Index};
 use pending::PendingReplicas;
 use std::rc::Rc;
-use tombstones::Tombstones;
 
-pub(crate) use histories::whole_history;
+pub(crate) use census::GroupInventory;
 pub(crate) use identity::{Description, Identity, NewReplica, is_tombstone};
-pub use node_table::NodeCopy;
-pub(crate) use node_table::NodeStates;
 pub(crate) use reconfiguration::Reconfiguration;
 pub use restart::trial_of;
-pub(crate) use stamps::PeerStamps;
-pub(crate) use steps::Steps;
+pub(crate) use stamps::{
+    PeerStamps, ask_for_stamp, on_peer_history, on_peer_stamps, send_all_stamps, send_stamps_to,
+};
+pub(crate) use step_routing::{Steps, hurry_changes};
+pub(crate) use tombstones::Tombstones;
 
-/// What a shard knows about its node, and about the replicas that it should have.
-pub(crate) struct Membership<D: Disk> {
-    manifest: NodeManifest,
-    /// Only shard 0 has them, and not while it writes them.
-    manifest_files: Option<ManifestFiles<D>>,
-    /// The table of nodes. Only shard 0 keeps it up to date.
-    nodes: NodeCopy<D>,
+/// What a shard knows about the replicas that it should have.
+pub(crate) struct Membership {
     pending: PendingReplicas,
-    tombstones: Tombstones,
-    inventory: Inventory,
-    other_histories: OtherHistories,
-    /// The greatest ballot of a recovery that this shard has learned of.
-    promised: Ballot,
-    /// The genesis of the cluster that is being formed.
-    forming: Option<Genesis>,
-    /// The attempt to form a cluster that this blank node is reserved for.
-    claimed: Option<Reservation>,
     /// The groups of this node according to group 0, with the index of that state.
     created_here: (Index, Rc<[(GroupId, Index)]>),
-    /// The nodes with another data directory than at first, from group 0 and from peers that know more of it.
-    places: Vec<Placed>,
-    /// Places that the manifest does not have yet, encoded.
-    places_to_keep: Option<Vec<u8>>,
 }
 
-impl<D: Disk> Membership<D> {
-    pub(crate) fn new(
-        manifest: NodeManifest,
-        manifest_files: Option<ManifestFiles<D>>,
-        nodes: NodeCopy<D>,
-    ) -> Self {
+impl Membership {
+    /// Earlier lives have carried out the creations up to this entry of group 0.
+    pub(crate) fn new(created_up_to: Index) -> Self {
         Self {
-            pending: PendingReplicas::after(manifest.created_up_to),
-            promised: manifest.promised,
-            other_histories: OtherHistories::default(),
-            manifest,
-            manifest_files,
-            nodes,
-            inventory: Inventory::default(),
-            tombstones: Tombstones::default(),
-            forming: None,
-            claimed: None,
+            pending: PendingReplicas::after(created_up_to),
             created_here: Default::default(),
-            places: Vec::new(),
-            places_to_keep: None,
         }
     }
 
-    /// The cluster of this node. Zero while the node is blank.
-    pub(crate) fn cluster(&self) -> ClusterId {
-        self.manifest.cluster
+    /// This node belongs to a cluster from now on, and creates nothing for entries up to this one.
+    pub(crate) fn begin_after(&mut self, created_up_to: Index) {
+        self.pending.begin_after(created_up_to);
     }
 
-    /// Is this node blank, or of which cluster is it a member?
-    pub(crate) fn formation(&self) -> Formation {
-        let manifest = &self.manifest;
-        if manifest.cluster.is_zero() {
-            return Formation::Blank;
-        }
-        Formation::Member {
-            cluster: manifest.cluster,
-            name: manifest.cluster_name.clone(),
-            node: manifest.node,
-        }
-    }
-
-    /// The format of the manifest on the disk. `None` on other shards than the first, and during a write.
-    pub(crate) fn manifest_format(&self) -> Option<u16> {
-        self.manifest_files.as_ref().map(ManifestFiles::format)
-    }
-
-    /// The answer to requests for a group that has no replica here.
-    pub(crate) fn refusal_of(&self, group: GroupId) -> Refusal {
-        self.inventory.refusal_of(group)
+    /// Is a replica that a leader has asked for being created?
+    pub(crate) fn has_invited(&self) -> bool {
+        self.pending.has_invited()
     }
 }
 
@@ -150,8 +83,8 @@ impl<S: Seams> Shard<S> {
             self.add_recovered(replica);
         }
         let has_system =
-            self.groups.contains_key(&GroupId::SYSTEM) || self.is_damaged(GroupId::SYSTEM);
-        if self.membership.manifest_files.is_some() && self.membership().is_some() && !has_system {
+            self.groups.contains_key(&GroupId::SYSTEM) || self.repairs.is_damaged(GroupId::SYSTEM);
+        if self.manifest.can_write() && self.membership().is_some() && !has_system {
             self.context.news.tell(News::of_lost_system());
         }
     }
@@ -162,23 +95,42 @@ impl<S: Seams> Shard<S> {
         if is_followed {
             self.learn_census();
         }
-        self.learn_table();
-        self.learn_places();
+        let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+        let (manifest, repairs, promised) =
+            (&mut self.manifest, &self.repairs, self.promise.ballot());
+        self.nodes.learn_table(system, manifest, repairs, promised);
+        self.nodes.learn_places(system, manifest, repairs);
         if is_followed {
             self.carry_out_creations();
         }
     }
 
+    /// Returns whether the indexes in the manifest belong to the history of group 0 here. Nothing is created before.
+    fn follow_system_history(&mut self) -> bool {
+        let system = SystemGroup::of(&mut self.groups, &mut self.context);
+        let is_creating = !self.membership.pending.is_idle();
+        match SystemHistory::follow(&system, &mut self.manifest, is_creating) {
+            SystemHistory::Followed => return true,
+            SystemHistory::Waiting => {}
+            SystemHistory::GoingBack(index) => {
+                self.membership.pending.go_back_to(index);
+                self.context.inventory.census = None;
+                self.context.inventory.barred = None;
+            }
+        }
+        false
+    }
+
     /// Everything up to this batch is durable, so creations and removals may take their next step.
     pub(crate) fn on_records_durable(&mut self, durable: Sequence) {
         self.membership.pending.on_durable(durable);
-        self.membership.inventory.on_durable(durable);
+        self.context.inventory.on_durable(durable);
         self.record_creations();
     }
 
     /// Periodic: removes the deleted replicas for whose removal the log had no space.
     pub(crate) fn retry_removals(&mut self) {
-        if self.membership.inventory.is_behind {
+        if self.context.inventory.is_behind {
             self.compare_all();
         }
     }
@@ -197,7 +149,7 @@ impl<S: Seams> Shard<S> {
 
     /// Where the history of this node differs from that of group 0 or of its peers, for `health`.
     pub(crate) fn history_problems(&self) -> impl Iterator<Item = News> {
-        let barred = self.membership.inventory.barred.clone();
+        let barred = self.context.inventory.barred.clone();
         let others = self.groups.iter().flat_map(|(id, group)| {
             let stamps = &group.stamps;
             let aside = stamps.is_aside().then(|| News::of_aside(id));
@@ -207,6 +159,12 @@ impl<S: Seams> Shard<S> {
                 .chain(others.map(move |other| News::of_other_group(id, stamps.stamp(), *other)))
         });
         let barred = barred.map(News::of_other_history).into_iter();
-        barred.chain(others).chain(self.other_histories())
+        barred
+            .chain(others)
+            .chain(
+                self.histories
+                    .problems(&self.groups, &self.context, &self.repairs),
+            )
+            .chain(self.nodes.news_of_fork())
     }
 }

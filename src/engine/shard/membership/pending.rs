@@ -2,7 +2,6 @@
 
 use crate::shard::membership::identity::NewReplica;
 use crate::shard::membership::sibling_creation::SiblingCreations;
-use crate::shard::requests::requester::Requester;
 use crate::storage::Sequence;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Stamp};
@@ -33,8 +32,6 @@ pub(super) struct PendingReplicas {
     /// Replicas that the leader of their group asked for. Their records are in batches that are not durable yet. They
     /// need no manifest: group 0 never creates them.
     invited: BTreeMap<GroupId, (Sequence, NewReplica)>,
-    /// Operators that wait until the cluster is formed.
-    pub(super) founders: Vec<Requester>,
 }
 
 impl PendingReplicas {

@@ -258,7 +258,7 @@ impl Leader<'_> {
     ) -> Result<(), Hold> {
         let written = &self.replica.configuration().plan().wanted_at;
         let taken = self.wishes().map_or(written, |it| &it.wanted_at);
-        let own = context.nodes.revision.history.number();
+        let own = context.nodes.revision().history.number();
         let is_current = match self.id() {
             // Whoever else believes that it leads group 0 is wrong.
             GroupId::SYSTEM => from == context.node,

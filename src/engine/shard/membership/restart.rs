@@ -1,8 +1,10 @@
 //! Replicas from an earlier life of the process. Each continues where it ended, or is refused by name.
 
 use crate::shard::cleaning::id_of;
-use crate::shard::disk::recovery::{Base, RecoveredReplica};
-use crate::shard::group::Group;
+use crate::shard::context::ShardContext;
+use crate::shard::disk::recovery::{Base, RecoveredReplica, ReplicaError};
+use crate::shard::group::{Group, Groups};
+use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::{Description, Identity, NewReplica, is_tombstone};
 use crate::shard::shard::Shard;
@@ -19,14 +21,14 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn add_recovered(&mut self, found: RecoveredReplica) {
         let id = found.group;
         if is_tombstone(&found.created) {
-            return self.membership.tombstones.add(NewReplica {
+            return self.tombstones.add(NewReplica {
                 group: id,
                 created: found.created,
                 description: found.description,
             });
         }
         let is_first = found.description.is_first_member(found.created.replica);
-        let manifest = &self.membership.manifest;
+        let manifest = &self.manifest.current();
         // The manifest has gone back with group 0, or the replica begins a history of its own.
         let has_acted = manifest.created_history != 0 && found.raft.hard_state.term > Term::ZERO
             || found.created.recovery_number != 0;
@@ -68,7 +70,7 @@ impl<S: Seams> Shard<S> {
             .unwrap_or_default();
         let number = found.created.replica;
         let options = Arc::clone(self.context.timing.options());
-        let replica = Replica::new(number, options, found.raft, self.seed_of(id));
+        let replica = Replica::new(number, options, found.raft, seed_of(&self.context, id));
         let identity = Identity {
             group: id,
             created: found.created,
@@ -93,7 +95,7 @@ impl<S: Seams> Shard<S> {
     pub(super) fn add_group(&mut self, mut group: Group) {
         group.follow_seed();
         group.adopt_history();
-        self.membership.other_histories.forget(group.id());
+        self.histories.forget(group.id());
         if let Some(stopped) = group.machine.host.stopped().cloned() {
             group.on_stopped(&mut self.context, stopped);
         }
@@ -107,14 +109,43 @@ impl<S: Seams> Shard<S> {
             group.touch(&mut self.context);
         }
         group.arrange_upkeep(&mut self.context);
-        self.membership.inventory.started.push(group.id());
+        self.context.inventory.started.push(group.id());
         self.groups.insert(group.id(), Box::new(group));
     }
 
-    /// A random seed that is different for each replica of a group.
-    pub(super) fn seed_of(&self, group: GroupId) -> u64 {
-        self.facts.seed ^ (u64::from(group.number()) << 32)
+    /// A replica that was repaired was read, and starts.
+    pub(crate) fn on_repaired(
+        &mut self,
+        id: GroupId,
+        result: Result<Box<RecoveredReplica>, ReplicaError>,
+    ) {
+        if !self.repairs.end_reading(id) {
+            return;
+        }
+        let take_over = self.take_overs.taken_over(id);
+        self.take_overs.forget(id);
+        let found = match result {
+            Ok(found) => found,
+            Err(error) => return self.repairs.on_unreadable(id, &error),
+        };
+        self.repairs.forget(id);
+        if take_over.is_none() {
+            self.context.news.tell(News::of_repaired(id));
+        }
+        self.add_recovered(*found);
+        if let Some(take_over) = take_over {
+            // A refusal is given when the request is repeated.
+            let _ = self
+                .take_overs
+                .take_over(&mut self.groups, &mut self.context, id, take_over);
+        }
+        connect_members(&mut self.groups, &mut self.context, id);
     }
+}
+
+/// A random seed that is different for each replica of a group.
+pub(super) fn seed_of<S: Seams>(context: &ShardContext<S>, group: GroupId) -> u64 {
+    context.facts.seed ^ (u64::from(group.number()) << 32)
 }
 
 /// Makes the host of a replica from its checkpoint, or else from its creation.
@@ -162,4 +193,17 @@ pub fn trial_of(
         pieces.map(Arc::unwrap_or_clone),
     );
     (host.err().map(|error| error.to_string()), live.collect())
+}
+
+/// The members of a replica that starts late are connected already.
+fn connect_members<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, id: GroupId) {
+    let Some(group) = groups.get_mut(&id) else {
+        return;
+    };
+    let members: Vec<_> = group.replica.configuration().members().collect();
+    for member in members {
+        if context.peers.is_up(member.node, id) {
+            group.on_connected(context, member.number);
+        }
+    }
 }

@@ -9,8 +9,10 @@
 //! the entry created is durable in some log of this node, and no replica acts before the manifest is durable. If the
 //! process ends in between, the next one starts again from group 0, and does not write existing records a second time.
 
+use crate::shard::context::ShardContext;
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::seams::Seams;
+use crate::shard::membership::Membership;
 use crate::shard::membership::identity::NewReplica;
 use crate::shard::shard::Shard;
 use margay_types::mutant::{self, Mutant};
@@ -59,28 +61,54 @@ impl SiblingCreations {
     }
 }
 
-impl<S: Seams> Shard<S> {
+impl Membership {
     /// Shard 0 sends creations to the shards that they belong to.
-    pub(super) fn send_creations(&mut self, pending: Vec<NewReplica>) {
+    pub(super) fn send_creations<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        pending: Vec<NewReplica>,
+    ) {
         let mut by_shard: BTreeMap<ShardId, Vec<NewReplica>> = BTreeMap::new();
         for new_replica in pending {
             let created = new_replica.description.created;
-            self.membership
-                .pending
+            self.pending
                 .siblings
                 .told
                 .insert(new_replica.group, created);
             by_shard
-                .entry(self.home_of(new_replica.group))
+                .entry(context.home_of(new_replica.group))
                 .or_default()
                 .push(new_replica);
         }
         for (shard, pending) in by_shard {
-            self.context
-                .send_sibling(shard, SiblingMessage(Word::Create(pending)));
+            context.send_sibling(shard, SiblingMessage(Word::Create(pending)));
         }
     }
 
+    /// Reports to shard 0 which records are durable.
+    pub(super) fn report_logged<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let groups = self.pending.take_unreported();
+        if !groups.is_empty() {
+            context.send_sibling(ShardId::FIRST, SiblingMessage(Word::Logged(groups)));
+        }
+    }
+
+    /// The manifest is durable. Shard 0 informs the shards that have new replicas.
+    pub(super) fn send_recorded<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let mut by_shard: BTreeMap<ShardId, Vec<GroupId>> = BTreeMap::new();
+        for group in std::mem::take(&mut self.pending.siblings.recording) {
+            by_shard
+                .entry(context.home_of(group))
+                .or_default()
+                .push(group);
+        }
+        for (shard, groups) in by_shard {
+            context.send_sibling(shard, SiblingMessage(Word::Recorded(groups)));
+        }
+    }
+}
+
+impl<S: Seams> Shard<S> {
     /// This shard receives creations from shard 0.
     pub(crate) fn on_create(&mut self, pending: Vec<NewReplica>) {
         self.membership.pending.waiting.extend(pending);
@@ -95,9 +123,9 @@ impl<S: Seams> Shard<S> {
                 continue;
             }
             let is_replaced = self.groups.contains_key(&new_replica.group)
-                || self.membership.tombstones.bars(&new_replica)
+                || self.tombstones.bars(&new_replica)
                 || self.membership.pending.has_invited_of(new_replica.group);
-            if is_replaced || self.is_damaged(new_replica.group) {
+            if is_replaced || self.repairs.is_damaged(new_replica.group) {
                 self.membership.pending.on_damaged_here(new_replica.group);
                 continue;
             }
@@ -108,16 +136,7 @@ impl<S: Seams> Shard<S> {
             }
             self.log_creation(new_replica);
         }
-        self.report_logged();
-    }
-
-    /// Reports to shard 0 which records are durable.
-    pub(super) fn report_logged(&mut self) {
-        let groups = self.membership.pending.take_unreported();
-        if !groups.is_empty() {
-            self.context
-                .send_sibling(ShardId::FIRST, SiblingMessage(Word::Logged(groups)));
-        }
+        self.membership.report_logged(&mut self.context);
     }
 
     /// Shard 0 learns which records of another shard are durable.
@@ -128,27 +147,16 @@ impl<S: Seams> Shard<S> {
         self.record_creations();
     }
 
-    /// The manifest is durable. Shard 0 informs the shards that have new replicas.
-    pub(super) fn send_recorded(&mut self) {
-        let mut by_shard: BTreeMap<ShardId, Vec<GroupId>> = BTreeMap::new();
-        for group in std::mem::take(&mut self.membership.pending.siblings.recording) {
-            by_shard.entry(self.home_of(group)).or_default().push(group);
-        }
-        for (shard, groups) in by_shard {
-            self.context
-                .send_sibling(shard, SiblingMessage(Word::Recorded(groups)));
-        }
-    }
-
     /// The manifest is durable, so these replicas of this shard may act.
     pub(crate) fn on_recorded(&mut self, groups: &[GroupId]) {
-        let intact = groups.iter().filter(|group| !self.is_damaged(**group));
+        let intact = groups
+            .iter()
+            .filter(|group| !self.repairs.is_damaged(**group));
         let intact: Vec<GroupId> = intact.copied().collect();
         for new_replica in self.membership.pending.take_logged(&intact) {
-            let created_up_to = &mut self.membership.manifest.created_up_to;
-            *created_up_to = new_replica.description.created.max(*created_up_to);
+            self.manifest.on_covered(new_replica.description.created);
             if let Err(error) = self.start_replica(&new_replica) {
-                self.fail(error);
+                self.context.fail(error);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Two histories of group 0 may have given the same number to different groups. So peers tell each other the stamps of
 //! the groups that they share, before any other message about them, and a replica never takes a message that is meant
 //! for another group with the same number. A group that was recovered tells its history with its stamp, and takes
-//! messages only from the same history: see `histories`.
+//! messages only from the same history: see `forced_recovery`.
 //!
 //! ```text
 //!   connected   stamps of all common groups ──>        <── stamps of all common groups
@@ -9,13 +9,14 @@
 //! ```
 
 use crate::limits::STAMPS_PER_FRAME_MAX;
-use crate::shard::group::Group;
+use crate::shard::context::ShardContext;
+use crate::shard::group::{Group, Groups};
 use crate::shard::health::News;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::Identity;
-use crate::shard::shard::Shard;
+use crate::shard::repair::Repairs;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, History, NodeId, Rules, Stamp};
 use margay_wire::peer::{
@@ -78,12 +79,12 @@ impl PeerStamps {
     }
 
     /// Whether a node has yet to tell the stamp of its group.
-    pub(crate) fn is_untold(&self, node: NodeId) -> bool {
+    fn is_untold(&self, node: NodeId) -> bool {
         !self.is_same(node) && self.others.iter().all(|(other, _)| *other != node)
     }
 
     /// This replica has taken over. All others belong to another history.
-    pub(super) fn on_recovered(&mut self, history: u32) {
+    pub(crate) fn on_recovered(&mut self, history: u32) {
         self.history = history;
         self.same.clear();
         self.others.clear();
@@ -142,124 +143,172 @@ impl Group {
     }
 }
 
-impl<S: Seams> Shard<S> {
-    /// A peer is connected: tells it the stamps of the groups that this shard shares with it.
-    pub(crate) fn send_stamps_to(&mut self, peer: PeerId) {
-        let is_known = self.rules() >= Rules::HEALING;
-        let shared = self.groups.iter().filter(|(id, group)| {
-            // Groups without a stamp are compared only if the peer may know a group that has one.
-            let is_compared =
-                *id != GroupId::SYSTEM && (is_known || group.stamps.stamp() != Stamp::new(0));
-            // Any node may have a replica of an earlier history.
-            (is_compared && has_member_at(group, peer.node) || group.stamps.history != 0)
-                && self.context.peers.peer_of(peer.node, *id) == peer
-        });
-        let shared: Vec<GroupId> = shared.map(|(id, _)| id).collect();
-        self.send_stamps(peer, &shared, false);
-    }
+/// A peer is connected: tells it the stamps of the groups that this shard shares with it.
+pub(crate) fn send_stamps_to<S: Seams>(
+    groups: &Groups,
+    context: &mut ShardContext<S>,
+    repairs: &Repairs,
+    peer: PeerId,
+) {
+    let is_known = context.rules() >= Rules::HEALING;
+    let shared = groups.iter().filter(|(id, group)| {
+        // Groups without a stamp are compared only if the peer may know a group that has one.
+        let is_compared =
+            *id != GroupId::SYSTEM && (is_known || group.stamps.stamp() != Stamp::new(0));
+        // Any node may have a replica of an earlier history.
+        (is_compared && has_member_at(group, peer.node) || group.stamps.history != 0)
+            && context.peers.peer_of(peer.node, *id) == peer
+    });
+    let shared: Vec<GroupId> = shared.map(|(id, _)| id).collect();
+    send_stamps(groups, context, repairs, peer, &shared, false);
+}
 
-    /// The rules by which stamps are compared are in force.
-    pub(crate) fn send_all_stamps(&mut self) {
-        if self.rules() >= Rules::HEALING {
-            for peer in self.context.peers.connected() {
-                self.send_stamps_to(peer);
-            }
-        }
-    }
-
-    /// Replicas were created: tells the peers of their groups the stamps, and asks for theirs.
-    pub(crate) fn ask_for_stamps(&mut self, groups: &[GroupId]) {
-        let mut by_peer: BTreeMap<PeerId, Vec<GroupId>> = BTreeMap::new();
-        for id in groups {
-            let Some(group) = self.groups.get(id) else {
-                continue;
-            };
-            if group.stamps.stamp() == Stamp::new(0) && group.stamps.history == 0 {
-                continue;
-            }
-            for member in group.replica.configuration().members() {
-                let peer = self.context.peers.peer_of(member.node, *id);
-                by_peer.entry(peer).or_default().push(*id);
-            }
-        }
-        for (peer, groups) in by_peer {
-            self.send_stamps(peer, &groups, true);
+/// The rules by which stamps are compared are in force.
+pub(crate) fn send_all_stamps<S: Seams>(
+    groups: &Groups,
+    context: &mut ShardContext<S>,
+    repairs: &Repairs,
+) {
+    if context.rules() >= Rules::HEALING {
+        for peer in context.peers.connected() {
+            send_stamps_to(groups, context, repairs, peer);
         }
     }
+}
 
-    /// Asks one peer. A new replica knows only the first members, and its leader may be none of them.
-    pub(crate) fn ask_for_stamp(&mut self, peer: PeerId, group: GroupId) {
-        self.send_stamps(peer, &[group], true);
-    }
-
-    fn send_stamps(&mut self, peer: PeerId, groups: &[GroupId], asks: bool) {
-        if self.context.peers.offer_of(peer.node) < Some(Rules::HEALING) {
-            return;
-        }
-        let (mut words, mut frames) = (Vec::new(), Vec::new());
-        for id in groups {
-            match self.groups.get(id) {
-                Some(group) if group.stamps.history != 0 => {
-                    let _ = write_history(&mut frames, &history_word(group, asks));
-                }
-                Some(group) => words.push((*id, group.stamps.stamp())),
-                // A damaged replica asks for the history of a leader that would replace it.
-                None => {
-                    let origin = self.repairs.find(*id).and_then(|damaged| damaged.origin);
-                    words.push((*id, origin.unwrap_or_default().1));
-                }
-            }
-        }
-        for words in words.chunks(STAMPS_PER_FRAME_MAX) {
-            let words = words
-                .iter()
-                .map(|&(group, stamp)| StampWord { group, stamp, asks });
-            write_stamps(&mut frames, &words.collect::<Vec<_>>());
-        }
-        if !frames.is_empty() {
-            self.context.outbox.send_peer(peer, &frames);
-        }
-    }
-
-    /// A peer told the stamps of groups that it has, and that were never recovered.
-    pub(crate) fn on_peer_stamps(&mut self, peer: PeerId, body: &[u8]) {
-        let Ok(told) = stamps(body) else { return };
-        let told = told.filter(|told| self.on_stamp(peer, *told, History::FIRST.number()));
-        let answered: Vec<GroupId> = told.map(|told| told.group).collect();
-        self.send_stamps(peer, &answered, false);
-    }
-
-    /// A peer told the stamp and the history of a group that was recovered.
-    pub(crate) fn on_peer_history(&mut self, peer: PeerId, body: &[u8]) {
-        let Ok(told) = history(body) else { return };
-        let (group, stamp, asks) = (told.group, told.stamp, told.asks);
-        if self.on_stamp(peer, StampWord { group, stamp, asks }, told.number) {
-            self.send_stamps(peer, &[group], false);
-        }
-        let own = match self.groups.get(&group) {
-            Some(own) => Some(own.stamps.stamp()),
-            None => self.repairs.find(group).and_then(|it| Some(it.origin?.1)),
+/// Replicas were created: tells the peers of their groups the stamps, and asks for theirs.
+pub(crate) fn ask_for_stamps<S: Seams>(
+    groups: &Groups,
+    context: &mut ShardContext<S>,
+    repairs: &Repairs,
+    ids: &[GroupId],
+) {
+    let mut by_peer: BTreeMap<PeerId, Vec<GroupId>> = BTreeMap::new();
+    for id in ids {
+        let Some(group) = groups.get(id) else {
+            continue;
         };
-        let is_its_way = self.context.peers.peer_of(peer.node, group) == peer;
-        if is_its_way && own.is_none_or(|own| own == stamp) {
-            self.compare_histories(peer.node, &told);
+        if group.stamps.stamp() == Stamp::new(0) && group.stamps.history == 0 {
+            continue;
+        }
+        for member in group.replica.configuration().members() {
+            let peer = context.peers.peer_of(member.node, *id);
+            by_peer.entry(peer).or_default().push(*id);
         }
     }
+    for (peer, ids) in by_peer {
+        send_stamps(groups, context, repairs, peer, &ids, true);
+    }
+}
 
-    /// Returns whether the peer gets an answer.
-    fn on_stamp(&mut self, peer: PeerId, told: StampWord, history: u32) -> bool {
-        let is_its_way = self.context.peers.peer_of(peer.node, told.group) == peer;
-        let Some(group) = self.groups.get_mut(&told.group).filter(|_| is_its_way) else {
-            return false;
-        };
-        let is_news = group.stamps.on_told(peer.node, told.stamp, history);
-        let own = group.stamps.stamp();
-        if is_news && own != told.stamp {
-            let news = News::of_other_group(told.group, own, (peer.node, told.stamp));
-            self.context.news.tell(news);
-        }
-        told.asks || is_news
+/// Asks one peer. A new replica knows only the first members, and its leader may be none of them.
+pub(crate) fn ask_for_stamp<S: Seams>(
+    groups: &Groups,
+    context: &mut ShardContext<S>,
+    repairs: &Repairs,
+    peer: PeerId,
+    group: GroupId,
+) {
+    send_stamps(groups, context, repairs, peer, &[group], true);
+}
+
+fn send_stamps<S: Seams>(
+    groups: &Groups,
+    context: &mut ShardContext<S>,
+    repairs: &Repairs,
+    peer: PeerId,
+    ids: &[GroupId],
+    asks: bool,
+) {
+    if context.peers.offer_of(peer.node) < Some(Rules::HEALING) {
+        return;
     }
+    let (mut words, mut frames) = (Vec::new(), Vec::new());
+    for id in ids {
+        match groups.get(id) {
+            Some(group) if group.stamps.history != 0 => {
+                let _ = write_history(&mut frames, &history_word(group, asks));
+            }
+            Some(group) => words.push((*id, group.stamps.stamp())),
+            // A damaged replica asks for the history of a leader that would replace it.
+            None => {
+                let origin = repairs.find(*id).and_then(|damaged| damaged.origin);
+                words.push((*id, origin.unwrap_or_default().1));
+            }
+        }
+    }
+    for words in words.chunks(STAMPS_PER_FRAME_MAX) {
+        let words = words
+            .iter()
+            .map(|&(group, stamp)| StampWord { group, stamp, asks });
+        write_stamps(&mut frames, &words.collect::<Vec<_>>());
+    }
+    if !frames.is_empty() {
+        context.outbox.send_peer(peer, &frames);
+    }
+}
+
+/// A peer told the stamps of groups that it has, and that were never recovered.
+pub(crate) fn on_peer_stamps<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    repairs: &Repairs,
+    peer: PeerId,
+    body: &[u8],
+) {
+    let Ok(told) = stamps(body) else { return };
+    let told = told.filter(|told| on_stamp(groups, context, peer, *told, History::FIRST.number()));
+    let answered: Vec<GroupId> = told.map(|told| told.group).collect();
+    send_stamps(groups, context, repairs, peer, &answered, false);
+}
+
+/// A peer told the stamp and the history of a group that was recovered. Returns its word if it means the same
+/// group as this shard, so that the histories can be compared.
+pub(crate) fn on_peer_history<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    repairs: &Repairs,
+    peer: PeerId,
+    body: &[u8],
+) -> Option<HistoryWord> {
+    let told = history(body).ok()?;
+    let (group, stamp, asks) = (told.group, told.stamp, told.asks);
+    if on_stamp(
+        groups,
+        context,
+        peer,
+        StampWord { group, stamp, asks },
+        told.number,
+    ) {
+        send_stamps(groups, context, repairs, peer, &[group], false);
+    }
+    let own = match groups.get(&group) {
+        Some(own) => Some(own.stamps.stamp()),
+        None => repairs.find(group).and_then(|it| Some(it.origin?.1)),
+    };
+    let is_its_way = context.peers.peer_of(peer.node, group) == peer;
+    (is_its_way && own.is_none_or(|own| own == stamp)).then_some(told)
+}
+
+/// Returns whether the peer gets an answer.
+fn on_stamp<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+    told: StampWord,
+    history: u32,
+) -> bool {
+    let is_its_way = context.peers.peer_of(peer.node, told.group) == peer;
+    let Some(group) = groups.get_mut(&told.group).filter(|_| is_its_way) else {
+        return false;
+    };
+    let is_news = group.stamps.on_told(peer.node, told.stamp, history);
+    let own = group.stamps.stamp();
+    if is_news && own != told.stamp {
+        let news = News::of_other_group(told.group, own, (peer.node, told.stamp));
+        context.news.tell(news);
+    }
+    told.asks || is_news
 }
 
 fn history_word(group: &Group, asks: bool) -> HistoryWord {

@@ -17,15 +17,17 @@
 
 use crate::codes::Code;
 use crate::shard::context::ShardContext;
-use crate::shard::group::Group;
+use crate::shard::forced_recovery;
+use crate::shard::forced_recovery::OtherHistories;
 use crate::shard::group::leader::Leader;
+use crate::shard::group::{Group, Groups};
 use crate::shard::health::News;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
-use crate::shard::membership::Membership;
 use crate::shard::membership::identity::NewReplica;
+use crate::shard::repair::Repairs;
 use crate::shard::shard::Shard;
-use crate::storage::{Disk, Sequence, StorageError, record};
+use crate::storage::{Sequence, StorageError, record};
 use margay_raft::{Lineage, Replica, Standing};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, History, NodeId, ReplicaNumber, Rules, Term};
@@ -44,7 +46,7 @@ const LEADER_DOUBT_ROUNDS: usize = 5;
 
 /// The groups whose replicas have left this shard.
 #[derive(Debug, Default)]
-pub(super) struct Tombstones {
+pub(crate) struct Tombstones {
     records: BTreeMap<GroupId, NewReplica>,
     /// Replicas that have ended since the log of the process last said so.
     untold_count: usize,
@@ -59,7 +61,7 @@ impl Tombstones {
         self.records.insert(tombstone.group, tombstone);
     }
 
-    pub(super) fn has(&self, group: GroupId) -> bool {
+    pub(crate) fn has(&self, group: GroupId) -> bool {
         self.records.contains_key(&group)
     }
 
@@ -79,33 +81,140 @@ impl Tombstones {
                 && (has_ended || is_of_prefix)
         })
     }
-}
 
-impl<D: Disk> Membership<D> {
     /// The groups that have removed their replicas here, each with the greatest number that it had given.
     pub(crate) fn left_groups(&self) -> impl Iterator<Item = (GroupId, ReplicaNumber)> {
-        let tombstones = self.tombstones.records.values();
+        let tombstones = self.records.values();
         tombstones.map(|it| (it.group, it.created.replica))
     }
 
     /// A peer has connected, which may know that groups have left this node.
     pub(crate) fn doubt_leaders(&mut self) {
-        self.tombstones.leader_doubts_count = 0;
+        self.leader_doubts_count = 0;
     }
 
     /// The answer to a client without a session, instead of `refusal`. After `UnknownGroup`, released clients get a new
     /// map but ask the same node again. After `NotLeader` it is the other way round. So they get both in turns.
     pub(crate) fn send_on(&mut self, group: GroupId, refusal: Refusal) -> Refusal {
-        let tombstones = &mut self.tombstones;
-        if refusal != Refusal::UnknownGroup || !tombstones.has(group) {
+        if refusal != Refusal::UnknownGroup || !self.has(group) {
             return refusal;
         }
-        tombstones.has_hinted ^= true;
+        self.has_hinted ^= true;
         let (leader, term) = (None, Term::default());
-        match tombstones.has_hinted {
+        match self.has_hinted {
             true => Refusal::NotLeader { leader, term },
             false => refusal,
         }
+    }
+
+    /// Periodic: asks whether the replicas that hear no leader are still members. All peers are asked, because all
+    /// members that a replica knows may have moved, too.
+    pub(crate) fn ask_about_removals<S: Seams>(
+        &mut self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+        repairs: &Repairs,
+    ) {
+        let tick = context.alarms.tick();
+        if !tick.is_multiple_of(DOUBT_PAUSE_TICKS) || context.rules() < Rules::MEMBERS {
+            return;
+        }
+        self.report_removed(context);
+        let asked_count = &mut self.leader_doubts_count;
+        let do_leaders_ask =
+            *asked_count < LEADER_DOUBT_ROUNDS * groups.keys().count().div_ceil(DOUBTS_MAX);
+        *asked_count += usize::from(do_leaders_ask);
+        let doubted = groups.iter().filter(|(_, it)| {
+            it.replica.leader().is_none() || do_leaders_ask && it.replica.is_leader()
+        });
+        let damaged = repairs.damaged().iter().map(|it| it.group);
+        let mut doubts: Vec<GroupId> = doubted.map(|(id, _)| id).chain(damaged).collect();
+        doubts.retain(|id| *id != GroupId::SYSTEM);
+        if doubts.is_empty() {
+            return;
+        }
+        // All have their turn, also if the first ones get no answer.
+        let turn = usize::try_from(tick / DOUBT_PAUSE_TICKS).unwrap_or(0);
+        let first = turn.wrapping_mul(DOUBTS_MAX) % doubts.len();
+        doubts.rotate_left(first);
+        doubts.truncate(DOUBTS_MAX);
+        for peer in context.peers.connected() {
+            let is_there = |id: &GroupId| {
+                let follows = groups.get(id).is_some_and(|it| {
+                    let mut members = it.replica.configuration().members();
+                    it.replica.is_leader() && members.any(|it| it.node == peer.node)
+                });
+                !follows && context.peers.peer_of(peer.node, *id) == peer
+            };
+            let there: Vec<GroupId> = doubts.iter().copied().filter(is_there).collect();
+            if !there.is_empty() {
+                send(context, peer, &RemovalWord::Doubts(there));
+            }
+        }
+    }
+
+    fn report_removed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let count = std::mem::take(&mut self.untold_count);
+        if count > 0 {
+            context.news.tell(News {
+                code: Code::ReplicasLeft,
+                group: None,
+                text: format!("replicas that left their groups and were removed here: {count}"),
+            });
+        }
+    }
+
+    /// It frees more than it takes, so it may use the reserve.
+    fn try_write<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        tombstone: NewReplica,
+    ) -> bool {
+        let bytes = record::record_bytes(tombstone.created.encode().len());
+        let log = &mut context.log;
+        let has_room = log.make_room_for_upkeep(record::record_bytes(0) + bytes);
+        if has_room {
+            let written = log.replace_group(tombstone.group, &tombstone.created);
+            context.fail_on_error(written);
+            self.add(tombstone);
+        }
+        has_room
+    }
+
+    /// Writes the record that creates a replica, in the place of whatever the log has of its group.
+    pub(crate) fn log_replica<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        new_replica: &NewReplica,
+    ) -> Result<Sequence, StorageError> {
+        let (group, created) = (new_replica.group, &new_replica.created);
+        self.records.remove(&group);
+        context.log.replace_group(group, created)
+    }
+
+    /// A tombstone keeps the log from freeing a segment, so it is written again.
+    pub(crate) fn rewrite<S: Seams>(&mut self, context: &mut ShardContext<S>, group: GroupId) {
+        if let Some(tombstone) = self.records.get(&group) {
+            self.try_write(context, tombstone.clone());
+        }
+    }
+
+    /// Nobody creates a replica of a deleted group.
+    pub(super) fn drop_those_of_deleted<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.records.retain(|id, it| {
+            if context.inventory.standing_of(*id, it.description.origin())
+                != Some(GroupStanding::Deleted)
+            {
+                return true;
+            }
+            let has_room = context.log.make_room_for_upkeep(record::record_bytes(0));
+            context.inventory.is_behind |= !has_room;
+            if has_room {
+                let written = context.log.remove_group(*id);
+                context.fail_on_error(written);
+            }
+            !has_room
+        });
     }
 }
 
@@ -158,58 +267,6 @@ fn send<S: Seams>(context: &mut ShardContext<S>, peer: PeerId, word: &RemovalWor
 }
 
 impl<S: Seams> Shard<S> {
-    /// Periodic: asks whether the replicas that hear no leader are still members. All peers are asked, because all
-    /// members that a replica knows may have moved, too.
-    pub(crate) fn ask_about_removals(&mut self) {
-        let tick = self.context.alarms.tick();
-        if !tick.is_multiple_of(DOUBT_PAUSE_TICKS) || self.rules() < Rules::MEMBERS {
-            return;
-        }
-        self.report_removed();
-        let asked_count = &mut self.membership.tombstones.leader_doubts_count;
-        let do_leaders_ask =
-            *asked_count < LEADER_DOUBT_ROUNDS * self.groups.keys().count().div_ceil(DOUBTS_MAX);
-        *asked_count += usize::from(do_leaders_ask);
-        let doubted = self.groups.iter().filter(|(_, it)| {
-            it.replica.leader().is_none() || do_leaders_ask && it.replica.is_leader()
-        });
-        let damaged = self.repairs.damaged().iter().map(|it| it.group);
-        let mut doubts: Vec<GroupId> = doubted.map(|(id, _)| id).chain(damaged).collect();
-        doubts.retain(|id| *id != GroupId::SYSTEM);
-        if doubts.is_empty() {
-            return;
-        }
-        // All have their turn, also if the first ones get no answer.
-        let turn = usize::try_from(tick / DOUBT_PAUSE_TICKS).unwrap_or(0);
-        let first = turn.wrapping_mul(DOUBTS_MAX) % doubts.len();
-        doubts.rotate_left(first);
-        doubts.truncate(DOUBTS_MAX);
-        for peer in self.context.peers.connected() {
-            let is_there = |id: &GroupId| {
-                let follows = self.groups.get(id).is_some_and(|it| {
-                    let mut members = it.replica.configuration().members();
-                    it.replica.is_leader() && members.any(|it| it.node == peer.node)
-                });
-                !follows && self.context.peers.peer_of(peer.node, *id) == peer
-            };
-            let there: Vec<GroupId> = doubts.iter().copied().filter(is_there).collect();
-            if !there.is_empty() {
-                send(&mut self.context, peer, &RemovalWord::Doubts(there));
-            }
-        }
-    }
-
-    fn report_removed(&mut self) {
-        let count = std::mem::take(&mut self.membership.tombstones.untold_count);
-        if count > 0 {
-            self.context.news.tell(News {
-                code: Code::ReplicasLeft,
-                group: None,
-                text: format!("replicas that left their groups and were removed here: {count}"),
-            });
-        }
-    }
-
     /// A peer asks about its replicas, or answers.
     pub(crate) fn on_removal_word(&mut self, peer: PeerId, body: &[u8]) {
         match removal_word(body) {
@@ -231,14 +288,21 @@ impl<S: Seams> Shard<S> {
 
     fn on_proof(&mut self, proof: &Proof) {
         let id = proof.group;
-        let is_proven = self
-            .number_to_end(proof)
-            .is_some_and(|it| it <= proof.greatest);
+        let is_proven = number_to_end(
+            &self.groups,
+            &self.context,
+            &self.repairs,
+            &self.histories,
+            proof,
+        )
+        .is_some_and(|it| it <= proof.greatest);
         let is_possible = id != GroupId::SYSTEM && !self.membership.pending.has(id);
         if !is_proven || !is_possible || !self.context.format.demand(Rules::MEMBERS) {
             return;
         }
-        let is_covered = self.is_covered_by(id, &proof.history);
+        let is_covered = self
+            .histories
+            .is_covered_by(&self.groups, id, &proof.history);
         if let Some(group) = self.groups.get_mut(&id)
             && !is_covered
             && group.went_on_beside(proof)
@@ -249,96 +313,48 @@ impl<S: Seams> Shard<S> {
         let standing = standing.or(self.repairs.find(id).map(|it| it.logged.standing));
         // It may have the only copy of committed entries.
         if standing == Some(Standing::Split) && !is_covered {
-            self.membership.other_histories.removed.insert(id);
+            self.histories.on_removed(id);
             return;
         }
-        let place = (self.context.node, self.facts.incarnation);
-        if NewReplica::tombstone(proof, place).is_some_and(|it| self.try_write_tombstone(it)) {
+        let place = (self.context.node, self.context.facts.incarnation);
+        if NewReplica::tombstone(proof, place)
+            .is_some_and(|it| self.tombstones.try_write(&mut self.context, it))
+        {
             self.repairs.on_replaced(id);
-            self.membership.other_histories.forget(id);
+            self.take_overs.forget(id);
+            self.histories.forget(id);
             if let Some(ended) = self.groups.remove(&id) {
                 ended.end(&mut self.context);
             }
-            self.membership.tombstones.untold_count += 1;
+            self.tombstones.untold_count += 1;
         }
     }
+}
 
-    /// The number of the replica here, if it is of the same group and history as the proof. 0 if it is unknown, or of
-    /// an earlier history.
-    fn number_to_end(&self, proof: &Proof) -> Option<ReplicaNumber> {
-        if let Some(group) = self.groups.get(&proof.group) {
-            // A recovery has left it behind, and no successor comes to take its place.
-            if self.is_covered_by(proof.group, &proof.history) {
-                return (group.identity.description.origin() == proof.origin)
-                    .then(ReplicaNumber::default);
-            }
-            let is_same = group.identity.description.origin() == proof.origin
-                && group.recovery_number() == proof.recovery_number
-                && *group.history() <= proof.history;
-            return (is_same && !group.is_set_aside()).then(|| group.replica.number());
+/// The number of the replica here, if it is of the same group and history as the proof. 0 if it is unknown, or of
+/// an earlier history.
+fn number_to_end<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    repairs: &Repairs,
+    histories: &OtherHistories,
+    proof: &Proof,
+) -> Option<ReplicaNumber> {
+    if let Some(group) = groups.get(&proof.group) {
+        // A recovery has left it behind, and no successor comes to take its place.
+        if histories.is_covered_by(groups, proof.group, &proof.history) {
+            return (group.identity.description.origin() == proof.origin)
+                .then(ReplicaNumber::default);
         }
-        let damaged = self.repairs.find(proof.group)?;
-        let history = self.survivor_of_damaged(proof.group)?.history;
-        let is_same = damaged.origin.is_none_or(|origin| origin == proof.origin)
-            && (history.number() == proof.history.number()
-                || self.is_covered_by(proof.group, &proof.history));
-        is_same.then(|| damaged.replica.unwrap_or_default())
+        let is_same = group.identity.description.origin() == proof.origin
+            && group.recovery_number() == proof.recovery_number
+            && *group.history() <= proof.history;
+        return (is_same && !group.is_set_aside()).then(|| group.replica.number());
     }
-
-    /// It frees more than it takes, so it may use the reserve.
-    fn try_write_tombstone(&mut self, tombstone: NewReplica) -> bool {
-        let bytes = record::record_bytes(tombstone.created.encode().len());
-        let log = &mut self.context.log;
-        let has_room = log.make_room_for_upkeep(record::record_bytes(0) + bytes);
-        if has_room {
-            let written = log.replace_group(tombstone.group, &tombstone.created);
-            self.context.note(written);
-            self.membership.tombstones.add(tombstone);
-        }
-        has_room
-    }
-
-    /// Writes the record that creates a replica, in the place of whatever the log has of its group.
-    pub(crate) fn log_replica(
-        &mut self,
-        new_replica: &NewReplica,
-    ) -> Result<Sequence, StorageError> {
-        let (group, created) = (new_replica.group, &new_replica.created);
-        self.membership.tombstones.records.remove(&group);
-        self.context.log.replace_group(group, created)
-    }
-
-    /// Does this shard have a tombstone of the group?
-    pub(crate) fn has_tombstone(&self, group: GroupId) -> bool {
-        self.membership.tombstones.has(group)
-    }
-
-    /// A tombstone keeps the log from freeing a segment, so it is written again.
-    pub(crate) fn move_tombstone(&mut self, group: GroupId) {
-        if let Some(tombstone) = self.membership.tombstones.records.get(&group) {
-            self.try_write_tombstone(tombstone.clone());
-        }
-    }
-
-    /// Nobody creates a replica of a deleted group.
-    pub(super) fn drop_tombstones_of_deleted(&mut self) {
-        let Membership {
-            tombstones,
-            inventory,
-            ..
-        } = &mut self.membership;
-        let context = &mut self.context;
-        tombstones.records.retain(|id, it| {
-            if inventory.standing_of(*id, it.description.origin()) != Some(GroupStanding::Deleted) {
-                return true;
-            }
-            let has_room = context.log.make_room_for_upkeep(record::record_bytes(0));
-            inventory.is_behind |= !has_room;
-            if has_room {
-                let written = context.log.remove_group(*id);
-                context.note(written);
-            }
-            !has_room
-        });
-    }
+    let damaged = repairs.find(proof.group)?;
+    let history = forced_recovery::survivor_of_damaged(context, repairs, proof.group)?.history;
+    let is_same = damaged.origin.is_none_or(|origin| origin == proof.origin)
+        && (history.number() == proof.history.number()
+            || histories.is_covered_by(groups, proof.group, &proof.history));
+    is_same.then(|| damaged.replica.unwrap_or_default())
 }

@@ -9,36 +9,53 @@
 //! If nobody has them, the replica must be replaced.
 
 use crate::limits::MISSING_BYTES_MAX;
-use crate::shard::disk::recovery::{RecoveredReplica, ReplicaError, read_group};
-use crate::shard::health::News;
+use crate::shard::context::ShardContext;
+use crate::shard::disk::recovery::{ReplicaError, read_group};
+use crate::shard::group::Groups;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
+use crate::shard::repair::Repairs;
 use crate::shard::schedule::cold::ColdDone;
-use crate::shard::shard::Shard;
 use crate::storage::record::{self, RecordKind};
 use crate::storage::recovery::{GroupStatus, Hole, RecoveredGroup, Wound};
 use crate::storage::{Disk, Loaded, StorageError};
 use margay_types::{GroupId, Index, Stamp};
 use margay_wire::peer::{self, Missing};
 
-impl<S: Seams> Shard<S> {
+impl Repairs {
+    /// The read of a repaired replica has ended. Returns whether the replica is still wanted.
+    pub(crate) fn end_reading(&mut self, group: GroupId) -> bool {
+        self.pending.on_read(group)
+    }
+
+    /// The repaired replica could not be read, so it stays damaged.
+    pub(crate) fn on_unreadable(&mut self, group: GroupId, error: &ReplicaError) {
+        self.pending.forget(group);
+        self.on_still_damaged(group, error.to_string());
+    }
+
     /// Asks all members for the entries that damaged replicas lack.
-    pub(super) fn ask_for_missing(&mut self) {
-        if self.context.peers.connected().is_empty() {
+    pub(super) fn ask_for_missing<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if context.peers.connected().is_empty() {
             // With no peer connected, this does not count as an attempt.
             return;
         }
-        for group in self.repairs.pending.take_turn() {
-            for peer in self.context.peers.connected() {
-                if self.context.peers.peer_of(peer.node, group) == peer {
-                    self.ask_peer_for_missing(peer, group);
+        for group in self.pending.take_turn() {
+            for peer in context.peers.connected() {
+                if context.peers.peer_of(peer.node, group) == peer {
+                    self.ask_peer_for_missing(context, peer, group);
                 }
             }
         }
     }
 
-    fn ask_peer_for_missing(&mut self, peer: PeerId, group: GroupId) {
-        let Some(repair) = self.repairs.pending.find(group) else {
+    fn ask_peer_for_missing<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        peer: PeerId,
+        group: GroupId,
+    ) {
+        let Some(repair) = self.pending.find(group) else {
             return;
         };
         if let Some(Hole { first, last }) = repair.wound.hole() {
@@ -48,7 +65,6 @@ impl<S: Seams> Shard<S> {
                 first,
                 last,
             };
-            let context = &mut self.context;
             context
                 .peers
                 .send_missing(peer, &missing, &[], &mut context.outbox);
@@ -56,41 +72,53 @@ impl<S: Seams> Shard<S> {
     }
 
     /// A member lacks entries, or sends some that are missing here.
-    pub(crate) fn on_missing(&mut self, peer: PeerId, body: &[u8]) {
+    pub(crate) fn on_missing<S: Seams>(
+        &mut self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+        peer: PeerId,
+        body: &[u8],
+    ) {
         let Ok((missing, records)) = peer::missing(body) else {
             return;
         };
-        if self.context.peers.peer_of(peer.node, missing.group) != peer {
+        if context.peers.peer_of(peer.node, missing.group) != peer {
             return;
         }
         match records.is_empty() {
-            true => self.lend_entries(peer, missing),
-            false => self.on_entries(peer, missing, records),
+            true => self.lend_entries(groups, context, peer, missing),
+            false => self.on_entries(context, peer, missing, records),
         }
     }
 
     /// Reads entries for a member, if they are here. Otherwise says nothing: the member asks everybody.
-    fn lend_entries(&mut self, peer: PeerId, missing: Missing) {
+    fn lend_entries<S: Seams>(
+        &mut self,
+        groups: &Groups,
+        context: &ShardContext<S>,
+        peer: PeerId,
+        missing: Missing,
+    ) {
         let Missing {
             group: id,
             first,
             last,
             ..
         } = missing;
-        let log = &self.context.log;
-        let group = self.groups.get(&id);
+        let log = &context.log;
+        let group = groups.get(&id);
         let group = group.filter(|it| it.identity.description().origin() == missing.origin);
-        let damaged = self.repairs.pending.find(id);
+        let damaged = self.pending.find(id);
         let damaged = damaged.filter(|repair| repair.origin == missing.origin);
         let intact = group.filter(|_| log.term(id, last.index) == Some(last.term));
         let intact = intact.map(|_| log.load(id, first, last.index, MISSING_BYTES_MAX));
         let hole = Hole { first, last };
         let lent = damaged.and_then(|it| it.wound.lend(log, hole, MISSING_BYTES_MAX));
-        if (intact.is_none() && lent.is_none()) || !self.repairs.pending.begin_lending() {
+        if (intact.is_none() && lent.is_none()) || !self.pending.begin_lending() {
             return;
         }
-        let inbox = self.context.cold.clone();
-        self.context.log.disk().spawn(Box::pin(async move {
+        let inbox = context.cold.clone();
+        context.log.disk().spawn(Box::pin(async move {
             let result = match (intact, lent) {
                 (Some(intact), _) => intact.await,
                 (None, Some(lent)) => lent.await,
@@ -105,15 +133,15 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Entries for a member were read.
-    pub(crate) fn on_lent(
+    pub(crate) fn on_lent<S: Seams>(
         &mut self,
+        context: &mut ShardContext<S>,
         peer: PeerId,
         missing: &Missing,
         result: Result<Loaded, StorageError>,
     ) {
-        self.repairs.pending.end_lending();
+        self.pending.end_lending();
         if let Ok(loaded) = result {
-            let context = &mut self.context;
             context
                 .peers
                 .send_missing(peer, missing, &loaded.bytes, &mut context.outbox);
@@ -121,9 +149,15 @@ impl<S: Seams> Shard<S> {
     }
 
     /// A member sent missing entries. Those that came already are passed over.
-    fn on_entries(&mut self, peer: PeerId, missing: Missing, records: &[u8]) {
+    fn on_entries<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        peer: PeerId,
+        missing: Missing,
+        records: &[u8],
+    ) {
         let group = missing.group;
-        let Some(repair) = self.repairs.pending.find_mut(group) else {
+        let Some(repair) = self.pending.find_mut(group) else {
             return;
         };
         let is_asked = missing.origin == repair.origin;
@@ -144,10 +178,10 @@ impl<S: Seams> Shard<S> {
             let is_entry = matches!(record.kind(), RecordKind::Entry(_));
             let is_next = hole.takes(record.index(), record.term(), before);
             let is_expected = record.group() == group && is_entry && is_next;
-            if !is_expected || !self.context.log.make_room_for_mending(record.bytes().len()) {
+            if !is_expected || !context.log.make_room_for_mending(record.bytes().len()) {
                 break;
             }
-            match repair.wound.store(&mut self.context.log, &record) {
+            match repair.wound.store(&mut context.log, &record) {
                 Ok(sequence) => filled = Some(sequence),
                 Err(error) => {
                     failure = Some(error);
@@ -162,20 +196,20 @@ impl<S: Seams> Shard<S> {
         }
         repair.wound.close(&behind);
         if let Some(error) = failure {
-            return self.context.note::<()>(Err(error));
+            return context.fail_on_error::<()>(Err(error));
         }
         if let Some(sequence) = filled {
             repair.on_filled(sequence);
-            self.ask_peer_for_missing(peer, group);
+            self.ask_peer_for_missing(context, peer, group);
         }
     }
 
     /// Takes up the replicas whose missing entries are durable.
-    pub(crate) fn start_repaired(&mut self) {
-        for repair in self.repairs.pending.take_intact(self.context.log.durable()) {
-            let found = repair.wound.heal(&mut self.context.log);
+    pub(crate) fn start_repaired<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        for repair in self.pending.take_intact(context.log.durable()) {
+            let found = repair.wound.heal(&mut context.log);
             match &found.status {
-                GroupStatus::Serves => self.read_repaired(&found),
+                GroupStatus::Serves => self.read_repaired(context, &found),
                 GroupStatus::Damaged { range, reason } => {
                     let text = format!("entries {} to {}: {reason}", range.start(), range.end());
                     self.on_still_damaged(found.group, text);
@@ -189,69 +223,30 @@ impl<S: Seams> Shard<S> {
 
     fn wait_for_others(&mut self, wound: Box<Wound>, origin: (Index, Stamp)) {
         if wound.lacks_only_entries {
-            self.repairs.pending.wait(wound, origin);
-        } else if let Some(damaged) = self.repairs.find_mut(wound.group) {
+            self.pending.wait(wound, origin);
+        } else if let Some(damaged) = self.find_mut(wound.group) {
             damaged.wound = Some(wound);
         }
     }
 
     fn on_still_damaged(&mut self, group: GroupId, reason: String) {
-        if let Some(damaged) = self.repairs.find_mut(group) {
+        if let Some(damaged) = self.find_mut(group) {
             damaged.reason = reason;
         }
     }
 
-    pub(super) fn read_repaired(&mut self, found: &RecoveredGroup) {
+    pub(crate) fn read_repaired<S: Seams>(
+        &mut self,
+        context: &ShardContext<S>,
+        found: &RecoveredGroup,
+    ) {
         let group = found.group;
-        let reading = read_group(&self.context.log, found);
-        let inbox = self.context.cold.clone();
-        self.repairs.pending.on_reading(group);
-        self.context.log.disk().spawn(Box::pin(async move {
+        let reading = read_group(&context.log, found);
+        let inbox = context.cold.clone();
+        self.pending.on_reading(group);
+        context.log.disk().spawn(Box::pin(async move {
             let result = reading.await.map(Box::new);
             inbox.push(ColdDone::Repaired { group, result });
         }));
-    }
-
-    /// A replica that was repaired was read, and starts.
-    pub(crate) fn on_repaired(
-        &mut self,
-        id: GroupId,
-        result: Result<Box<RecoveredReplica>, ReplicaError>,
-    ) {
-        if !self.repairs.pending.on_read(id) {
-            return;
-        }
-        match result {
-            Ok(found) => {
-                let take_over = self.repairs.pending.taken_over(id);
-                self.repairs.forget(id);
-                if take_over.is_none() {
-                    self.context.news.tell(News::of_repaired(id));
-                }
-                self.add_recovered(*found);
-                if let Some(take_over) = take_over {
-                    // A refusal is given when the request is repeated.
-                    let _ = self.take_over(id, take_over);
-                }
-                self.connect_members(id);
-            }
-            Err(error) => {
-                self.repairs.pending.forget(id);
-                self.on_still_damaged(id, error.to_string());
-            }
-        }
-    }
-
-    /// The members of a replica that starts late are connected already.
-    fn connect_members(&mut self, id: GroupId) {
-        let Some(group) = self.groups.get_mut(&id) else {
-            return;
-        };
-        let members: Vec<_> = group.replica.configuration().members().collect();
-        for member in members {
-            if self.context.peers.is_up(member.node, id) {
-                group.on_connected(&mut self.context, member.number);
-            }
-        }
     }
 }

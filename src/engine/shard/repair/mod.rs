@@ -4,27 +4,24 @@
 //!   scrub                  finds damage while the data is still in memory, and has it written again
 //!   missing_entries        a replica that lacks only entries gets them from any member
 //!   replacement_requests   any other damaged replica is replaced, if the others are a quorum
-//!   forced_recovery        no quorum is left: an operator lets the group continue with one replica
-//!   lost_entries           nobody has entries that the machine keeps: the same, and it goes on without them
 //!   skip                   a callback stops the machine on every replica: an operator has it skipped
 //! ```
+//!
+//! If no quorum is left, or nobody has entries that a machine keeps, only `forced_recovery` helps.
 
-mod forced_recovery;
-mod lost_entries;
 mod missing_entries;
 mod pending;
 mod replacement_requests;
 mod scrub;
 mod skip;
-mod survivors;
 
 use crate::shard::disk::recovery::DamagedGroup;
-use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
+use crate::storage::recovery::Wound;
 use margay_types::GroupId;
 use pending::PendingRepairs;
 use scrub::Scrub;
 
+pub(crate) use replacement_requests::on_replacement_requests;
 pub(crate) use skip::{AppendedSkips, Skips};
 
 /// The damaged replicas of a shard, and what is being done about them.
@@ -75,11 +72,36 @@ impl Repairs {
         self.forget(group);
         self.pending.outdated.remove(&group);
     }
-}
 
-impl<S: Seams> Shard<S> {
+    /// Is the checkpoint of a repaired replica being read?
+    pub(crate) fn is_reading(&self, group: GroupId) -> bool {
+        self.pending.is_reading(group)
+    }
+
+    /// What is known of the log of a damaged replica.
+    pub(crate) fn wound_of(&self, group: GroupId) -> Option<&Wound> {
+        let repairing = self.pending.find(group).map(|repair| &*repair.wound);
+        self.find(group)?.wound.as_deref().or(repairing)
+    }
+
+    /// Gives back what [`Self::take_wound`] took.
+    pub(crate) fn give_back_wound(&mut self, group: GroupId, wound: Box<Wound>) {
+        if let Some(damaged) = self.find_mut(group) {
+            damaged.wound = Some(wound);
+        }
+    }
+
+    /// Takes what is known of the log of a damaged replica. Other members repair it no more.
+    pub(crate) fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
+        let damaged = self.find_mut(group)?;
+        damaged
+            .wound
+            .take()
+            .or_else(|| self.pending.take_wound(group))
+    }
+
     /// Whether the log has a damaged replica of this group, which takes no part in it.
     pub(crate) fn is_damaged(&self, group: GroupId) -> bool {
-        self.repairs.find(group).is_some()
+        self.find(group).is_some()
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::limits::{LENDINGS_MAX, MENDING_TRIES, MENDINGS_MAX};
 use crate::shard::disk::recovery::DamagedGroup;
-use crate::shard::repair::forced_recovery::TakeOver;
 use crate::storage::options::Sequence;
 use crate::storage::recovery::Wound;
 use margay_types::{GroupId, Index, Stamp};
@@ -26,14 +25,7 @@ pub(super) struct PendingRepairs {
     waiting: BTreeMap<GroupId, PendingRepair>,
     /// Groups that are intact again. Their checkpoints are being read.
     reading: BTreeSet<GroupId>,
-    /// Those of them with which an operator lets the group continue.
-    taking_over: BTreeMap<GroupId, TakeOver>,
-    /// The last take-over that each replica has accepted, so that a repeated request is recognised.
-    pub(super) accepted: BTreeMap<GroupId, TakeOver>,
-    /// Replicas that an operator has deleted, and has not been told so yet.
-    pub(super) dropped: BTreeSet<GroupId>,
-    /// Replicas that an operator has told to stand aside, with the batch that says so.
-    standing_aside: BTreeMap<GroupId, Sequence>,
+
     /// Reads for others.
     lending: usize,
     /// Groups whose members have lately spoken to a later replica than the one here.
@@ -113,33 +105,9 @@ impl PendingRepairs {
         self.reading.contains(&group)
     }
 
-    /// A replica stands aside by this batch, unless an earlier one says so. Returns whether that is durable.
-    pub(super) fn on_standing_aside(
-        &mut self,
-        group: GroupId,
-        batch: Sequence,
-        durable: Sequence,
-    ) -> bool {
-        let is_durable = *self.standing_aside.entry(group).or_insert(batch) <= durable;
-        if is_durable {
-            self.standing_aside.remove(&group);
-        }
-        is_durable
-    }
-
     /// The checkpoint was read. Returns whether it still matters.
     pub(super) fn on_read(&mut self, group: GroupId) -> bool {
         self.reading.remove(&group)
-    }
-
-    /// An operator lets the group continue with this replica, as soon as it was read.
-    pub(super) fn on_taking_over(&mut self, group: GroupId, take_over: TakeOver) {
-        self.taking_over.insert(group, take_over);
-    }
-
-    /// What an operator has asked of this replica, if it is still being read.
-    pub(super) fn taken_over(&self, group: GroupId) -> Option<TakeOver> {
-        self.taking_over.get(&group).copied()
     }
 
     /// Takes what is known of a replica that waits for entries.
@@ -151,8 +119,6 @@ impl PendingRepairs {
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.waiting.remove(&group);
         self.reading.remove(&group);
-        self.taking_over.remove(&group);
-        self.accepted.remove(&group);
     }
 
     /// Takes a place for a read for somebody else. Returns whether there was one.

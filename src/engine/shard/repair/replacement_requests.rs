@@ -12,44 +12,45 @@
 //! asks for a new one in the same way.
 
 use crate::limits::PLEAS_MAX;
+use crate::shard::context::ShardContext;
+use crate::shard::group::Groups;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
-use crate::shard::shard::Shard;
+use crate::shard::repair::Repairs;
 use margay_types::Rules;
 use margay_wire::peer::{Plea, pleas};
 
 /// Ticks between two requests for the same replica.
 const REQUEST_TICKS: u64 = 100;
 
-impl<S: Seams> Shard<S> {
+impl Repairs {
     /// Asks the leaders for new replicas instead of those here that are of no use.
-    pub(crate) fn request_replacements(&mut self) {
-        if self.context.alarms.tick().is_multiple_of(REQUEST_TICKS) {
-            self.request_for_outdated();
-            self.request_for_damaged();
+    pub(crate) fn request_replacements<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if context.alarms.tick().is_multiple_of(REQUEST_TICKS) {
+            self.request_for_outdated(context);
+            self.request_for_damaged(context);
         }
     }
 
     /// The members keep speaking, so groups that find no place now have their turn later.
-    fn request_for_outdated(&mut self) {
-        let groups = std::mem::take(&mut self.repairs.pending.outdated).into_iter();
+    fn request_for_outdated<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let groups = std::mem::take(&mut self.pending.outdated).into_iter();
         let pleas = groups.take(PLEAS_MAX).map(|group| Plea {
             group,
             replica: None,
         });
         let pleas: Vec<Plea> = pleas.collect();
         if !pleas.is_empty() {
-            self.context.peers.plead(&pleas, &mut self.context.outbox);
+            context.peers.plead(&pleas, &mut context.outbox);
         }
     }
 
-    fn request_for_damaged(&mut self) {
-        if self.repairs.damaged.is_empty() || !self.context.format.knows(Rules::HEALING) {
+    fn request_for_damaged<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if self.damaged.is_empty() || !context.format.knows(Rules::HEALING) {
             return;
         }
-        let context = &mut self.context;
-        let is_hopeless = |group| !self.repairs.pending.is_hopeful(group);
-        let lost = self.repairs.damaged.iter();
+        let is_hopeless = |group| !self.pending.is_hopeful(group);
+        let lost = self.damaged.iter();
         let lost = lost.filter(|damaged| damaged.is_lost && is_hopeless(damaged.group));
         let lost: Vec<_> = lost.collect();
         // All have their turn, also if the first ones cannot be replaced.
@@ -69,18 +70,23 @@ impl<S: Seams> Shard<S> {
             context.peers.plead(&pleas, &mut context.outbox);
         }
         // Last, so that each question has its second.
-        self.ask_for_missing();
+        self.ask_for_missing(context);
     }
+}
 
-    /// A node asks for new replicas.
-    pub(crate) fn on_replacement_requests(&mut self, peer: PeerId, body: &[u8]) {
-        let Ok(pleas) = pleas(body) else { return };
-        for plea in pleas {
-            if self.context.peers.peer_of(peer.node, plea.group) == peer
-                && let Some(group) = self.groups.get_mut(&plea.group)
-            {
-                group.replace_damaged(&mut self.context, peer.node, plea.replica);
-            }
+/// A node asks for new replicas.
+pub(crate) fn on_replacement_requests<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+    body: &[u8],
+) {
+    let Ok(pleas) = pleas(body) else { return };
+    for plea in pleas {
+        if context.peers.peer_of(peer.node, plea.group) == peer
+            && let Some(group) = groups.get_mut(&plea.group)
+        {
+            group.replace_damaged(context, peer.node, plea.replica);
         }
     }
 }

@@ -6,10 +6,11 @@
 //! ```
 
 use crate::limits::CHECK_PERIOD_NS;
+use crate::shard::context::ShardContext;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
+use crate::shard::repair::Repairs;
 use crate::shard::schedule::cold::ColdDone;
-use crate::shard::shard::Shard;
 use crate::storage::recovery::is_intact;
 use crate::storage::{Disk, SegmentName, StorageError};
 
@@ -23,36 +24,28 @@ pub(super) struct Scrub {
     is_under_way: bool,
 }
 
-impl<S: Seams> Shard<S> {
+impl Repairs {
     /// Checks the next segment if it is time.
-    pub(crate) fn scrub_if_due(&mut self) {
-        let now_ns = self.context.now_ns;
-        if self.repairs.scrub.next_ns == 0 {
-            self.repairs.scrub.next_ns = now_ns + self.scrub_pause_ns();
-        } else if self.repairs.scrub.next_ns <= now_ns {
-            self.check_next_segment();
+    pub(crate) fn scrub_if_due<S: Seams>(&mut self, context: &ShardContext<S>) {
+        let now_ns = context.now_ns;
+        if self.scrub.next_ns == 0 {
+            self.scrub.next_ns = now_ns + scrub_pause_ns(context);
+        } else if self.scrub.next_ns <= now_ns {
+            self.scrub_next(context);
         }
     }
 
-    /// So long that each segment has its turn within the period.
-    fn scrub_pause_ns(&self) -> u64 {
-        CHECK_PERIOD_NS / (self.context.log.used_segments() as u64 + 1)
-    }
-
     /// Reads the next segment of the log, and has it emptied if it is damaged.
-    pub fn check_next_segment(&mut self) {
-        let wanted = self
-            .context
-            .log
-            .next_to_check(self.repairs.scrub.last_sequence);
-        self.repairs.scrub.next_ns = self.context.now_ns + self.scrub_pause_ns();
-        let Some(wanted) = wanted.filter(|_| !self.repairs.scrub.is_under_way) else {
+    pub(crate) fn scrub_next<S: Seams>(&mut self, context: &ShardContext<S>) {
+        let wanted = context.log.next_to_check(self.scrub.last_sequence);
+        self.scrub.next_ns = context.now_ns + scrub_pause_ns(context);
+        let Some(wanted) = wanted.filter(|_| !self.scrub.is_under_way) else {
             return;
         };
-        self.repairs.scrub.last_sequence = wanted.first_sequence;
-        self.repairs.scrub.is_under_way = true;
-        let (disk, inbox) = (self.context.log.disk().clone(), self.context.cold.clone());
-        self.context.log.disk().spawn(Box::pin(async move {
+        self.scrub.last_sequence = wanted.first_sequence;
+        self.scrub.is_under_way = true;
+        let (disk, inbox) = (context.log.disk().clone(), context.cold.clone());
+        context.log.disk().spawn(Box::pin(async move {
             let is_intact = is_intact(&disk, &wanted).await;
             let segment = wanted.name;
             inbox.push(ColdDone::Scrubbed { segment, is_intact });
@@ -60,16 +53,23 @@ impl<S: Seams> Shard<S> {
     }
 
     /// A segment was read.
-    pub(crate) fn on_scrubbed(&mut self, segment: SegmentName, is_intact: Option<bool>) {
-        self.repairs.scrub.is_under_way = false;
+    pub(crate) fn on_scrubbed<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        segment: SegmentName,
+        is_intact: Option<bool>,
+    ) {
+        self.scrub.is_under_way = false;
         if is_intact == Some(false) {
-            self.on_damaged_segment(segment);
+            context.on_damaged_segment(segment);
         }
     }
+}
 
+impl<S: Seams> ShardContext<S> {
     /// Something was read for other reasons, and could not be.
     pub(crate) fn on_unread(&mut self, error: &StorageError) {
-        if let Some(segment) = self.context.log.newly_damaged(error) {
+        if let Some(segment) = self.log.newly_damaged(error) {
             self.on_damaged_segment(segment);
         }
     }
@@ -77,14 +77,19 @@ impl<S: Seams> Shard<S> {
     /// Kept entries in these segments could not be read.
     pub(crate) fn doubt_segments(&mut self, segments: &[SegmentName]) {
         for segment in segments {
-            if !self.context.log.is_doubtful(*segment) {
+            if !self.log.is_doubtful(*segment) {
                 self.on_damaged_segment(*segment);
             }
         }
     }
 
     fn on_damaged_segment(&mut self, segment: SegmentName) {
-        self.context.news.tell(News::of_damaged_segment(segment));
-        self.context.log.doubt(segment);
+        self.news.tell(News::of_damaged_segment(segment));
+        self.log.doubt(segment);
     }
+}
+
+/// So long that each segment has its turn within the period.
+fn scrub_pause_ns<S: Seams>(context: &ShardContext<S>) -> u64 {
+    CHECK_PERIOD_NS / (context.log.used_segments() as u64 + 1)
 }

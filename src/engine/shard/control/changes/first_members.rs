@@ -1,0 +1,231 @@
+//! Chooses the first members of the groups of a new keyspace.
+
+use super::lacks::bar_without;
+use super::layout::Layout;
+use super::mirror::Mirror;
+use super::{DOWN_TICKS, Driver, NOT_READY, demand_live_quorum, is_live};
+use crate::limits::{GROUPS_PER_KEYSPACE_MAX, REPLICAS_DEFAULT};
+use crate::shard::control::SystemGroup;
+use crate::shard::control::changes::Changes;
+use crate::shard::links::seams::Seams;
+use margay_raft::configuration::VOTERS_MAX;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::placement::KeyspacePlace;
+use margay_wire::admin::system::{Directory, KeyspaceFound};
+use margay_wire::admin::{CensusRequest, KeyspaceCreate, KeyspaceRefusal, NodeState};
+use margay_wire::refusal::Refusal;
+
+/// The number of voters that the groups should have, and the first members of each.
+pub(super) type FirstMembers = (u16, Vec<Vec<NodeId>>);
+
+/// Places the groups from the id `first` on. Each gets a quorum of nodes that answer.
+pub(super) fn first_members(
+    (mirror, layout): (&Mirror, &mut Layout),
+    first: u32,
+    (groups, replicas): (u32, u16),
+) -> Result<FirstMembers, KeyspaceRefusal> {
+    let node_count = layout.founders().count();
+    let live_count = layout.founders().filter(|it| layout.answers(*it)).count();
+    let max = node_count.min(VOTERS_MAX);
+    let max = max.min((2 * live_count).saturating_sub(1).max(live_count));
+    let (wanted, count) = match usize::from(replicas) {
+        // A cluster that has lost nodes is not a smaller one. Its new groups are filled up like the others.
+        0 => {
+            let lacking = mirror.ordinary().map(|it| usize::from(it.wanted.counts.0));
+            let stays = |state| !matches!(state, NodeState::Gone | NodeState::Leaving);
+            let staying_count = layout.nodes().filter(|(_, state)| stays(*state)).count();
+            let size = lacking
+                .max()
+                .unwrap_or(0)
+                .max(node_count)
+                .max(staying_count);
+            let wanted = size.min(usize::from(REPLICAS_DEFAULT));
+            (wanted, wanted.min(node_count))
+        }
+        named => (named, named),
+    };
+    let short = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
+    if count == 0 || count > max {
+        return Err(KeyspaceRefusal::BadReplicaCount { max: short(max) });
+    }
+    let place = |done: u32| {
+        let nodes = layout.place(GroupId::new(first + done), count);
+        let nodes = nodes.filter(|nodes| layout.has_quorum(nodes));
+        nodes.ok_or(KeyspaceRefusal::BadGroupCount { max: done })
+    };
+    let members = (0..groups).map(place).collect::<Result<_, _>>()?;
+    Ok((short(wanted), members))
+}
+
+impl Changes {
+    /// The command that creates a keyspace which does not exist yet. The caller proposes it at once.
+    pub(crate) fn place_keyspace<S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+        found: KeyspaceFound,
+    ) -> Result<Result<KeyspacePlace, KeyspaceRefusal>, Refusal> {
+        let (groups, replicas) = (found.asked.groups, found.asked.replicas);
+        if groups == 0 || groups > GROUPS_PER_KEYSPACE_MAX {
+            let max = GROUPS_PER_KEYSPACE_MAX;
+            return Ok(Err(KeyspaceRefusal::BadGroupCount { max }));
+        }
+        let driver = Driver::current(&mut self.driver, system)?;
+        driver.demand_up_to_date(system)?;
+        let mut layout = driver.layout_with_lacks(system.context, &self.offers);
+        let (mut first, applied) = (driver.mirror.next_group(), driver.mirror.applied());
+        driver.placed.retain(|(index, _)| *index > applied);
+        for nodes in driver.placed.iter().flat_map(|(_, members)| members) {
+            layout.count_first(GroupId::new(first), nodes);
+            first += 1;
+        }
+        let mut fit = layout.clone();
+        let ids: Vec<GroupId> = (first..first + groups).map(GroupId::new).collect();
+        let machine = (found.asked.machine.as_str(), found.asked.machine_version);
+        bar_without(system.context, &self.offers, &mut fit, machine, &ids);
+        // If too few nodes have the machine, others get stopped replicas, which wait for another binary.
+        let place = |it| first_members((&driver.mirror, it), first, (groups, replicas));
+        let placed = place(&mut fit).or_else(|_| place(&mut layout));
+        // In a cluster that has just begun, some nodes are about to connect.
+        let is_new = system.context.alarms.tick() < driver.since_tick + DOWN_TICKS;
+        let has_all = |(_, members): &FirstMembers| members[0].len() == layout.founders().count();
+        if is_new
+            && !layout.founders().all(|it| layout.answers(it))
+            && !placed.as_ref().is_ok_and(has_all)
+        {
+            return Err(NOT_READY);
+        }
+        Ok(placed.map(|(replicas, members)| {
+            let index = system.last_index().next();
+            driver.placed.push((index, members.clone()));
+            let mut place = KeyspacePlace::new(found, driver.mirror.ballot());
+            (place.replicas, place.members) = (replicas, members);
+            place
+        }))
+    }
+
+    /// The number of voters that a group should have.
+    pub(crate) fn wanted_replicas<S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+        group: GroupId,
+    ) -> Result<Option<u16>, Refusal> {
+        let driver = Driver::current(&mut self.driver, system)?;
+        Ok(driver.mirror.get(group).map(|it| it.wanted.counts.0))
+    }
+}
+
+/// Under older rules, apply takes consecutive nodes. Refuses if that would give a group no quorum that answers.
+pub(crate) fn check_ring<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    asked: &KeyspaceCreate,
+) -> Result<Result<(), KeyspaceRefusal>, Refusal> {
+    let directory = system.ask(&Directory)?;
+    let nodes = directory.nodes.iter();
+    let live: Vec<bool> = nodes
+        .map(|node| is_live(system.context, node.node))
+        .collect();
+    let census = system.ask(&CensusRequest { known: None });
+    let deleted = census.ok().flatten().into_iter().flat_map(|it| it.deleted);
+    let known = directory.groups.last().map(|last| last.group);
+    let last = deleted.map(|origin| origin.last).chain(known).max();
+    let first = last.map_or(0, GroupId::number) as usize + 1;
+    let have_quorums = |count: usize| {
+        (first..first + live.len().min(asked.groups as usize)).all(|group| {
+            let members = (group..group + count).filter(|at| live[at % live.len()]);
+            members.count() > count / 2
+        })
+    };
+    let count = match asked.replicas {
+        0 => live.len().min(usize::from(REPLICAS_DEFAULT)),
+        named => usize::from(named),
+    };
+    if count > live.len() || have_quorums(count) {
+        return Ok(Ok(()));
+    }
+    demand_live_quorum(system)?;
+    // A node that has never been heard may be about to connect.
+    if system.context.alarms.tick() < 3 * DOWN_TICKS {
+        return Err(NOT_READY);
+    }
+    Ok(Err(KeyspaceRefusal::BadReplicaCount { max: 0 }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::layout::Liveness;
+    use super::super::samples::{Sample, members};
+    use super::*;
+
+    /// Consecutive nodes by the group's id used 6 of the 14 shards of each.
+    #[test]
+    fn replicas_and_leaders_are_even_over_shards() {
+        let mut sample = Sample::new(7, 14);
+        sample.create(980, 3).unwrap();
+        assert_eq!(sample.load_range(), (30, 31));
+        let leads = sample.seen().1.loads().into_iter().map(|(_, leads)| leads);
+        assert!(leads.clone().all(|it| (8..=12).contains(&it)), "{leads:?}");
+    }
+
+    #[test]
+    fn a_node_with_more_shards_gets_more_replicas() {
+        let mut sample = Sample::new(4, 2);
+        sample.rows[0].shards = 4;
+        sample.create(200, 1).unwrap();
+        let (least, most) = sample.load_range();
+        assert!(least >= 19 && most <= 22, "{least} to {most}");
+    }
+
+    #[test]
+    fn replicas_are_in_different_zones_before_they_are_even() {
+        let mut sample = Sample::new(7, 2);
+        sample.zone(3);
+        sample.create(100, 3).unwrap();
+        assert!(!sample.shares_zone());
+    }
+
+    #[test]
+    fn nodes_that_are_down_or_draining_are_taken_last() {
+        let mut sample = Sample::new(5, 1);
+        sample.hear(2, Liveness::Down);
+        sample.put(4, NodeState::Draining);
+        sample.create(3, 3).unwrap();
+        assert!((1..=3).all(|group| *sample.wanted(group) == members(&[1, 3, 5], &[])));
+        sample.create(1, 5).unwrap();
+        sample.hear(1, Liveness::Down);
+        sample.hear(3, Liveness::Down);
+        let refused = KeyspaceRefusal::BadReplicaCount { max: 3 };
+        assert_eq!(sample.create(1, 4), Err(refused));
+    }
+
+    #[test]
+    fn a_cluster_that_has_lost_nodes_fills_its_new_groups_up_later() {
+        let mut sample = Sample::new(3, 1);
+        sample.create(1, 0).unwrap();
+        sample.put(2, NodeState::Gone);
+        sample.put(3, NodeState::Gone);
+        sample.create(1, 0).unwrap();
+        assert_eq!(*sample.wanted(2), members(&[1], &[]));
+        assert_eq!(sample.placements[2].wanted.counts, (3, 0));
+        let refused = KeyspaceRefusal::BadReplicaCount { max: 1 };
+        assert_eq!(sample.create(1, 3), Err(refused));
+    }
+
+    #[test]
+    fn nodes_that_are_joining_count_for_the_default_number_of_replicas() {
+        let mut sample = Sample::new(3, 1);
+        sample.put(2, NodeState::Joining);
+        sample.put(3, NodeState::Joining);
+        sample.create(1, 0).unwrap();
+        assert_eq!(sample.placements[1].wanted.counts, (3, 0));
+    }
+
+    #[test]
+    fn no_group_has_more_than_seven_voters_and_no_shard_more_groups_than_fit() {
+        let mut sample = Sample::new(9, 1);
+        let refused = KeyspaceRefusal::BadReplicaCount { max: 7 };
+        assert_eq!(sample.create(1, 8), Err(refused));
+        sample.shard_groups_max = 11;
+        let refused = KeyspaceRefusal::BadGroupCount { max: 30 };
+        assert_eq!(sample.create(31, 3), Err(refused));
+    }
+}

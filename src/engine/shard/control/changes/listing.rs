@@ -1,0 +1,174 @@
+//! The changes that are under way. They follow from the rows and the placements, so none needs a record of its own.
+
+use super::layout::{Lack, Layout, Liveness};
+use super::mirror::Mirror;
+use super::needs::{busy_nodes, differs, of_group, of_system};
+use super::step_queue::StepQueue;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::placement::Placement;
+use margay_wire::admin::{Cause, Change, Members, NodeState, Obstacle};
+use std::collections::BTreeMap;
+
+/// All changes, also those that the next plan begins.
+pub(super) fn changes(mirror: &Mirror, layout: &Layout, steps: &StepQueue) -> Vec<Change> {
+    let mut all: BTreeMap<Cause, Change> = BTreeMap::new();
+    let mut count = |cause: Cause, group: GroupId, obstacle: Option<Obstacle>| {
+        let change = all.entry(cause.clone());
+        let change = change.or_insert_with(|| Change::new(cause));
+        change.left_count += 1;
+        if let Some((done_bytes, left_bytes)) = steps.filling(group) {
+            change.filling_count += 1;
+            change.done_bytes += done_bytes;
+            change.left_bytes += left_bytes;
+        }
+        if let Some(obstacle) = obstacle {
+            change.stuck_count += 1;
+            if matches!(change.stuck, None | Some((_, Obstacle::NoNode))) {
+                change.stuck = Some((group, obstacle));
+            }
+        }
+    };
+    for placement in mirror.ordinary() {
+        for cause in causes(mirror, layout, placement) {
+            let obstacle = obstacle(mirror, layout, placement, &cause);
+            let obstacle = obstacle.or_else(|| steps.obstacle(placement.group).cloned());
+            count(cause, placement.group, obstacle);
+        }
+    }
+    for (cause, node) in system_causes(mirror, layout, steps) {
+        let down = node.filter(|it| !layout.answers(*it)).map(Obstacle::Down);
+        let obstacle = down.or_else(|| steps.obstacle(GroupId::SYSTEM).cloned());
+        count(cause, GroupId::SYSTEM, obstacle);
+    }
+    all.into_values().collect()
+}
+
+/// Why the members of group 0 change, each with the node that must answer for it.
+fn system_causes(
+    mirror: &Mirror,
+    layout: &Layout,
+    steps: &StepQueue,
+) -> Vec<(Cause, Option<NodeId>)> {
+    let Some(system) = mirror.get(GroupId::SYSTEM) else {
+        return Vec::new();
+    };
+    let cause_of = |(node, state)| {
+        let mut rows = mirror.rows().iter();
+        let is_new = !rows.any(|row| row.node == node && row.is_gone());
+        let is_renewed = system.wanted.renew.contains(&node);
+        Some(match state {
+            NodeState::Joining if is_new => (Cause::Join(node), Some(node)),
+            NodeState::Joining => (Cause::Replace(node), Some(node)),
+            NodeState::Leaving => (Cause::Leave(node), Some(node)),
+            NodeState::Gone if system.actual.nodes().any(|it| it == node) => {
+                (Cause::Remove(node), None)
+            }
+            _ if is_renewed => (Cause::Replace(node), Some(node)),
+            NodeState::Active | NodeState::Draining | NodeState::Gone | _ => return None,
+        })
+    };
+    let mut causes: Vec<_> = layout.nodes().filter_map(cause_of).collect();
+    let next = of_system(system, layout, &busy_nodes(mirror, steps));
+    let actual = system.actual.members();
+    let gains_voter = next.voters.iter().any(|it| !actual.voters.contains(it));
+    if gains_voter || (causes.is_empty() && (system.wanted.is_open || next != actual)) {
+        causes.push((Cause::Refill, None));
+    }
+    causes
+}
+
+fn is_short(members: &Members, counts: (u16, u16)) -> bool {
+    members.voters.len() < counts.0.into() || members.passive.len() < counts.1.into()
+}
+
+/// Has a group fewer voters on nodes that are not gone than it should have? More that an operator has only just asked
+/// for do not count.
+pub(super) fn lacks_voter(mirror: &Mirror, placement: &Placement) -> bool {
+    let wanted = &placement.wanted;
+    let before = wanted.undo.as_ref().map_or(u16::MAX, |(.., it)| it.0);
+    let is_there = |node: NodeId| {
+        mirror
+            .rows()
+            .iter()
+            .any(|it| it.node == node && !it.is_gone())
+    };
+    let voters = placement.actual.voters.iter().filter(|it| is_there(it.1));
+    mirror.is_confirmed(placement) && voters.count() < wanted.counts.0.min(before).into()
+}
+
+/// The changes that a group has not finished.
+fn causes(mirror: &Mirror, layout: &Layout, placement: &Placement) -> Vec<Cause> {
+    let wanted = &placement.wanted;
+    let mut causes: Vec<Cause> = wanted.renew.iter().copied().map(Cause::Replace).collect();
+    causes.extend(wanted.undo.iter().map(|(cause, ..)| cause.clone()));
+    for node in wanted.members.nodes().chain(placement.actual.nodes()) {
+        let is_dead = layout.liveness(node) == Liveness::Dead;
+        causes.extend(match layout.state(node) {
+            Some(NodeState::Leaving) => Some(Cause::Leave(node)),
+            Some(NodeState::Gone) => Some(Cause::Remove(node)),
+            Some(_) | None => (is_dead && !wanted.members.has(node)).then_some(Cause::Dead(node)),
+        });
+    }
+    if !mirror.is_confirmed(placement) {
+        causes.push(Cause::Survey);
+    } else if is_short(&wanted.members, wanted.counts)
+        || (causes.is_empty() && (wanted.is_open || differs(placement)))
+    {
+        causes.push(Cause::Refill);
+    }
+    causes.sort_unstable();
+    causes.dedup();
+    causes
+}
+
+/// Why a step would be of no use now.
+pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Obstacle> {
+    let (wanted, actual) = (&placement.wanted, placement.actual.members());
+    if !layout.has_quorum(&actual.voters) {
+        return Some(Obstacle::NoQuorum);
+    }
+    let new = wanted.members.voters.iter().filter(|it| !actual.has(**it));
+    let mut needed = new.copied().chain(wanted.renewed());
+    if let Some(node) = needed.find(|it| !layout.answers(*it)) {
+        return Some(Obstacle::Down(node));
+    }
+    let voters = wanted.members.voters.iter();
+    let mut joining = voters.filter(|it| !actual.voters.contains(it));
+    let is_full = |node: &&NodeId| layout.liveness(**node) == Liveness::Full;
+    if let Some(node) = joining.clone().find(is_full) {
+        return Some(Obstacle::Held(format!("node {node} has no room")));
+    }
+    let (node, lack) = joining.find_map(|it| Some((it, layout.lack(placement.group, *it)?)))?;
+    Some(Obstacle::Held(match lack {
+        Lack::Machine(name, version) => {
+            format!("the binary of node {node} lacks version {version} of machine {name}")
+        }
+        Lack::Slot => format!(
+            "a shard of node {node} can hold no more groups; those that have moved away from it still count"
+        ),
+    }))
+}
+
+/// Why a group cannot finish a change, as far as that can be seen without asking it.
+fn obstacle(
+    mirror: &Mirror,
+    layout: &Layout,
+    placement: &Placement,
+    cause: &Cause,
+) -> Option<Obstacle> {
+    if !mirror.is_confirmed(placement) {
+        return None;
+    }
+    step_obstacle(layout, placement).or_else(|| {
+        let lacks_node = if let Cause::Leave(node) | Cause::Remove(node) = cause {
+            of_group(placement, layout).has(*node)
+        } else {
+            let is_short = |next: &Members| is_short(next, placement.wanted.counts);
+            *cause == Cause::Refill
+                && !placement.wanted.is_open
+                && of_group(placement, layout) == placement.wanted.members
+                && is_short(&placement.wanted.members)
+        };
+        lacks_node.then_some(Obstacle::NoNode)
+    })
+}

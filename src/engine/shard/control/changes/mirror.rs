@@ -1,0 +1,190 @@
+//! The leader's copy of the placements in group 0.
+//!
+//! Only the leader edits placements. So it reads again just the groups that it has edited, and all of them only after
+//! a keyspace was created or deleted, or a node replaced.
+
+use super::Driver;
+use super::needs::{adopted, system_voters_max};
+use crate::shard::control::SystemGroup;
+use crate::shard::group::Group;
+use crate::shard::links::seams::Seams;
+use margay_raft::Member;
+use margay_types::{Ballot, GroupId, History, Index, NodeId, Revision};
+use margay_wire::admin::placement::{
+    Actual, Placement, PlacementList, PlacementsRead, last_ballot,
+};
+use margay_wire::admin::{ClusterSetting, NodeRow, NodeState};
+use margay_wire::refusal::Refusal;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The state of group 0 that the driver goes by.
+#[derive(Default)]
+pub(super) struct Mirror {
+    /// How far group 0 was when this was read. `None` before that.
+    read: Option<Revision>,
+    /// Without its placements.
+    list: PlacementList,
+    placements: BTreeMap<GroupId, Placement>,
+    /// The groups that entries up to `written` edit.
+    edited: BTreeSet<GroupId>,
+    written: Index,
+    /// Placements have changed since the last plan.
+    is_changed: bool,
+}
+
+impl Mirror {
+    pub(super) fn rows(&self) -> &[NodeRow] {
+        &self.list.rows
+    }
+
+    pub(super) fn settings(&self) -> &[(String, u64)] {
+        &self.list.settings
+    }
+
+    pub(super) fn setting(&self, setting: ClusterSetting) -> u64 {
+        setting.among(self.settings()).unwrap_or(setting.default_ms)
+    }
+
+    pub(super) fn next_group(&self) -> u32 {
+        self.list.next_group
+    }
+
+    pub(super) fn get(&self, group: GroupId) -> Option<&Placement> {
+        self.placements.get(&group)
+    }
+
+    /// All groups, with group 0.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Placement> {
+        self.placements.values()
+    }
+
+    /// The groups of keyspaces.
+    pub(super) fn ordinary(&self) -> impl Iterator<Item = &Placement> {
+        self.all().filter(|it| it.group != GroupId::SYSTEM)
+    }
+
+    pub(super) fn applied(&self) -> Index {
+        self.read.as_ref().map_or(Index::ZERO, |read| read.index)
+    }
+
+    /// The history of group 0.
+    pub(super) fn history(&self) -> History {
+        let read = self.read.as_ref();
+        read.map_or(History::FIRST, |read| read.history.clone())
+    }
+
+    /// The last ballot of group 0.
+    pub(super) fn ballot(&self) -> Ballot {
+        let read = self.read.as_ref();
+        read.map_or_else(Ballot::default, |read| last_ballot(&read.history))
+    }
+
+    /// Were its wanted members chosen in the present histories of group 0 and of the group? If not, they may have gone
+    /// back, and nothing must be moved or removed for them.
+    pub(super) fn is_confirmed(&self, placement: &Placement) -> bool {
+        placement.wanted.made_for == Some((self.ballot(), placement.actual.rank().0))
+    }
+
+    /// Has the driver written something that is not applied yet?
+    pub(super) fn is_behind(&self) -> bool {
+        self.applied() < self.written
+    }
+
+    /// Is an edit of this group on its way?
+    pub(super) fn is_edited(&self, group: GroupId) -> bool {
+        self.edited.contains(&group)
+    }
+
+    pub(super) fn is_changed(&self) -> bool {
+        self.is_changed
+    }
+
+    pub(super) fn on_planned(&mut self) {
+        self.is_changed = false;
+    }
+
+    /// The entry at `index` edits these groups.
+    pub(super) fn on_written(&mut self, index: Index, groups: impl IntoIterator<Item = GroupId>) {
+        (self.written, self.is_changed) = (index, true);
+        self.edited.extend(groups);
+    }
+
+    /// Takes what was read, with the configuration of group 0. Returns whether more than edits have happened.
+    pub(super) fn take(&mut self, read: Revision, mut list: PlacementList, system: Actual) -> bool {
+        let placements = std::mem::take(&mut list.placements);
+        let is_news = self.read.is_none() || self.list != list;
+        if self.list.reshaped != list.reshaped {
+            self.placements.clear();
+        }
+        (self.read, self.list) = (Some(read), list);
+        for mut placement in placements {
+            if placement.group == GroupId::SYSTEM {
+                self.complete_system(&mut placement, system.clone());
+            }
+            self.is_changed |= self.get(placement.group) != Some(&placement);
+            self.placements.insert(placement.group, placement);
+        }
+        if !self.is_behind() {
+            self.edited.clear();
+        }
+        is_news
+    }
+
+    /// The leader knows the members of its own group, so a cluster that never changes writes nothing about them.
+    fn complete_system(&self, system: &mut Placement, actual: Actual) {
+        system.actual = actual;
+        system.wanted.counts = (system_voters_max(self.list.founder_count), 0);
+        if self.is_confirmed(system) {
+            return;
+        }
+        let is_in = |node: NodeId, state: fn(&NodeRow) -> bool| {
+            self.rows().iter().any(|row| row.node == node && state(row))
+        };
+        let is_member = |node| is_in(node, |row| !row.is_gone());
+        system.wanted = adopted(&system.wanted, &system.actual, self.ballot(), is_member);
+        let renew = &mut system.wanted.renew;
+        renew.retain(|node| is_in(*node, |row| row.state == NodeState::Joining));
+        system.wanted.is_open = !renew.is_empty();
+    }
+}
+
+/// The configuration that a replica has applied.
+fn actual_of(group: &Group) -> Actual {
+    let (index, configuration) = &group.machine.applied_configuration;
+    let mut actual = Actual::default();
+    actual.revision = Revision::new(configuration.history.clone(), *index);
+    for Member { number, node } in configuration.members() {
+        if configuration.is_voter(number) {
+            actual.voters.push((number, node));
+        } else if configuration.is_passive(number) {
+            actual.passive.push((number, node));
+        } else {
+            actual.learners.push(node);
+        }
+    }
+    actual
+}
+
+impl Driver {
+    /// Reads what group 0 has applied since the last call.
+    pub(super) fn refresh_mirror<S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+    ) -> Result<(), Refusal> {
+        let mirror = &mut self.mirror;
+        let Some(group) = system.replica() else {
+            return Err(Refusal::NotFormed);
+        };
+        if mirror.read.is_some() && mirror.applied() == group.machine.host.applied_index() {
+            return Ok(());
+        }
+        let (read, actual) = (group.applied_revision(), actual_of(group));
+        let groups = mirror.edited.iter().copied().chain([GroupId::SYSTEM]);
+        let mut query = PlacementsRead::of(groups.collect());
+        query.reshaped = Some(mirror.read.as_ref().map(|_| mirror.list.reshaped));
+        if mirror.take(read, system.ask(&query)?, actual) {
+            self.planned_tick = None;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,286 @@
+//! The changes that the cluster makes by itself, because of the states of its nodes.
+
+use super::layout::{Layout, Liveness};
+use super::mirror::Mirror;
+use super::step_queue::StepQueue;
+use margay_types::{Ballot, GroupId, NodeId};
+use margay_wire::admin::placement::{Actual, Placement, Wanted};
+use margay_wire::admin::{Cause, Members, NodeState};
+use std::collections::BTreeSet;
+
+/// More voters make group 0 slower, and hardly safer.
+const SYSTEM_VOTERS: u16 = 5;
+
+/// Most voters of group 0.
+pub(super) fn system_voters_max(founder_count: u16) -> u16 {
+    founder_count.max(SYSTEM_VOTERS)
+}
+
+/// What is wanted of a group whose reported members must be taken as they are. The counts never fall, so what follows
+/// from this only adds replicas. `ballot` is that of group 0.
+pub(super) fn adopted(
+    known: &Wanted,
+    actual: &Actual,
+    ballot: Ballot,
+    is_member: impl Fn(NodeId) -> bool,
+) -> Wanted {
+    let mut members = actual.members();
+    for learner in &actual.learners {
+        let has_place = members.voters.len() < usize::from(known.counts.0);
+        if has_place && is_member(*learner) && !members.voters.contains(learner) {
+            members.voters.push(*learner);
+        }
+    }
+    let count = |nodes: &[NodeId]| u16::try_from(nodes.len()).unwrap_or(u16::MAX);
+    let mut wanted = known.clone();
+    wanted.members = Members::new(members.voters, members.passive);
+    wanted.counts.0 = known.counts.0.max(count(&wanted.members.voters));
+    wanted.counts.1 = known.counts.1.max(count(&wanted.members.passive));
+    wanted.renew.retain(|node| wanted.members.has(*node));
+    wanted.made_for = Some((ballot, actual.rank().0));
+    // A step ends what the group may still be doing for another history of group 0.
+    wanted.is_open = known.is_open || known.made_for.is_some() || ballot != Ballot::default();
+    wanted.undo = None;
+    wanted
+}
+
+/// Wants other members of a group. With a cause, an operator can cancel that.
+pub(super) fn wanting(placement: &Placement, members: Members, cause: Option<Cause>) -> Wanted {
+    let mut wanted = placement.wanted.clone();
+    if let Some(cause) = cause {
+        let before = (cause, wanted.members.clone(), wanted.counts);
+        wanted.undo.get_or_insert(before);
+    }
+    // A lost replica that the group still counts may be wanted again.
+    let is_counted = |node: NodeId| placement.actual.nodes().any(|it| it == node);
+    wanted
+        .renew
+        .retain(|node| members.has(*node) || is_counted(*node));
+    (wanted.members, wanted.is_open) = (members, true);
+    wanted
+}
+
+/// Wants what was wanted before the change that an operator can cancel, if there is one.
+pub(super) fn undone(placement: &Placement) -> Option<Wanted> {
+    let (_, members, counts) = placement.wanted.undo.as_ref()?;
+    let mut wanted = wanting(placement, members.clone(), None);
+    (wanted.counts, wanted.undo) = (*counts, None);
+    Some(wanted)
+}
+
+/// Has the group other members than the wanted ones, as far as it has reported?
+pub(super) fn differs(placement: &Placement) -> bool {
+    let (wanted, actual) = (&placement.wanted.members, &placement.actual);
+    actual.members() != *wanted || actual.learners.iter().any(|it| !wanted.has(*it))
+}
+
+/// The groups whose wanted members must change. The layout counts the new ones.
+pub(super) fn of_all(
+    mirror: &Mirror,
+    layout: &mut Layout,
+    steps: &StepQueue,
+) -> Vec<(GroupId, Wanted)> {
+    let mut needs = Vec::new();
+    for placement in mirror.all().filter(|it| mirror.is_confirmed(it)) {
+        let (group, before) = (placement.group, &placement.wanted.members);
+        // The node has been undrained.
+        if let Some((Cause::Leave(node), ..)) = placement.wanted.undo
+            && matches!(
+                layout.state(node),
+                Some(NodeState::Active | NodeState::Draining)
+            )
+            && let Some(wanted) = undone(placement)
+        {
+            layout.shift(group, before, &wanted.members);
+            needs.push((group, wanted));
+            continue;
+        }
+        let (after, leaving) = if group == GroupId::SYSTEM {
+            let busy = busy_nodes(mirror, steps);
+            (of_system(placement, layout, &busy), None)
+        } else {
+            let after = of_group(placement, layout);
+            let is_leaving = |node: &NodeId| layout.state(*node) == Some(NodeState::Leaving);
+            let leaving = before.nodes().filter(is_leaving).find(|it| !after.has(*it));
+            (after, leaving)
+        };
+        if after != *before || (!placement.wanted.is_open && differs(placement)) {
+            layout.shift(group, before, &after);
+            needs.push((group, wanting(placement, after, leaving.map(Cause::Leave))));
+        }
+    }
+    needs
+}
+
+/// The nodes that may have a replica of another group than group 0.
+pub(super) fn busy_nodes(mirror: &Mirror, steps: &StepQueue) -> BTreeSet<NodeId> {
+    let mut nodes = BTreeSet::new();
+    let mut is_unknown = false;
+    for placement in mirror.ordinary() {
+        nodes.extend(placement.wanted.members.nodes());
+        nodes.extend(placement.actual.nodes());
+        is_unknown |= !mirror.is_confirmed(placement) && steps.obstacle(placement.group).is_none();
+    }
+    let all = mirror.rows().iter().map(|row| row.node);
+    nodes.extend(all.filter(|_| is_unknown));
+    nodes
+}
+
+/// Should the replica that is wanted on this node be elsewhere?
+pub(super) fn must_go(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
+    let undo = placement.wanted.undo.as_ref();
+    let is_named = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));
+    let is_only_chosen = || !is_named && !placement.actual.members().has(node);
+    layout.state(node) == Some(NodeState::Leaving)
+        || (layout.lack(placement.group, node).is_some() && is_only_chosen())
+        || match layout.liveness(node) {
+            Liveness::Dead => true,
+            Liveness::Away => is_only_chosen(),
+            Liveness::Live | Liveness::Full | Liveness::Down => false,
+        }
+}
+
+/// A node for one more replica. One that has a replica of the group already needs no copy.
+pub(super) fn target(
+    placement: &Placement,
+    layout: &Layout,
+    taken: &Members,
+    others: &[NodeId],
+) -> Option<NodeId> {
+    let mut known = placement.actual.nodes();
+    let known = known.find(|node| !taken.has(*node) && layout.can_take(*node, placement.group));
+    known.or_else(|| layout.choose(placement.group, taken, others))
+}
+
+/// The members that a group should have. A replica stays wanted where it is until another node can take it. Voters that
+/// are lost or missing get a node first, so one that leaves stays until the group is whole without it.
+pub(super) fn of_group(placement: &Placement, layout: &Layout) -> Members {
+    let (wanted, actual) = (&placement.wanted, placement.actual.members());
+    let mut members = wanted.members.clone();
+    if !layout.has_quorum(&actual.voters) {
+        return members;
+    }
+    let going = wanted.members.nodes();
+    let going = going.filter(|node| must_go(placement, layout, *node));
+    let (lost, working): (Vec<_>, Vec<_>) = going.partition(|node| {
+        let works = actual.has(*node) && layout.liveness(*node) != Liveness::Dead;
+        wanted.members.voters.contains(node) && !works
+    });
+    for node in lost {
+        members = without(placement, layout, members, node);
+    }
+    while members.voters.len() < usize::from(wanted.counts.0)
+        && let new = target(placement, layout, &members, &members.voters)
+        && let Some(node) = new.or_else(|| stand_in(placement, layout, &members))
+    {
+        members.voters.push(node);
+        members.passive.retain(|it| *it != node);
+    }
+    for node in working {
+        members = without(placement, layout, members, node);
+    }
+    filled(placement, layout, members, wanted.counts)
+}
+
+/// These members with another node in the place of this one, if there is any.
+fn without(placement: &Placement, layout: &Layout, members: Members, node: NodeId) -> Members {
+    let mut others = members.voters.clone();
+    others.retain(|other| *other != node);
+    let is_dead_voter = members.voters.contains(&node) && layout.liveness(node) == Liveness::Dead;
+    let new = target(placement, layout, &members, &others)
+        .or_else(|| stand_in(placement, layout, &members).filter(|_| is_dead_voter));
+    let is_void = layout.is_gone(node) && !placement.actual.members().has(node);
+    match new.is_some() || (is_void && !others.is_empty()) {
+        true => exchanged(&members, node, new),
+        false => members,
+    }
+}
+
+/// A replica that can vote while no node can take a new one: a voter that was about to go, or else a passive member.
+fn stand_in(placement: &Placement, layout: &Layout, members: &Members) -> Option<NodeId> {
+    let actual = placement.actual.members();
+    actual.nodes().find(|node| {
+        !members.voters.contains(node)
+            && !placement.wanted.renew.contains(node)
+            && layout.answers(*node)
+            && layout.lack(placement.group, *node).is_none()
+    })
+}
+
+/// These members, with `new` in the role of `old`.
+pub(super) fn exchanged(members: &Members, old: NodeId, new: Option<NodeId>) -> Members {
+    let exchange = |nodes: &[NodeId]| {
+        let exchange = |node: &NodeId| if *node == old { new } else { Some(*node) };
+        nodes.iter().filter_map(exchange).collect()
+    };
+    Members::new(exchange(&members.voters), exchange(&members.passive))
+}
+
+/// Adds members up to these counts, as far as nodes can take them.
+pub(super) fn filled(
+    placement: &Placement,
+    layout: &Layout,
+    mut members: Members,
+    counts: (u16, u16),
+) -> Members {
+    while members.voters.len() < usize::from(counts.0)
+        && let Some(node) = target(placement, layout, &members, &members.voters)
+    {
+        members.voters.push(node);
+    }
+    while members.passive.len() < usize::from(counts.1)
+        && let all = members.nodes().collect::<Vec<_>>()
+        && let Some(node) = target(placement, layout, &members, &all)
+    {
+        members.passive.push(node);
+    }
+    Members::new(members.voters, members.passive)
+}
+
+/// The members of group 0: all nodes, of which some vote. A node begins as a passive member, and one that leaves
+/// becomes one again once it is not `busy` with other groups.
+pub(super) fn of_system(system: &Placement, layout: &Layout, busy: &BTreeSet<NodeId>) -> Members {
+    let (wanted, actual) = (&system.wanted.members, system.actual.members());
+    let mut all: Vec<NodeId> = wanted.nodes().collect();
+    let new = layout.nodes().filter(|(node, state)| {
+        *state != NodeState::Leaving && layout.answers(*node) && !wanted.has(*node)
+    });
+    all.extend(new.map(|(node, _)| node));
+    all.retain(|node| !layout.is_gone(*node));
+    let mut voters = wanted.voters.clone();
+    voters.retain(|node| {
+        let is_done = layout.state(*node) == Some(NodeState::Leaving) && !busy.contains(node);
+        let is_missing = !actual.voters.contains(node) && layout.liveness(*node) >= Liveness::Away;
+        !layout.is_gone(*node) && !is_done && !is_missing
+    });
+    let candidate = |voters: &[NodeId], others: &[NodeId]| {
+        let can_vote = |node: &NodeId| {
+            let is_active = layout.state(*node) == Some(NodeState::Active);
+            is_active && layout.answers(*node) && actual.has(*node) && !voters.contains(node)
+        };
+        let able = all.iter().copied().filter(can_vote);
+        able.min_by_key(|node| (layout.neighbour_count(*node, others), *node))
+    };
+    while voters.len() < usize::from(system.wanted.counts.0)
+        && let Some(node) = candidate(&voters, &voters)
+    {
+        voters.push(node);
+    }
+    for at in (0..voters.len()).rev() {
+        let mut others = voters.clone();
+        let old = others.remove(at);
+        let is_better = |new: &NodeId| {
+            layout.liveness(old) == Liveness::Dead
+                || layout.neighbour_count(*new, &others) < layout.neighbour_count(old, &others)
+        };
+        voters[at] = candidate(&voters, &others).filter(is_better).unwrap_or(old);
+    }
+    if voters.is_empty() {
+        return wanted.clone();
+    }
+    Members::new(voters, all)
+}
+
+#[cfg(test)]
+#[path = "needs_tests.rs"]
+mod tests;

@@ -1,0 +1,190 @@
+use super::super::listing::changes;
+use super::super::samples::{Sample, members, nodes};
+use super::*;
+use margay_types::Index;
+use margay_wire::admin::Obstacle;
+
+/// The changes, each with the obstacle that it names.
+fn listed(sample: &Sample) -> Vec<(String, Option<Obstacle>)> {
+    let (mirror, layout) = sample.seen();
+    let all = changes(&mirror, &layout, &StepQueue::default()).into_iter();
+    all.map(|it| (it.cause.to_string(), it.stuck.map(|(_, why)| why)))
+        .collect()
+}
+
+#[test]
+fn a_cluster_in_order_needs_nothing_whoever_is_down() {
+    let mut sample = Sample::new(7, 2);
+    sample.create(20, 3).unwrap();
+    sample.hear(1, Liveness::Away);
+    sample.put(2, NodeState::Draining);
+    assert_eq!((sample.plan(), listed(&sample)), (0, Vec::new()));
+}
+
+#[test]
+fn a_leaving_node_gives_up_its_vote_in_group_0_last() {
+    let mut sample = Sample::new(6, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.put(3, NodeState::Leaving);
+    assert_eq!(listed(&sample), [("leave-3".to_owned(), None)]);
+    assert_eq!((sample.plan(), sample.plan()), (1, 0));
+    assert!(!sample.wanted(1).has(NodeId::new(3)));
+    sample.settle();
+    assert_eq!(sample.plan(), 1);
+    assert_eq!(*sample.wanted(0), members(&[1, 2, 4, 5, 6], &[3]));
+}
+
+#[test]
+fn the_replica_of_a_gone_node_stays_wanted_until_a_node_can_take_it() {
+    let mut sample = Sample::new(4, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.put(3, NodeState::Gone);
+    sample.put(4, NodeState::Joining);
+    sample.plan();
+    assert_eq!(*sample.wanted(1), members(&[1, 2, 3], &[]));
+    assert!(listed(&sample).contains(&("remove-3".to_owned(), Some(Obstacle::NoNode))));
+    sample.put(4, NodeState::Active);
+    sample.plan();
+    assert_eq!(*sample.wanted(1), members(&[1, 2, 4], &[]));
+}
+
+#[test]
+fn a_leaving_node_stays_until_its_group_is_whole_without_it() {
+    let mut sample = Sample::new(4, 1);
+    sample.add(&nodes(&[1]));
+    sample.placements[1].wanted.counts = (3, 0);
+    sample.put(1, NodeState::Leaving);
+    (2..=4).for_each(|node| sample.put(node, NodeState::Joining));
+    for (node, voters) in [(2, &[1, 2][..]), (3, &[1, 2, 3]), (4, &[2, 3, 4])] {
+        sample.put(node, NodeState::Active);
+        sample.plan();
+        assert_eq!(*sample.wanted(1), members(voters, &[]));
+        sample.settle();
+    }
+}
+
+#[test]
+fn a_leaving_node_is_wanted_again_if_another_voter_or_its_heir_is_removed() {
+    for (gone, voters) in [(2, [1, 3, 4]), (4, [1, 2, 3])] {
+        let mut sample = Sample::new(4, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        sample.put(1, NodeState::Leaving);
+        sample.plan();
+        sample.put(gone, NodeState::Gone);
+        sample.plan();
+        sample.settle();
+        assert_eq!(*sample.wanted(1), members(&voters, &[]));
+        assert!(listed(&sample).contains(&("leave-1".to_owned(), Some(Obstacle::NoNode))));
+    }
+}
+
+#[test]
+fn a_dead_node_loses_only_the_replicas_of_groups_with_a_quorum() {
+    let mut sample = Sample::new(6, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.add(&nodes(&[1, 4, 5]));
+    sample.hear(1, Liveness::Dead);
+    sample.hear(2, Liveness::Down);
+    assert_eq!(sample.plan(), 2);
+    assert_eq!(*sample.wanted(0), members(&[2, 3, 4, 5, 6], &[1]));
+    assert_eq!(*sample.wanted(1), members(&[1, 2, 3], &[]));
+    assert_eq!(*sample.wanted(2), members(&[4, 5, 6], &[]));
+}
+
+#[test]
+fn a_target_that_stays_away_is_given_up() {
+    let mut sample = Sample::new(5, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.put(3, NodeState::Leaving);
+    sample.plan();
+    assert_eq!(*sample.wanted(1), members(&[1, 2, 4], &[]));
+    sample.hear(4, Liveness::Down);
+    assert_eq!(sample.plan(), 0);
+    let down = Obstacle::Down(NodeId::new(4));
+    assert_eq!(listed(&sample), [("leave-3".to_owned(), Some(down))]);
+    sample.hear(4, Liveness::Away);
+    sample.plan();
+    assert_eq!(*sample.wanted(1), members(&[1, 2, 5], &[]));
+}
+
+#[test]
+fn a_leave_names_a_target_without_room_and_is_undone_with_an_undrain() {
+    let mut sample = Sample::new(4, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.put(3, NodeState::Leaving);
+    sample.plan();
+    sample.hear(4, Liveness::Full);
+    let full = Obstacle::Held("node 4 has no room".to_owned());
+    assert_eq!(listed(&sample), [("leave-3".to_owned(), Some(full))]);
+    sample.put(3, NodeState::Active);
+    assert_eq!((sample.plan(), sample.plan()), (1, 0));
+    assert_eq!(*sample.wanted(1), members(&[1, 2, 3], &[]));
+    assert_eq!(listed(&sample), [("refill".to_owned(), None)]);
+}
+
+#[test]
+fn a_lost_replica_that_is_wanted_again_is_renewed() {
+    let mut sample = Sample::new(4, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    let placement = &mut sample.placements[1];
+    placement.wanted.renew = nodes(&[3]);
+    for (third, renewed) in [(4, nodes(&[])), (3, nodes(&[3]))] {
+        placement.wanted = wanting(placement, members(&[1, 2, third], &[]), None);
+        assert_eq!(placement.wanted.renewed().collect::<Vec<_>>(), renewed);
+    }
+}
+
+#[test]
+fn a_new_node_is_passive_in_group_0_before_it_votes() {
+    let mut sample = Sample::new(4, 1);
+    sample.placements[0].wanted.members = members(&[1, 2, 3], &[]);
+    sample.settle();
+    sample.put(4, NodeState::Joining);
+    sample.plan();
+    sample.settle();
+    assert_eq!(
+        (sample.plan(), sample.wanted(0)),
+        (0, &members(&[1, 2, 3], &[4]))
+    );
+    sample.put(4, NodeState::Active);
+    sample.plan();
+    assert_eq!(*sample.wanted(0), members(&[1, 2, 3, 4], &[]));
+}
+
+#[test]
+fn the_voters_of_group_0_spread_over_the_zones_and_then_stay() {
+    let mut sample = Sample::new(7, 1);
+    for (row, zone) in sample.rows.iter_mut().zip("aaaaabc".chars()) {
+        row.zone = zone.to_string();
+    }
+    assert_eq!((sample.plan(), sample.plan()), (1, 0));
+    assert_eq!(*sample.wanted(0), members(&[1, 2, 3, 6, 7], &[4, 5]));
+}
+
+#[test]
+fn nothing_moves_for_a_group_0_that_went_back() {
+    let mut sample = Sample::new(5, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.put(3, NodeState::Leaving);
+    sample.history = sample.history.and(Ballot::new(7), Index::new(5)).unwrap();
+    assert_eq!(sample.plan(), 0);
+    assert!(listed(&sample).contains(&("survey".to_owned(), None)));
+}
+
+#[test]
+fn reported_members_are_adopted_and_only_filled_up() {
+    let mut sample = Sample::new(6, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.add(&nodes(&[4]));
+    sample.add(&nodes(&[2, 3, 4, 5, 6]));
+    let known = sample.placements[1].wanted.clone();
+    let adopt = |actual| adopted(&known, actual, Ballot::default(), |it| it != NodeId::new(5));
+    let mut fewer = sample.placements[2].actual.clone();
+    fewer.learners = nodes(&[5, 6]);
+    let (fewer, more) = (adopt(&fewer), adopt(&sample.placements[3].actual));
+    assert_eq!(
+        (&fewer.members, fewer.counts),
+        (&members(&[4, 6], &[]), (3, 0))
+    );
+    assert_eq!((more.members.voters.len(), more.counts), (5, (5, 0)));
+}

@@ -1,0 +1,279 @@
+//! Takes the reports of the groups' leaders into group 0.
+//!
+//! Of two forks of a group, group 0 follows the one with the greater ballot. An operator may keep the other one, so a
+//! leader that knows of a fork repeats its report. It is taken when the nodes of the known fork answer, but no leader
+//! of it does.
+
+use super::mirror::Mirror;
+use super::needs::adopted;
+use super::{Driver, is_live};
+use crate::shard::context::ShardContext;
+use crate::shard::control::SystemGroup;
+use crate::shard::control::changes::Changes;
+use crate::shard::links::seams::Seams;
+use margay_types::{GroupId, NodeId, Revision, Rules};
+use margay_wire::admin::placement::{Actual, Edit, Placement, last_ballot};
+use margay_wire::peer::{Hint, Report, Step};
+
+/// A fork has ended when this many questions for its leader got no answer.
+const QUESTIONS_MAX: u32 = 4;
+/// The least time between two of them.
+const QUESTION_PAUSE_TICKS: u64 = 90;
+
+/// Another fork of a group reports, so the known one is asked whether it still has a leader.
+#[derive(Debug, Default)]
+pub(super) struct Doubt {
+    question_count: u32,
+    next_tick: u64,
+}
+
+/// What a report means for group 0.
+#[derive(Debug, Default)]
+struct Meaning {
+    edits: Vec<Edit>,
+    /// The group needs no further step for what it has been asked.
+    is_done: bool,
+    /// It cannot be taken yet, and must be repeated.
+    is_early: bool,
+}
+
+/// Is the report of a fork with a lower ballot than the known one?
+fn is_of_lesser_fork(placement: &Placement, report: &Report) -> bool {
+    let (known, told) = (&placement.actual.revision.history, &report.actual.history);
+    report.stamp == placement.stamp
+        && last_ballot(told) < last_ballot(known)
+        && known.recoveries_since(told.number()).is_none()
+}
+
+/// `None` if the report is outdated, or of another group with this number. One of a lesser fork is taken.
+fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Meaning> {
+    let (wanted, known) = (&placement.wanted, &placement.actual);
+    let mut actual = Actual::default();
+    actual.revision = report.actual.clone();
+    (actual.voters, actual.passive) = (report.voters.clone(), report.passive.clone());
+    actual.voters.sort_unstable();
+    actual.learners = report.learners.iter().map(|it| it.node).collect();
+    let is_reset = is_of_lesser_fork(placement, report);
+    let is_outdated = actual.rank() < known.rank() && !is_reset;
+    if report.stamp != placement.stamp || is_outdated || actual.voters.is_empty() {
+        return None;
+    }
+    let mut meaning = Meaning::default();
+    let is_ordinary = placement.group != GroupId::SYSTEM;
+    // Until a group takes wishes of this history of group 0, it may be carrying out those of an earlier one.
+    let follows_earlier =
+        report.wanted_at.history != mirror.history() && actual.members() != known.members();
+    let is_unconfirmed = !mirror.is_confirmed(placement) || actual.rank().0 != known.rank().0;
+    if is_ordinary && (is_unconfirmed || follows_earlier) {
+        // Both halves of a joint configuration are more members than anybody wanted. The next one follows at once.
+        if report.is_joint || mirror.is_edited(placement.group) {
+            meaning.is_early = true;
+            return Some(meaning);
+        }
+        let rows = mirror.rows();
+        let is_member = |node| rows.iter().any(|row| row.node == node && !row.is_gone());
+        let mut adopted = adopted(wanted, &actual, mirror.ballot(), is_member);
+        // A recovery may bring back a member whose node has been replaced. One that answers is not renewed.
+        for node in rows.iter().filter(|row| row.is_gone()).map(|row| row.node) {
+            let is_doubted = adopted.is_open && is_member(node) && adopted.members.has(node);
+            if is_doubted && !adopted.renew.contains(&node) {
+                adopted.renew.push(node);
+            }
+        }
+        meaning.edits.push(Edit::Want(adopted));
+        meaning.is_done = true;
+    } else if wanted.is_open
+        && report.is_settled
+        && report.wanted_at == Revision::new(mirror.history(), wanted.at)
+    {
+        meaning.edits.push(Edit::Close(wanted.at));
+        meaning.is_done = true;
+    }
+    if is_ordinary && is_reset {
+        meaning.edits.insert(0, Edit::Reset(actual));
+    } else if is_ordinary && actual.rank() > known.rank() {
+        meaning.edits.insert(0, Edit::Note(actual));
+    }
+    Some(meaning)
+}
+
+impl Changes {
+    /// The leader of a group reports. Returns whether group 0 has all that the report says.
+    pub(crate) fn on_group_report<S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+        report: &Report,
+    ) -> bool {
+        if system.context.rules() < Rules::MEMBERS {
+            return false;
+        }
+        let (group, tick) = (report.group, system.context.alarms.tick());
+        let Ok(driver) = Driver::current(&mut self.driver, system) else {
+            return false;
+        };
+        let placement = driver.mirror.get(group);
+        let is_lesser = placement.is_some_and(|it| is_of_lesser_fork(it, report));
+        if is_lesser && !driver.doubt_known_fork(system.context, group) {
+            return false;
+        }
+        let (mirror, steps) = (&driver.mirror, &mut driver.steps);
+        let Some(Meaning {
+            edits,
+            is_done,
+            is_early,
+        }) = mirror.get(group).and_then(|it| meaning(mirror, it, report))
+        else {
+            return true;
+        };
+        driver.doubts.remove(&group);
+        if is_done {
+            steps.on_done(group);
+        }
+        steps.on_report(report, tick);
+        if let Some(step) = steps.on_leader(mirror, group, (report.leader, tick)) {
+            system.context.send_step(report.leader, step);
+        }
+        if edits.is_empty() {
+            return !is_early;
+        }
+        driver.note(group, edits);
+        false
+    }
+
+    /// A node that got a step does not lead the group.
+    pub(crate) fn on_group_hint<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        from: NodeId,
+        hint: Hint,
+    ) {
+        let Some(leader) = hint.leader.filter(|leader| *leader != from) else {
+            return;
+        };
+        let tick = context.alarms.tick();
+        if let Some(driver) = &mut self.driver
+            && let Some(step) = driver
+                .steps
+                .on_leader(&driver.mirror, hint.group, (leader, tick))
+        {
+            context.send_step(leader, step);
+        }
+    }
+}
+
+impl Driver {
+    /// Keeps the edits for the next entry. Those of a later configuration take the place of earlier ones.
+    fn note(&mut self, group: GroupId, edits: Vec<Edit>) {
+        let worth = |edits: &[Edit]| {
+            let rank = match edits.first() {
+                Some(Edit::Note(actual)) => Some(actual.rank()),
+                Some(_) | None => None,
+            };
+            (rank, edits.len())
+        };
+        let known = self.noted.entry(group).or_default();
+        if worth(&edits) >= worth(known) {
+            *known = edits;
+        }
+    }
+
+    /// Asks the voters of the known fork for a report. Returns whether it has ended. While most of their nodes are
+    /// down, silence says nothing.
+    fn doubt_known_fork<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        group: GroupId,
+    ) -> bool {
+        let (mirror, tick) = (&self.mirror, context.alarms.tick());
+        let Some(placement) = mirror.get(group) else {
+            return false;
+        };
+        let voters = placement.actual.members().voters;
+        let is_down = |node: &&NodeId| {
+            let mut rows = mirror.rows().iter();
+            rows.any(|row| row.node == **node && !row.is_gone()) && !is_live(context, **node)
+        };
+        if 2 * voters.iter().filter(is_down).count() >= voters.len() {
+            self.doubts.remove(&group);
+            return false;
+        }
+        let doubt = self.doubts.entry(group).or_default();
+        if tick < doubt.next_tick {
+            return false;
+        }
+        doubt.question_count += 1;
+        doubt.next_tick = tick + QUESTION_PAUSE_TICKS;
+        for node in voters {
+            context.send_step(node, Step::new(group, placement.stamp, None));
+        }
+        doubt.question_count > QUESTIONS_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{Sample, members, nodes, numbered};
+    use super::*;
+    use margay_types::{Ballot, History, Index};
+
+    fn edits(sample: &Sample, report: &Report) -> Vec<Edit> {
+        let meaning = meaning(&sample.seen().0, &sample.placements[1], report);
+        meaning.unwrap_or_default().edits
+    }
+
+    fn report(voters: &[u16]) -> Report {
+        let mut report = Report::default();
+        report.actual = Revision::new(History::FIRST, Index::new(8));
+        report.voters = numbered(&nodes(voters));
+        report
+    }
+
+    #[test]
+    fn a_group_that_went_on_for_a_lost_group_0_keeps_its_members() {
+        let mut sample = Sample::new(5, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        let mut report = report(&[1, 2, 4]);
+        assert!(matches!(edits(&sample, &report)[..], [Edit::Note(_)]));
+        sample.history = History::FIRST.and(Ballot::new(7), Index::new(5)).unwrap();
+        // Also if it went on only after it was asked.
+        for made_for in [Ballot::default(), Ballot::new(7)] {
+            sample.placements[1].wanted.made_for = Some((made_for, Ballot::default()));
+            let [Edit::Note(_), Edit::Want(wanted)] = &edits(&sample, &report)[..] else {
+                panic!("it is adopted");
+            };
+            assert_eq!(wanted.members, members(&[1, 2, 4], &[]));
+        }
+        report.is_joint = true;
+        assert_eq!(edits(&sample, &report), []);
+    }
+
+    #[test]
+    fn a_member_on_a_replaced_node_is_renewed_after_a_recovery() {
+        let mut sample = Sample::new(3, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        sample.rows.push(sample.rows[2].clone());
+        sample.put(3, margay_wire::admin::NodeState::Gone);
+        sample.history = History::FIRST.and(Ballot::new(7), Index::new(5)).unwrap();
+        let [Edit::Note(_), Edit::Want(wanted)] = &edits(&sample, &report(&[1, 2, 3]))[..] else {
+            panic!("it is adopted");
+        };
+        assert_eq!(wanted.renew, nodes(&[3]));
+    }
+
+    #[test]
+    fn only_the_answer_to_the_last_wishes_ends_a_change() {
+        let mut sample = Sample::new(5, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        let wanted = &mut sample.placements[1].wanted;
+        (wanted.is_open, wanted.at) = (true, Index::new(6));
+        let mut report = report(&[1, 2, 3]);
+        report.is_settled = true;
+        for (at, is_closed) in [(5, false), (6, true)] {
+            report.wanted_at.index = Index::new(at);
+            let edits = edits(&sample, &report);
+            assert_eq!(edits.contains(&Edit::Close(Index::new(6))), is_closed);
+        }
+        sample.placements[1].actual.revision.index = Index::new(9);
+        assert_eq!(edits(&sample, &report), []);
+    }
+}

@@ -1,0 +1,231 @@
+//! Answers what operators and other subjects ask the driver.
+
+use super::mirror::Mirror;
+use super::orders::{self, Plan};
+use super::{Driver, NOT_READY, Offers, demand_live_quorum, listing};
+use crate::codes::Code;
+use crate::shard::control::SystemGroup;
+use crate::shard::control::changes::Changes;
+use crate::shard::health::reason;
+use crate::shard::links::seams::Seams;
+use margay_types::{GroupId, NodeId, Rules, ShardId};
+use margay_wire::admin::placement::{Edit, SettingPut, Wanted};
+use margay_wire::admin::system::Directory;
+use margay_wire::admin::{
+    Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, ClusterSetting, HealthReason,
+    Intent, Move, NodeChange, NodeState, Order, SettingsRequest,
+};
+use margay_wire::refusal::Refusal;
+
+/// An answer of the driver. The outer error is for a node that cannot answer now.
+type Answer<T> = Result<Result<T, ChangeRefusal>, Refusal>;
+
+fn moves(mirror: &Mirror, plan: Vec<(GroupId, Wanted)>) -> Vec<Move> {
+    let moves = plan.into_iter().filter_map(|(group, wanted)| {
+        let before = mirror.get(group)?.wanted.members.clone();
+        Some(Move::new(group, before, wanted.members))
+    });
+    moves.collect()
+}
+
+impl Changes {
+    /// The last entry changes the table of nodes. No other change is checked before it is applied.
+    pub(crate) fn on_node_change_proposed<S: Seams>(&mut self, system: &SystemGroup<'_, S>) {
+        let index = system.last_index();
+        if let Some(driver) = &mut self.driver {
+            driver.ordered = index;
+        }
+    }
+
+    /// An operator plans or begins a change.
+    pub(crate) fn order<S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+        asked: ChangeRequest,
+    ) -> Answer<Vec<Move>> {
+        let Some(driver) = Driver::for_request(&mut self.driver, system)? else {
+            return Ok(Err(ChangeRefusal::RulesNeeded));
+        };
+        let plan = match driver.plan_order(system, &self.offers, &asked.order)? {
+            Ok(plan) if asked.intent == Intent::Begin => plan,
+            plan => return Ok(plan.map(|plan| moves(&driver.mirror, plan))),
+        };
+        let leaving = driver.mirror.rows().iter().find(|row| {
+            row.state == NodeState::Leaving && asked.order == Order::Cancel(Cause::Leave(row.node))
+        });
+        if let Some(row) = leaving {
+            system.propose(None, &NodeChange::Undrain(row.incarnation))?;
+        } else if plan.is_empty() {
+            return Ok(Ok(Vec::new()));
+        }
+        let edits = plan.into_iter().map(|(id, it)| (id, Edit::Want(it)));
+        driver.write_edits(system, edits.collect())?;
+        driver.on_ordered(system)
+    }
+
+    /// The moves that it takes for a node to leave, or why it cannot. Nothing is changed.
+    pub(crate) fn plan_leave<S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+        node: NodeId,
+    ) -> Answer<Vec<Move>> {
+        let Some(driver) = Driver::for_request(&mut self.driver, system)? else {
+            return Ok(Err(ChangeRefusal::RulesNeeded));
+        };
+        // A group that is being created may need the node.
+        let applied = driver.mirror.applied();
+        if driver.placed.iter().any(|(index, _)| *index > applied) {
+            return Err(NOT_READY);
+        }
+        let mut layout = driver.layout_with_lacks(system.context, &self.offers);
+        let plan = orders::leave(&driver.mirror, &mut layout, node);
+        Ok(plan.map(|plan| moves(&driver.mirror, plan)))
+    }
+
+    /// Does no group have or want a replica on this node, but for a passive one of group 0? Only the leader of group 0
+    /// ever says so.
+    pub(crate) fn is_vacated<S: Seams>(&self, system: &SystemGroup<'_, S>, node: NodeId) -> bool {
+        let (Some(driver), Some(group)) = (&self.driver, system.replica()) else {
+            return false;
+        };
+        let mirror = &driver.mirror;
+        let is_current = !mirror.is_behind()
+            && driver.term == group.replica.term()
+            && mirror.applied() == group.machine.host.applied_index();
+        let votes = mirror.get(GroupId::SYSTEM).is_none_or(|placement| {
+            let actual = placement.actual.members();
+            placement.wanted.members.voters.contains(&node) || actual.voters.contains(&node)
+        });
+        is_current && !votes && !super::needs::busy_nodes(mirror, &driver.steps).contains(&node)
+    }
+
+    /// The changes that are under way.
+    pub(crate) fn list<S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+        _: ChangeListRequest,
+    ) -> Answer<Vec<Change>> {
+        let Some(driver) = Driver::for_request(&mut self.driver, system)? else {
+            return Ok(Err(ChangeRefusal::RulesNeeded));
+        };
+        let layout = driver.layout_with_lacks(system.context, &self.offers);
+        Ok(Ok(listing::changes(&driver.mirror, &layout, &driver.steps)))
+    }
+
+    /// The settings of the cluster that are set, after an operator has changed one.
+    pub(crate) fn settings<S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+        asked: SettingsRequest,
+    ) -> Answer<Vec<(String, u64)>> {
+        let Some(driver) = Driver::for_request(&mut self.driver, system)? else {
+            return Ok(Err(ChangeRefusal::RulesNeeded));
+        };
+        let set = driver.mirror.settings().to_vec();
+        let Some((name, value)) = asked.put else {
+            return Ok(Ok(set));
+        };
+        let Some(setting) = ClusterSetting::named(&name) else {
+            let text = "the cluster has no such setting".to_owned();
+            return Ok(Err(ChangeRefusal::Invalid(text)));
+        };
+        if system.context.rules() < setting.since {
+            return Ok(Err(ChangeRefusal::RulesNeeded));
+        }
+        if setting.among(&set) == value || setting.check(value).is_err() {
+            return Ok(setting.check(value).map(|()| set));
+        }
+        system.propose(None, &SettingPut(name, value))?;
+        driver.on_ordered(system)
+    }
+
+    /// That groups lack voters while the cluster makes them, for `health`. A change that cannot go on says more.
+    pub(crate) fn short_groups(&self) -> Option<HealthReason> {
+        let driver = self.driver.as_ref();
+        let Driver { mirror, short, .. } = &**driver.filter(|it| it.stuck.is_empty())?;
+        let short = short.iter().filter_map(|group| mirror.get(*group));
+        let mut short = short.filter(|it| listing::lacks_voter(mirror, it));
+        let text = match (short.next()?.group, short.count()) {
+            (group, 0) => format!("group {group} waits for a new voter"),
+            (group, more) => format!(
+                "{} groups wait for new voters, such as group {group}",
+                more + 1
+            ),
+        };
+        Some(reason(ShardId::FIRST, Code::TooFewReplicas, None, text))
+    }
+
+    /// The changes that cannot go on, for `health`.
+    pub(crate) fn stuck(&self) -> impl Iterator<Item = HealthReason> {
+        let stuck = self.driver.iter().flat_map(|driver| &driver.stuck);
+        stuck.filter_map(|change| {
+            let text = format!("{}: {}", change.cause, change.stuck_text()?);
+            Some(reason(ShardId::FIRST, Code::ChangeStuck, None, text))
+        })
+    }
+}
+
+impl Driver {
+    /// The driver, if it can answer a request now. `None` under rules that have no driver.
+    fn for_request<'a, S: Seams>(
+        slot: &'a mut Option<Box<Self>>,
+        system: &mut SystemGroup<'_, S>,
+    ) -> Result<Option<&'a mut Self>, Refusal> {
+        if system.context.rules() < Rules::MEMBERS {
+            system.demand_leader()?;
+            return Ok(None);
+        }
+        let driver = Self::current(slot, system)?;
+        driver.demand_up_to_date(system)?;
+        Ok(Some(driver))
+    }
+
+    /// Checks that the driver knows which nodes answer, and what the last order has changed: a node may be leaving.
+    pub(super) fn demand_up_to_date<S: Seams>(
+        &mut self,
+        system: &SystemGroup<'_, S>,
+    ) -> Result<(), Refusal> {
+        demand_live_quorum(system)?;
+        self.watch_nodes(system.context);
+        (self.mirror.applied() >= self.ordered)
+            .then_some(())
+            .ok_or(NOT_READY)
+    }
+
+    /// The last entry is an operator's, who repeats the request until it is in force.
+    fn on_ordered<T, S: Seams>(&mut self, system: &SystemGroup<'_, S>) -> Answer<T> {
+        self.ordered = system.last_index();
+        self.mirror.on_written(self.ordered, []);
+        self.planned_tick = None;
+        Err(NOT_READY)
+    }
+
+    fn plan_order<S: Seams>(
+        &self,
+        system: &mut SystemGroup<'_, S>,
+        offers: &Offers,
+        order: &Order,
+    ) -> Result<Plan, Refusal> {
+        let (mirror, mut layout) = (&self.mirror, self.layout_with_lacks(system.context, offers));
+        Ok(match order {
+            Order::Move { group, from, to } => {
+                orders::move_replica((mirror, &layout), *group, (*from, *to))
+            }
+            Order::Alter {
+                keyspace,
+                replicas,
+                passive,
+            } => {
+                let all = system.ask(&Directory)?.keyspaces;
+                let Some(known) = all.iter().find(|it| it.name == *keyspace) else {
+                    return Ok(Err(ChangeRefusal::NoSuchKeyspace(keyspace.clone())));
+                };
+                let counts = (*replicas, *passive);
+                orders::alter((mirror, &mut layout), (keyspace, &known.groups), counts)
+            }
+            Order::Rebalance => Ok(orders::rebalance(mirror, &mut layout)),
+            Order::Cancel(cause) => orders::cancel(mirror, cause),
+            _ => return Err(Refusal::BadRequest),
+        })
+    }
+}

@@ -1,0 +1,153 @@
+//! A cluster on paper, for the tests of the driver's choices.
+
+use super::first_members::first_members;
+use super::layout::{Layout, Liveness};
+use super::mirror::Mirror;
+use super::needs;
+use super::step_queue::StepQueue;
+use margay_types::{GroupId, History, Incarnation, Index, NodeId, ReplicaNumber, Revision};
+use margay_wire::admin::placement::{Actual, Placement, PlacementList, Wanted};
+use margay_wire::admin::{KeyspaceRefusal, MapNode, Members, NodeRow, NodeState};
+use std::collections::BTreeMap;
+
+pub(super) fn nodes(numbers: &[u16]) -> Vec<NodeId> {
+    numbers.iter().copied().map(NodeId::new).collect()
+}
+
+pub(super) fn members(voters: &[u16], passive: &[u16]) -> Members {
+    Members::new(nodes(voters), nodes(passive))
+}
+
+/// What group 0 has, and what its leader hears.
+pub(super) struct Sample {
+    pub(super) rows: Vec<NodeRow>,
+    /// By group.
+    pub(super) placements: Vec<Placement>,
+    pub(super) silent: BTreeMap<NodeId, Liveness>,
+    pub(super) history: History,
+    pub(super) shard_groups_max: usize,
+}
+
+impl Sample {
+    /// Active nodes, of which the first five vote in group 0.
+    pub(super) fn new(count: u16, shards: u16) -> Self {
+        let row = |number| {
+            NodeRow::from(&MapNode {
+                node: NodeId::new(number),
+                incarnation: Incarnation::new([u8::try_from(number).unwrap(); 16]),
+                address: format!("n{number}:7400"),
+                shards,
+                shard_ports: Vec::new(),
+            })
+        };
+        let mut sample = Self {
+            rows: (1..=count).map(row).collect(),
+            placements: Vec::new(),
+            silent: BTreeMap::new(),
+            history: History::FIRST,
+            shard_groups_max: 16_384,
+        };
+        let all: Vec<u16> = (1..=count).collect();
+        sample.add(&nodes(&all[..all.len().min(5)]));
+        sample.placements[0].wanted.members = members(&all[..all.len().min(5)], &all);
+        sample.settle();
+        sample
+    }
+
+    /// Adds a group with these voters.
+    pub(super) fn add(&mut self, voters: &[NodeId]) {
+        let mut placement = Placement::default();
+        placement.group = GroupId::new(u32::try_from(self.placements.len()).unwrap());
+        placement.wanted.made_for = Some(Default::default());
+        placement.wanted.members = Members::new(voters.to_vec(), Vec::new());
+        placement.wanted.counts = (u16::try_from(voters.len()).unwrap(), 0);
+        placement.actual.voters = numbered(voters);
+        self.placements.push(placement);
+    }
+
+    /// Adds groups where the driver would.
+    pub(super) fn create(&mut self, groups: u32, replicas: u16) -> Result<(), KeyspaceRefusal> {
+        let (mirror, mut layout) = self.seen();
+        let first = u32::try_from(self.placements.len()).unwrap();
+        let (count, all) = first_members((&mirror, &mut layout), first, (groups, replicas))?;
+        for nodes in all {
+            self.add(&nodes);
+            self.placements.last_mut().unwrap().wanted.counts.0 = count;
+        }
+        Ok(())
+    }
+
+    pub(super) fn put(&mut self, node: u16, state: NodeState) {
+        self.rows[usize::from(node) - 1].state = state;
+    }
+
+    pub(super) fn hear(&mut self, node: u16, liveness: Liveness) {
+        self.silent.insert(NodeId::new(node), liveness);
+    }
+
+    /// Puts the nodes into this many zones, in turn.
+    pub(super) fn zone(&mut self, count: usize) {
+        for (at, row) in self.rows.iter_mut().enumerate() {
+            row.zone = format!("zone-{}", at % count);
+        }
+    }
+
+    pub(super) fn seen(&self) -> (Mirror, Layout) {
+        let (mut mirror, mut list) = (Mirror::default(), PlacementList::default());
+        (list.rows, list.placements) = (self.rows.clone(), self.placements.clone());
+        let read = Revision::new(self.history.clone(), Index::new(9));
+        mirror.take(read, list, self.placements[0].actual.clone());
+        let liveness = |node| self.silent.get(&node).copied().unwrap_or(Liveness::Live);
+        let layout = Layout::new(&mirror, liveness, self.shard_groups_max);
+        (mirror, layout)
+    }
+
+    pub(super) fn want(&mut self, plan: Vec<(GroupId, Wanted)>) -> usize {
+        let count = plan.len();
+        for (group, wanted) in plan {
+            self.placements[group.number() as usize].wanted = wanted;
+        }
+        count
+    }
+
+    /// Wants what the driver would by itself. Returns the number of groups that this concerns.
+    pub(super) fn plan(&mut self) -> usize {
+        let (mirror, mut layout) = self.seen();
+        self.want(needs::of_all(&mirror, &mut layout, &StepQueue::default()))
+    }
+
+    /// All groups get their wanted members.
+    pub(super) fn settle(&mut self) {
+        for Placement { wanted, actual, .. } in &mut self.placements {
+            (wanted.is_open, wanted.undo) = (false, None);
+            if actual.members() != wanted.members {
+                *actual = Actual::default();
+                actual.voters = numbered(&wanted.members.voters);
+                actual.passive = numbered(&wanted.members.passive);
+            }
+        }
+    }
+
+    pub(super) fn wanted(&self, group: usize) -> &Members {
+        &self.placements[group].wanted.members
+    }
+
+    /// The least and the greatest number of replicas on a shard.
+    pub(super) fn load_range(&self) -> (usize, usize) {
+        let loads = self.seen().1.loads();
+        let replicas = || loads.iter().map(|(replicas, _)| *replicas);
+        (replicas().min().unwrap(), replicas().max().unwrap())
+    }
+
+    /// Has any group of a keyspace two voters in one zone?
+    pub(super) fn shares_zone(&self) -> bool {
+        let (mirror, layout) = self.seen();
+        let mut voters = mirror.ordinary().map(|it| &it.wanted.members.voters);
+        voters.any(|all| all.iter().any(|it| layout.neighbour_count(*it, all) > 0))
+    }
+}
+
+pub(super) fn numbered(nodes: &[NodeId]) -> Vec<(ReplicaNumber, NodeId)> {
+    let numbers = (1..).map(ReplicaNumber::new);
+    numbers.zip(nodes.iter().copied()).collect()
+}

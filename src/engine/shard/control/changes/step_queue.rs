@@ -1,0 +1,428 @@
+//! Hands out steps: many groups at once, and a bounded number for each node.
+//!
+//! ```text
+//!   waiting, by node ──> under way ──> settled
+//!        ^                   │ no progress for five seconds
+//!        └───── stuck <──────┘         so a group that cannot go on keeps no other from its turn
+//! ```
+//!
+//! The leader of a group goes through all stages by itself. A step is repeated because it may be lost, the leader may
+//! change, and each repeat is answered with the progress.
+
+use super::Driver;
+use super::layout::Layout;
+use super::listing::step_obstacle;
+use super::mirror::Mirror;
+use crate::shard::context::ShardContext;
+use crate::shard::links::seams::Seams;
+use margay_types::{GroupId, Index, NodeId, Revision};
+use margay_wire::admin::placement::Placement;
+use margay_wire::admin::{NodeState, Obstacle};
+use margay_wire::peer::{Hold, Report, Step, Wishes};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Most groups at once that a node gains or loses a replica of. The others wait.
+/// Test: `each_node_has_a_bounded_number_of_steps`.
+pub(super) const STEPS_PER_NODE_MAX: usize = 64;
+/// Most of those that begin in one visit. The next visit knows their sizes.
+const STARTS_PER_NODE_MAX: usize = 16;
+/// Most groups at once that are only asked, in the whole cluster: a repeat of such a step goes to all nodes.
+/// Test: `a_bounded_number_of_groups_is_asked_at_once`.
+const SURVEYS_MAX: usize = 256;
+/// While the replicas that a node gains or loses lack this many bytes, no other begins.
+const LEFT_BYTES_MAX: u64 = 256 << 20;
+/// The time after which a step is repeated.
+const REPEAT_TICKS: u64 = 50;
+/// The time without progress after which a group counts as stuck.
+const STUCK_TICKS: u64 = 500;
+
+/// How often the filling of a replica may begin anew and still count as progress, short of where it was before.
+/// Test: `a_filling_that_begins_again_and_again_is_stuck`.
+const SETBACKS_MAX: u32 = 2;
+
+/// How far the new replicas of one configuration have come, over all flights.
+#[derive(Debug, Default)]
+struct Fill {
+    done_bytes: u64,
+    done_bytes_max: u64,
+    setback_count: u32,
+}
+
+impl Fill {
+    /// They have this much now. Returns whether that is progress.
+    fn advance(&mut self, done_bytes: u64) -> bool {
+        self.setback_count += u32::from(done_bytes < self.done_bytes);
+        let bar_bytes = match self.setback_count > SETBACKS_MAX {
+            true => self.done_bytes_max,
+            false => self.done_bytes,
+        };
+        (self.done_bytes, self.done_bytes_max) = (done_bytes, done_bytes.max(self.done_bytes_max));
+        done_bytes > bar_bytes
+    }
+}
+
+/// A group that has a step.
+#[derive(Debug)]
+struct Flight {
+    /// The entry whose wishes it has; `None` if the group is only asked.
+    at: Option<Index>,
+    /// The nodes that it counts for.
+    nodes: Vec<NodeId>,
+    leader: Option<NodeId>,
+    /// The newest configuration that is known. Group 0 may not have noted it yet.
+    expected: Revision,
+    sent_tick: Option<u64>,
+    /// When its configuration or a learner last advanced.
+    progress_tick: u64,
+    /// When its leader last reported.
+    answered_tick: Option<u64>,
+    hold: Option<Hold>,
+    /// The bytes that its learners have and lack.
+    filling: Option<(u64, u64)>,
+}
+
+/// The groups that have steps or wait for them.
+#[derive(Debug, Default)]
+pub(super) struct StepQueue {
+    /// By the first node that each counts for, so that a visit does not look at all of them.
+    waiting: BTreeMap<NodeId, VecDeque<GroupId>>,
+    flights: BTreeMap<GroupId, Flight>,
+    fills: BTreeMap<GroupId, Fill>,
+    /// Why a group did not go on, and when that was last seen.
+    stuck: BTreeMap<GroupId, (u64, Obstacle)>,
+    /// `stuck` has changed since the last plan.
+    has_news: bool,
+}
+
+/// The wishes that a group should have, as in [`Flight::at`]. `None` if it needs no step.
+fn need_of(mirror: &Mirror, placement: &Placement) -> Option<Option<Index>> {
+    if !mirror.is_confirmed(placement) {
+        return Some(None);
+    }
+    (placement.wanted.is_open).then_some(Some(placement.wanted.at))
+}
+
+/// The nodes that gain a replica, and then those that lose one. If there are none, a voter.
+fn nodes_of(placement: &Placement) -> Vec<NodeId> {
+    let (wanted, actual) = (&placement.wanted, placement.actual.members());
+    let mut nodes: Vec<NodeId> = wanted.renewed().collect();
+    nodes.extend(wanted.members.nodes().filter(|it| !actual.has(*it)));
+    nodes.extend(actual.nodes().filter(|it| !wanted.members.has(*it)));
+    if nodes.is_empty() {
+        let turn = placement.group.number() as usize % actual.voters.len().max(1);
+        nodes.extend(actual.voters.get(turn));
+    }
+    nodes
+}
+
+impl StepQueue {
+    pub(super) fn is_idle(&self) -> bool {
+        self.flights.is_empty() && self.waiting.is_empty()
+    }
+
+    pub(super) fn has_news(&self) -> bool {
+        self.has_news
+    }
+
+    pub(super) fn obstacle(&self, group: GroupId) -> Option<&Obstacle> {
+        self.stuck.get(&group).map(|(_, obstacle)| obstacle)
+    }
+
+    /// The bytes that the new replicas of a group have and lack.
+    pub(super) fn filling(&self, group: GroupId) -> Option<(u64, u64)> {
+        self.flights.get(&group)?.filling
+    }
+
+    /// Lines up the groups that need a step and can use one. Those that were stuck come last.
+    pub(super) fn line_up(&mut self, mirror: &Mirror, layout: &Layout) {
+        let is_due = |it: &Placement| match need_of(mirror, it) {
+            Some(Some(_)) if it.group != GroupId::SYSTEM => {
+                // A node creates other replicas only once it has group 0.
+                let is_joining = |node| layout.state(node) == Some(NodeState::Joining);
+                step_obstacle(layout, it).is_none() && !it.wanted.renewed().any(is_joining)
+            }
+            need => need.is_some(),
+        };
+        let is_still_due = |group: &GroupId| mirror.get(*group).is_some_and(is_due);
+        self.flights.retain(|group, _| is_still_due(group));
+        self.stuck.retain(|group, _| is_still_due(group));
+        self.fills.retain(|group, _| is_still_due(group));
+        let mut due: Vec<&Placement> = mirror.all().filter(|it| is_due(it)).collect();
+        due.sort_by_key(|it| self.stuck.get(&it.group).map(|(tick, _)| *tick));
+        self.waiting.clear();
+        self.has_news = false;
+        due.into_iter().for_each(|it| self.queue(it));
+    }
+
+    fn queue(&mut self, placement: &Placement) {
+        let first = nodes_of(placement).first().copied();
+        // Group 0 has a line of its own.
+        let line = first.filter(|_| placement.group != GroupId::SYSTEM);
+        let line = self.waiting.entry(line.unwrap_or_default()).or_default();
+        line.push_back(placement.group);
+    }
+
+    /// Ends the flights that are outdated or stuck.
+    pub(super) fn land(&mut self, mirror: &Mirror, tick: u64) {
+        let mut again = Vec::new();
+        self.flights.retain(|group, flight| {
+            let Some(placement) = mirror.get(*group) else {
+                return false;
+            };
+            let is_stuck = tick >= flight.progress_tick + STUCK_TICKS;
+            if is_stuck {
+                self.stuck.insert(*group, (tick, flight.obstacle(tick)));
+                self.has_news = true;
+                again.push(placement);
+            }
+            !is_stuck && need_of(mirror, placement) == Some(flight.at)
+        });
+        again.into_iter().for_each(|it| self.queue(it));
+    }
+
+    /// Begins as many flights as the nodes have room for. The lines take turns.
+    pub(super) fn start(&mut self, mirror: &Mirror, tick: u64) {
+        let mut loads: BTreeMap<NodeId, (usize, usize, u64)> = BTreeMap::new();
+        for flight in self.flights.values() {
+            for node in &flight.nodes {
+                let (count, started, left_bytes) = loads.entry(*node).or_default();
+                *count += 1;
+                *started += usize::from(flight.sent_tick == Some(tick) && flight.leader.is_none());
+                *left_bytes += flight.filling.map_or(0, |(_, left)| left);
+            }
+        }
+        let mut survey_count = self.flights.values().filter(|it| it.at.is_none()).count();
+        let mut lines: VecDeque<_> = self.waiting.values_mut().collect();
+        while let Some(line) = lines.pop_front() {
+            let Some(group) = line.front().copied() else {
+                continue;
+            };
+            let placement = mirror
+                .get(group)
+                .filter(|_| !self.flights.contains_key(&group));
+            if let Some((placement, at)) = placement.and_then(|it| Some((it, need_of(mirror, it)?)))
+            {
+                let mut nodes = nodes_of(placement);
+                nodes.retain(|_| group != GroupId::SYSTEM);
+                let is_full = |(count, started, left_bytes): &(usize, usize, u64)| {
+                    *count >= STEPS_PER_NODE_MAX
+                        || *started >= STARTS_PER_NODE_MAX
+                        || *left_bytes >= LEFT_BYTES_MAX
+                };
+                if nodes.iter().filter_map(|it| loads.get(it)).any(is_full)
+                    || (at.is_none() && survey_count >= SURVEYS_MAX)
+                {
+                    continue;
+                }
+                survey_count += usize::from(at.is_none());
+                for node in &nodes {
+                    let (count, started, _) = loads.entry(*node).or_default();
+                    (*count, *started) = (*count + 1, *started + 1);
+                }
+                let flight = Flight::new(placement, (at, nodes), tick);
+                self.flights.insert(group, flight);
+            }
+            line.pop_front();
+            lines.push_back(line);
+        }
+        self.waiting.retain(|_, line| !line.is_empty());
+    }
+
+    /// The steps that are due, each with a node to send it to.
+    pub(super) fn take_due(&mut self, mirror: &Mirror, tick: u64) -> Vec<(NodeId, Step)> {
+        let mut due = Vec::new();
+        for (group, flight) in &mut self.flights {
+            if flight.sent_tick.is_none_or(|it| tick >= it + REPEAT_TICKS)
+                && let Some(placement) = mirror.get(*group)
+            {
+                let step = flight.step(mirror, placement);
+                let nodes = flight.take_receivers(mirror, placement, tick);
+                due.extend(nodes.into_iter().map(|node| (node, step.clone())));
+            }
+        }
+        due
+    }
+
+    /// Learns who leads a group. Returns the step for that node, if it has not got one.
+    pub(super) fn on_leader(
+        &mut self,
+        mirror: &Mirror,
+        group: GroupId,
+        (leader, tick): (NodeId, u64),
+    ) -> Option<Step> {
+        let (flight, placement) = (self.flights.get_mut(&group)?, mirror.get(group)?);
+        let is_news = flight.leader.replace(leader) != Some(leader);
+        // Two nodes may name each other for a moment.
+        let is_early = flight.sent_tick == Some(tick);
+        if is_news && is_early {
+            flight.sent_tick = None;
+        }
+        let is_due = is_news && !is_early && need_of(mirror, placement) == Some(flight.at);
+        is_due.then(|| {
+            flight.sent_tick = Some(tick);
+            flight.step(mirror, placement)
+        })
+    }
+
+    /// The group needs no further step.
+    pub(super) fn on_done(&mut self, group: GroupId) {
+        self.flights.remove(&group);
+        self.fills.remove(&group);
+        self.has_news |= self.stuck.remove(&group).is_some();
+    }
+
+    /// The group is on its way, or says why not.
+    pub(super) fn on_report(&mut self, report: &Report, tick: u64) {
+        let Some(flight) = self.flights.get_mut(&report.group) else {
+            return;
+        };
+        let is_further = report.actual > flight.expected;
+        if is_further {
+            flight.expected = report.actual.clone();
+            self.fills.remove(&report.group);
+            if report.hold == Some(Hold::Unexpected) {
+                flight.sent_tick = None;
+            }
+        }
+        let bytes = report
+            .learners
+            .iter()
+            .map(|it| (it.done_bytes, it.left_bytes));
+        let filling = bytes.reduce(|sum, it| (sum.0 + it.0, sum.1 + it.1));
+        let fill = self.fills.entry(report.group).or_default();
+        let is_fuller = filling.is_some_and(|(done_bytes, _)| fill.advance(done_bytes));
+        (flight.filling, flight.hold) = (filling, report.hold);
+        flight.answered_tick = Some(tick);
+        if is_further || (is_fuller && report.hold.is_none()) {
+            flight.progress_tick = tick;
+            self.has_news |= self.stuck.remove(&report.group).is_some();
+        }
+    }
+}
+
+impl Flight {
+    fn new(placement: &Placement, (at, nodes): (Option<Index>, Vec<NodeId>), tick: u64) -> Self {
+        Self {
+            at,
+            nodes,
+            leader: None,
+            expected: placement.actual.revision.clone(),
+            sent_tick: None,
+            progress_tick: tick,
+            answered_tick: None,
+            hold: None,
+            filling: None,
+        }
+    }
+
+    /// Why it makes no progress.
+    fn obstacle(&self, tick: u64) -> Obstacle {
+        let answers = self
+            .answered_tick
+            .is_some_and(|it| tick < it + STUCK_TICKS / 2);
+        let reason = match (self.hold, self.filling) {
+            (Some(hold), _) => hold.to_string(),
+            (None, _) if !answers => return Obstacle::NoLeader,
+            (None, Some(_)) => "its new replica does not get ready".to_owned(),
+            (None, None) => "its leader answers, but cannot take the next step".to_owned(),
+        };
+        Obstacle::Held(reason)
+    }
+
+    fn step(&self, mirror: &Mirror, placement: &Placement) -> Step {
+        let wishes = self.at.map(|at| {
+            let (wanted, wanted_at) = (&placement.wanted, Revision::new(mirror.history(), at));
+            let voters = wanted.members.voters.clone();
+            let mut wishes = Wishes::new(wanted_at, self.expected.clone(), voters);
+            wishes.passive.clone_from(&wanted.members.passive);
+            wishes.renew = wanted.renewed().collect();
+            wishes
+        });
+        Step::new(placement.group, placement.stamp, wishes)
+    }
+
+    /// The leader that has answered since the last step, or else all who may lead. A group whose members may have gone
+    /// back can be on any node.
+    fn take_receivers(&mut self, mirror: &Mirror, placement: &Placement, tick: u64) -> Vec<NodeId> {
+        let is_repeat = self.sent_tick.replace(tick).is_some();
+        let has_answered =
+            tick < self.answered_tick.unwrap_or(self.progress_tick) + 2 * REPEAT_TICKS;
+        if let Some(leader) = self.leader.filter(|_| has_answered) {
+            return vec![leader];
+        }
+        let mut nodes: Vec<NodeId> = placement.actual.members().voters;
+        if is_repeat {
+            nodes.extend(&placement.wanted.members.voters);
+            let members = mirror.rows().iter().filter(|row| !row.is_gone());
+            nodes.extend(members.filter(|_| self.at.is_none()).map(|row| row.node));
+        }
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+}
+
+impl Driver {
+    /// Begins steps for groups that wait, and repeats those that are due.
+    pub(super) fn hand_out_steps<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let (steps, tick) = (&mut self.steps, context.alarms.tick());
+        if steps.is_idle() {
+            return;
+        }
+        steps.land(&self.mirror, tick);
+        steps.start(&self.mirror, tick);
+        for (node, step) in steps.take_due(&self.mirror, tick) {
+            context.send_step(node, step);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{Sample, nodes};
+    use super::*;
+    use margay_wire::peer::Filling;
+
+    #[test]
+    fn a_learner_that_answers_is_stuck_until_it_fills() {
+        let mut sample = Sample::new(4, 1);
+        sample.add(&nodes(&[1, 2, 3]));
+        sample.put(3, NodeState::Leaving);
+        sample.plan();
+        let ((mirror, layout), mut steps) = (sample.seen(), StepQueue::default());
+        steps.line_up(&mirror, &layout);
+        let mut report = Report::default();
+        (report.group, report.learners) = (GroupId::new(1), vec![Filling::default()]);
+        for tick in 0..2 * STUCK_TICKS {
+            steps.land(&mirror, tick);
+            steps.start(&mirror, tick);
+            steps.on_report(&report, tick);
+            let is_held = matches!(steps.obstacle(report.group), Some(Obstacle::Held(_)));
+            assert_eq!(is_held, tick >= STUCK_TICKS);
+        }
+        report.learners[0].done_bytes = 1;
+        steps.on_report(&report, 2 * STUCK_TICKS);
+        assert_eq!(steps.obstacle(report.group), None);
+    }
+
+    #[test]
+    fn a_filling_that_begins_again_and_again_is_stuck() {
+        let mut fill = Fill::default();
+        let rounds = [(); 5].map(|()| [0, 5, 9].map(|bytes| fill.advance(bytes)).contains(&true));
+        assert_eq!(rounds, [true, true, true, false, false]);
+        assert!(fill.advance(10));
+    }
+
+    #[test]
+    fn a_bounded_number_of_groups_is_asked_at_once() {
+        let mut sample = Sample::new(9, 1);
+        sample.create(900, 1).unwrap();
+        for placement in &mut sample.placements[1..] {
+            placement.wanted.made_for = None;
+        }
+        let ((mirror, layout), mut steps) = (sample.seen(), StepQueue::default());
+        steps.line_up(&mirror, &layout);
+        (0..10).for_each(|tick| steps.start(&mirror, tick));
+        assert_eq!(steps.flights.len(), SURVEYS_MAX);
+    }
+}

@@ -1,0 +1,120 @@
+//! The map of the cluster, from which clients learn the nodes, the keyspaces, and who leads each group.
+
+use crate::limits::NOT_READY_RETRY_MS;
+use crate::shard::context::ShardContext;
+use crate::shard::control::SystemGroup;
+use crate::shard::group::Groups;
+use crate::shard::links::outbox::Outbox;
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::requester::{Freshness, Purpose, Requester};
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::system::{Directory, DirectoryAnswer, DirectoryGroup, SpreadKeyspaces};
+use margay_wire::admin::{ClusterMap, LeaderHint, Map, MapFields, MapGroup};
+use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
+use margay_wire::refusal::Refusal;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Starts to answer a request for the map. Group 0 knows the members; the leaders are known only by all shards
+/// together.
+pub(crate) fn confirm<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    to: Requester,
+    fields: MapFields,
+) -> Result<(), Refusal> {
+    let purpose = Purpose::Map(fields, Freshness::Unconfirmed);
+    let (group, context) = system.enter()?;
+    group.confirm_map(context, Requester { purpose, ..to });
+    Ok(())
+}
+
+/// Sends the same map to all requesters, each with the fields that it asked for.
+pub(crate) fn send_maps<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    to: &[Requester],
+    map: Map,
+) -> Result<(), Refusal> {
+    let mut map = ClusterMap::from(map);
+    map.slots = system.ask(&SpreadKeyspaces)?;
+    let mut by_form: BTreeMap<(MapFields, Freshness), Vec<Requester>> = BTreeMap::new();
+    for to in to {
+        if let Purpose::Map(fields, freshness) = to.purpose {
+            by_form.entry((fields, freshness)).or_default().push(*to);
+        }
+    }
+    for ((fields, freshness), to) in by_form.into_iter().rev() {
+        map.is_unconfirmed = freshness == Freshness::Unconfirmed;
+        send_map(system.context, &to, &map, fields);
+    }
+    Ok(())
+}
+
+/// Sends the same bytes to all requesters.
+pub(crate) fn send_map<S: Seams>(
+    context: &mut ShardContext<S>,
+    to: &[Requester],
+    map: &ClusterMap,
+    fields: MapFields,
+) {
+    let (mut output, mut frame, head) = (Vec::new(), Vec::new(), ResponseHead::default());
+    let is_encoded = map.encode(&mut output, fields).is_ok();
+    let fits = is_encoded && output.len() <= OUTPUT_BYTES_MAX;
+    for to in to {
+        if !fits {
+            context.refuse(*to, head, &Refusal::OutputTooLarge);
+        } else if context.outbox.has_room(to.connection, output.len()) {
+            frame.clear();
+            write_done(&mut frame, to.request, head, &output);
+            context.send_client(to.connection, &frame);
+        } else {
+            let retry_after_ms = NOT_READY_RETRY_MS;
+            context.refuse(*to, head, &Refusal::NotReady { retry_after_ms });
+        }
+    }
+}
+
+/// The map as group 0 has it here, with these leaders.
+pub(crate) fn map<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    leaders: &BTreeMap<GroupId, LeaderHint>,
+) -> Result<Map, Refusal> {
+    let directory: DirectoryAnswer = system.ask(&Directory)?;
+    let group = system.enter()?.0;
+    let applied = group.applied_revision();
+    let members = group.machine.applied_configuration.1.members();
+    let members: BTreeSet<NodeId> = members.map(|member| member.node).collect();
+    let first = DirectoryGroup {
+        group: GroupId::SYSTEM,
+        incarnation: u32::try_from(applied.history.recoveries().len()).unwrap_or(u32::MAX),
+        members: members.into_iter().collect(),
+    };
+    // A node that is gone stays a member until another one has its replica, but nobody can ask it.
+    let is_listed = |node: &NodeId| {
+        let found = directory.nodes.binary_search_by_key(node, |it| it.node);
+        found.is_ok()
+    };
+    let groups = std::iter::once(first).chain(directory.groups);
+    let groups = groups.map(|known| MapGroup {
+        group: known.group,
+        incarnation: known.incarnation,
+        members: known.members.into_iter().filter(is_listed).collect(),
+        leader: leaders.get(&known.group).copied(),
+    });
+    let groups = groups.collect();
+    Ok(Map {
+        cluster: system.context.cluster,
+        version: applied.flat(),
+        nodes: directory.nodes,
+        keyspaces: directory.keyspaces,
+        groups,
+    })
+}
+
+/// The leaders that this shard knows.
+pub(crate) fn leader_hints(groups: &Groups) -> Vec<(GroupId, LeaderHint)> {
+    let hints = groups.iter().filter_map(|(id, group)| {
+        let term = group.replica.term();
+        let hint = |node| (id, LeaderHint { node, term });
+        group.routing().leader_node().map(hint)
+    });
+    hints.collect()
+}

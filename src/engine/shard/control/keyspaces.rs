@@ -1,0 +1,317 @@
+//! Operators create, restore, delete and list keyspaces. The leader of group 0 checks a request, and the machine of
+//! group 0 (`src/engine/admin/keyspace_creation.rs`) decides it.
+
+use crate::shard::context::ShardContext;
+use crate::shard::control::changes::Changes;
+use crate::shard::control::{SystemGroup, changes};
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::requester::Requester;
+use margay_machine::Settings;
+use margay_types::{Ballot, Rules};
+use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace};
+use margay_wire::admin::placement::{KeyspacePlace, KeyspacePlaceSpread};
+use margay_wire::admin::system::{
+    BirthSettings, Creations, Directory, KeyspaceFound, KeyspaceFoundSpread, SystemQuery,
+};
+use margay_wire::admin::{
+    Intent, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
+    KeyspaceDetails, KeyspaceDetailsRequest, KeyspaceList, KeyspaceListRequest, KeyspaceRefusal,
+    Spread, SpreadCreated,
+};
+use margay_wire::refusal::Refusal;
+
+/// How a keyspace is created.
+enum Creating {
+    /// On the nodes that this leader chose.
+    Placed(KeyspacePlace),
+    /// Under older rules: apply takes consecutive nodes.
+    InRing(KeyspaceFound),
+}
+
+/// Proposes the creation of a keyspace to group 0. The answer is sent when the entry is applied.
+pub(crate) fn create<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    changes: &mut Changes,
+    to: Requester,
+    asked: KeyspaceCreate,
+) -> Result<(), Refusal> {
+    match plan_creation(system, changes, asked)? {
+        Ok(Creating::Placed(place)) => system.propose(Some(to), &place),
+        Ok(Creating::InRing(found)) if system.context.rules() == Rules::FIRST => {
+            system.propose(Some(to), &found.asked)
+        }
+        Ok(Creating::InRing(found)) => system.propose(Some(to), &found),
+        Err(refusal) => system
+            .context
+            .send_answer::<KeyspaceCreate>(to, &KeyspaceCreated::Refused(refusal)),
+    }
+}
+
+/// The same for a keyspace whose keys are spread. Under older rules, the machine of group 0 does not know this
+/// command.
+pub(crate) fn create_spread<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    changes: &mut Changes,
+    to: Requester,
+    KeyspaceCreateSpread { asked, spread }: KeyspaceCreateSpread,
+) -> Result<(), Refusal> {
+    let Spread::Even = spread;
+    system.demand_leader()?;
+    let answer = if system.context.rules() < Rules::SLOTS {
+        SpreadCreated::RulesNeeded(Rules::SLOTS)
+    } else {
+        match plan_creation(system, changes, asked)? {
+            Ok(Creating::Placed(place)) => {
+                return system.propose(Some(to), &KeyspacePlaceSpread(place));
+            }
+            Ok(Creating::InRing(found)) => {
+                return system.propose(Some(to), &KeyspaceFoundSpread(found));
+            }
+            Err(refusal) => SpreadCreated::Answered(KeyspaceCreated::Refused(refusal)),
+        }
+    };
+    system
+        .context
+        .send_answer::<KeyspaceCreateSpread>(to, &answer)
+}
+
+/// Proposes a keyspace whose groups wait for the states of a backup, unless it is there already.
+pub(crate) fn restore<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    changes: &mut Changes,
+    to: Requester,
+    restore: KeyspaceRestore,
+) -> Result<(), Refusal> {
+    system.demand_leader()?;
+    if restore.states.len() != restore.asked.groups as usize {
+        return Err(Refusal::BadRequest);
+    }
+    let refused = |refusal| KeyspaceRestored::Answered(KeyspaceCreated::Refused(refusal));
+    let answer = match (
+        system.ask(&restore)?,
+        restored_settings(system.context, &restore.asked),
+    ) {
+        _ if system.context.rules() < Rules::RESTORING => {
+            KeyspaceRestored::RulesNeeded(Rules::RESTORING)
+        }
+        (Some(answer), _) => answer,
+        (None, Err(refusal)) => refused(refusal),
+        (None, Ok(_)) if restore.intent != Intent::Begin => KeyspaceRestored::Possible,
+        (None, Ok(settings)) => {
+            let asked = restore.asked.clone();
+            match changes.place_keyspace(system, KeyspaceFound { asked, settings })? {
+                Ok(place) => {
+                    return system.propose(Some(to), &RestorePlace::new(place, restore));
+                }
+                Err(refusal) => refused(refusal),
+            }
+        }
+    };
+    system.context.send_answer::<KeyspaceRestore>(to, &answer)
+}
+
+/// The settings of a restored keyspace. It has the version of its backup, which must not be ahead of the cluster.
+fn restored_settings<S: Seams>(
+    context: &ShardContext<S>,
+    asked: &KeyspaceCreate,
+) -> Result<Vec<u8>, KeyspaceRefusal> {
+    let (registry, unknown) = (&context.registry, |_| KeyspaceRefusal::UnknownMachine);
+    let (oldest, newest) = registry.versions(&asked.machine).map_err(unknown)?;
+    let newest = context.versions.of(&asked.machine).unwrap_or(newest);
+    if !(oldest..=newest).contains(&asked.machine_version) {
+        return Err(KeyspaceRefusal::UnknownMachine);
+    }
+    let wanted = (context.rules(), asked.machine_version);
+    let settings = registry.first_settings(&asked.machine, &asked.options, wanted);
+    settings
+        .map_err(unknown)?
+        .ok_or(KeyspaceRefusal::BadOptions)
+}
+
+/// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied.
+pub(crate) fn delete<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    to: Requester,
+    asked: KeyspaceDelete,
+) -> Result<(), Refusal> {
+    system.demand_leader()?;
+    if system.context.rules() >= Rules::HEALING {
+        return system.propose(Some(to), &asked);
+    }
+    let needed = KeyspaceDeleted::RulesNeeded(Rules::HEALING);
+    system.context.send_answer::<KeyspaceDelete>(to, &needed)
+}
+
+/// The command for a new keyspace. Refuses if the nodes cannot hold its groups, or if a different keyspace has the
+/// same name.
+fn plan_creation<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    changes: &mut Changes,
+    asked: KeyspaceCreate,
+) -> Result<Result<Creating, KeyspaceRefusal>, Refusal> {
+    let settings = match settings_of(system.context, &asked) {
+        Ok(settings) => settings,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
+    system.demand_leader()?;
+    // Its kept commands would be refused.
+    let version = Settings::decode(&settings).map_or(1, |it| it.machine_version);
+    if system.context.rules() < Rules::KEEPING
+        && system.context.registry.keeps(&asked.machine, version)
+    {
+        return Ok(Err(KeyspaceRefusal::UnknownMachine));
+    }
+    if find_other_replicas(system, changes, &asked)? {
+        return Ok(Err(KeyspaceRefusal::Exists));
+    }
+    let known = options_of_keyspace(system, &asked.name)?;
+    // Under the first rules, the machine does not compare the options if the keyspace exists already.
+    if system.context.rules() == Rules::FIRST
+        && known.as_ref().is_some_and(|it| *it != asked.options)
+    {
+        return Ok(Err(KeyspaceRefusal::Exists));
+    }
+    let found = KeyspaceFound { asked, settings };
+    if system.context.rules() >= Rules::MEMBERS {
+        return Ok(match known {
+            Some(_) => Ok(Creating::Placed(KeyspacePlace::new(
+                found,
+                Ballot::default(),
+            ))),
+            None => changes.place_keyspace(system, found)?.map(Creating::Placed),
+        });
+    }
+    let log = &system.context.log;
+    // The groups of a keyspace are spread over the shards evenly.
+    let room =
+        (log.groups_max() - log.group_count()) * usize::from(system.context.facts.shard_count);
+    let max = u32::try_from(room).unwrap_or(u32::MAX);
+    let checked = match known {
+        Some(_) => Ok(()),
+        None if found.asked.groups > max => Err(KeyspaceRefusal::BadGroupCount { max }),
+        None => changes::check_ring(system, &found.asked)?,
+    };
+    Ok(checked.map(|()| Creating::InRing(found)))
+}
+
+/// The settings for the groups of a new keyspace: the requested version or else the one that groups of this machine
+/// have, and the options with their defaults.
+fn settings_of<S: Seams>(
+    context: &ShardContext<S>,
+    asked: &KeyspaceCreate,
+) -> Result<Vec<u8>, KeyspaceRefusal> {
+    let unknown = |_| KeyspaceRefusal::UnknownMachine;
+    let (oldest, newest) = context.registry.versions(&asked.machine).map_err(unknown)?;
+    let in_force = context.versions.of(&asked.machine);
+    // Other nodes may have an older binary. A caller that has checked them names a version that all have.
+    let is_safe = context.registry.can_begin_with(&asked.machine, oldest);
+    let first = if is_safe { oldest } else { newest };
+    // Clients send 1 if no version was named.
+    let version = match asked.machine_version {
+        0 | 1 => in_force.unwrap_or(first),
+        named => named,
+    };
+    let is_known = (oldest..=in_force.unwrap_or(newest)).contains(&version);
+    if !is_known || !context.registry.can_begin_with(&asked.machine, version) {
+        return Err(KeyspaceRefusal::UnknownMachine);
+    }
+    let settings_of = |version| {
+        let wanted = (context.rules(), version);
+        let settings = context
+            .registry
+            .first_settings(&asked.machine, &asked.options, wanted);
+        settings.map_err(unknown)
+    };
+    let settings = match settings_of(version)? {
+        // Only a newer version may have these options.
+        None if asked.machine_version <= 1 && in_force.is_none() => settings_of(newest)?,
+        settings => settings,
+    };
+    settings.ok_or(KeyspaceRefusal::BadOptions)
+}
+
+/// Does a keyspace of this name exist whose groups have a different number of members than requested?
+fn find_other_replicas<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    changes: &mut Changes,
+    asked: &KeyspaceCreate,
+) -> Result<bool, Refusal> {
+    let directory = system.ask(&Directory)?;
+    let mut keyspaces = directory.keyspaces.iter();
+    let known = keyspaces.find(|known| known.name == asked.name);
+    let first = known.and_then(|known| known.groups.first());
+    let Some(first) = first.copied().filter(|_| asked.replicas != 0) else {
+        return Ok(false);
+    };
+    if system.context.rules() >= Rules::MEMBERS {
+        return Ok(changes.wanted_replicas(system, first)? != Some(asked.replicas));
+    }
+    let group = directory.groups.iter().find(|group| group.group == first);
+    Ok(group.is_some_and(|group| group.members.len() != usize::from(asked.replicas)))
+}
+
+/// All keyspaces. Only the leader answers, so that the list contains a keyspace that was just created.
+pub(crate) fn list<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    asked: KeyspaceListRequest,
+) -> Result<KeyspaceList, Refusal> {
+    system.demand_leader()?;
+    let mut list = system.ask(&KeyspaceListAsked(asked))?;
+    for keyspace in &mut list.keyspaces {
+        let in_force = system.context.versions.of(&keyspace.machine);
+        keyspace.machine_version = keyspace.machine_version.max(in_force.unwrap_or(0));
+    }
+    Ok(list)
+}
+
+/// One keyspace, with the options that its groups were created with.
+pub(crate) fn details<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    asked: &KeyspaceDetailsRequest,
+) -> Result<Option<KeyspaceDetails>, Refusal> {
+    let name = &asked.name;
+    let list = list(system, KeyspaceListRequest)?;
+    let Some(keyspace) = list.keyspaces.into_iter().find(|it| it.name == *name) else {
+        return Ok(None);
+    };
+    let born = BirthSettings {
+        keyspace: name.clone(),
+    };
+    let born = system.ask(&born)?;
+    let born = born.as_deref().and_then(Settings::decode);
+    let (options, options_version) = match born {
+        Some(born) => (born.options.to_vec(), born.machine_version),
+        None => (options_of_keyspace(system, name)?.unwrap_or_default(), 1),
+    };
+    Ok(Some(KeyspaceDetails {
+        keyspace,
+        options,
+        options_version,
+    }))
+}
+
+/// The options that a keyspace was created with under the first rules. `None` if it does not exist.
+fn options_of_keyspace<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    name: &str,
+) -> Result<Option<Vec<u8>>, Refusal> {
+    let directory = system.ask(&Directory)?;
+    let mut keyspaces = directory.keyspaces.iter();
+    let Some(known) = keyspaces.find(|known| known.name == name) else {
+        return Ok(None);
+    };
+    let above = known.created.previous();
+    let list = system.ask(&Creations { above })?;
+    let mut creations = list.creations.into_iter();
+    let first = creations.find(|creation| creation.keyspace == name);
+    Ok(first.map(|first| first.options))
+}
+
+/// The query for the list of keyspaces. It gives the operator's request type to the machine of group 0.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct KeyspaceListAsked(KeyspaceListRequest);
+
+impl SystemQuery for KeyspaceListAsked {
+    const OPERATION: margay_types::OperationId = margay_types::OperationId::new(3);
+    type Output = KeyspaceList;
+}

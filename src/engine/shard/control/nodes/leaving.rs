@@ -1,0 +1,139 @@
+//! A node that is draining or leaving.
+//!
+//! ```text
+//!   draining, leaving   each shard hands over what it leads, and campaigns only after the others
+//!   leaving             each shard refuses invitations ── how many it holds ──> shard 0 ── none ──> leader of group 0
+//! ```
+//!
+//! Group 0 may be wrong about who holds what, for example after a recovery. So a node is gone only on its own word. The
+//! word names the table by which the node leaves, and so does not count for a later attempt.
+
+use super::{applied_table, tell_first_shards};
+use crate::shard::context::ShardContext;
+use crate::shard::control::SystemGroup;
+use crate::shard::control::changes::Changes;
+use crate::shard::control::nodes::NodeCopy;
+use crate::shard::group::Groups;
+use crate::shard::links::message::{SiblingMessage, Word};
+use crate::shard::links::seams::Seams;
+use crate::shard::membership::Membership;
+use crate::shard::repair::Repairs;
+use margay_types::{GroupId, NodeId, Revision, ShardId};
+use margay_wire::admin::{NodeChange, NodeState};
+use margay_wire::peer::NodeWord;
+use std::collections::BTreeMap;
+
+/// What a shard knows of the departure of its node.
+#[derive(Debug, Default)]
+pub(crate) struct Leaving {
+    /// On shard 0, what each shard has said last: by which table it leaves, and how many replicas it holds.
+    held: BTreeMap<ShardId, (Revision, u32)>,
+    /// The replicas of this shard were last told to leave elections to others.
+    was_shedding: bool,
+}
+
+impl Leaving {
+    /// Periodic: does what the table says about this node.
+    pub(crate) fn follow_own_row<S: Seams>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+        nodes: &NodeCopy<S::Disk>,
+        repairs: &Repairs,
+        membership: &Membership,
+    ) {
+        let is_shedding = context.nodes.is_shedding(context.node);
+        if std::mem::replace(&mut self.was_shedding, is_shedding) || is_shedding {
+            for group in groups.values_mut() {
+                group.replica.set_reluctant(is_shedding);
+            }
+        }
+        if is_shedding {
+            shed_leaderships(groups, context);
+        }
+        if context.is_leaving() {
+            self.report_held(groups, context, nodes, repairs, membership);
+        }
+    }
+
+    fn report_held<S: Seams>(
+        &mut self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+        nodes: &NodeCopy<S::Disk>,
+        repairs: &Repairs,
+        membership: &Membership,
+    ) {
+        let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
+        let groups = groups.keys().chain(damaged);
+        let count = groups.filter(|group| *group != GroupId::SYSTEM).count();
+        let count = count + usize::from(membership.has_invited());
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        let revision = context.nodes.revision.clone();
+        if context.facts.shard != ShardId::FIRST {
+            let word = SiblingMessage(Word::Held { revision, count });
+            return context.send_sibling(ShardId::FIRST, word);
+        }
+        self.on_held(ShardId::FIRST, revision.clone(), count);
+        // After a restart the node must refuse invitations, too.
+        if self.held_count(context) == Some(0) && nodes.is_durable() {
+            tell_first_shards(context, &NodeWord::Empty(revision).frame());
+        }
+    }
+
+    /// A shard of this node, which leaves by the table of `revision`, holds so many replicas.
+    pub(crate) fn on_held(&mut self, shard: ShardId, revision: Revision, count: u32) {
+        self.held.insert(shard, (revision, count));
+    }
+
+    /// The replicas of all shards. `None` unless each has said that it leaves by the present table.
+    pub(super) fn held_count<S: Seams>(&self, context: &ShardContext<S>) -> Option<u32> {
+        let mut counts = (0..context.facts.shard_count).map(|shard| {
+            let (revision, count) = self.held.get(&ShardId::new(shard))?;
+            (*revision == context.nodes.revision).then_some(*count)
+        });
+        counts.try_fold(0_u32, |sum, count| Some(sum.saturating_add(count?)))
+    }
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// Is this node leaving? Then it takes no new replica but one of group 0.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.nodes.state_of(self.node) == Some(NodeState::Leaving)
+    }
+}
+
+/// Hands over the groups that have a voter on a node that may lead.
+fn shed_leaderships<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    for group in groups.values_mut().filter(|group| group.is_leading()) {
+        let voters = group.replica.configuration().voters.iter();
+        let heirs = voters.filter(|voter| !context.nodes.is_shedding(voter.node));
+        let heirs: Vec<_> = heirs.map(|voter| voter.number).collect();
+        if !heirs.is_empty() {
+            group.hand_over(context, |member| {
+                member.applies && heirs.contains(&member.number)
+            });
+        }
+    }
+}
+
+/// A leaving node holds nothing. The leader of group 0 lets it go, unless a group still counts on it.
+pub(crate) fn on_node_empty<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    changes: &Changes,
+    node: NodeId,
+    revision: &Revision,
+) {
+    if system.demand_leader().is_err() {
+        return;
+    }
+    let table = applied_table(system);
+    let table = table.filter(|table| table.revision == *revision);
+    let Some(row) = table.as_ref().and_then(|table| table.node(node)) else {
+        return;
+    };
+    if row.state == NodeState::Leaving && changes.is_vacated(system, node) {
+        // The node repeats its word.
+        let _ = system.propose(None, &NodeChange::Release(row.incarnation));
+    }
+}

@@ -1,0 +1,194 @@
+//! A blank node joins a cluster, or takes the place of one whose data is lost.
+//!
+//! ```text
+//!   leader of group 0   Replace ──> entry: the node has another data directory ──> all nodes let that one in, and
+//!                                                                                 refuse the lost one
+//!   blank node          Join ─────> manifest: cluster, number, and from which entry of group 0 on it creates replicas
+//! ```
+//!
+//! The replicas of the lost node are replaced like any other: see `membership`. Group 0 comes first, because the node
+//! learns everything else from it. If the process ends before that, the others tell it who they are when they dial
+//! it: see `nodes`. Before rules 6 there is no table. Then places say which nodes were replaced, and the operator
+//! repeats the command.
+
+use super::applied_table;
+use super::requests::{change_nodes, is_connected};
+use crate::shard::control::bootstrap::Founding;
+use crate::shard::control::changes::Changes;
+use crate::shard::control::manifest::Manifest;
+use crate::shard::control::nodes::NodeCopy;
+use crate::shard::control::{NOT_READY, SystemGroup};
+use crate::shard::links::seams::Seams;
+use crate::storage::Disk;
+use crate::storage::node_manifest::format_of;
+use margay_types::{Incarnation, Index, Revision, Rules};
+use margay_wire::admin::system::{Directory, PlaceChange, Places};
+use margay_wire::admin::{
+    CLUSTER_NODES_MAX, Formation, MapNode, NodeAddress, NodeChange, NodeChangeRequest,
+    NodeReplaced, NodeRow, NodeTable, Welcome,
+};
+use margay_wire::refusal::Refusal;
+
+/// What comes of a request that this node joins a cluster.
+pub(crate) enum Joining {
+    Answered(NodeReplaced),
+    /// The write of the manifest has begun. The node creates no replicas for entries of group 0 up to this one.
+    Begun(Index),
+    /// Another write of the manifest is under way.
+    Waiting,
+}
+
+impl<D: Disk> NodeCopy<D> {
+    /// This blank node joins a cluster. Who asks repeats the request until the manifest is durable.
+    pub(crate) fn join<S: Seams<Disk = D>>(
+        &self,
+        system: &mut SystemGroup<'_, S>,
+        manifest: &mut Manifest<D>,
+        founding: &mut Founding,
+        welcome: Welcome,
+    ) -> Joining {
+        if let Formation::Member {
+            cluster,
+            name,
+            node,
+        } = manifest.formation()
+        {
+            if (cluster, node) != (welcome.cluster, welcome.node) {
+                return Joining::Answered(NodeReplaced::OtherCluster { cluster, name });
+            }
+            if system.replica().is_none() && !self.is_in_force() {
+                // An earlier life has forgotten where the others are.
+                let rows = welcome.nodes.iter().map(NodeRow::from).collect();
+                self.announce_nodes(
+                    system.context,
+                    manifest,
+                    NodeTable::new(Revision::default(), rows),
+                );
+            }
+            return Joining::Answered(NodeReplaced::Joined);
+        }
+        let mut nodes = welcome.nodes.iter();
+        let own = (welcome.node, system.context.facts.incarnation);
+        if !nodes.any(|node| (node.node, node.incarnation) == own) {
+            return Joining::Answered(NodeReplaced::NoSuchNode);
+        }
+        if let Some((cluster, name)) =
+            founding.wanted_elsewhere(system.context, manifest, welcome.cluster)
+        {
+            return Joining::Answered(NodeReplaced::OtherCluster { cluster, name });
+        }
+        founding.reserve_for_joining(welcome.cluster, welcome.name.clone());
+        let is_begun = manifest.try_write_in_format(system, format_of(Rules::HEALING), |it| {
+            it.cluster = welcome.cluster;
+            it.cluster_name = welcome.name;
+            it.node = welcome.node;
+            it.founders = welcome.founders;
+            it.created_up_to = welcome.since;
+        });
+        match is_begun {
+            true => Joining::Begun(welcome.since),
+            false => Joining::Waiting,
+        }
+    }
+}
+
+/// Changes the data directory of a node, as the leader of group 0. Who asks repeats the request until it is in
+/// force.
+pub(crate) fn change_place<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    changes: &mut Changes,
+    manifest: &Manifest<S::Disk>,
+    lost: Incarnation,
+    new: MapNode,
+) -> Result<NodeReplaced, Refusal> {
+    system.demand_leader()?;
+    if system.context.rules() < Rules::HEALING {
+        return Ok(NodeReplaced::RulesNeeded(Rules::HEALING));
+    }
+    if let Some(table) = applied_table(system) {
+        return change_row(system, changes, manifest, &table, PlaceChange { lost, new });
+    }
+    let nodes = system.ask(&Directory)?.nodes;
+    let places = system.ask(&Places)?;
+    let placed = places.into_iter().find(|it| it.node == new);
+    if let Some(placed) = placed {
+        return Ok(NodeReplaced::InForce(Welcome {
+            cluster: manifest.current().cluster,
+            name: manifest.current().cluster_name.clone(),
+            founders: manifest.current().founders,
+            node: new.node,
+            since: placed.since,
+            nodes,
+        }));
+    }
+    if nodes.iter().any(|node| node.incarnation == new.incarnation) {
+        return Ok(NodeReplaced::OtherCluster {
+            cluster: manifest.current().cluster,
+            name: manifest.current().cluster_name.clone(),
+        });
+    }
+    let mut known = nodes.iter();
+    if !known.any(|node| (node.node, node.incarnation) == (new.node, lost)) {
+        return Ok(NodeReplaced::NoSuchNode);
+    }
+    // A node that is connected is not lost: it was named by mistake.
+    if new.node == manifest.current().node || system.context.peers.offer_of(new.node).is_some() {
+        return Ok(NodeReplaced::Connected);
+    }
+    system.propose(None, &PlaceChange { lost, new })?;
+    Err(NOT_READY)
+}
+
+/// The same under rules 6. A repeat may correct the address of the new node.
+fn change_row<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    changes: &mut Changes,
+    manifest: &Manifest<S::Disk>,
+    table: &NodeTable,
+    change: PlaceChange,
+) -> Result<NodeReplaced, Refusal> {
+    let new = &change.new;
+    if let Some(row) = table.row_of(new.incarnation) {
+        if row.node != new.node || row.is_gone() || row.since == Index::ZERO {
+            return Ok(NodeReplaced::OtherCluster {
+                cluster: manifest.current().cluster,
+                name: manifest.current().cluster_name.clone(),
+            });
+        }
+        if row.address != new.address {
+            let moved = NodeChange::Move(vec![NodeAddress::next(row, new.address.clone())]);
+            if change_nodes(system, changes, manifest, NodeChangeRequest::Make(moved))?.is_err() {
+                return Ok(NodeReplaced::NoSuchNode);
+            }
+        }
+        let welcome = welcome(manifest, table, new.incarnation);
+        return Ok(welcome.map_or(NodeReplaced::NoSuchNode, NodeReplaced::InForce));
+    }
+    let old = table.node(new.node);
+    let old = old.filter(|old| old.incarnation == change.lost && old.has_number());
+    if old.is_none_or(|old| old.is_gone() && table.members().count() >= CLUSTER_NODES_MAX) {
+        return Ok(NodeReplaced::NoSuchNode);
+    }
+    if is_connected(system.context, table, change.lost) {
+        return Ok(NodeReplaced::Connected);
+    }
+    system.propose(None, &change)?;
+    Err(NOT_READY)
+}
+
+/// What a node of the table must know to join.
+pub(super) fn welcome<D: Disk>(
+    manifest: &Manifest<D>,
+    table: &NodeTable,
+    node: Incarnation,
+) -> Option<Welcome> {
+    let (manifest, row) = (manifest.current(), table.row_of(node)?);
+    Some(Welcome {
+        cluster: manifest.cluster,
+        name: manifest.cluster_name.clone(),
+        founders: manifest.founders,
+        node: row.node,
+        since: row.since,
+        nodes: table.members().map(MapNode::from).collect(),
+    })
+}

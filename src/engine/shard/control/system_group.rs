@@ -1,0 +1,111 @@
+//! How a shard uses its replica of group 0, whose machine is in `admin`: it asks it, and proposes commands to it.
+
+use crate::limits::NOT_READY_RETRY_MS;
+use crate::shard::context::ShardContext;
+use crate::shard::group::{Group, Groups};
+use crate::shard::links::seams::Seams;
+use crate::shard::requests::requester::Requester;
+use margay_machine::CommandHeader;
+use margay_raft::EntryKind;
+use margay_types::{GroupId, Index, Rules};
+use margay_wire::admin::system::{SystemCommand, SystemQuery};
+use margay_wire::refusal::Refusal;
+
+impl Group {
+    /// Sends a query to this replica, which is of group 0.
+    pub(crate) fn ask_as_system<Q: SystemQuery>(&self, query: &Q) -> Result<Q::Output, Refusal> {
+        let (mut payload, mut output) = (Vec::new(), Vec::new());
+        margay_wire::admin::encode(&mut payload, query).map_err(|_| Refusal::BadRequest)?;
+        self.machine
+            .host
+            .answer(Q::OPERATION, &payload, None, &mut output)
+            .map_err(|_| Refusal::StoppedMachine)?;
+        margay_wire::admin::decode("answer of group 0", &output)
+            .map_err(|_| Refusal::StoppedMachine)
+    }
+}
+
+/// This node's replica of group 0, lent with the context. The replica may be absent.
+pub(crate) struct SystemGroup<'a, S: Seams> {
+    /// Private: no other group is reached this way.
+    groups: &'a mut Groups,
+    pub(crate) context: &'a mut ShardContext<S>,
+}
+
+impl<'a, S: Seams> SystemGroup<'a, S> {
+    pub(crate) fn of(groups: &'a mut Groups, context: &'a mut ShardContext<S>) -> Self {
+        Self { groups, context }
+    }
+
+    /// The replica as it is. Unlike [`Self::enter`], this makes it send nothing.
+    pub(crate) fn replica(&self) -> Option<&Group> {
+        self.groups.get(&GroupId::SYSTEM).map(|group| &**group)
+    }
+
+    pub(crate) fn replica_mut(&mut self) -> Option<&mut Group> {
+        self.groups
+            .get_mut(&GroupId::SYSTEM)
+            .map(|group| &mut **group)
+    }
+
+    /// The last entry in the log of the replica.
+    pub(crate) fn last_index(&self) -> Index {
+        self.replica()
+            .map_or(Index::ZERO, |group| group.replica.last_index())
+    }
+
+    /// The replica, after it has caught up with the time.
+    pub(crate) fn enter(&mut self) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
+        self.groups.enter(self.context, GroupId::SYSTEM)
+    }
+
+    /// Sends a query to this node's replica of group 0. The answer reflects what this replica has applied.
+    pub(crate) fn ask<Q: SystemQuery>(&mut self, query: &Q) -> Result<Q::Output, Refusal> {
+        self.enter()?.0.ask_as_system(query)
+    }
+
+    /// Proposes a command to group 0. The request, if there is one, is answered when the command is applied.
+    pub(crate) fn propose<C: SystemCommand>(
+        &mut self,
+        to: Option<Requester>,
+        command: &C,
+    ) -> Result<(), Refusal> {
+        let header = CommandHeader::without_session(C::OPERATION);
+        let mut payload = header.bytes().to_vec();
+        margay_wire::admin::encode(&mut payload, command).map_err(|_| Refusal::BadRequest)?;
+        self.demand_leader()?;
+        let (group, context) = self.enter()?;
+        let mut leader = group.serving()?;
+        if C::IS_UPKEEP {
+            leader.admit_with_reserve(context, payload.len())?;
+        } else {
+            leader.admit(context, C::OPERATION, payload.len())?;
+        }
+        match to {
+            Some(to) => leader.append_for(context, to, EntryKind::CommandPlain, &payload),
+            None => leader
+                .append(context, EntryKind::CommandPlain, &payload)
+                .map(drop),
+        }
+    }
+
+    /// Checks that this replica leads group 0 and has applied everything that was committed before its term.
+    pub(crate) fn demand_leader(&mut self) -> Result<(), Refusal> {
+        let (group, _) = self.enter()?;
+        if group.serving()?.has_applied_own_term() {
+            return Ok(());
+        }
+        Err(Refusal::NotReady {
+            retry_after_ms: NOT_READY_RETRY_MS,
+        })
+    }
+
+    /// Checks that this replica leads group 0, and that the group knows grants and the audit.
+    pub(crate) fn demand_access_rules(&mut self) -> Result<(), Refusal> {
+        self.demand_leader()?;
+        let rules = self.enter()?.0.machine.host.rules();
+        (rules >= Rules::ACCESS)
+            .then_some(())
+            .ok_or(Refusal::BadRequest)
+    }
+}

@@ -30,7 +30,8 @@ fn hash_of(name: &str) -> u16 {
 
 /// The first era above those of a keyspace that began in `first`.
 pub(super) fn after(first: u32, recoveries: usize) -> u32 {
-    // A group that was started again empty has taken two eras for each.
+    // A forced recovery usually takes one era. But a group that starts again empty skips two eras for each recovery in
+    // its history, and group 0 does not know which kind each one was.
     let last = first.saturating_add(u32::try_from(2 * recoveries).unwrap_or(u32::MAX));
     last.saturating_add(ERAS_BETWEEN)
 }

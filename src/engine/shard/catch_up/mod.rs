@@ -185,7 +185,7 @@ impl Leader<'_> {
     fn look_at_growth(&mut self, now_ns: u64, to: ReplicaNumber) -> Option<Turn> {
         let (last, commit_index) = (self.replica.last_index(), self.replica.commit_index());
         let catch_up = self.catch_up_of(to)?;
-        let reason = catch_up.growth.look(last, commit_index, now_ns);
+        let reason = catch_up.growth.update(last, commit_index, now_ns);
         // The group may need this follower to commit these entries.
         let is_newer = catch_up.rest.previous.index >= commit_index;
         if is_newer { Some(Turn::Free) } else { reason }

@@ -64,7 +64,7 @@ impl Growth {
     }
 
     /// Updates the counts. Returns why a piece may be sent without a turn, if it may.
-    pub(crate) fn look(&mut self, last: Index, commit_index: Index, now_ns: u64) -> Option<Turn> {
+    pub(crate) fn update(&mut self, last: Index, commit_index: Index, now_ns: u64) -> Option<Turn> {
         let had_to_commit = self.commit_index < self.last;
         let grown = last.number().saturating_sub(self.last.number());
         self.last = last;
@@ -272,7 +272,7 @@ mod tests {
 
     /// Looks at a log whose entries are all committed.
     fn turn_at(growth: &mut Growth, last: u64) -> Option<Turn> {
-        growth.look(Index::new(last), Index::new(last), 0)
+        growth.update(Index::new(last), Index::new(last), 0)
     }
 
     #[test]
@@ -289,12 +289,12 @@ mod tests {
     fn a_follower_without_which_nothing_is_committed_is_not_kept_waiting() {
         let (last, committed) = (Index::new(100), Index::new(90));
         let mut growth = Growth::new(last, 0);
-        assert_eq!(growth.look(last, committed, 0), None);
-        assert_eq!(growth.look(last, committed, FEED_PATIENCE_NS), None);
+        assert_eq!(growth.update(last, committed, 0), None);
+        assert_eq!(growth.update(last, committed, FEED_PATIENCE_NS), None);
         let later_ns = FEED_PATIENCE_NS + 1;
-        let turn = growth.look(last, committed, later_ns);
+        let turn = growth.update(last, committed, later_ns);
         assert_eq!(turn, Some(Turn::Free));
-        let turn = growth.look(last, committed.next(), later_ns);
+        let turn = growth.update(last, committed.next(), later_ns);
         assert_eq!(turn, None);
     }
 
@@ -303,9 +303,9 @@ mod tests {
     fn a_log_with_nothing_to_commit_does_not_stand_still() {
         let last = Index::new(100);
         let mut growth = Growth::new(last, 0);
-        assert_eq!(growth.look(last, last, 1), None);
+        assert_eq!(growth.update(last, last, 1), None);
         growth.on_sent(10);
         let later_ns = 10 * FEED_PATIENCE_NS;
-        assert_eq!(growth.look(last.next(), last, later_ns), None);
+        assert_eq!(growth.update(last.next(), last, later_ns), None);
     }
 }

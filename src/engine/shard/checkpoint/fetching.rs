@@ -1,4 +1,4 @@
-//! The second half of a stream: the entries that live at its checkpoint.
+//! The second half of a stream: the kept entries in the live set of its checkpoint.
 //!
 //! ```text
 //!   state is read ──> pass over its live set: ask for what the log lacks ──> copies ──> covered ──> next pass
@@ -20,14 +20,44 @@ use margay_machine::LiveSet;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
 
+/// How far one pass over the live set is.
+#[derive(Clone, Copy, Debug)]
+enum Pass {
+    /// The log has all entries before `next`.
+    Checking { next: Index },
+    /// Some entries before `next` were lacking, and were asked for.
+    Asking { next: Index, has_received: bool },
+    /// All lacking entries were asked for. Another pass follows when the answers are in, or late.
+    Waiting { has_received: bool },
+    /// The log has all entries, so the state can be installed.
+    Complete,
+}
+
+impl Pass {
+    const BEGINNING: Self = Self::Checking { next: Index::ZERO };
+
+    /// Whether entries have arrived in this pass. `None` if it has asked for none.
+    fn has_received(self) -> Option<bool> {
+        match self {
+            Self::Asking { has_received, .. } | Self::Waiting { has_received } => {
+                Some(has_received)
+            }
+            Self::Checking { .. } | Self::Complete => None,
+        }
+    }
+
+    fn on_received(&mut self) {
+        if let Self::Asking { has_received, .. } | Self::Waiting { has_received } = self {
+            *has_received = true;
+        }
+    }
+}
+
 /// The live entries of an incoming state, on their way here.
 #[derive(Debug)]
 pub(super) struct Fetch {
     live: LiveSet,
-    /// Where the pass goes on. `None` at its end.
-    next: Option<Index>,
-    has_asked: bool,
-    has_received: bool,
+    pass: Pass,
     /// Did the pass before bring nothing? Then all members are asked.
     asks_all: bool,
     /// Questions without an answer.
@@ -47,9 +77,7 @@ impl Fetch {
         }
         (live.count() > 0).then(|| Self {
             live: live.clone(),
-            next: Some(Index::ZERO),
-            has_asked: false,
-            has_received: false,
+            pass: Pass::BEGINNING,
             asks_all: false,
             under_way: 0,
             asked_ns: now_ns,
@@ -58,26 +86,24 @@ impl Fetch {
         })
     }
 
-    /// Does this entry live at the state?
+    /// Is this entry in the live set of the incoming state?
     pub(super) fn lists(&self, entry: &RecordView<'_>) -> bool {
         self.live.get(entry.index()).map(id_of) == Some(EntryId::of(entry))
     }
 
     /// An operator has sent the entries unasked. That counts as the first pass.
     pub(super) fn on_all_sent(&mut self, now_ns: u64) {
-        (self.next, self.has_asked, self.has_received) = (None, true, true);
+        self.pass = Pass::Waiting { has_received: true };
         (self.asked_ns, self.advanced_ns) = (now_ns, now_ns);
     }
 
-    /// Goes on with the pass, and returns the entries to ask for.
-    fn take_wanted<D: Disk>(&mut self, log: &Log<D>, group: GroupId) -> Vec<EntryId> {
-        let (mut wanted, mut bytes) = (Vec::new(), 0);
-        let first = self.next.take();
-        let entries = first.into_iter().flat_map(|first| self.live.from(first));
-        for (count, entry) in entries.enumerate() {
+    /// Goes on with the pass from `first`, and returns the entries to ask for.
+    fn take_wanted<D: Disk>(&mut self, log: &Log<D>, group: GroupId, first: Index) -> Vec<EntryId> {
+        let (mut wanted, mut bytes, mut next) = (Vec::new(), 0, None);
+        for (count, entry) in self.live.from(first).enumerate() {
             let is_full = bytes > 0 && bytes + entry.bytes as usize > log.kept_piece_bytes();
             if is_full || count == KEPT_IDS_MAX {
-                self.next = Some(entry.index);
+                next = Some(entry.index);
                 break;
             }
             if log.kept_bytes(group, id_of(entry)).is_none() {
@@ -85,6 +111,16 @@ impl Fetch {
                 bytes += entry.bytes as usize;
             }
         }
+        let asked = self
+            .pass
+            .has_received()
+            .or((!wanted.is_empty()).then_some(false));
+        self.pass = match (next, asked) {
+            (Some(next), None) => Pass::Checking { next },
+            (Some(next), Some(has_received)) => Pass::Asking { next, has_received },
+            (None, Some(has_received)) => Pass::Waiting { has_received },
+            (None, None) => Pass::Complete,
+        };
         wanted
     }
 }
@@ -112,25 +148,31 @@ impl Group {
         if !context.format.demand(arrived.rules()) || fetch.under_way >= KEPT_READS_MAX {
             return Next::Later;
         }
-        if fetch.next.is_some() {
-            let wanted = fetch.take_wanted(&context.log, group);
-            if !wanted.is_empty() {
-                (fetch.has_asked, fetch.asked_ns) = (true, now_ns);
-                fetch.under_way += 1;
-                let member = self.replica.leader().filter(|_| !fetch.asks_all);
-                self.ask_for_kept(context, member, &wanted);
-            } else if !fetch.asks_all {
-                fetch.advanced_ns = now_ns;
+        match fetch.pass {
+            Pass::Checking { next } | Pass::Asking { next, .. } => {
+                let wanted = fetch.take_wanted(&context.log, group, next);
+                if !wanted.is_empty() {
+                    fetch.asked_ns = now_ns;
+                    fetch.under_way += 1;
+                    let member = self.replica.leader().filter(|_| !fetch.asks_all);
+                    self.ask_for_kept(context, member, &wanted);
+                } else if !fetch.asks_all {
+                    fetch.advanced_ns = now_ns;
+                }
             }
-        } else if !fetch.has_asked {
-            incoming.fetch = None;
-            self.try_install(context);
-            return Next::Never;
-        } else if fetch.under_way > 0 || !(fetch.has_received || is_late) {
-            return Next::Later;
-        } else if fetch.stored <= context.log.covered() {
-            fetch.asks_all = !std::mem::take(&mut fetch.has_received);
-            (fetch.next, fetch.has_asked) = (Some(Index::ZERO), false);
+            Pass::Waiting { has_received } => {
+                if fetch.under_way > 0 || !(has_received || is_late) {
+                    return Next::Later;
+                }
+                if fetch.stored <= context.log.covered() {
+                    (fetch.pass, fetch.asks_all) = (Pass::BEGINNING, !has_received);
+                }
+            }
+            Pass::Complete => {
+                incoming.fetch = None;
+                self.try_install(context);
+                return Next::Never;
+            }
         }
         Next::Soon
     }
@@ -154,7 +196,11 @@ impl Group {
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
-        let Some(fetch) = incoming.fetch.as_mut().filter(|it| it.has_asked) else {
+        let Some(fetch) = incoming
+            .fetch
+            .as_mut()
+            .filter(|it| it.pass.has_received().is_some())
+        else {
             return;
         };
         fetch.under_way = fetch.under_way.saturating_sub(1);
@@ -165,7 +211,8 @@ impl Group {
         let count = *written.as_ref().unwrap_or(&0);
         context.fail_on_error(written);
         if count > 0 {
-            (fetch.has_received, fetch.advanced_ns) = (true, now_ns);
+            fetch.pass.on_received();
+            fetch.advanced_ns = now_ns;
             fetch.stored = context.log.newest();
             incoming.without_space_ns = None;
         }

@@ -58,7 +58,7 @@ struct Ground {
 
 impl Ground {
     /// The member has proven more. It was silent before, or went on all the time.
-    fn look(&mut self, missing: u64, was_silent: bool, now_ns: u64) {
+    fn compare(&mut self, missing: u64, was_silent: bool, now_ns: u64) {
         let is_time = now_ns - self.compared_ns >= GROUND_LOOK_NS;
         if was_silent || is_time {
             *self = Self {
@@ -150,12 +150,12 @@ impl Outgoing {
     }
 
     /// The member has proven its log up to `proven`. Returns whether it had everything that was committed at the last
-    /// look.
-    pub(crate) fn look(&mut self, proven: Index, committed: Index, now_ns: u64) -> bool {
+    /// call.
+    pub(crate) fn note_progress(&mut self, proven: Index, committed: Index, now_ns: u64) -> bool {
         if proven > self.proven {
             let missing = committed.number().saturating_sub(proven.number());
             let was_silent = now_ns - self.proven_ns >= GROUND_LOOK_NS / 2;
-            self.ground.look(missing, was_silent, now_ns);
+            self.ground.compare(missing, was_silent, now_ns);
             self.proven = proven;
             self.proven_ns = now_ns;
         }

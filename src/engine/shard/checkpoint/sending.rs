@@ -336,7 +336,7 @@ fn is_over<S: Seams>(
     (member, commit): (&MemberProgress, Index),
     context: &mut ShardContext<S>,
 ) -> bool {
-    let is_up_to_date = stream.look(member.match_index, commit, context.now_ns);
+    let is_up_to_date = stream.note_progress(member.match_index, commit, context.now_ns);
     let has_state = member.match_index >= stream.at.index && !needs_state(member);
     // It had the state, and needs another one.
     let is_back = stream.checkpoint.is_none() && !has_state;

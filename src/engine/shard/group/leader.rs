@@ -349,7 +349,9 @@ impl Leader<'_> {
 
     /// Remembers the commit index. After the next call, members that still lack it count as behind.
     pub(crate) fn note_commit(&mut self) {
-        self.state.committed.look(self.replica.commit_index());
+        self.state
+            .committed
+            .note_commit(self.replica.commit_index());
     }
 
     /// The machine went back to an earlier state. Nothing is decided until it has applied the whole log again.
@@ -453,7 +455,7 @@ impl Committed {
         proved < self.before && (proved > Index::ZERO || self.has_looked)
     }
 
-    const fn look(&mut self, commit: Index) {
+    const fn note_commit(&mut self, commit: Index) {
         self.before = self.last;
         self.last = commit;
         self.has_looked = true;

@@ -30,7 +30,12 @@ pub(super) struct DiskWatch {
 
 impl DiskWatch {
     /// For how many ticks the disk has finished none of the writes under way.
-    pub(crate) fn look(&mut self, durable: Sequence, is_writing: bool, tick: u64) -> Ticks {
+    pub(crate) fn measure_silence(
+        &mut self,
+        durable: Sequence,
+        is_writing: bool,
+        tick: u64,
+    ) -> Ticks {
         if !is_writing || durable != self.durable {
             (self.durable, self.tick) = (durable, tick);
         }
@@ -58,7 +63,7 @@ impl DiskWatch {
         let log = &context.log;
         let tick = context.alarms.tick();
         let before_ns = self.silent_ns;
-        let silent = self.look(log.durable(), log.is_writing(), tick);
+        let silent = self.measure_silence(log.durable(), log.is_writing(), tick);
         if self.silent_ns == 0 && before_ns >= SLOW_NS {
             let (shard, ms) = (context.facts.shard, before_ns / 1_000_000);
             let text = format!(

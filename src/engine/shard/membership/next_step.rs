@@ -116,7 +116,9 @@ impl Situation<'_> {
             let lost = self.promiser_at(node).filter(is_lost);
             if lost.is_some() || (voter, learner) == (None, None) {
                 greatest = number_after(greatest).ok_or(Hold::NoNumbers)?;
-                learner.inspect(|lost| target.remove(lost.number));
+                if let Some(lost) = learner {
+                    target.remove(lost.number);
+                }
                 let number = greatest;
                 target.set_learner(Member { number, node }, voter.is_none().then_some(intent));
             } else if let (None, Some(learner)) = (voter, learner) {
@@ -143,8 +145,9 @@ impl Situation<'_> {
         }
         let ready = new.find(|it| self.is(*it, Fitness::UpToDate))?;
         let mut target = Target::of(self.configuration);
-        self.voter_at(ready.node)
-            .inspect(|old| target.remove(old.number));
+        if let Some(old) = self.voter_at(ready.node) {
+            target.remove(old.number);
+        }
         target.set_voter(ready);
         // A forced recovery in the middle of a change may leave more successors than can vote.
         (target.voters.len() <= VOTERS_MAX).then_some(Next::Change(target))

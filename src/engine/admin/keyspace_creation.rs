@@ -221,7 +221,8 @@ impl System {
     /// The same, with the members that the leader chose.
     pub(super) fn place(
         &mut self,
-        (index, time): (Index, LogTime),
+        index: Index,
+        time: LogTime,
         place: KeyspacePlace,
         keys: Keys,
     ) -> KeyspaceCreated {
@@ -353,7 +354,8 @@ impl Apply<KeyspacePlace> for System {
 
     fn apply(&mut self, commit: Commit<KeyspacePlace>, _: &mut Context<Self>) -> KeyspaceCreated {
         self.place(
-            (commit.index, commit.time),
+            commit.index,
+            commit.time,
             commit.command,
             Keys::InFirstGroup,
         )
@@ -371,6 +373,6 @@ impl Apply<KeyspacePlaceSpread> for System {
         _: &mut Context<Self>,
     ) -> SpreadCreated {
         let KeyspacePlaceSpread(place) = commit.command;
-        SpreadCreated::Answered(self.place((commit.index, commit.time), place, Keys::Spread))
+        SpreadCreated::Answered(self.place(commit.index, commit.time, place, Keys::Spread))
     }
 }

@@ -110,7 +110,7 @@ impl Apply<RestorePlace> for System {
             return KeyspaceRestored::NoEraLeft;
         }
         place.found.settings = settings.encode_in_era(era);
-        let created = self.place((commit.index, commit.time), place, keys_of(&restore));
+        let created = self.place(commit.index, commit.time, place, keys_of(&restore));
         if let KeyspaceCreated::Created(keyspace) = &created {
             for (group, state) in keyspace.groups.iter().zip(restore.states) {
                 if let (Some(state), Some(mut creation)) =

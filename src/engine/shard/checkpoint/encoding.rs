@@ -251,7 +251,8 @@ impl Sink for Chunks<'_> {
 /// Encodes a state on a separate thread and delivers the pieces to the shard, one at a time.
 pub(super) fn deliver<S: Seams>(
     context: &ShardContext<S>,
-    id: (GroupId, ReplicaNumber),
+    group: GroupId,
+    replica: ReplicaNumber,
     encoding: Encoding,
     flow: Rc<Flow>,
 ) -> impl Future<Output = ()> + use<S> {
@@ -263,7 +264,7 @@ pub(super) fn deliver<S: Seams>(
     async move {
         // If the shard stops, nothing needs the checkpoint any more.
         if encoders.begin(&disk).await.is_ok() {
-            let _ = deliver_pieces(&disk, &inbox, id, (encoding, flow)).await;
+            let _ = deliver_pieces(&disk, &inbox, group, replica, encoding, flow).await;
             encoders.end();
         }
     }
@@ -272,8 +273,10 @@ pub(super) fn deliver<S: Seams>(
 async fn deliver_pieces<D: Disk>(
     disk: &D,
     inbox: &ColdInbox<D>,
-    (group, replica): (GroupId, ReplicaNumber),
-    (encoding, flow): (Encoding, Rc<Flow>),
+    group: GroupId,
+    replica: ReplicaNumber,
+    encoding: Encoding,
+    flow: Rc<Flow>,
 ) -> io::Result<()> {
     let (sender, receiver) = Encoding::queue();
     let work = Box::new(move || encoding.run_aside(&sender));
@@ -547,9 +550,9 @@ mod tests {
             disk.shared.set(Some(Chore::Checkpoint));
             let (inbox, flow) = (ColdInbox::default(), Rc::<Flow>::default());
             flow.is_hurried.set(is_hurried);
-            let id = (GroupId::new(1), ReplicaNumber::new(1));
-            let work = (encoding("good"), Rc::clone(&flow));
-            let mut delivery = pin!(deliver_pieces(&disk, &inbox, id, work));
+            let (group, replica) = (GroupId::new(1), ReplicaNumber::new(1));
+            let (work, shared) = (encoding("good"), Rc::clone(&flow));
+            let mut delivery = pin!(deliver_pieces(&disk, &inbox, group, replica, work, shared));
             let (mut context, mut pieces) = (task::Context::from_waker(Waker::noop()), 0);
             while delivery.as_mut().poll(&mut context).is_pending() {
                 pieces += usize::from(inbox.take().is_some());

@@ -52,7 +52,8 @@ impl Preamble {
 /// [`Rules::HEALING`] it names no replica, so that all have the same bytes and a member can go on with another sender.
 pub(super) fn preamble(
     rules: Rules,
-    (created, description): (&Created, &Description),
+    created: &Created,
+    description: &Description,
     (configuration_index, configuration): &(Index, Configuration),
 ) -> Vec<u8> {
     let mut encoded = Vec::new();

@@ -73,7 +73,8 @@ impl Ground {
 impl Outgoing {
     pub(crate) fn new(
         to: ReplicaNumber,
-        (checkpoint, live): (PinnedCheckpoint, LiveSet),
+        checkpoint: PinnedCheckpoint,
+        live: LiveSet,
         now_ns: u64,
     ) -> Self {
         Self {
@@ -117,7 +118,7 @@ impl Outgoing {
     }
 
     /// The member wants these chunks. It asks in order, and begins again where something was lost.
-    pub(crate) fn ask(&mut self, (first, count): (u32, u32), now_ns: u64) {
+    pub(crate) fn ask(&mut self, first: u32, count: u32, now_ns: u64) {
         if first != self.end {
             self.next = first;
         }

@@ -29,13 +29,13 @@ impl Group {
             return;
         }
         match word.says {
-            StreamSays::Offer(offer) => self.on_offer(context, (from, at), offer),
+            StreamSays::Offer(offer) => self.on_offer(context, from, at, offer),
             StreamSays::Ask { first, count } => {
                 if let Some(mut leader) = self.as_leader() {
-                    leader.on_chunks_wanted(context, (from, at), (first, count));
+                    leader.on_chunks_wanted(context, from, at, first, count);
                 }
             }
-            StreamSays::Chunk { number, bytes } => self.on_chunk(context, at, (number, bytes)),
+            StreamSays::Chunk { number, bytes } => self.on_chunk(context, at, number, bytes),
         }
     }
 
@@ -67,7 +67,8 @@ impl Group {
     fn on_offer<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        (from, at): (ReplicaNumber, Position),
+        from: ReplicaNumber,
+        at: Position,
         offer: StreamOffer,
     ) {
         // An older binary must not open a log with the state of another replica.
@@ -144,7 +145,8 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
-        (number, bytes): (u32, &[u8]),
+        number: u32,
+        bytes: &[u8],
     ) {
         let (group, now_ns) = (self.id(), context.now_ns);
         let offered = self.checkpoints.incoming.as_ref().map(|it| it.offer.bytes);

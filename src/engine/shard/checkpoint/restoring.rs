@@ -50,7 +50,7 @@ impl Group {
                 chunks,
                 bytes,
             } if is_empty => {
-                self.begin_restore(context, Position { term, index }, (chunks, bytes))?;
+                self.begin_restore(context, Position { term, index }, chunks, bytes)?;
             }
             RestoreAction::Chunk(number, chunk) if stage == RestoreStage::WantsChunk(number) => {
                 self.store_restored_chunk(context, chunk.bytes())?;
@@ -155,7 +155,8 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
-        (chunks, bytes): (u32, u64),
+        chunks: u32,
+        bytes: u64,
     ) -> Result<(), Refusal> {
         let description = self.identity.description();
         let members = description
@@ -164,7 +165,8 @@ impl Group {
         let members = (Index::ZERO, members.ok_or(Refusal::BadRequest)?);
         let preamble = format::preamble(
             Rules::RESTORING,
-            (self.identity.created(), description),
+            self.identity.created(),
+            description,
             &members,
         );
         if !context.format.demand(Rules::RESTORING) {
@@ -205,7 +207,7 @@ impl Group {
                 .map(|it| (it.at, it.next))
         };
         let (at, number) = place(self).ok_or(NOT_READY)?;
-        self.on_chunk(context, at, (number, chunk));
+        self.on_chunk(context, at, number, chunk);
         (place(self) != Some((at, number)))
             .then_some(())
             .ok_or(NOT_READY)

@@ -33,7 +33,8 @@ impl Group {
     pub(crate) fn on_chunk_loaded<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        (to, number): (ReplicaNumber, u32),
+        to: ReplicaNumber,
+        number: u32,
         result: Result<Loaded, StorageError>,
     ) {
         let Some(mut leader) = self.as_leader() else {
@@ -44,7 +45,7 @@ impl Group {
         };
         stream.is_waiting = false;
         match result {
-            Ok(loaded) => leader.send_chunk(context, (to, number), &loaded),
+            Ok(loaded) => leader.send_chunk(context, to, number, &loaded),
             Err(error) if error.is_given_up() => {}
             Err(_) => {
                 leader.end_streams(context, |stream, _| stream.to == to);
@@ -98,7 +99,7 @@ impl Leader<'_> {
             // What is kept for an older checkpoint takes space that others need.
             let is_costly = stream.at.index < newest && context.log.room() > Room::Free;
             let member = members.iter().find(|member| member.number == stream.to);
-            let is_over = member.is_none_or(|member| is_over(stream, (member, commit), context));
+            let is_over = member.is_none_or(|member| is_over(stream, member, commit, context));
             let is_stuck = lag > Lag::Usual && stream.is_stuck(context.now_ns);
             let is_late = !is_over && (is_stuck || (lag > Lag::Long && stream.is_losing_ground()));
             if is_late {
@@ -160,7 +161,7 @@ impl Leader<'_> {
             match context.log.pin_checkpoint(group) {
                 Some(checkpoint) => {
                     let live = self.kept.live_at_checkpoint().clone();
-                    let mut stream = Outgoing::new(to, (checkpoint, live), now_ns);
+                    let mut stream = Outgoing::new(to, checkpoint, live, now_ns);
                     stream.begun_ns = begun_ns;
                     self.state.streams.outgoing.push(stream);
                 }
@@ -201,12 +202,14 @@ impl Leader<'_> {
     pub(super) fn on_chunks_wanted<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        (from, at): (ReplicaNumber, Position),
-        wanted: (u32, u32),
+        from: ReplicaNumber,
+        at: Position,
+        first: u32,
+        count: u32,
     ) {
         let now_ns = context.now_ns;
         if let Some(stream) = self.stream_to(from).filter(|stream| stream.at == at) {
-            stream.ask(wanted, now_ns);
+            stream.ask(first, count, now_ns);
             self.continue_stream(context, from);
         } else {
             self.check_need_of_state(context, from);
@@ -288,7 +291,8 @@ impl Leader<'_> {
     fn send_chunk<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        (to, number): (ReplicaNumber, u32),
+        to: ReplicaNumber,
+        number: u32,
         loaded: &Loaded,
     ) {
         let Some(stream) = self.stream_to(to) else {
@@ -333,7 +337,8 @@ fn needs_state(member: &MemberProgress) -> bool {
 /// Does a stream end here? Behind the checkpoint, the log is kept until the member has nearly all of it.
 fn is_over<S: Seams>(
     stream: &mut Outgoing,
-    (member, commit): (&MemberProgress, Index),
+    member: &MemberProgress,
+    commit: Index,
     context: &mut ShardContext<S>,
 ) -> bool {
     let is_up_to_date = stream.note_progress(member.match_index, commit, context.now_ns);

@@ -153,7 +153,8 @@ impl Group {
         let encoding = Encoding {
             preamble: format::preamble(
                 self.machine.host.rules(),
-                (self.identity.created(), self.identity.description()),
+                self.identity.created(),
+                self.identity.description(),
                 &self.machine.applied_configuration,
             ),
             frozen,
@@ -184,8 +185,8 @@ impl Group {
         match encoded {
             Some(pieces) => writing.pieces = pieces.into(),
             None => {
-                let id = (self.id(), self.replica.number());
-                let task = deliver::<S>(context, id, encoding, flow);
+                let (group, replica) = (self.id(), self.replica.number());
+                let task = deliver::<S>(context, group, replica, encoding, flow);
                 context.log.disk().spawn(Box::pin(task));
             }
         }

@@ -54,7 +54,8 @@ impl ChainReports {
     pub(crate) fn compare(
         &mut self,
         from: ReplicaNumber,
-        (index, chain): (Index, Chain),
+        index: Index,
+        chain: Chain,
         own: Chain,
         now_ns: u64,
     ) {
@@ -143,8 +144,7 @@ mod tests {
     fn judged(voters: u16, words: &[(u16, u64, Chain)], after_ns: u64) -> Verdict {
         let mut chains = ChainReports::default();
         for (from, index, chain) in words {
-            let said = (Index::new(*index), *chain);
-            chains.compare(ReplicaNumber::new(*from), said, A, 0);
+            chains.compare(ReplicaNumber::new(*from), Index::new(*index), *chain, A, 0);
         }
         let voters: Vec<ReplicaNumber> = (1..=voters).map(ReplicaNumber::new).collect();
         chains.judge(LEADER, &voters, after_ns)

@@ -84,7 +84,7 @@ impl Group {
         let leader = self.replica.leader();
         if leader.is_some_and(|to| {
             self.routing()
-                .send_chain(context, to, index, (chain, ChainSays::Mine))
+                .send_chain(context, to, index, chain, ChainSays::Mine)
         }) {
             self.machine.chain.reported = index;
         }
@@ -119,7 +119,7 @@ impl Group {
                 let known = own.map(|own| (word.index, own)).or_else(newest);
                 if let Some((index, chain)) = known.filter(|_| self.machine.stopped.is_none()) {
                     self.routing()
-                        .send_chain(context, from, index, (chain, ChainSays::Mine));
+                        .send_chain(context, from, index, chain, ChainSays::Mine);
                 }
             }
             ChainSays::NotYours => {
@@ -213,7 +213,7 @@ impl Leader<'_> {
     fn on_report(&mut self, word: &ChainWord, own: Option<Chain>, now_ns: u64) {
         let (from, chains) = (word.envelope.from, &mut self.state.chains);
         if let Some(own) = own {
-            chains.compare(from, (word.index, word.chain), own, now_ns);
+            chains.compare(from, word.index, word.chain, own, now_ns);
         } else if word.index > self.machine.host.applied_index() {
             chains.early.retain(|(member, ..)| *member != from);
             chains.early.push((from, word.index, word.chain));
@@ -229,23 +229,24 @@ impl Leader<'_> {
         let verdict = self.state.chains.judge(own, &voters, context.now_ns);
         let known = self.state.chains.difference.as_ref()?;
         let others = voters.into_iter().filter(|voter| *voter != own);
-        let mut send_chain = |to, said| {
-            self.routing().send_chain(context, to, known.index, said);
+        let mut send_chain = |to, chain, says| {
+            self.routing()
+                .send_chain(context, to, known.index, chain, says);
         };
         match verdict {
             Verdict::Wait => {
                 for voter in others.filter(|voter| !known.has(*voter)) {
-                    send_chain(voter, (known.own, ChainSays::WhatIsYours));
+                    send_chain(voter, known.own, ChainSays::WhatIsYours);
                 }
                 return None;
             }
             Verdict::Most(right) => {
                 for (member, _) in known.others.iter().filter(|(_, chain)| *chain != right) {
-                    send_chain(*member, (right, ChainSays::NotYours));
+                    send_chain(*member, right, ChainSays::NotYours);
                 }
             }
             Verdict::Nobody => {
-                others.for_each(|voter| send_chain(voter, (known.own, ChainSays::Nobodys)))
+                others.for_each(|voter| send_chain(voter, known.own, ChainSays::Nobodys))
             }
         }
         Some((verdict, self.state.chains.difference.take()?))
@@ -262,7 +263,7 @@ impl Leader<'_> {
             if let Some(own) = chain_at(context, self.id(), &self.machine.host, index) {
                 self.state
                     .chains
-                    .compare(from, (index, chain), own, context.now_ns);
+                    .compare(from, index, chain, own, context.now_ns);
             }
         }
     }
@@ -284,7 +285,7 @@ impl Leader<'_> {
         if let Some(chain) = chain.filter(|_| equal <= voters.len() / 2) {
             for voter in voters.into_iter().filter(|voter| !is_equal(voter)) {
                 self.routing()
-                    .send_chain(context, voter, at, (chain, ChainSays::WhatIsYours));
+                    .send_chain(context, voter, at, chain, ChainSays::WhatIsYours);
             }
             return false;
         }
@@ -299,7 +300,8 @@ impl Routing<'_> {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         index: Index,
-        (chain, says): (Chain, ChainSays),
+        chain: Chain,
+        says: ChainSays,
     ) -> bool {
         let word = ChainWord {
             envelope: self.envelope(to),

@@ -38,9 +38,9 @@ pub(crate) fn plan_restart<S: Seams>(
         let retry_after_ms = NOT_READY_RETRY_MS;
         return Err(Refusal::NotReady { retry_after_ms });
     }
-    let own = (system.context.node, system.context.facts.incarnation);
+    let (node, incarnation) = (system.context.node, system.context.facts.incarnation);
     let recoveries = u32::try_from(history.recoveries().len()).unwrap_or(u32::MAX);
-    let mut new_replica = NewReplica::of_restart(&creation, own, history);
+    let mut new_replica = NewReplica::of_restart(&creation, node, incarnation, history);
     new_replica.stamp(stamp);
     let keyspace = creation.keyspace;
     let settings = system.ask(&BirthSettings { keyspace })?;

@@ -102,7 +102,7 @@ impl Group {
             context.loads.wait(self.id());
             return;
         }
-        self.load(context, (first, last), LoadFor::Apply);
+        self.load(context, first, last, LoadFor::Apply);
     }
 
     /// A place for a read may be free now, so the machine tries again.
@@ -115,7 +115,8 @@ impl Group {
     pub(crate) fn load<S: Seams>(
         &self,
         context: &mut ShardContext<S>,
-        (first, last): (Index, Index),
+        first: Index,
+        last: Index,
         purpose: LoadFor,
     ) {
         let load = context
@@ -152,7 +153,7 @@ impl Group {
                 }
             }
             (LoadFor::Stream { to, number }, result) => {
-                self.on_chunk_loaded(context, (to, number), result);
+                self.on_chunk_loaded(context, to, number, result);
             }
             (LoadFor::Apply, Err(error)) => self.on_unreadable(context, &error),
             (LoadFor::Append { to, append }, Err(_)) => {
@@ -248,7 +249,7 @@ impl Group {
                 }
                 self.machine.are_sessions_dirty |= answers.has_changed_timers();
                 if view.kind != EntryKind::CommandPlain {
-                    self.after_apply(context, entry.position(), (view.kind, view.payload));
+                    self.after_apply(context, entry.position(), view.kind, view.payload);
                 }
             }
             Err(stopped) => self.on_stopped(context, stopped),
@@ -262,7 +263,8 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
-        (kind, payload): (EntryKind, &[u8]),
+        kind: EntryKind,
+        payload: &[u8],
     ) {
         match kind {
             EntryKind::Checkpoint => self.begin_checkpoint(context, at),

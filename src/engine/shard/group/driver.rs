@@ -342,7 +342,7 @@ impl Group {
                 self.tail.last = self.tail.last.min(from.previous());
             }
             Effect::Store { write, first, last } => {
-                self.store_received(context, write, (first, last), received);
+                self.store_received(context, write, first, last, received);
             }
             Effect::StoreOwn {
                 write,
@@ -380,7 +380,8 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         write: WriteId,
-        (first, last): (Index, Index),
+        first: Index,
+        last: Index,
         received: &[RecordView<'_>],
     ) {
         let (_, new) = received.split_at(received.partition_point(|it| it.index() < first));

@@ -53,9 +53,9 @@ impl Group {
         let (session, sequence) = (attachment.session, header.sequence);
         match leader.place_of(session, sequence)? {
             Place::Earlier if mutant::is(Mutant::DuplicateExecuted) => {
-                leader.append_command(context, to, (session, &header), payload)
+                leader.append_command(context, to, session, &header, payload)
             }
-            Place::Next => leader.append_command(context, to, (session, &header), payload),
+            Place::Next => leader.append_command(context, to, session, &header, payload),
             Place::Earlier => {
                 self.on_heard(context, session);
                 self.serving()?.on_duplicate(context, to, session, sequence)
@@ -115,7 +115,8 @@ impl Leader<'_> {
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
-        (session, header): (SessionId, &CommandView<'_>),
+        session: SessionId,
+        header: &CommandView<'_>,
         payload: &[u8],
     ) -> Result<(), Refusal> {
         // Admission comes before the machine decodes the command: an overloaded leader must not do that work, too. A

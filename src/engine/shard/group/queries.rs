@@ -37,7 +37,8 @@ impl Group {
         context: &mut ShardContext<S>,
         to: Requester,
         session: Option<SessionId>,
-        (query, age_ms_max): (&Query<'_>, Option<u32>),
+        query: &Query<'_>,
+        age_ms_max: Option<u32>,
     ) {
         if !self.reads.has_room(query.payload.len()) {
             let refusal = Refusal::Overloaded {

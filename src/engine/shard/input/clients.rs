@@ -147,7 +147,7 @@ impl<S: Seams> Shard<S> {
         let taken = match asked {
             Asked::Client(request) => match request {
                 ClientRequest::Command(command) => self.on_command(to, command),
-                ClientRequest::Listen(listen) => self.on_listen((to, Way::Leader), listen),
+                ClientRequest::Listen(listen) => self.on_listen(to, Way::Leader, listen),
                 ClientRequest::LooseCommand(command) => {
                     let group = command.group;
                     let taken = self.on_loose_command(to, command);
@@ -160,7 +160,7 @@ impl<S: Seams> Shard<S> {
                 ClientRequest::Close(close) => self.on_close(to, close),
                 ClientRequest::Renew(renew) => self.on_renew(to, renew),
                 ClientRequest::ReaderAttach(attach) => self.on_reader_attach(to, attach),
-                ClientRequest::ReaderListen(listen) => self.on_listen((to, Way::Reader), listen),
+                ClientRequest::ReaderListen(listen) => self.on_listen(to, Way::Reader, listen),
                 ClientRequest::Receipt(receipt) => self.on_receipt(to, receipt),
                 ClientRequest::RecentQuery(it) => self.on_query(to, it.query, Some(it.age_ms_max)),
                 ClientRequest::Identify(identify) => self.on_identify(to, identify),
@@ -204,10 +204,10 @@ impl<S: Seams> Shard<S> {
             .try_loose_command(context, to, command.payload)
     }
 
-    fn on_listen(&mut self, (to, way): (Requester, Way), listen: Listen) -> Result<(), Refusal> {
+    fn on_listen(&mut self, to: Requester, way: Way, listen: Listen) -> Result<(), Refusal> {
         let attachment = self.attached(to, listen.attachment)?;
         let (group, context) = self.enter(attachment.group)?;
-        group.on_listen(context, (to, way), attachment.session, &listen)
+        group.on_listen(context, to, way, attachment.session, &listen)
     }
 
     fn on_receipt(&mut self, to: Requester, receipt: Receipt) -> Result<(), Refusal> {
@@ -258,7 +258,7 @@ impl<S: Seams> Shard<S> {
         };
         let (group, context) = self.group_of_clients(query.group)?;
         context.meters.on_query();
-        group.on_query(context, to, session, (&query, age_ms_max));
+        group.on_query(context, to, session, &query, age_ms_max);
         if let Some(session) = session {
             group.on_heard(context, session);
         }

@@ -195,6 +195,6 @@ pub(super) fn tell_sums<S: Seams>(context: &mut ShardContext<S>, moment: Moment)
             .map(|(_, term)| format!(" (term {term})"))
             .unwrap_or_default();
         let text = format!("{named}: {text}{term}");
-        lines.tell((code, only.map(|(id, _)| *id)), &text, &mut context.news);
+        lines.tell(code, only.map(|(id, _)| *id), &text, &mut context.news);
     }
 }

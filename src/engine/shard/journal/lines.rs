@@ -27,7 +27,8 @@ pub(super) struct Lines {
 impl Lines {
     pub(super) fn tell(
         &mut self,
-        (code, group): (Code, Option<GroupId>),
+        code: Code,
+        group: Option<GroupId>,
         text: &str,
         news: &mut Notices,
     ) {

@@ -64,7 +64,7 @@ pub(crate) fn write<S: Seams>(
 impl<S: Seams> ShardContext<S> {
     /// Writes a line, unless there were too many of its code.
     pub(crate) fn record(&mut self, code: Code, text: &str) {
-        self.journal.lines.tell((code, None), text, &mut self.news);
+        self.journal.lines.tell(code, None, text, &mut self.news);
     }
 }
 

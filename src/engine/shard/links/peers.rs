@@ -63,7 +63,8 @@ impl Peers {
     pub(crate) fn set_nodes(
         &mut self,
         nodes: &[MapNode],
-        (own, own_count): (ShardId, u16),
+        own: ShardId,
+        own_count: u16,
         outbox: &mut impl Outbox,
     ) {
         self.shards = nodes.iter().map(|node| (node.node, node.shards)).collect();

@@ -271,10 +271,7 @@ impl NewReplica {
     }
 
     /// What stays of a replica that has left its group. `None` if the proof names no replica.
-    pub(super) fn tombstone(
-        proof: &Proof,
-        (node, incarnation): (NodeId, Incarnation),
-    ) -> Option<Self> {
+    pub(super) fn tombstone(proof: &Proof, node: NodeId, incarnation: Incarnation) -> Option<Self> {
         let number = proof.greatest;
         let last = Configuration {
             voters: vec![Member { number, node }],
@@ -327,7 +324,8 @@ impl NewReplica {
     /// The only replica of a group that starts again empty, in a new history.
     pub(crate) fn of_restart(
         creation: &Creation,
-        (node, incarnation): (NodeId, Incarnation),
+        node: NodeId,
+        incarnation: Incarnation,
         history: History,
     ) -> Self {
         // No first member has this number, so group 0 creates no replica that could be taken for this one.

@@ -41,13 +41,18 @@ impl<S: Seams> Shard<S> {
             return;
         }
         let machine = found.created.machine.clone();
-        let new_replica = (&found.created, &found.description);
+
         let spare = found
             .host
             .as_ref()
             .filter(|_| self.context.log.last_kept(id).is_some());
         let spare = spare.cloned();
-        let host = host_of(&self.context.registry, new_replica, found.host);
+        let host = host_of(
+            &self.context.registry,
+            &found.created,
+            &found.description,
+            found.host,
+        );
         // A binary that refuses the group must not free its entries.
         let live = match (&host, spare) {
             (Ok(host), _) => Some(host.live().cloned().unwrap_or_default()),
@@ -154,7 +159,8 @@ pub(super) fn seed_of<S: Seams>(context: &ShardContext<S>, group: GroupId) -> u6
 /// If this binary cannot run the group.
 fn host_of(
     registry: &Registry,
-    (created, description): (&Created, &Description),
+    created: &Created,
+    description: &Description,
     checkpoint: Option<VecDeque<Vec<u8>>>,
 ) -> Result<Host, HostError> {
     match checkpoint {
@@ -189,7 +195,8 @@ pub fn trial_of(
     let live = live.iter().flat_map(|it| it.from(Index::ZERO)).map(id_of);
     let host = host_of(
         registry,
-        (&base.created, &base.description),
+        &base.created,
+        &base.description,
         pieces.map(Arc::unwrap_or_clone),
     );
     (host.err().map(|error| error.to_string()), live.collect())

@@ -316,8 +316,8 @@ impl<S: Seams> Shard<S> {
             self.histories.on_removed(id);
             return;
         }
-        let place = (self.context.node, self.context.facts.incarnation);
-        if NewReplica::tombstone(proof, place)
+        let (node, incarnation) = (self.context.node, self.context.facts.incarnation);
+        if NewReplica::tombstone(proof, node, incarnation)
             .is_some_and(|it| self.tombstones.try_write(&mut self.context, it))
         {
             self.repairs.on_replaced(id);

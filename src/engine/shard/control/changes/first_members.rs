@@ -20,9 +20,11 @@ pub(super) type FirstMembers = (u16, Vec<Vec<NodeId>>);
 
 /// Places the groups from the id `first` on. Each gets a quorum of nodes that answer.
 pub(super) fn first_members(
-    (mirror, layout): (&Mirror, &mut Layout),
+    mirror: &Mirror,
+    layout: &mut Layout,
     first: u32,
-    (groups, replicas): (u32, u16),
+    groups: u32,
+    replicas: u16,
 ) -> Result<FirstMembers, KeyspaceRefusal> {
     let node_count = layout.founders().count();
     let live_count = layout.founders().filter(|it| layout.answers(*it)).count();
@@ -80,10 +82,17 @@ impl Changes {
         }
         let mut fit = layout.clone();
         let ids: Vec<GroupId> = (first..first + groups).map(GroupId::new).collect();
-        let machine = (found.asked.machine.as_str(), found.asked.machine_version);
-        bar_without(system.context, &self.offers, &mut fit, machine, &ids);
+        let (machine, version) = (found.asked.machine.as_str(), found.asked.machine_version);
+        bar_without(
+            system.context,
+            &self.offers,
+            &mut fit,
+            machine,
+            version,
+            &ids,
+        );
         // If too few nodes have the machine, others get stopped replicas, which wait for another binary.
-        let place = |it| first_members((&driver.mirror, it), first, (groups, replicas));
+        let place = |it| first_members(&driver.mirror, it, first, groups, replicas);
         let placed = place(&mut fit).or_else(|_| place(&mut layout));
         // In a cluster that has just begun, some nodes are about to connect.
         let is_new = system.context.alarms.tick() < driver.since_tick + DOWN_TICKS;

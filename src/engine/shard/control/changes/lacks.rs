@@ -46,7 +46,8 @@ pub(super) fn bar_without<S: Seams>(
     context: &ShardContext<S>,
     offers: &Offers,
     layout: &mut Layout,
-    (name, version): (&str, u32),
+    name: &str,
+    version: u32,
     groups: &[GroupId],
 ) {
     let version = version.max(context.versions.of(name).unwrap_or(0));
@@ -90,8 +91,8 @@ impl Driver {
                 groups.or_default().push(placement.group);
             }
         }
-        for (machine, groups) in by_machine {
-            bar_without(context, offers, &mut layout, machine, &groups);
+        for ((name, version), groups) in by_machine {
+            bar_without(context, offers, &mut layout, name, version, &groups);
         }
         layout
     }

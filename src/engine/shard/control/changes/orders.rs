@@ -44,9 +44,11 @@ fn demand_quorum(
 
 /// Moves one replica.
 pub(super) fn move_replica(
-    (mirror, layout): (&Mirror, &Layout),
+    mirror: &Mirror,
+    layout: &Layout,
     group: GroupId,
-    (from, to): (NodeId, NodeId),
+    from: NodeId,
+    to: NodeId,
 ) -> Plan {
     let placement = mirror.get(group).ok_or(ChangeRefusal::NoSuchGroup(group))?;
     let members = &placement.wanted.members;
@@ -85,9 +87,12 @@ pub(super) fn move_replica(
 
 /// Gives the groups of a keyspace other numbers of voters and of passive members.
 pub(super) fn alter(
-    (mirror, layout): (&Mirror, &mut Layout),
-    (keyspace, groups): (&str, &[GroupId]),
-    (replicas, passive): (Option<u16>, Option<u16>),
+    mirror: &Mirror,
+    layout: &mut Layout,
+    keyspace: &str,
+    groups: &[GroupId],
+    replicas: Option<u16>,
+    passive: Option<u16>,
 ) -> Plan {
     if replicas.is_some_and(|it| !(1..=VOTERS_MAX).contains(&usize::from(it)))
         || passive.is_some_and(|it| usize::from(it) > PASSIVE_MAX)

@@ -11,13 +11,13 @@ fn node(number: u16) -> NodeId {
 
 fn moved(sample: &Sample, from: u16, to: u16) -> Plan {
     let (mirror, layout) = sample.seen();
-    move_replica((&mirror, &layout), GROUP, (node(from), node(to)))
+    move_replica(&mirror, &layout, GROUP, node(from), node(to))
 }
 
 fn altered(sample: &Sample, replicas: u16, passive: u16) -> Plan {
     let (mirror, mut layout) = sample.seen();
-    let counts = (Some(replicas), Some(passive));
-    alter((&mirror, &mut layout), ("jobs", &[GROUP]), counts)
+    let (replicas, passive) = (Some(replicas), Some(passive));
+    alter(&mirror, &mut layout, "jobs", &[GROUP], replicas, passive)
 }
 
 fn left(sample: &Sample, number: u16) -> Plan {

@@ -130,7 +130,7 @@ impl Changes {
             steps.on_done(group);
         }
         steps.on_report(report, tick);
-        if let Some(step) = steps.on_leader(mirror, group, (report.leader, tick)) {
+        if let Some(step) = steps.on_leader(mirror, group, report.leader, tick) {
             system.context.send_step(report.leader, step);
         }
         if edits.is_empty() {
@@ -154,7 +154,7 @@ impl Changes {
         if let Some(driver) = &mut self.driver
             && let Some(step) = driver
                 .steps
-                .on_leader(&driver.mirror, hint.group, (leader, tick))
+                .on_leader(&driver.mirror, hint.group, leader, tick)
         {
             context.send_step(leader, step);
         }

@@ -209,7 +209,7 @@ impl Driver {
         let (mirror, mut layout) = (&self.mirror, self.layout_with_lacks(system.context, offers));
         Ok(match order {
             Order::Move { group, from, to } => {
-                orders::move_replica((mirror, &layout), *group, (*from, *to))
+                orders::move_replica(mirror, &layout, *group, *from, *to)
             }
             Order::Alter {
                 keyspace,
@@ -220,8 +220,15 @@ impl Driver {
                 let Some(known) = all.iter().find(|it| it.name == *keyspace) else {
                     return Ok(Err(ChangeRefusal::NoSuchKeyspace(keyspace.clone())));
                 };
-                let counts = (*replicas, *passive);
-                orders::alter((mirror, &mut layout), (keyspace, &known.groups), counts)
+
+                orders::alter(
+                    mirror,
+                    &mut layout,
+                    keyspace,
+                    &known.groups,
+                    *replicas,
+                    *passive,
+                )
             }
             Order::Rebalance => Ok(orders::rebalance(mirror, &mut layout)),
             Order::Cancel(cause) => orders::cancel(mirror, cause),

@@ -69,7 +69,7 @@ impl Sample {
     pub(super) fn create(&mut self, groups: u32, replicas: u16) -> Result<(), KeyspaceRefusal> {
         let (mirror, mut layout) = self.seen();
         let first = u32::try_from(self.placements.len()).unwrap();
-        let (count, all) = first_members((&mirror, &mut layout), first, (groups, replicas))?;
+        let (count, all) = first_members(&mirror, &mut layout, first, groups, replicas)?;
         for nodes in all {
             self.add(&nodes);
             self.placements.last_mut().unwrap().wanted.counts.0 = count;

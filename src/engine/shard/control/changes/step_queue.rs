@@ -219,7 +219,7 @@ impl StepQueue {
                     let (count, started, _) = loads.entry(*node).or_default();
                     (*count, *started) = (*count + 1, *started + 1);
                 }
-                let flight = Flight::new(placement, (at, nodes), tick);
+                let flight = Flight::new(placement, at, nodes, tick);
                 self.flights.insert(group, flight);
             }
             line.pop_front();
@@ -248,7 +248,8 @@ impl StepQueue {
         &mut self,
         mirror: &Mirror,
         group: GroupId,
-        (leader, tick): (NodeId, u64),
+        leader: NodeId,
+        tick: u64,
     ) -> Option<Step> {
         let (flight, placement) = (self.flights.get_mut(&group)?, mirror.get(group)?);
         let is_news = flight.leader.replace(leader) != Some(leader);
@@ -301,7 +302,7 @@ impl StepQueue {
 }
 
 impl Flight {
-    fn new(placement: &Placement, (at, nodes): (Option<Index>, Vec<NodeId>), tick: u64) -> Self {
+    fn new(placement: &Placement, at: Option<Index>, nodes: Vec<NodeId>, tick: u64) -> Self {
         Self {
             at,
             nodes,

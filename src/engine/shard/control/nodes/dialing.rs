@@ -138,8 +138,10 @@ fn genesis_found<S: Seams>(
 fn set_nodes<S: Seams>(context: &mut ShardContext<S>, nodes: NodeStates) {
     let others = nodes.rows.iter().filter(|row| row.node != context.node);
     let others: Vec<MapNode> = others.map(MapNode::from).collect();
-    let own = (context.facts.shard, context.facts.shard_count);
-    context.peers.set_nodes(&others, own, &mut context.outbox);
+    let (shard, count) = (context.facts.shard, context.facts.shard_count);
+    context
+        .peers
+        .set_nodes(&others, shard, count, &mut context.outbox);
     context.nodes = nodes;
 }
 

@@ -73,7 +73,8 @@ impl Listeners {
     /// A client says where it listens, and what it has received. The later of two bindings wins.
     pub(crate) fn on_listen(
         &mut self,
-        (to, way): (Requester, Way),
+        to: Requester,
+        way: Way,
         session: SessionId,
         listen: &Listen,
     ) {

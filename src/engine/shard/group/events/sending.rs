@@ -38,7 +38,8 @@ impl Group {
     pub(crate) fn on_listen<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        (to, way): (Requester, Way),
+        to: Requester,
+        way: Way,
         session: SessionId,
         listen: &Listen,
     ) -> Result<(), Refusal> {
@@ -46,7 +47,7 @@ impl Group {
             Way::Reader => self.check_readers()?,
             Way::Leader | Way::Elsewhere(_) => self.leading().map(drop)?,
         }
-        self.listeners.on_listen((to, way), session, listen);
+        self.listeners.on_listen(to, way, session, listen);
         self.send_events(context, session);
         self.on_received(context, session, listen.received);
         Ok(())
@@ -73,7 +74,7 @@ impl Group {
             state.told_commit = Index::ZERO;
             self.will_apply(context);
         }
-        self.listeners.on_listen((to, way), session, listen);
+        self.listeners.on_listen(to, way, session, listen);
         self.listeners.on_lost(session, receipt.lost);
         self.send_events(context, session);
         self.on_received(context, session, listen.received);

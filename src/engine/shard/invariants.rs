@@ -33,6 +33,23 @@ impl<S: Seams> Shard<S> {
             group.check(&self.context);
         }
         self.check_attachments();
+        self.check_subjects();
+    }
+
+    /// Each subject asserts its own invariants.
+    fn check_subjects(&self) {
+        let (groups, context, repairs) = (&self.groups, &self.context, &self.repairs);
+        self.manifest.check_invariants(context);
+        context.nodes.check_invariants();
+        self.membership
+            .check_invariants(groups, repairs, &self.tombstones);
+        self.take_overs.check_invariants(groups, repairs);
+        self.histories
+            .check_invariants(groups, repairs, |id| self.membership.has_invited_of(id));
+        context
+            .timing
+            .check_invariants(self.manifest.kept_timeout());
+        context.cleaner.check_invariants();
     }
 
     /// Every attached session is open: a session that ends leaves no attachment.

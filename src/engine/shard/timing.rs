@@ -152,6 +152,23 @@ impl Timing {
             self.changed.insert(shard);
         }
     }
+
+    /// Leases of other nodes rest on what this node promises. `kept` is the timeout in the manifest, if that is known.
+    pub(crate) fn check_invariants(&self, kept: Option<Ticks>) {
+        let (promised, waited) = (
+            self.options.promised_ticks_max,
+            self.options.election_ticks_min,
+        );
+        assert!(
+            promised <= waited,
+            "replicas promise to wait {promised:?}, but wait only {waited:?}"
+        );
+        let at_start = kept.map(|it| if it.number() == 0 { self.usual } else { it });
+        assert!(
+            at_start.is_none_or(|it| promised <= it),
+            "replicas promise to wait {promised:?}, but a restart waits only {at_start:?}"
+        );
+    }
 }
 
 /// Periodic: takes the next step of a change, or begins one.

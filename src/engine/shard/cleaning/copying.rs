@@ -38,6 +38,27 @@ impl Copier {
     pub(super) fn waits_for(&self, group: GroupId) -> bool {
         self.asked.contains(&group)
     }
+
+    /// One segment is emptied at a time, by one read at a time.
+    pub(super) fn check_invariants(&self) {
+        let has_source = self.source.is_some();
+        assert!(
+            has_source || !self.is_reading,
+            "entries are read for copying, but no segment is being emptied"
+        );
+        assert!(
+            has_source || self.found.is_empty(),
+            "entries wait for copying, but no segment is being emptied"
+        );
+        assert!(
+            !self.is_reading || self.found.is_empty(),
+            "the search for entries to copy went on during a read"
+        );
+        assert!(
+            !has_source || self.asked.is_empty(),
+            "a segment is being emptied before the checkpoints that it waits for"
+        );
+    }
 }
 
 /// Begins with the next segment, if the log has one to clean. Hurries the present one if that has become urgent.

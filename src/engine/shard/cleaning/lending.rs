@@ -21,6 +21,21 @@ pub(super) struct Lendings {
     reads: usize,
 }
 
+impl Lendings {
+    /// Members cannot make a shard hold or read without bounds.
+    pub(super) fn check_invariants(&self) {
+        let (waiting, reads) = (self.waiting.len(), self.reads);
+        assert!(
+            waiting <= KEPT_LENDINGS_MAX,
+            "{waiting} requests for kept entries wait"
+        );
+        assert!(
+            reads <= KEPT_READS_MAX,
+            "{reads} reads of kept entries for members are under way"
+        );
+    }
+}
+
 impl Group {
     pub(super) fn send_kept<S: Seams>(
         &self,

@@ -76,6 +76,13 @@ pub(crate) struct Cleaner {
     is_pausing: bool,
 }
 
+impl Cleaner {
+    pub(crate) fn check_invariants(&self) {
+        self.copier.check_invariants();
+        self.lendings.check_invariants();
+    }
+}
+
 /// How the log names a live entry.
 pub(crate) fn id_of(entry: LiveEntry) -> EntryId {
     EntryId {
@@ -204,5 +211,37 @@ impl Group {
             .max(rebuild)
             .max(sweep)
             .max(self.ask_for_lacking(context))
+    }
+
+    /// Work on kept entries is scheduled, and fits the checkpoint and the machine.
+    pub(crate) fn check_cleaning<S: Seams>(&self, context: &ShardContext<S>) {
+        let (group, checkpoint) = (self.id(), self.checkpoints.index());
+        let beyond = self
+            .kept
+            .live_at_checkpoint()
+            .from(checkpoint.next())
+            .next()
+            .map(|it| it.index);
+        assert!(
+            beyond.is_none(),
+            "entry {beyond:?} of group {group} is in the live set of the earlier checkpoint {checkpoint}"
+        );
+        if self.is_set_aside() {
+            return;
+        }
+        let is_busy = context.cleaner.busy.contains(&group);
+        assert!(
+            is_busy || !self.kept.sweeps.are_pending(),
+            "group {group} waits for a sweep, and gets no steps"
+        );
+        if let Some(rebuild) = &self.kept.rebuild {
+            assert!(is_busy, "group {group} is being rebuilt, and gets no steps");
+            rebuild.check_invariants(group);
+        } else {
+            assert!(
+                self.machine.stopped.is_some() || self.machine.host.next_to_reinstate().is_none(),
+                "the machine of group {group} lacks kept entries, and is not being rebuilt"
+            );
+        }
     }
 }

@@ -21,7 +21,7 @@ use crate::shard::schedule::cold::{Cleaned, PieceId};
 use crate::storage::{LoadedKept, Sequence, record};
 use margay_machine::{StopReason, Stopped};
 use margay_raft::Applies;
-use margay_types::Index;
+use margay_types::{GroupId, Index};
 use margay_wire::peer::KeptSays;
 use std::collections::VecDeque;
 
@@ -45,6 +45,22 @@ pub(super) struct Rebuild {
     report_ns: u64,
     /// Does it go on without what cannot be read?
     gives_up: bool,
+}
+
+impl Rebuild {
+    /// Pieces are read in order, and a bounded number ahead.
+    pub(super) fn check_invariants(&self, group: GroupId) {
+        let count = self.pieces.len();
+        assert!(
+            count <= KEPT_READS_MAX,
+            "group {group} reads {count} pieces ahead"
+        );
+        let ends = self.pieces.iter().map(|piece| piece.last);
+        assert!(
+            ends.chain([self.unread]).is_sorted_by(|a, b| a < b),
+            "the pieces of group {group} overlap, or reach entries that count as unread"
+        );
+    }
 }
 
 /// Consecutive entries of the live set.

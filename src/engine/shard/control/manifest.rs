@@ -203,4 +203,21 @@ impl<D: Disk> Manifest<D> {
         let genesis = own.or_else(|| self.forming.as_ref().map(Genesis::encode));
         genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
     }
+
+    /// The shard acts as the node that the manifest names.
+    pub(crate) fn check_invariants<S: Seams>(&self, context: &ShardContext<S>) {
+        let NodeManifest { cluster, node, .. } = self.current;
+        assert!(
+            context.cluster == cluster,
+            "the shard serves another cluster than {cluster}, which its manifest names"
+        );
+        assert!(
+            context.node == node,
+            "the shard acts as another node than {node}, which its manifest names"
+        );
+        assert!(
+            self.forming.is_none() || cluster.is_zero(),
+            "a member of cluster {cluster} forms a cluster"
+        );
+    }
 }

@@ -237,6 +237,26 @@ impl OtherHistories {
         });
         met.chain(rivals).chain(removed)
     }
+
+    /// What is known of other histories is about replicas that are here.
+    pub(crate) fn check_invariants(
+        &self,
+        groups: &Groups,
+        repairs: &Repairs,
+        is_invited: impl Fn(GroupId) -> bool,
+    ) {
+        for (id, meeting) in &self.meetings {
+            assert!(
+                groups.contains_key(id) || repairs.is_damaged(*id) || is_invited(*id),
+                "group {id} has met another history, and has no replica here"
+            );
+            let since = meeting.history.recoveries_since(meeting.own);
+            assert!(
+                since.is_none() == (meeting.outcome == Outcome::Fork),
+                "group {id} takes a descendant for a fork, or a fork for a descendant: {meeting:?}"
+            );
+        }
+    }
 }
 
 /// What is compared of a replica, whether it is intact or damaged.

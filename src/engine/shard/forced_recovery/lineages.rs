@@ -69,4 +69,32 @@ impl Group {
             self.step(context, Replica::on_mixed_histories);
         }
     }
+
+    /// The lineage describes the log of this replica, and the replica belongs to the newest history that it knows.
+    pub(crate) fn check_lineage(&self) {
+        let (group, number) = (self.id(), self.history_number());
+        let later = self.history().recoveries_since(number).unwrap_or_default();
+        assert!(
+            later.is_empty(),
+            "group {group} belongs to history {number}, but its configuration has the later recoveries {later:?}"
+        );
+        let (lineage, last) = (
+            self.replica.lineage(),
+            self.entry_at(self.replica.last_index()),
+        );
+        assert!(
+            lineage.last().index <= last.index,
+            "the lineage of group {group} goes beyond its last entry {last:?}: {lineage:?}"
+        );
+        assert!(
+            lineage
+                .term_at(last.index)
+                .is_none_or(|term| term == last.term),
+            "the lineage of group {group} has another term for its last entry {last:?}: {lineage:?}"
+        );
+        assert!(
+            self.replica.standing() == Standing::Split || lineage.contradiction(&lineage).is_none(),
+            "group {group} takes part with a lineage that contradicts itself: {lineage:?}"
+        );
+    }
 }

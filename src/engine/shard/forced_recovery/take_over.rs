@@ -355,6 +355,22 @@ impl TakeOvers {
             }
         }
     }
+
+    /// No order of an operator outlasts the replica that it was given to.
+    pub(crate) fn check_invariants(&self, groups: &Groups, repairs: &Repairs) {
+        for id in self.taking_over.keys() {
+            assert!(
+                repairs.is_reading(*id),
+                "group {id} takes over when it is read, but nobody reads it"
+            );
+        }
+        for id in self.accepted.keys() {
+            assert!(
+                groups.contains_key(id),
+                "group {id} has accepted a take-over, and has no replica here"
+            );
+        }
+    }
 }
 
 /// May a leader that the operator takes for lost still have a lease that rests on the replica here?

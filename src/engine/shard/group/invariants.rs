@@ -15,6 +15,10 @@ impl Group {
         self.check_agenda(context);
         self.check_alarm(context);
         self.check_upkeep(context);
+        self.check_lease(context);
+        self.check_lineage();
+        self.check_stamps();
+        self.check_cleaning(context);
         assert!(
             self.reads.count() <= WAITING_READS_MAX,
             "{} reads of group {} wait",

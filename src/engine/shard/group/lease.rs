@@ -102,6 +102,35 @@ impl Group {
             answered.for_each(|(_, at_ns)| *at_ns = now_ns);
         }
     }
+
+    /// No start of a round is noted too late, or the lease would outlast the promises that it rests on.
+    pub(super) fn check_lease<S: Seams>(&self, context: &ShardContext<S>) {
+        let Some(leader) = &self.leader else { return };
+        let (group, starts) = (self.id(), &leader.round_starts.starts);
+        assert!(
+            starts.len() <= LEASE_STARTS_MAX,
+            "group {group} keeps too many starts of rounds: {starts:?}"
+        );
+        assert!(
+            starts.iter().is_sorted_by(|a, b| a.0 < b.0),
+            "the rounds of group {group} do not ascend: {starts:?}"
+        );
+        assert!(
+            starts.iter().is_sorted_by(|a, b| a.1 <= b.1),
+            "a round of group {group} started after a later one: {starts:?}"
+        );
+        let Some((round, at_ns)) = starts.back() else {
+            return;
+        };
+        assert!(
+            Some(*round) <= self.replica.next_round(),
+            "group {group} has a start for {round:?}, which is beyond its next round"
+        );
+        assert!(
+            *at_ns <= context.now_ns,
+            "{round:?} of group {group} starts in the future, at {at_ns} ns"
+        );
+    }
 }
 
 #[cfg(test)]

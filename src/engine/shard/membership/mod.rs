@@ -31,8 +31,10 @@ mod tombstones;
 use crate::shard::control::SystemGroup;
 use crate::shard::disk::recovery::RecoveredReplica;
 use crate::shard::forced_recovery::SystemHistory;
+use crate::shard::group::Groups;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
+use crate::shard::repair::Repairs;
 use crate::shard::shard::Shard;
 use crate::storage::Sequence;
 use margay_types::{GroupId, Index};
@@ -73,6 +75,38 @@ impl Membership {
     /// Is a replica that a leader has asked for being created?
     pub(crate) fn has_invited(&self) -> bool {
         self.pending.has_invited()
+    }
+
+    /// A group has one thing on a shard: an intact replica, a damaged one, a creation under way, or a tombstone.
+    pub(crate) fn check_invariants(
+        &self,
+        groups: &Groups,
+        repairs: &Repairs,
+        tombstones: &Tombstones,
+    ) {
+        self.pending.check_invariants(groups);
+        for damaged in repairs.damaged() {
+            let id = damaged.group;
+            assert!(
+                !groups.contains_key(&id),
+                "group {id} has an intact replica and a damaged one"
+            );
+        }
+        for (id, _) in tombstones.left_groups() {
+            assert!(
+                !groups.contains_key(&id),
+                "group {id} has a replica and a tombstone"
+            );
+            assert!(
+                !repairs.is_damaged(id),
+                "group {id} has a damaged replica and a tombstone"
+            );
+        }
+    }
+
+    /// Is a replica of this group being created because its leader has asked for it?
+    pub(crate) fn has_invited_of(&self, group: GroupId) -> bool {
+        self.pending.has_invited_of(group)
     }
 }
 

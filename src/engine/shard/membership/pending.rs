@@ -1,11 +1,12 @@
 //! Creations under way, in the order of their steps.
 
+use crate::shard::group::Groups;
 use crate::shard::membership::identity::NewReplica;
 use crate::shard::membership::sibling_creation::SiblingCreations;
 use crate::storage::Sequence;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Stamp};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Creations under way, in the order of their steps.
 #[derive(Debug, Default)]
@@ -190,5 +191,24 @@ impl PendingReplicas {
     /// The manifest is durable: takes the replicas that it covers, which may act now.
     pub(super) fn take_recorded(&mut self) -> impl Iterator<Item = NewReplica> + use<> {
         std::mem::take(&mut self.recording).into_values()
+    }
+
+    /// A creation is at one step only, and no replica acts before its creation is durable.
+    pub(super) fn check_invariants(&self, groups: &Groups) {
+        let mut seen = BTreeSet::new();
+        let unwritten = self.logging.keys().chain(self.invited.keys());
+        for id in unwritten
+            .chain(self.logged.keys())
+            .chain(self.recording.keys())
+        {
+            assert!(
+                seen.insert(id),
+                "the replica of group {id} is being created twice"
+            );
+            assert!(
+                !groups.contains_key(id),
+                "the replica of group {id} acts before its creation is durable"
+            );
+        }
     }
 }

@@ -141,6 +141,26 @@ impl Group {
         let is_for_this = envelope.to == self.replica.number() && stamps.history != 0;
         stamps.is_untold(node) || is_for_this && !stamps.is_same(node)
     }
+
+    /// The replica tells peers its own stamp and history, and has one opinion of each peer.
+    pub(crate) fn check_stamps(&self) {
+        let (group, stamps) = (self.id(), &self.stamps);
+        assert!(
+            stamps.own == self.identity.description.stamp,
+            "group {group} tells another stamp than its own: {stamps:?}"
+        );
+        assert!(
+            stamps.history == self.history_number(),
+            "group {group} tells another history than its own: {stamps:?}"
+        );
+        assert!(
+            stamps
+                .others
+                .iter()
+                .all(|(node, _)| !stamps.same.contains(node)),
+            "a node has both the same group as {group} and another one: {stamps:?}"
+        );
+    }
 }
 
 /// A peer is connected: tells it the stamps of the groups that this shard shares with it.

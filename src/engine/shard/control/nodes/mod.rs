@@ -294,6 +294,19 @@ impl NodeStates {
     pub(crate) fn revision(&self) -> &Revision {
         &self.revision
     }
+
+    /// No node that is gone is let in, and rows can be found by number.
+    pub(crate) fn check_invariants(&self) {
+        let rows = &self.rows;
+        assert!(
+            rows.is_sorted_by(|a, b| a.node < b.node),
+            "the numbers of the nodes do not ascend: {rows:?}"
+        );
+        assert!(
+            !rows.iter().any(NodeRow::is_gone),
+            "a node that is gone counts as a peer: {rows:?}"
+        );
+    }
 }
 
 /// The table as the replica of group 0 here has applied it. `None` before rules 6.

@@ -4,7 +4,7 @@ use crate::harness::{Dev, Http, eventually, margay, text};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::Output;
+use std::process::{Command, Output};
 
 /// The endpoints of a cluster, as one argument.
 fn endpoints(ready: &Value) -> String {
@@ -103,6 +103,46 @@ fn a_cluster_in_the_foreground_serves_survives_a_node_and_leaves_nothing() {
     assert_eq!(folders(dev.directory()), Vec::<String>::new());
 }
 
+/// The shell is in another folder, and has no `margay` on its path.
+#[test]
+fn the_printed_commands_work_as_they_stand_and_an_unoptimised_build_says_so() {
+    let mut dev = Dev::place(1);
+    let port = dev.port();
+    dev.start_for_people(&["-n", "1", "--port", &port]);
+    let lines = [
+        "export PATH=",
+        "export MARGAY_ENDPOINTS=",
+        "margay kv put demo greeting hello",
+        "margay kv get demo greeting",
+        "margay kv watch demo greeting",
+        "margay kv put demo session alive --ttl 30s",
+        "margay lock nightly",
+    ];
+    let script = lines.map(|words| dev.line(words)).concat() + "margay group list -o json";
+    let output = Command::new("/bin/sh")
+        .args(["-e", "-c", &script])
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin")
+        .current_dir(dev.directory())
+        .output()
+        .expect("there is a shell");
+    assert!(output.status.success(), "{script}: {output:?}");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("put\tgreeting\thello"), "{printed}");
+
+    let listed = printed.lines().next_back().expect("the list is last");
+    let listed: Value = serde_json::from_str(listed).expect("it is JSON");
+    for (group, keyspace) in [(1, "kv"), (5, "locks"), (6, "queues"), (7, "demo")] {
+        let mut groups = listed["groups"].as_array().expect("a list").iter();
+        let found = groups.find(|it| it["group"] == group).expect("it was made");
+        assert_eq!(found["keyspace"], keyspace);
+    }
+    let notes = dev.printed().matches("this build is not optimised").count();
+    assert_eq!(notes, usize::from(!margay_node::IS_OPTIMISED));
+    dev.tell(Signal::TERM);
+    assert_eq!(dev.wait().code(), Some(0), "{}", dev.printed());
+}
+
 #[test]
 fn a_kept_folder_finds_the_same_cluster_on_the_same_ports_again() {
     let mut dev = Dev::place(2);
@@ -113,6 +153,7 @@ fn a_kept_folder_finds_the_same_cluster_on_the_same_ports_again() {
     let made = operator(&first, &["keyspace", "create", "mine", "--machine", "map"]);
     assert_eq!(made.status.code(), Some(0), "{made:?}");
     for line in [
+        "keyspace delete demo --yes",
         "keyspace delete kv --yes",
         "keyspace create kv --machine map --groups 2 --spread",
     ] {
@@ -127,6 +168,7 @@ fn a_kept_folder_finds_the_same_cluster_on_the_same_ports_again() {
     let second = dev.ready();
     assert_eq!(first["cluster"], second["cluster"]);
     assert_eq!(first["endpoints"], second["endpoints"]);
+    assert_eq!(second["demo"], "demo", "a folder without it gets it");
     let listed = operator(&second, &["keyspace", "list"]);
     assert!(
         String::from_utf8_lossy(&listed.stdout).contains("mine"),

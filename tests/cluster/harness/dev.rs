@@ -74,7 +74,6 @@ impl Dev {
     }
 
     /// The line of that text which begins with these words.
-    #[cfg(feature = "etcd")]
     pub(crate) fn line(&self, words: &str) -> String {
         eventually(words, || {
             assert_eq!(self.process().ended(), None, "dev has ended");

@@ -1,7 +1,7 @@
 //! `margay dev`: a whole cluster on this machine, in the foreground, until Ctrl-C.
 //!
 //! ```text
-//!   folder ──> ports free ──> nodes started ──> they answer ──> one cluster ──> a keyspace ──> healthy
+//!   folder ──> ports free ──> nodes started ──> they answer ──> one cluster ──> keyspaces ───> healthy
 //!                                                                                                 │
 //!   nodes stopped, temporary folder deleted <── Ctrl-C, SIGTERM, the terminal is closed ── watch ─┘
 //! ```
@@ -32,18 +32,26 @@ use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, NodeI
 use margay_wire::genesis::NODES_MAX;
 use nodes::{DevNode, DevNodes};
 use serde::Serialize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tls::DevTls;
 
 /// Name of the cluster.
 const CLUSTER_NAME: &str = "dev";
-/// The keyspace for keys and values: name, machine and groups. Its keys are not spread, so they stay in order.
-const KEYS: (&str, &str, u32) = ("kv", "map", 4);
+/// The keyspace of the machine `map`. Its keys are not spread, so they stay in order.
+const KEYS: Keyspace = Keyspace {
+    groups: 4,
+    ..Keyspace::new("kv", "map")
+};
 /// The keyspace for `margay lock`.
-const LOCKS: (&str, &str, u32) = ("locks", "lock", 1);
+const LOCKS: Keyspace = Keyspace::new("locks", "lock");
 /// The keyspace for `margay queue`.
-const QUEUES: (&str, &str, u32) = ("queues", "queue", 1);
+const QUEUES: Keyspace = Keyspace::new("queues", "queue");
+/// The keyspace of the commands to try. Its machine knows `--ttl`.
+const DEMO: Keyspace = Keyspace::new("demo", "kv");
+/// The note of a binary that was built without optimisations.
+const UNOPTIMISED: &str = "this build is not optimised: fine for trying, but no measurement; \
+                           `cargo build --release` makes the fast one";
 /// The longest attempt of a stage. Signals and ended nodes are noticed between attempts.
 const ATTEMPT_TIME: Duration = Duration::from_secs(2);
 /// The longest time for all stages together, unless `--timeout` is longer.
@@ -89,6 +97,14 @@ pub(crate) struct Dev {
     etcd: Option<std::net::SocketAddr>,
 }
 
+/// A keyspace that `dev` makes.
+#[derive(Clone, Copy)]
+struct Keyspace {
+    name: &'static str,
+    machine: &'static str,
+    groups: u32,
+}
+
 /// The running cluster, for programs.
 #[derive(Serialize)]
 struct Report {
@@ -108,6 +124,7 @@ struct Report {
     endpoints: Vec<String>,
     nodes: Vec<ReportNode>,
     elapsed_ms: u128,
+    demo: Option<&'static str>,
 }
 
 /// A node of the running cluster.
@@ -182,6 +199,9 @@ impl Dev {
         let tls = has_tls.then(|| DevTls::provide((folder.path(), CLUSTER_NAME), &mut places));
         let tls = tls.transpose()?;
         console.note(&greeting(&folder, &places));
+        if !margay_node::IS_OPTIMISED {
+            console.note(UNOPTIMISED);
+        }
         let endpoints = places.iter().map(|place| place.address.to_string());
         let endpoints: Vec<String> = endpoints.collect();
         let mut nodes = DevNodes::start(places, globals)?;
@@ -240,8 +260,13 @@ impl Start<'_> {
         let etcd = self.open_door()?;
         let mut own = Vec::new();
         for name in own::machines(catalog) {
-            own.extend(self.create((name, name, 1))?);
+            own.extend(self.create(Keyspace::new(name, name))?);
         }
+        // It comes last, because scripts know the group numbers of the others. An author's machine keeps its name.
+        let demo = match catalog.is_own(DEMO.name) || catalog.is_own(DEMO.machine) {
+            true => None,
+            false => self.create(DEMO)?,
+        };
         self.insist(|start, attempt| demand_health(&start.endpoints, attempt))?;
         self.stage("all is well");
         Ok(Report {
@@ -258,6 +283,7 @@ impl Start<'_> {
             nodes: self.nodes.iter().map(ReportNode::new).collect(),
             endpoints: self.endpoints,
             elapsed_ms: self.deadline.elapsed().as_millis(),
+            demo,
         })
     }
 
@@ -277,10 +303,8 @@ impl Start<'_> {
         Ok(None)
     }
 
-    fn create(
-        &mut self,
-        wanted @ (name, machine, groups): (&'static str, &str, u32),
-    ) -> Result<Option<&'static str>, Halt> {
+    fn create(&mut self, wanted: Keyspace) -> Result<Option<&'static str>, Halt> {
+        let (name, machine, groups) = (wanted.name, wanted.machine, wanted.groups);
         let keyspace =
             self.insist(|start, attempt| create_keyspace(&start.endpoints, wanted, attempt))?;
         self.stage(&match (keyspace, groups) {
@@ -322,6 +346,16 @@ impl Start<'_> {
     }
 }
 
+impl Keyspace {
+    const fn new(name: &'static str, machine: &'static str) -> Self {
+        Self {
+            name,
+            machine,
+            groups: 1,
+        }
+    }
+}
+
 impl ReportNode {
     fn new(node: &DevNode) -> Self {
         let place = &node.place;
@@ -344,9 +378,10 @@ fn may_pass(failure: &Failure) -> bool {
 /// Creates a keyspace; `None` when the binary lacks its machine, or another keyspace has the name.
 fn create_keyspace(
     endpoints: &[String],
-    (name, machine, groups): (&'static str, &str, u32),
+    wanted: Keyspace,
     attempt: Deadline,
 ) -> Result<Option<&'static str>, Failure> {
+    let (name, machine, groups) = (wanted.name, wanted.machine, wanted.groups);
     let failed = |error| operator_failure(error, Named::WithEndpoints);
     // The first version would lack commands that the printed lines use, so a slow node is asked again.
     let machine_version = match try_version_of_all(endpoints, machine, attempt).map_err(failed) {
@@ -370,7 +405,7 @@ fn create_keyspace(
             Ok(None)
         }
         // An older folder, or a binary with its own machine `lock` or `queue`, may use the name otherwise.
-        KeyspaceCreated::Refused(_) if name != KEYS.0 => Ok(None),
+        KeyspaceCreated::Refused(_) if name != KEYS.name => Ok(None),
         KeyspaceCreated::Refused(_) => Err(Failure::new(Code::Refused)
             .with("keyspace", name)
             .with(
@@ -456,16 +491,22 @@ fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> String {
         ));
     }
     lines.push("In another terminal:".to_owned());
+    lines.extend(path_line());
     let endpoints = report.endpoints.join(",");
     lines.push(format!("  export MARGAY_ENDPOINTS={endpoints}"));
     lines.extend(report.tls.iter().flat_map(DevTls::lines));
     lines.extend(report.own.iter().flat_map(|it| own::calls(catalog, it)));
     lines.extend(own::creations(catalog));
-    if let Some(keyspace) = report.keyspace {
+    if let Some(keyspace) = report.demo.or(report.keyspace) {
         lines.push(format!("  margay kv put {keyspace} greeting hello"));
         lines.push(format!("  margay kv get {keyspace} greeting"));
         lines.push(format!(
             "  margay kv watch {keyspace} greeting --after 0 --count 1"
+        ));
+    }
+    if let Some(keyspace) = report.demo {
+        lines.push(format!(
+            "  margay kv put {keyspace} session alive --ttl 30s"
         ));
     }
     if report.locks.is_some() {
@@ -490,5 +531,14 @@ fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> String {
     } else {
         "Ctrl-C stops the nodes and keeps their data.".to_owned()
     });
-    program::commands(&lines.join("\n"))
+    program::short_commands(&lines.join("\n"))
+}
+
+/// The line that lets a shell in any folder find a program that was started by its path, as `cargo run` does.
+fn path_line() -> Option<String> {
+    let started_as = PathBuf::from(std::env::args_os().next()?);
+    let folder = started_as.parent().filter(|it| *it != Path::new(""))?;
+    let folder = std::path::absolute(folder).ok()?;
+    let folder = shell_word::quoted(&folder.to_string_lossy());
+    Some(format!("  export PATH={folder}:\"$PATH\""))
 }

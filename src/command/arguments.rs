@@ -1,5 +1,6 @@
 //! The arguments of the command line: a verb and its options.
 
+use super::help;
 use super::terminal::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, version};
 use super::verbs::Verb;
 use clap::error::ErrorKind;
@@ -32,7 +33,8 @@ impl Arguments {
             let both: &str = format!("{own}, margay {}", version()).leak();
             command = command.display_name(program::name()).version(both);
         }
-        let mut matches = command.try_get_matches_from_mut(words)?;
+        let matches = command.try_get_matches_from_mut(words);
+        let mut matches = matches.map_err(|refusal| Self::with_headings(refusal, words))?;
         let arguments = Self::from_arg_matches_mut(&mut matches);
         let mut arguments = arguments.map_err(|error| error.format(&mut command))?;
         arguments.globals.has_separator = words.iter().any(|word| word == "--");
@@ -50,6 +52,19 @@ impl Arguments {
             globals.take_cluster(cluster).map_err(refused)?;
         }
         Ok(arguments)
+    }
+
+    /// Puts headings into a refusal that is a page of the help.
+    fn with_headings(refusal: clap::Error, words: &[OsString]) -> clap::Error {
+        let helps = [
+            ErrorKind::DisplayHelp,
+            ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
+        ];
+        if !helps.contains(&refusal.kind()) {
+            return refusal;
+        }
+        let again = help::with_headings(Self::command()).try_get_matches_from(words);
+        again.err().unwrap_or(refusal)
     }
 
     /// Refuses the options of TLS for verbs that connect to nothing. Their user may believe that they protect a node.

@@ -12,6 +12,7 @@
 
 mod arguments;
 mod cluster;
+mod help;
 mod local;
 mod terminal;
 mod verbs;

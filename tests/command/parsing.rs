@@ -20,9 +20,11 @@ fn verbs() -> Vec<Vec<String>> {
 
 /// The verbs that a help lists, each with its sentence.
 fn listed(help: &str) -> impl Iterator<Item = (&str, &str)> {
-    let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    lines
-        .take_while(|line| !line.is_empty())
+    let headings = ["Commands:", "Data:", "Cluster:", "Node:", "Tools:"];
+    let lists = help.split("\n\n");
+    let lists = lists.filter(move |list| headings.iter().any(|it| list.starts_with(it)));
+    lists
+        .flat_map(|list| list.lines().skip(1))
         .map(|line| line.trim().split_once(' ').unwrap_or((line.trim(), "")))
 }
 
@@ -39,6 +41,25 @@ fn help_lists_every_verb_with_a_sentence_and_ends_well() {
             assert!(sentence.trim().len() > 10, "{path:?} {verb}: {sentence}");
         }
     }
+}
+
+#[test]
+fn the_first_page_has_headings_and_the_verbs_of_the_manual_page() {
+    let (run, manual) = (margay(&["--help"]), margay(&["generate", "man"]));
+    let help = run.succeeds();
+    assert!(
+        help.contains("Usage: margay [OPTIONS] <COMMAND>\n\nData:\n  kv "),
+        "{help}"
+    );
+    let pages = manual.succeeds().lines();
+    let mut pages: Vec<&str> = pages
+        .filter_map(|it| it.strip_prefix(r"margay\-")?.strip_suffix("(1)"))
+        .collect();
+    let mut verbs: Vec<&str> = listed(help).map(|(verb, _)| verb).collect();
+    pages.sort_unstable();
+    verbs.sort_unstable();
+    assert_eq!(verbs, pages);
+    margay::<&str>(&[]).fails_with(2, &["Data:", "Cluster:", "Node:", "Tools:"]);
 }
 
 #[test]

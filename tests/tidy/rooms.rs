@@ -38,9 +38,10 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 59] = [
+const ROOMS: [Room; 60] = [
     room("command", "build", &[]),
-    room("command", "arguments", &["verbs", "terminal"]),
+    room("command", "arguments", &["help", "verbs", "terminal"]),
+    room("command", "help", &[]),
     room("command", "verbs", &["cluster", "local", "terminal"]),
     room("command", "cluster", &["terminal"]),
     room("command", "local", &["terminal"]),

@@ -64,7 +64,7 @@ pub struct Program<'a> {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    // In the order in which a new user needs them.
+    // The manual page has this order. `--help` has that of `help.rs`.
     Dev(dev::Dev),
     Kv(kv::Kv),
     Lock(lock::Lock),

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::Value;
 use target::{Connected, Target, read_input};
 
-/// Run a command of any described machine, and print its output as JSON
+/// Call a state machine with JSON: run a command, and print its output
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 `margay machine show MACHINE` lists the commands. The session ends with this program, and so does
@@ -40,7 +40,7 @@ pub(crate) struct Call {
     level: Option<String>,
 }
 
-/// Ask a query of any described machine, and print its answer as JSON
+/// Query a state machine with JSON, and print its answer
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 `margay machine show MACHINE` lists the queries.

@@ -12,7 +12,7 @@ use serde::Serialize;
 /// The reasons that last until they are acknowledged.
 const LASTING: [Code; 2] = [Code::StateReplaced, Code::CommandsMayBeLost];
 
-/// End the reasons M208 and M209 of a group, once you know their cause
+/// Clear a group's warning of divergence or possible loss, once you know its cause
 #[derive(Args, Debug)]
 pub(super) struct Acknowledge {
     /// Number of the group, from `margay health`

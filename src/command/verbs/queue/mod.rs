@@ -11,7 +11,7 @@ mod work;
 use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
-/// Push items to queues, and work them off
+/// Push items to queues, and process them
 #[derive(Args, Debug)]
 #[command(after_help = "\
 An item is taken under a lease, and is gone when it is acknowledged. If the lease ends before,

@@ -1,0 +1,68 @@
+//! The first page of the help, which lists the verbs under headings.
+
+use clap::Command;
+use margay_engine::codes::program;
+
+/// The headings with their verbs, in the order in which a new user needs them.
+const HEADINGS: [(&str, &str); 4] = [
+    ("Data", "kv lock queue call query listen keyspace"),
+    (
+        "Cluster",
+        "dev status health bootstrap node group session change backup restore recover upgrade access audit",
+    ),
+    ("Node", "format run check config inspect"),
+    ("Tools", "etcd gateway machine certs generate explain"),
+];
+
+/// The same command with that page, for printing help only. clap has one list of verbs, so they are hidden from it,
+/// and completion and manual pages would lack them.
+pub(super) fn with_headings(command: Command) -> Command {
+    let names = command.get_subcommands().map(|verb| verb.get_name().len());
+    let width = names.max().unwrap_or_default();
+    let (header, literal) = (
+        command.get_styles().get_header(),
+        command.get_styles().get_literal(),
+    );
+    let mut page = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
+    for (heading, names) in HEADINGS {
+        page += &format!("{header}{heading}:{header:#}\n");
+        // A build may lack the verb `etcd`.
+        for verb in names
+            .split(' ')
+            .filter_map(|it| command.find_subcommand(it))
+        {
+            let (name, about) = (
+                verb.get_name(),
+                verb.get_about().cloned().unwrap_or_default(),
+            );
+            page += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
+        }
+        page.push('\n');
+    }
+    let usage = format!(
+        "{literal}{}{literal:#} [OPTIONS] <COMMAND>",
+        program::name()
+    );
+    command
+        .mut_subcommands(|verb| verb.hide(true))
+        .override_usage(usage)
+        .help_template(page + "{all-args}{after-help}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::arguments::Arguments;
+    use clap::CommandFactory;
+
+    #[test]
+    fn each_verb_is_under_one_heading() {
+        let command = Arguments::command();
+        let mut verbs: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
+        verbs.extend((!cfg!(feature = "etcd")).then_some("etcd"));
+        let mut listed: Vec<&str> = HEADINGS.iter().flat_map(|it| it.1.split(' ')).collect();
+        verbs.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, verbs);
+    }
+}

@@ -224,7 +224,6 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
 /// A change, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     change: String,
     /// `planned`, `begun` or `done`.
     state: &'static str,
@@ -307,7 +306,6 @@ impl Errand {
             state = if is_begun { "begun" } else { "done" };
         }
         let report = Report {
-            schema: 1,
             change: self.cause.to_string(),
             state,
             moves: moves.iter().map(ReportMove::from).collect(),

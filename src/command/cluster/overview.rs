@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 /// The state of a cluster, for programs.
 #[derive(Debug, Serialize)]
 pub(crate) struct Overview {
-    pub(crate) schema: u32,
     pub(crate) cluster: String,
     pub(crate) nodes: Vec<NodeOverview>,
     pub(crate) groups: GroupsOverview,
@@ -73,7 +72,6 @@ impl Overview {
             None => node_down(node),
         };
         Self {
-            schema: 1,
             cluster: survey.map.cluster.to_string(),
             nodes: survey.map.nodes.iter().map(node).collect(),
             groups: GroupsOverview::new(&groups),

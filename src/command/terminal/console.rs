@@ -31,10 +31,23 @@ pub(crate) struct Console {
     is_output_taken: Cell<bool>,
 }
 
+/// A report as programs get it: one object, whose first key is the version of its layout.
+#[derive(Serialize)]
+pub(crate) struct Envelope<T> {
+    schema: u32,
+    #[serde(flatten)]
+    report: T,
+}
+
+impl<T> Envelope<T> {
+    pub(crate) const fn new(report: T) -> Self {
+        Self { schema: 1, report }
+    }
+}
+
 /// An error, for programs.
 #[derive(Serialize)]
 pub(super) struct ErrorReport<'a> {
-    schema: u32,
     error: ReportedError<'a>,
 }
 
@@ -74,8 +87,13 @@ impl Console {
         self.output
     }
 
-    /// Prints a result: the object for programs, or the text for people.
-    pub(crate) fn result<T: Serialize>(&self, object: &T, text: impl FnOnce(&T) -> String) {
+    /// Prints a result: the report in its envelope for programs, or the text for people.
+    pub(crate) fn result<T: Serialize>(&self, report: &T, text: impl FnOnce(&T) -> String) {
+        self.bare_result(&Envelope::new(report), |_| text(report));
+    }
+
+    /// The same without an envelope, for an object that has its own version or the layout of another program.
+    pub(crate) fn bare_result<T: Serialize>(&self, object: &T, text: impl FnOnce(&T) -> String) {
         let line = match self.output {
             Output::Json => serde_json::to_string(object).expect("reports have keys of text"),
             Output::Table => text(object),
@@ -213,7 +231,7 @@ pub(crate) fn print_error_object(failure: &Failure) {
 }
 
 fn object_of(failure: &Failure) -> String {
-    serde_json::to_string(&ErrorReport::of(failure)).expect("its keys are text")
+    serde_json::to_string(&Envelope::new(ErrorReport::of(failure))).expect("its keys are text")
 }
 
 impl<'a> ErrorReport<'a> {
@@ -230,6 +248,6 @@ impl<'a> ErrorReport<'a> {
             facts,
             remedies: failure.remedies().collect(),
         };
-        Self { schema: 1, error }
+        Self { error }
     }
 }

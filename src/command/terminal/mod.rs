@@ -16,7 +16,7 @@ mod version;
 use margay_engine::codes::{Exit, Failure};
 
 pub(crate) use bytes::Writing;
-pub(crate) use console::{Console, print_error_object};
+pub(crate) use console::{Console, Envelope, print_error_object};
 pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
 pub(crate) use progress::Progress;
 pub(crate) use quantity::{counted, date, exact_size, rough_size, time};

@@ -1,6 +1,6 @@
 //! Output that repeats: drawn anew on a terminal, appended elsewhere, and one object in each line for programs.
 
-use super::console::{Console, ErrorReport};
+use super::console::{Console, Envelope, ErrorReport};
 use super::globals::Output;
 use margay_client::operator::Deadline;
 use margay_engine::codes::Failure;
@@ -28,7 +28,7 @@ pub(crate) struct Rounds<'a> {
 struct Round<T> {
     time: String,
     #[serde(flatten)]
-    seen: T,
+    seen: Envelope<T>,
 }
 
 impl<'a> Rounds<'a> {
@@ -61,8 +61,9 @@ impl<'a> Rounds<'a> {
     fn print(&self, seen: impl Serialize, text: impl FnOnce() -> String) {
         #[expect(clippy::disallowed_methods, reason = "it is only shown")]
         let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+        let seen = Envelope::new(seen);
         self.console
-            .result(&Round { time, seen }, |round| match self.redraws {
+            .bare_result(&Round { time, seen }, |round| match self.redraws {
                 true => {
                     let size = tcgetwinsize(stdout()).map_or((0, 0), |it| (it.ws_row, it.ws_col));
                     let whole = format!("{}\n{}", round.time, text());

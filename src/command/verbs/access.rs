@@ -67,7 +67,6 @@ enum Action {
 /// What principals may do, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     grants: Vec<Grant>,
     /// The principals of `security.admin`, each with the nodes that name it.
     administrators: BTreeMap<String, Vec<u16>>,
@@ -213,7 +212,6 @@ impl Report {
         }
         let open = security.iter().filter(|it| it.report.mode != "required");
         Self {
-            schema: 1,
             grants: table.grants,
             administrators,
             unconfirmed_nodes,

@@ -27,7 +27,6 @@ pub(crate) struct Audit {
 /// The actions, the oldest first, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     actions: Vec<Row>,
     /// Whether older ones are kept than those that were looked at.
     has_more: bool,
@@ -69,15 +68,7 @@ impl Audit {
         let has_more = actions.len() > count;
         actions.truncate(count);
         actions.reverse();
-        let schema = 1;
-        console.result(
-            &Report {
-                schema,
-                actions,
-                has_more,
-            },
-            text,
-        );
+        console.result(&Report { actions, has_more }, text);
         if has_more {
             console.note("there are older ones: raise --count");
         }

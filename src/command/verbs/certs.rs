@@ -72,7 +72,6 @@ struct Wanted {
 /// What was made, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     name: Option<String>,
     hosts: Vec<String>,
     expires: String,
@@ -178,7 +177,6 @@ impl Report {
             folder.files(AUTHORITY).map(whole),
         );
         Self {
-            schema: 1,
             name: issued.certificate.name().map(str::to_owned),
             hosts: issued.certificate.hosts().to_vec(),
             expires: issued.certificate.expiry(),

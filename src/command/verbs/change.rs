@@ -36,7 +36,6 @@ struct Cancel {
 /// The changes, for programs.
 #[derive(Serialize)]
 struct Listed {
-    schema: u32,
     changes: Vec<Row>,
 }
 
@@ -56,7 +55,6 @@ struct Row {
 /// A cancellation, for programs.
 #[derive(Serialize)]
 struct Cancelled {
-    schema: u32,
     change: String,
     /// `planned`, `cancelled`, or `absent` if no such change was under way.
     state: &'static str,
@@ -69,7 +67,7 @@ impl Change {
             return cancel.execute(console, globals);
         }
         let changes = changes::list(globals)?.iter().map(row).collect();
-        console.result(&Listed { schema: 1, changes }, text);
+        console.result(&Listed { changes }, text);
         Ok(Exit::Done)
     }
 }
@@ -102,7 +100,6 @@ impl Cancel {
             )
         };
         let report = Cancelled {
-            schema: 1,
             change: cause.to_string(),
             state,
             moves: moves.iter().map(ReportMove::from).collect(),

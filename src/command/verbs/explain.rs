@@ -17,7 +17,6 @@ pub(crate) struct Explain {
 /// All codes, for programs.
 #[derive(Serialize)]
 struct List {
-    schema: u32,
     codes: Vec<Row>,
 }
 
@@ -33,7 +32,6 @@ struct Row {
 /// The full explanation of one code, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     #[serde(flatten)]
     row: Row,
     #[serde(flatten)]
@@ -45,7 +43,6 @@ impl Explain {
         match self.code {
             Some(code) => {
                 let report = Report {
-                    schema: 1,
                     row: row(code),
                     explanation: code.explanation(),
                 };
@@ -53,7 +50,6 @@ impl Explain {
             }
             None => {
                 let list = List {
-                    schema: 1,
                     codes: Code::ALL.iter().copied().map(row).collect(),
                 };
                 console.result(&list, |_| list_text());

@@ -29,7 +29,6 @@ pub(crate) struct Format {
 /// The new node.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     directory: String,
     incarnation: String,
 }
@@ -47,7 +46,6 @@ impl Format {
             console.warn(&format!("{code} {text}"));
         }
         let report = Report {
-            schema: 1,
             directory: directory.display().to_string(),
             incarnation: incarnation.to_string(),
         };

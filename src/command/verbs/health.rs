@@ -30,7 +30,6 @@ pub(crate) struct Health {
 /// The state of the cluster, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     healthy: bool,
     cluster: String,
     nodes: usize,
@@ -106,7 +105,6 @@ fn look(timeout: Duration) -> Duration {
 impl Report {
     fn new(overview: Overview) -> Self {
         Self {
-            schema: 1,
             healthy: overview.is_healthy(),
             cluster: overview.cluster,
             nodes: overview.nodes.len(),

@@ -29,7 +29,6 @@ enum Verb {
 /// The machines, for programs.
 #[derive(Serialize)]
 struct List {
-    schema: u32,
     machines: Vec<Row>,
 }
 
@@ -53,7 +52,7 @@ impl Machine {
             Verb::List => list(console, catalog, machines),
             Verb::Show { name } => {
                 let description = catalog.get(name).ok_or_else(|| missing(catalog, name))?;
-                console.result(&report(name, &description), |_| text(name, &description));
+                console.bare_result(&report(name, &description), |_| text(name, &description));
             }
         }
         Ok(Exit::Done)
@@ -68,22 +67,16 @@ fn list(console: &Console, catalog: &Catalog, machines: &Registry) {
         ready: !catalog.is_own(name),
     };
     let machines = catalog.names().map(row).collect();
-    console.result(
-        &List {
-            schema: 1,
-            machines,
-        },
-        |list| {
-            let cells = |row: &Row| {
-                let from = if row.ready { "Margay" } else { "this binary" };
-                let described = if row.described { "yes" } else { "no" };
-                let cells = [row.name, &row.version.to_string(), from, described];
-                cells.map(str::to_owned).to_vec()
-            };
-            let header = ["MACHINE", "VERSION", "FROM", "DESCRIBED"];
-            table(&header, list.machines.iter().map(cells))
-        },
-    );
+    console.result(&List { machines }, |list| {
+        let cells = |row: &Row| {
+            let from = if row.ready { "Margay" } else { "this binary" };
+            let described = if row.described { "yes" } else { "no" };
+            let cells = [row.name, &row.version.to_string(), from, described];
+            cells.map(str::to_owned).to_vec()
+        };
+        let header = ["MACHINE", "VERSION", "FROM", "DESCRIBED"];
+        table(&header, list.machines.iter().map(cells))
+    });
 }
 
 fn missing(catalog: &Catalog, name: &str) -> Failure {

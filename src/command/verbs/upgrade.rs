@@ -47,7 +47,6 @@ struct Finalize {
 /// The versions of all nodes, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     /// Whether all nodes support the same versions, and these are in force.
     is_current: bool,
     rules_in_force: u16,
@@ -239,7 +238,6 @@ impl Survey {
         let are_raised = machines.iter().all(is_raised);
         let waiting = self.logs.values().filter(|_| in_force < Rules::KEEPING);
         Report {
-            schema: 1,
             waiting_for_rules: waiting.flat_map(|it| it.keeping_machines.clone()).collect(),
             is_current: are_raised && self.has_followed(offered) && self.behind().is_empty(),
             rules_in_force: in_force.number(),

@@ -8,7 +8,6 @@ use std::path::Path;
 /// A backup, for programs.
 #[derive(Serialize)]
 struct Report<'a> {
-    schema: u32,
     directory: String,
     #[serde(flatten)]
     manifest: &'a Manifest,
@@ -17,7 +16,6 @@ struct Report<'a> {
 /// Prints a backup whose files were all checked.
 pub(super) fn print(console: &Console, directory: &Path, manifest: &Manifest) {
     let report = Report {
-        schema: 1,
         directory: directory.display().to_string(),
         manifest,
     };

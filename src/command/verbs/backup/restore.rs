@@ -80,7 +80,6 @@ struct Job {
 /// What was restored, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     keyspaces: Vec<Restored>,
 }
 
@@ -143,13 +142,7 @@ impl Restore {
                 job.exists("it was restored from this backup already, and may have changed since")
             );
         }
-        console.result(
-            &Report {
-                schema: 1,
-                keyspaces,
-            },
-            text,
-        );
+        console.result(&Report { keyspaces }, text);
         Ok(Exit::Done)
     }
 

@@ -55,7 +55,6 @@ pub(crate) struct Bootstrap {
 /// The new cluster, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     cluster: String,
     name: String,
     leader: String,
@@ -353,7 +352,6 @@ fn report(console: &Console, formed: &Formed, deadline: Deadline) {
         .collect();
     let leader = nodes.iter().find(|node| node.node == leader.number());
     let report = Report {
-        schema: 1,
         cluster: genesis.cluster_id().to_string(),
         name: genesis.name().to_owned(),
         leader: leader.map_or_else(String::new, |node| node.address.clone()),

@@ -45,7 +45,6 @@ pub(crate) struct Listen {
 /// An event, for programs.
 #[derive(Serialize)]
 struct Line {
-    schema: u32,
     event: Value,
 }
 
@@ -84,7 +83,7 @@ impl Listen {
                     let json = json.map_err(|it| refused(format!("an event is lost: {it}")))?;
                     let event =
                         serde_json::from_str(&json).unwrap_or_else(|_| json.as_str().into());
-                    console.result(&Line { schema: 1, event }, |_| json);
+                    console.result(&Line { event }, |_| json);
                     console.demand_printed()?;
                     left -= 1;
                 }

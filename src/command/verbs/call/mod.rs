@@ -78,7 +78,6 @@ enum Level {
 /// An output, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     output: Value,
     token: Option<String>,
     /// Only for the level `linearizable`.
@@ -150,7 +149,6 @@ fn print(console: &Console, connected: &Connected, output: String, received: Opt
     let is_for_programs = console.output() == crate::terminal::Output::Json;
     let token = is_for_programs.then(|| connected.session.token().ok());
     let report = Report {
-        schema: 1,
         output: serde_json::from_str(&output).unwrap_or_else(|_| output.as_str().into()),
         token: token.flatten().map(|it| it.to_string()),
         received,

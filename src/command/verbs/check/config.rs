@@ -37,7 +37,6 @@ pub(super) struct CheckConfig {
 /// The problems, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     good: bool,
     problems: Vec<Row>,
 }
@@ -88,7 +87,6 @@ impl CheckConfig {
             Err(problems) => problems.all(),
         };
         let report = Report {
-            schema: 1,
             good: problems.is_empty(),
             problems: problems.iter().map(row).collect(),
         };

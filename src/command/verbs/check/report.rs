@@ -14,7 +14,6 @@ Exit code: 0 if all critical checks pass, 10 if one fails or is unknown, 3 if it
 /// All checks of one verb.
 #[derive(Serialize)]
 pub(super) struct Report {
-    schema: u32,
     /// Whether all critical checks passed.
     good: bool,
     profile: String,
@@ -64,7 +63,6 @@ impl Report {
         let checks: Vec<Row> = wanted.map(|it| Row::new(host, it)).collect();
         let compare = profile.proof_compare.clone();
         Self {
-            schema: 1,
             good: !checks.iter().any(Row::is_fatal),
             profile: profile.name.clone(),
             directory: host.directory.as_ref().map(|it| it.display().to_string()),

@@ -75,7 +75,6 @@ fn value(text: &str) -> Result<Value, String> {
 /// The settings, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     /// Whether these are only the values that would be set.
     dry_run: bool,
     settings: Vec<Row>,
@@ -117,11 +116,7 @@ fn ask(
 }
 
 fn print(console: &Console, settings: Vec<Row>, dry_run: bool) {
-    let report = Report {
-        schema: 1,
-        dry_run,
-        settings,
-    };
+    let report = Report { dry_run, settings };
     console.result(&report, |report| {
         let rows = report.settings.iter().map(|row| {
             let source = match (dry_run, row.is_default) {

@@ -42,7 +42,6 @@ struct Show {
 /// All settings, for programs.
 #[derive(Serialize)]
 struct Reference {
-    schema: u32,
     settings: Vec<Row>,
 }
 
@@ -62,7 +61,6 @@ struct Row {
 /// The values of all settings, for programs.
 #[derive(Serialize)]
 struct Values {
-    schema: u32,
     settings: Vec<Value>,
 }
 
@@ -86,7 +84,6 @@ impl Config {
         match &self.verb {
             ConfigVerb::Reference => {
                 let reference = Reference {
-                    schema: 1,
                     settings: SETTINGS.into_iter().map(row).collect(),
                 };
                 console.result(&reference, text);
@@ -120,7 +117,6 @@ impl Show {
             return Err(problems.into());
         }
         let values = Values {
-            schema: 1,
             settings: SETTINGS
                 .into_iter()
                 .map(|setting| value(setting, &layers))

@@ -108,7 +108,6 @@ struct Keyspace {
 /// The running cluster, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     cluster: String,
     name: &'static str,
     folder: String,
@@ -270,7 +269,6 @@ impl Start<'_> {
         self.insist(|start, attempt| demand_health(&start.endpoints, attempt))?;
         self.stage("all is well");
         Ok(Report {
-            schema: 1,
             cluster,
             name: CLUSTER_NAME,
             folder: folder.path().display().to_string(),

@@ -54,7 +54,7 @@ impl Alerts {
         let alerts = failures(&job).into_iter().chain(warnings(&job));
         let rules: Vec<Value> = alerts.map(|alert| self.rule(&alert)).collect();
         let file = json!({ "groups": [{ "name": self.job, "rules": rules }] });
-        console.result(&file, |_| yaml(&self.job, &rules));
+        console.bare_result(&file, |_| yaml(&self.job, &rules));
         Ok(Exit::Done)
     }
 

@@ -35,7 +35,7 @@ impl Dashboard {
             "templating": { "list": variables() },
             "panels": panels(),
         });
-        console.result(&dashboard, |dashboard| format!("{dashboard:#}"));
+        console.bare_result(&dashboard, |dashboard| format!("{dashboard:#}"));
         Ok(Exit::Done)
     }
 }

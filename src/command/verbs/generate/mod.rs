@@ -38,7 +38,6 @@ enum GenerateVerb {
 /// A file, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     text: String,
 }
 
@@ -60,9 +59,7 @@ impl Generate {
             GenerateVerb::Man(man) => man.text(named())?,
             GenerateVerb::Project(project) => project.text()?,
         };
-        console.result(&Report { schema: 1, text }, |it| {
-            it.text.trim_end().to_owned()
-        });
+        console.result(&Report { text }, |it| it.text.trim_end().to_owned());
         Ok(Exit::Done)
     }
 

@@ -23,7 +23,6 @@ pub(super) struct Acknowledge {
 /// The result, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     group: u32,
     /// The nodes that had such a reason.
     nodes: Vec<u16>,
@@ -60,7 +59,6 @@ impl Acknowledge {
         }
         let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.number()).collect();
         let report = Report {
-            schema: 1,
             group: self.group,
             nodes: numbers(&nodes),
             unreached: numbers(&unreached),

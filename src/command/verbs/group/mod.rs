@@ -48,7 +48,6 @@ struct List {
 /// The groups, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     cluster: String,
     groups: Vec<ReportGroup>,
 }
@@ -98,7 +97,6 @@ impl List {
         let groups = GroupOverview::all(survey);
         let meant = groups.iter().filter(|group| is_meant(group));
         Ok(Report {
-            schema: 1,
             cluster: survey.map.cluster.to_string(),
             groups: meant.map(|group| ReportGroup::new(survey, group)).collect(),
         })

@@ -33,7 +33,6 @@ pub(super) struct Replace {
 /// The replacement, for programs.
 #[derive(Debug, Serialize)]
 struct Report {
-    schema: u32,
     group: u32,
     node: u16,
     address: String,
@@ -73,7 +72,6 @@ impl Replace {
             None => (state, old, new),
         };
         let report = Report {
-            schema: 1,
             group: self.group,
             node: node.node.number(),
             address: node.address.clone(),

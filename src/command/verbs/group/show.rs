@@ -26,7 +26,6 @@ pub(super) struct Show {
 /// The group, for programs.
 #[derive(Debug, Serialize)]
 struct Report {
-    schema: u32,
     cluster: String,
     #[serde(flatten)]
     summary: GroupSummary,
@@ -102,7 +101,6 @@ impl Report {
             Verdict::NotCompared => (None, None),
         };
         Self {
-            schema: 1,
             cluster: survey.map.cluster.to_string(),
             summary: GroupSummary::new(survey, found),
             members: members.collect(),

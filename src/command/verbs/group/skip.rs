@@ -37,7 +37,6 @@ pub(super) struct Skip {
 /// The result, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     group: u32,
     /// The entry whose callback was skipped; null if there was none.
     skipped: Option<u64>,
@@ -81,7 +80,6 @@ impl Skip {
         let skipped = skipped.map(|(index, _)| index.number());
         console.result(
             &Report {
-                schema: 1,
                 group: self.group,
                 skipped,
                 stopped_at,

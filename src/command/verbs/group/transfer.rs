@@ -28,7 +28,6 @@ pub(super) struct Transfer {
 /// The transfer, for programs.
 #[derive(Debug, Serialize)]
 struct Report {
-    schema: u32,
     group: u32,
     node: u16,
     address: String,
@@ -67,7 +66,6 @@ impl Transfer {
             _ => return Err(refused("this version does not know the answer")),
         };
         let report = Report {
-            schema: 1,
             group: self.group,
             node: to.node.number(),
             address: to.address.clone(),

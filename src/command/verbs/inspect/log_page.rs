@@ -9,7 +9,7 @@
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::manifest_view::{SegmentView, counted, or_dash, segment_name, segment_table, size};
 use super::verdict::segments;
-use crate::terminal::Output;
+use crate::terminal::{Envelope, Output};
 use margay_engine::admin::recovery::entries_in_words;
 use margay_engine::storage::directory::RunClass;
 use margay_engine::storage::log_manifest::LogManifest;
@@ -24,7 +24,6 @@ use std::io::{self, Write};
 /// The fields of the object before its logs.
 #[derive(Serialize)]
 struct Head<'a> {
-    schema: u32,
     directory: String,
     #[serde(flatten)]
     selection: &'a Selection,
@@ -267,11 +266,10 @@ impl<W: Write> Page<W> {
             }
             Output::Json => {
                 let head = Head {
-                    schema: 1,
                     directory: found.path.display().to_string(),
                     selection,
                 };
-                self.open_object(&to_string(&head)?)?;
+                self.open_object(&to_string(&Envelope::new(head))?)?;
                 write!(self.out, "\"logs\":[")
             }
         }

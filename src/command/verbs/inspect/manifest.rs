@@ -22,7 +22,6 @@ pub(super) struct Manifest {
 /// All manifests of a directory, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     directory: String,
     manifest: CopiesView,
     /// Null when neither copy can be used.
@@ -64,7 +63,6 @@ impl Manifest {
         let found = self.place.open(console, globals)?;
         found.demand_unused()?;
         let report = Report {
-            schema: 1,
             directory: found.path.display().to_string(),
             manifest: CopiesView::of(&found.node),
             node: found.node.said.as_ref().ok().map(NodeView::of),

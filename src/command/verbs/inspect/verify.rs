@@ -47,7 +47,6 @@ pub(super) struct Verify {
 /// Everything that was found, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     directory: String,
     is_clean: bool,
     start: StartView,
@@ -92,7 +91,6 @@ impl Verify {
         let logs = logs.collect::<Result<Vec<LogView>, Failure>>()?;
         found.demand_unused()?;
         let report = Report {
-            schema: 1,
             directory: found.path.display().to_string(),
             is_clean: found.node.said.is_ok()
                 && logs.iter().all(LogView::is_clean)

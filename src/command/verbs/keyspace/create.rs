@@ -57,7 +57,6 @@ pub(super) struct Create {
 /// The created keyspace, for programs.
 #[derive(Serialize)]
 struct CreateReport {
-    schema: u32,
     existed: bool,
     /// Whether its keys are spread over its groups.
     spread: bool,
@@ -123,7 +122,6 @@ impl Create {
             note.iter().for_each(|it| console.note(it));
         }
         let report = CreateReport {
-            schema: 1,
             existed,
             spread: self.spread,
             keyspace: keyspace.into(),

@@ -32,7 +32,6 @@ pub(super) struct Delete {
 /// What was deleted, or would be, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     /// Whether the keyspace existed. If not, nothing was deleted.
     existed: bool,
     deleted: bool,
@@ -140,7 +139,6 @@ fn pending(survey: &Survey, groups: &[GroupId], deadline: Deadline) -> Vec<Pendi
 impl Report {
     const fn of_none() -> Self {
         Self {
-            schema: 1,
             existed: false,
             deleted: false,
             keyspace: None,
@@ -163,7 +161,6 @@ impl Report {
         let entries = furthest.values().map(|status| status.commit.number());
         let sessions = furthest.values().map(|status| u64::from(status.sessions));
         Self {
-            schema: 1,
             existed: true,
             deleted: false,
             entries: is_seen.then(|| entries.sum()),

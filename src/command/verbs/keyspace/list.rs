@@ -15,7 +15,6 @@ pub(super) struct List {}
 /// All keyspaces, for programs.
 #[derive(Serialize)]
 struct ListReport {
-    schema: u32,
     index: u64,
     keyspaces: Vec<ReportKeyspace>,
 }
@@ -29,7 +28,6 @@ impl List {
         let list = operator::keyspace_list(&globals.addresses(), globals.timeout())
             .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
         let report = ListReport {
-            schema: 1,
             index: list.index.number(),
             keyspaces: list.keyspaces.into_iter().map(Into::into).collect(),
         };

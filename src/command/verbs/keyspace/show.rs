@@ -32,7 +32,6 @@ pub(super) struct Show {
 /// The keyspace, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     name: String,
     machine: String,
     machine_version: u32,
@@ -88,7 +87,6 @@ impl Show {
         let survey = Survey::of(&endpoints, deadline)?;
         let groups = report_groups(&keyspace.groups, slots.as_ref(), &survey);
         let report = Report {
-            schema: 1,
             name: keyspace.name.clone(),
             machine: keyspace.machine.clone(),
             machine_version: keyspace.machine_version,

@@ -20,7 +20,6 @@ pub(super) struct Compact {
 /// The result, for programs.
 #[derive(Serialize)]
 struct Report<'a> {
-    schema: u32,
     keyspace: &'a str,
     /// The oldest revision that can be read.
     compacted: u64,
@@ -33,7 +32,6 @@ impl Compact {
             return Err(store.lacks("compact"));
         };
         let report = Report {
-            schema: 1,
             keyspace: &self.keyspace,
             compacted: kv.compact(self.revision)?,
         };

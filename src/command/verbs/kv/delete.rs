@@ -48,7 +48,6 @@ pub(super) struct Delete {
 /// The result, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     keyspace: String,
     key: Option<String>,
     key_hex: Option<String>,
@@ -92,7 +91,6 @@ impl Delete {
         };
         let (told, deleted) = (self.key.writing.told(&key), deleted_count > 0);
         let report = Report {
-            schema: 1,
             keyspace: self.key.keyspace.clone(),
             key: told.text,
             key_hex: told.hex,

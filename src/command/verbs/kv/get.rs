@@ -23,7 +23,6 @@ pub(super) struct Get {
 /// The value of a key, for programs. Without a value, all fields are null.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     keyspace: String,
     key: Option<String>,
     key_hex: Option<String>,
@@ -80,7 +79,6 @@ impl Get {
         let value = found.map(|(_, value)| self.key.writing.told(value));
         let (value, value_hex) = value.map_or((None, None), |told| (told.text, told.hex));
         Report {
-            schema: 1,
             keyspace: self.key.keyspace.clone(),
             key: key.text,
             key_hex: key.hex,

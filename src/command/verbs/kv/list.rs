@@ -63,7 +63,6 @@ pub(super) struct List {
 /// The keys, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     keyspace: String,
     keys: Vec<ReportKey>,
     /// Whether `--limit` left out any keys.
@@ -105,7 +104,6 @@ impl List {
         };
         let last = known.last().filter(|_| has_more);
         let report = Report {
-            schema: 1,
             keyspace: self.keyspace.clone(),
             keys: match console.output() {
                 Output::Json => known.iter().map(|known| self.row(known)).collect(),

@@ -55,7 +55,6 @@ pub(super) struct Put {
 /// The result, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     keyspace: String,
     key: Option<String>,
     key_hex: Option<String>,
@@ -107,7 +106,6 @@ impl Put {
         };
         let told = self.writing.told(&key);
         let report = Report {
-            schema: 1,
             keyspace: self.keyspace.clone(),
             key: told.text,
             key_hex: told.hex,

@@ -56,7 +56,6 @@ pub(super) struct Watch {
 /// A change, for programs.
 #[derive(Serialize)]
 struct Line {
-    schema: u32,
     version: u64,
     /// `put` or `delete`.
     change: &'static str,
@@ -163,7 +162,6 @@ impl Watch {
         let (told_key, told) = (writing.told(key), value.map(|it| writing.told(it)));
         let (text, value_hex) = told.map_or((None, None), |told| (told.text, told.hex));
         let line = Line {
-            schema: 1,
             version,
             change,
             key: told_key.text,

@@ -46,7 +46,6 @@ pub(super) struct Move {
 /// The addresses, for programs.
 #[derive(Debug, Serialize)]
 struct Report {
-    schema: u32,
     dry_run: bool,
     nodes: Vec<Moved>,
 }
@@ -82,7 +81,6 @@ impl Move {
             new_address,
         };
         let report = Report {
-            schema: 1,
             dry_run: self.dry_run,
             nodes: found.into_iter().map(moved).collect(),
         };

@@ -36,7 +36,6 @@ pub(super) struct Target {
 /// A node after a change, for programs.
 #[derive(Serialize)]
 pub(super) struct Report {
-    schema: u32,
     dry_run: bool,
     node: u16,
     address: String,
@@ -51,7 +50,6 @@ pub(super) struct Report {
 impl Report {
     pub(super) fn new(row: &NodeRow, dry_run: bool) -> Self {
         Self {
-            schema: 1,
             dry_run,
             node: row.node.number(),
             address: row.address.clone(),

@@ -50,7 +50,6 @@ struct List {}
 /// The nodes, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     cluster: String,
     nodes: Vec<ReportNode>,
     /// The nodes that a recovery gave up, until they are replaced or removed.
@@ -133,7 +132,6 @@ impl Report {
             .iter()
             .filter(|row| row.is_gone() && row.has_number());
         Self {
-            schema: 1,
             cluster: overview.cluster,
             nodes: nodes.collect(),
             given_up: given_up.map(|row| row.node.number()).collect(),

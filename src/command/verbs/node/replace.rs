@@ -55,7 +55,6 @@ pub(super) struct Replace {
 /// The replacement, for programs.
 #[derive(Debug, Serialize)]
 struct Report {
-    schema: u32,
     node: u16,
     old_address: String,
     new_address: String,
@@ -104,7 +103,6 @@ impl Replace {
         }
         refill.demand_no_trouble(self.pace.dry_run)?;
         let report = Report {
-            schema: 1,
             node: old.node.number(),
             old_address: old.address.clone(),
             new_address: address.clone(),

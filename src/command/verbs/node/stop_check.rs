@@ -38,7 +38,6 @@ pub(super) struct StopCheck {
 /// The verdict, for programs.
 #[derive(Debug, Serialize)]
 struct Report {
-    schema: u32,
     safe: bool,
     nodes: Vec<u16>,
     /// The groups that would stop.
@@ -79,7 +78,6 @@ impl StopCheck {
         }
         let unrebuildable = unrebuildable(&first, &nodes);
         let report = Report {
-            schema: 1,
             safe: groups.is_empty() && unrebuildable.is_empty(),
             nodes: nodes.iter().map(|it| it.number()).collect(),
             groups,

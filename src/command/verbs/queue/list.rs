@@ -21,7 +21,6 @@ pub(super) struct List {
 /// The result, for programs.
 #[derive(Serialize)]
 struct Report<'a> {
-    schema: u32,
     keyspace: &'a str,
     queues: Vec<Summary>,
 }
@@ -34,7 +33,6 @@ impl List {
             None => connected.queues.list(),
         };
         let report = Report {
-            schema: 1,
             keyspace: place.keyspace,
             queues: queues.map_err(|error| connected.failure(error))?,
         };

@@ -41,7 +41,6 @@ pub(super) struct Push {
 /// The result, for programs.
 #[derive(Serialize)]
 struct Report<'a> {
-    schema: u32,
     keyspace: &'a str,
     queue: &'a str,
     ids: Vec<u64>,
@@ -62,7 +61,6 @@ impl Push {
         );
         let first = first.map_err(|error| connected.failure(error))?;
         let report = Report {
-            schema: 1,
             keyspace: place.keyspace,
             queue: &self.queue,
             ids: (first..).take(items.len()).collect(),

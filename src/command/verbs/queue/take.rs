@@ -1,7 +1,7 @@
 //! `margay queue take`: prints items, and then acknowledges them.
 
 use super::place::{Place, queue_name};
-use crate::terminal::{Outcome, Output, Writing, argument_value};
+use crate::terminal::{Envelope, Outcome, Output, Writing, argument_value};
 use clap::{Args, value_parser};
 use margay_engine::codes::{Exit, Failure};
 use margay_resources::queue::{Item, Receipt};
@@ -43,7 +43,6 @@ pub(super) struct Take {
 /// One item, for programs. Each is a line.
 #[derive(Serialize)]
 struct Report<'a> {
-    schema: u32,
     keyspace: &'a str,
     queue: &'a str,
     id: u64,
@@ -96,7 +95,6 @@ impl Take {
             (Output::Json, _) => {
                 let told = self.writing.told(&item.bytes);
                 let report = Report {
-                    schema: 1,
                     keyspace: place.keyspace,
                     queue: &self.queue,
                     id: item.id,
@@ -105,8 +103,8 @@ impl Take {
                     item: told.text,
                     item_hex: told.hex,
                 };
-                let object = serde_json::to_vec(&report).expect("reports have keys of text");
-                (object, true)
+                let object = serde_json::to_vec(&Envelope::new(report));
+                (object.expect("reports have keys of text"), true)
             }
             (Output::Table, Some(_)) => (self.writing.line(&item.bytes).into_bytes(), true),
             (Output::Table, None) => (self.writing.whole(&item.bytes), stdout().is_terminal()),

@@ -47,7 +47,6 @@ pub(super) struct Delete {
 /// The result, for programs.
 #[derive(Serialize)]
 struct Report<'a> {
-    schema: u32,
     keyspace: &'a str,
     queue: &'a str,
     existed: bool,
@@ -117,7 +116,6 @@ fn items(count: u64) -> String {
 
 fn report(place: Place<'_>, queue: &str, done: &str, count: Option<u64>) {
     let report = Report {
-        schema: 1,
         keyspace: place.keyspace,
         queue,
         existed: count.is_some(),

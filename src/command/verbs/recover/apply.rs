@@ -65,7 +65,6 @@ impl FromStr for Keep {
 /// The result, for programs.
 #[derive(Debug, Serialize)]
 struct Recovered {
-    schema: u32,
     /// The node that is kept for the first group.
     kept: u16,
     groups: Vec<Kept>,
@@ -213,7 +212,6 @@ impl Apply {
             done.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(Some(Recovered {
-            schema: 1,
             kept: kept.first().map_or(0, |first| first.node),
             groups: kept,
             lost: lost.iter().map(|node| node.number()).collect(),

@@ -31,7 +31,6 @@ pub(super) struct Drop {
 /// The result, for programs.
 #[derive(Debug, Serialize)]
 struct Dropped {
-    schema: u32,
     group: u32,
     node: u16,
     /// False if the node had no replica.
@@ -69,7 +68,6 @@ impl Drop {
             runner.tell(node, (group, stamp), RecoveryAction::Drop)?;
         }
         let dropped = Dropped {
-            schema: 1,
             group: self.group,
             node: node.number(),
             was_there: scene.at(node).is_some(),

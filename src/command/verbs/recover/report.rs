@@ -1,23 +1,30 @@
 //! What an operator sees of groups that cannot go on by themselves.
 
-use crate::terminal::table;
+use crate::terminal::{Envelope, table};
 use margay_engine::admin::recovery::{Nodes, RESTORE_FIRST, Scene, leads, lost_option};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::admin::{RemainsState, Survivor};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use std::collections::BTreeSet;
 
 /// The groups that cannot go on by themselves, for programs.
 #[derive(Debug, Serialize)]
 pub(super) struct Summary<'a> {
-    schema: u32,
+    #[serde(serialize_with = "each_in_envelope")]
     pub(super) groups: Vec<Report<'a>>,
+}
+
+/// A group is the same object in the list as it is alone.
+fn each_in_envelope<S: Serializer>(
+    groups: &[Report<'_>],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(groups.iter().map(Envelope::new))
 }
 
 /// The plan, for programs.
 #[derive(Debug, Serialize)]
 pub(super) struct Report<'a> {
-    schema: u32,
     group: u32,
     keyspace: Option<String>,
     /// Does the group need an operator's decision?
@@ -90,7 +97,6 @@ impl Replica {
 impl<'a> Summary<'a> {
     pub(super) fn new(scenes: &[Scene], nodes: &'a Nodes) -> Self {
         Self {
-            schema: 1,
             groups: scenes.iter().map(|it| Report::new(it, nodes)).collect(),
         }
     }
@@ -155,7 +161,6 @@ impl<'a> Report<'a> {
             .iter()
             .map(|it| Replica::of(it, scene, nodes));
         Self {
-            schema: 1,
             group: scene.group.number(),
             keyspace: nodes.keyspace_of(scene.group),
             is_stuck: scene.is_stuck(),

@@ -31,7 +31,6 @@ pub(super) struct Expire {
 /// The session, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     expired: bool,
     session: Row,
 }
@@ -52,7 +51,6 @@ impl Expire {
             told.ends_in_ms = Some(told.timeout_ms);
         }
         let report = Report {
-            schema: 1,
             expired: told.ends_in_ms.is_some(),
             session: Row::new(&map, name.group, &told),
         };

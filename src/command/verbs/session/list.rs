@@ -39,7 +39,6 @@ pub(super) struct List {
 /// The sessions, for programs.
 #[derive(Serialize)]
 struct Report {
-    schema: u32,
     sessions: Vec<Row>,
     /// The value of `--from` that continues the list; null at its end.
     next: Option<String>,
@@ -53,7 +52,6 @@ impl List {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let map = read_map(globals)?;
         let mut report = Report {
-            schema: 1,
             sessions: Vec::new(),
             next: None,
             unanswered_group: None,

@@ -7,7 +7,7 @@ use super::map::read_map;
 use super::named_node::node_name;
 use super::operator_failure::{Named, operator_failure};
 use super::unanswered::Unanswered;
-use crate::terminal::{Console, Globals, Outcome, Progress, counted, rough_size, table};
+use crate::terminal::{Console, Globals, Outcome, Progress, counted, refused, rough_size, table};
 use clap::Args;
 use margay_client::operator::{Deadline, Question, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure};
@@ -130,7 +130,7 @@ pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
             changes(),
         ),
     };
-    let failure = Failure::new(Code::Refused).with("reason", reason);
+    let failure = refused::because(reason);
     failure.with("changed", "nothing").remedy(remedy)
 }
 
@@ -343,12 +343,8 @@ impl Errand {
         if self.order == Order::Rebalance || ask(globals, &request)? == Ok(Vec::new()) {
             return Ok(());
         }
-        Err(Failure::new(Code::Refused)
-            .with("change", &self.cause)
-            .with(
-                "reason",
-                "it was cancelled, or another change has taken its place",
-            )
+        Err(refused::about("change", &self.cause)
+            .because("it was cancelled, or another change has taken its place")
             .remedy("margay group list   shows the groups as they are now"))
     }
 

@@ -3,7 +3,7 @@
 use super::map::read_map;
 use super::operator_failure::{Named, operator_failure};
 use super::parallel::at_once;
-use crate::terminal::{Console, Globals};
+use crate::terminal::{Console, Globals, refused};
 use margay_client::operator::{ChoiceError, Sighting, choose_cluster, node_info};
 use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{Formation, MapNode, NodeInfo};
@@ -77,12 +77,11 @@ fn failure(error: ChoiceError, expected: &str) -> Failure {
             .with("changed", "nothing")
             .remedy("correct --endpoints or MARGAY_ENDPOINTS, or --cluster or MARGAY_CLUSTER");
     }
-    let failure = Failure::new(Code::Refused);
     let ChoiceError::Several(seen) = &error else {
-        return failure.with("reason", error);
+        return refused::because(error);
     };
     let reason = "the nodes that were named belong to different clusters";
-    let failure = with_nodes(failure.with("reason", reason), seen)
+    let failure = with_nodes(refused::because(reason), seen)
         .remedy("name nodes of one cluster with --endpoints or MARGAY_ENDPOINTS");
     match seen.iter().any(|it| it.name != seen[0].name) {
         true => failure.remedy("or say which one you mean: --cluster NAME"),

@@ -1,6 +1,7 @@
 //! Converts errors of the client into errors with codes.
 
 use super::operator_failure::{refused, tls_failure};
+use crate::terminal::refused;
 use margay_client::blocking::Client;
 use margay_client::tls::is_refusal;
 use margay_client::{ClientError, SubmitError};
@@ -52,16 +53,13 @@ pub(crate) fn client_failure(asked: &[String], error: ClientError) -> Failure {
                 .remedy("check what is there now, and repeat the command if it had no effect")
         }
         ClientError::NoKeyspace(_) | ClientError::NoGroup(_) | ClientError::Submit(_) => {
-            Failure::new(Code::Refused)
-                .with("nodes", nodes)
-                .with("reason", error)
+            refused::about("nodes", nodes).because(error)
         }
     }
 }
 
 /// The error for a command that is too large for any group.
 fn too_large(bytes_max: usize) -> Failure {
-    Failure::new(Code::Refused)
-        .with("reason", "the command is too large")
+    refused::because("the command is too large")
         .with("at most", format!("{bytes_max} bytes, with its header"))
 }

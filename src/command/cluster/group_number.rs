@@ -1,6 +1,7 @@
 //! Checks a number of a group that an operator has typed.
 
-use margay_engine::codes::{Code, Failure};
+use crate::terminal::refused;
+use margay_engine::codes::Failure;
 use margay_types::GroupId;
 use margay_wire::admin::Map;
 
@@ -13,9 +14,8 @@ pub(crate) fn demand_known(group: GroupId, map: &Map) -> Result<(), Failure> {
         return Ok(());
     }
     let last = map.groups.last().map_or(GroupId::SYSTEM, |last| last.group);
-    Err(Failure::new(Code::Refused)
-        .with("group", group)
-        .with("reason", "there is no such group")
+    Err(refused::group(group)
+        .because("there is no such group")
         .with("groups", format!("0 to {last}"))
         .remedy("margay group list   shows all, with their keyspaces"))
 }

@@ -2,11 +2,11 @@
 
 use super::client_failure::{call_failure, client_failure};
 use super::operator_failure::{Named, operator_failure};
-use crate::terminal::{Console, Globals};
+use crate::terminal::{Console, Globals, refused};
 use margay_client::operator::{Deadline, PAUSE, keyspace_list, slot_map};
 use margay_client::sync::{self, Client};
 use margay_client::{ClientError, Machine, Options, Refusal};
-use margay_engine::codes::{Code, Failure};
+use margay_engine::codes::Failure;
 use margay_wire::admin::{Keyspace, SlotMap, Slots};
 
 /// The keyspace with this name.
@@ -17,9 +17,7 @@ pub(crate) fn named<'a>(keyspaces: &'a [Keyspace], name: &str) -> Result<&'a Key
     if let Some(found) = keyspaces.iter().find(|keyspace| keyspace.name == name) {
         return Ok(found);
     }
-    let failure = Failure::new(Code::Refused)
-        .with("keyspace", name)
-        .with("reason", "there is no such keyspace");
+    let failure = refused::keyspace(name).because("there is no such keyspace");
     let names: Vec<&str> = keyspaces.iter().map(|it| it.name.as_str()).collect();
     Err(match names.as_slice() {
         [] => failure.remedy("margay keyspace create NAME --machine MACHINE   creates one"),
@@ -59,9 +57,8 @@ pub(crate) fn connect_to_any<'a>(
     if let Some((slots, machine)) = known.slots_of(name).zip(machine) {
         return Ok((client, slots, machine));
     }
-    Err(Failure::new(Code::Refused)
-        .with("keyspace", name)
-        .with("reason", format!("its machine is `{}`", keyspace.machine))
+    Err(refused::keyspace(name)
+        .because(format!("its machine is `{}`", keyspace.machine))
         .remedy(format!(
             "name a keyspace with the machine `{}`: margay keyspace list",
             machines.join("` or `")
@@ -145,12 +142,8 @@ pub(crate) fn failure(
     error: ClientError,
 ) -> Failure {
     if let ClientError::Refused(Refusal::BadOperation | Refusal::VersionRefused) = error {
-        return Failure::new(Code::Refused)
-            .with("keyspace", name)
-            .with(
-                "reason",
-                "the cluster cannot do this yet: an older version is in force",
-            )
+        return refused::keyspace(name)
+            .because("the cluster cannot do this yet: an older version is in force")
             .remedy(
                 "margay upgrade status   shows the versions; start the new binary on all nodes,",
             )

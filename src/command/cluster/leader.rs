@@ -4,9 +4,9 @@ use super::named_node::node_names;
 use super::operator_failure::{Named, operator_failure};
 use super::restores::groups_being_restored;
 use super::unanswered::Unanswered;
-use crate::terminal::Globals;
+use crate::terminal::{Globals, refused};
 use margay_client::operator::{self, Deadline, OperatorError, Question};
-use margay_engine::codes::{Code, Failure};
+use margay_engine::codes::Code;
 use margay_types::GroupId;
 use margay_wire::Refusal;
 use margay_wire::admin::Map;
@@ -45,17 +45,14 @@ fn unanswered(
     }
     if is_being_restored() {
         let reason = format!("its keyspace is being restored ({})", Code::BeingRestored);
-        let failure = Failure::new(Code::Refused)
-            .with("group", group)
-            .with("reason", reason);
+        let failure = refused::group(group).because(reason);
         return Unanswered::Failed(
             failure.remedy("wait for `margay restore`; if that was interrupted, repeat it"),
         );
     }
     let members = map.group(group).map_or(&[][..], |it| &it.members);
-    let failure = Failure::new(Code::Refused)
-        .with("group", group)
-        .with("reason", "it has no leader that answers")
+    let failure = refused::group(group)
+        .because("it has no leader that answers")
         .with("members", node_names(map, members.iter().copied()))
         .remedy("margay health   shows what the group waits for")
         .remedy(format!(
@@ -68,6 +65,7 @@ fn unanswered(
 mod tests {
     use super::*;
     use crate::cluster::samples;
+    use margay_engine::codes::Failure;
 
     #[test]
     fn a_group_without_a_leader_is_named_with_its_members_and_nothing_is_to_be_deleted() {

@@ -3,6 +3,7 @@
 use super::changes;
 use super::named_node::node_at;
 use super::operator_failure::{Named, operator_failure};
+use crate::terminal::refused;
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
 use margay_engine::admin::recovery::dropped_rows;
 use margay_engine::codes::{Code, Failure};
@@ -139,6 +140,6 @@ pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
         ),
         NodeRefusal::NoSuchNode | _ => ("the cluster has no such node".to_owned(), LOOK),
     };
-    let failure = Failure::new(Code::Refused).with("reason", reason);
+    let failure = refused::because(reason);
     failure.remedy(remedy)
 }

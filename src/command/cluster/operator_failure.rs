@@ -1,5 +1,6 @@
 //! Converts errors of operators' requests into errors with codes.
 
+use crate::terminal::refused;
 use margay_client::operator::OperatorError;
 use margay_client::tls::is_refusal;
 use margay_engine::codes::{Code, Failure};
@@ -68,9 +69,8 @@ pub(crate) fn operator_failure(error: OperatorError, named: Named) -> Failure {
                 format!("protocol {protocol_min} to {protocol_max}"),
             )
             .remedy("use a binary of the cluster's version"),
-        OperatorError::OtherCluster { address } => Failure::new(Code::Refused)
-            .with("node", address)
-            .with("reason", "it belongs to another cluster")
+        OperatorError::OtherCluster { address } => refused::node(address)
+            .because("it belongs to another cluster")
             .remedy("name nodes of one cluster only"),
         OperatorError::Refused { address, refusal } => refused(&address, &refusal),
         OperatorError::TooLarge { reason } => {

@@ -5,7 +5,7 @@
 use super::leader::ask_leader;
 use super::named_node::node_name;
 use super::unanswered::Unanswered;
-use crate::terminal::Globals;
+use crate::terminal::{Globals, refused};
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
@@ -134,34 +134,30 @@ impl ReplicaPlace<'_> {
 
     fn refused(&self, refusal: ReplaceRefusal) -> Failure {
         let group = self.group;
-        let failure = Failure::new(Code::Refused)
-            .with("group", group)
-            .with("node", node_name(self.map, self.node));
+        let failure = refused::group(group).with("node", node_name(self.map, self.node));
         match refusal {
             ReplaceRefusal::NoReplica => failure
-                .with("reason", "the node has no such replica of this group")
+                .because("the node has no such replica of this group")
                 .remedy(format!("margay group show {group}   lists the replicas and their nodes")),
             ReplaceRefusal::QuorumLost { needed, .. } if self.needs_all(refusal) => failure
-                .with("reason", format!("the group needs {needed} voters and has no more, so it would stop"))
+                .because(format!("the group needs {needed} voters and has no more, so it would stop"))
                 .remedy("give the keyspace three replicas first: margay keyspace alter NAME --replicas 3")
                 .remedy(format!("if the replica is lost: margay recover plan {group}")),
             ReplaceRefusal::QuorumLost { others, needed } => failure
-                .with(
-                    "reason",
-                    format!(
+                .because(format!(
                         "{others} of the other voters answer and are up to date; the group needs {needed}, and \
                          would stop"
                     ),
                 )
                 .remedy("bring the other nodes back first: margay health"),
             ReplaceRefusal::ChangeUnderWay => failure
-                .with("reason", "another replica of this group is being replaced")
+                .because("another replica of this group is being replaced")
                 .remedy(format!("wait until that is done: margay group show {group}")),
             ReplaceRefusal::RulesNeeded(rules) => failure
-                .with("reason", format!("this needs the rules of version {rules}"))
+                .because(format!("this needs the rules of version {rules}"))
                 .remedy("put them in force: margay upgrade finalize"),
             ReplaceRefusal::TooManyMembers => {
-                failure.with("reason", "the group can have no further replicas")
+                failure.because("the group can have no further replicas")
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::parallel::at_once;
 use super::survey::Survey;
-use crate::terminal::{counted, date, time};
+use crate::terminal::{counted, date, refused, time};
 use margay_client::operator::{Deadline, OperatorError, ask};
 use margay_engine::codes::{Code, Failure};
 use margay_types::Rules;
@@ -104,16 +104,10 @@ fn plain_line(node: u16, who: &PlainSpeaker) -> String {
 /// The failure of a request for grants or the audit, if the cluster does not know them yet.
 pub(crate) fn older_rules(error: &OperatorError) -> Option<Failure> {
     (error.refusal() == Some(&Refusal::BadRequest)).then(|| {
-        Failure::new(Code::Refused)
-            .with(
-                "reason",
-                format!(
-                    "this needs rules {}, but older ones are in force",
-                    Rules::ACCESS
-                ),
-            )
-            .remedy(
-                "margay upgrade finalize   puts them in force once all nodes run the new version",
-            )
+        refused::because(format!(
+            "this needs rules {}, but older ones are in force",
+            Rules::ACCESS
+        ))
+        .remedy("margay upgrade finalize   puts them in force once all nodes run the new version")
     })
 }

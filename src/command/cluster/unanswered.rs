@@ -1,6 +1,7 @@
 //! Why a question to the leader of a group has failed.
 
-use margay_engine::codes::{Code, Failure};
+use crate::terminal::refused;
+use margay_engine::codes::Failure;
 use margay_types::GroupId;
 
 /// Why the leader of a group has given no answer.
@@ -17,13 +18,13 @@ pub(crate) enum Unanswered {
 impl From<Unanswered> for Failure {
     fn from(unanswered: Unanswered) -> Self {
         match unanswered {
-            Unanswered::Gone(group) => Self::new(Code::Refused)
-                .with("group", group)
-                .with("reason", "the cluster has no such group")
+            Unanswered::Gone(group) => refused::group(group)
+                .because("the cluster has no such group")
                 .remedy("margay group list   shows all groups"),
-            Unanswered::NotUnderstood => Self::new(Code::Refused)
-                .with("reason", "a node runs a version that cannot do this")
-                .remedy("upgrade all nodes, then: margay upgrade finalize"),
+            Unanswered::NotUnderstood => {
+                refused::because("a node runs a version that cannot do this")
+                    .remedy("upgrade all nodes, then: margay upgrade finalize")
+            }
             Unanswered::Failed(failure) => failure,
         }
     }

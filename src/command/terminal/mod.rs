@@ -6,6 +6,7 @@ mod console;
 mod globals;
 mod progress;
 mod quantity;
+pub(crate) mod refused;
 mod rounds;
 pub(crate) mod shell_word;
 mod table;

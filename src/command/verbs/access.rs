@@ -6,7 +6,7 @@
 use crate::cluster::{
     Named, SecurityOverview, Survey, at_once, node_names, older_rules, operator_failure,
 };
-use crate::terminal::{Console, Globals, Outcome, argument_value, table};
+use crate::terminal::{Console, Globals, Outcome, argument_value, refused, table};
 use clap::{Args, Subcommand};
 use margay_client::operator::{Deadline, OperatorError, PAUSE, ask, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure, program};
@@ -123,10 +123,11 @@ impl Action {
                 let held = held.filter(|it| keyspaces.as_ref().is_none_or(|named| named == *it));
                 let changes = held.map(|it| AccessChange::new(principal.clone(), it.clone(), None));
                 match changes.collect::<Vec<_>>() {
-                    none if none.is_empty() => Err(Failure::new(Code::Refused)
-                        .with("reason", format!("{principal} has no such grant"))
-                        .with("changed", "nothing")
-                        .remedy("margay access list   shows the grants, and who needs none")),
+                    none if none.is_empty() => {
+                        Err(refused::because(format!("{principal} has no such grant"))
+                            .with("changed", "nothing")
+                            .remedy("margay access list   shows the grants, and who needs none"))
+                    }
                     changes => Ok((Some(principal), changes)),
                 }
             }
@@ -142,12 +143,10 @@ fn make(globals: &Globals, change: &AccessChange) -> Result<AccessRevision, Fail
     let deadline = Deadline::after(globals.timeout());
     match ask_cluster(&globals.addresses(), change, deadline).map_err(failure)? {
         Ok((_, revision)) => Ok(revision),
-        Err(_) => Err(Failure::new(Code::Refused)
-            .with(
-                "reason",
-                format!("the cluster has {GRANTS_MAX} grants, which is the limit"),
-            )
-            .remedy("revoke some, or grant prefixes instead of names")),
+        Err(_) => Err(refused::because(format!(
+            "the cluster has {GRANTS_MAX} grants, which is the limit"
+        ))
+        .remedy("revoke some, or grant prefixes instead of names")),
     }
 }
 

@@ -4,7 +4,7 @@
 //! binary.
 
 use crate::cluster::{Named, NamedNode, at_once, logs_of, node_name, node_names, operator_failure};
-use crate::terminal::{Console, Globals, Outcome, table};
+use crate::terminal::{Console, Globals, Outcome, refused, table};
 use clap::{Args, Subcommand};
 use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster, locate, newest_rules};
 use margay_engine::codes::{Code, Exit, Failure, program};
@@ -395,12 +395,8 @@ fn unfinished(fact: &'static str, value: String) -> Failure {
 
 impl Survey {
     fn lacking(&self, nodes: &[NodeId]) -> Failure {
-        Failure::new(Code::Refused)
-            .with("nodes", node_names(&self.map, nodes.iter().copied()))
-            .with(
-                "reason",
-                "they do not offer these versions, or do not answer",
-            )
+        refused::about("nodes", node_names(&self.map, nodes.iter().copied()))
+            .because("they do not offer these versions, or do not answer")
             .remedy(NEW_BINARY)
     }
 }

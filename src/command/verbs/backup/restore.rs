@@ -11,7 +11,7 @@ use super::nodes::{Nodes, is_deleted};
 use super::pace::{self, Pace};
 use super::plan::{self, Found, Source};
 use crate::cluster::{MachineOffers, Named, node_names, operator_failure};
-use crate::terminal::{Console, Globals, Outcome, argument_value, counted, rough_size};
+use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused, rough_size};
 use clap::Args;
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure, program};
@@ -333,9 +333,8 @@ impl Job {
     fn unfinished(&self, cause: &Failure, globals: &Globals, keyspace: &Keyspace) -> Failure {
         let name = &self.request.asked.name;
         if is_deleted(globals, keyspace) {
-            return Failure::new(Code::Refused)
-                .with("keyspace", name)
-                .with("reason", "it was deleted while it was being restored")
+            return refused::keyspace(name)
+                .because("it was deleted while it was being restored")
                 .remedy("if it is still wanted, restore it again, under a name that is free");
         }
         let failure = Failure::new(Code::RestoreUnfinished).with("keyspace", name);
@@ -348,9 +347,8 @@ impl Job {
     }
 
     fn exists(&self, reason: &str) -> Failure {
-        Failure::new(Code::Refused)
-            .with("keyspace", &self.request.asked.name)
-            .with("reason", reason)
+        refused::keyspace(&self.request.asked.name)
+            .because(reason)
             .with("changed", "nothing")
             .remedy(format!(
                 "restore it beside that one: --keyspace {} --as NAME",
@@ -362,9 +360,8 @@ impl Job {
     /// An earlier command has created it for the same backup, and in another way.
     fn differs(&self, how: &str) -> Failure {
         let name = &self.request.asked.name;
-        Failure::new(Code::Refused)
-            .with("keyspace", name)
-            .with("reason", format!("an earlier restore has created it {how}"))
+        refused::keyspace(name)
+            .because(format!("an earlier restore has created it {how}"))
             .with("changed", "nothing")
             .remedy(format!(
                 "delete it first, with all that it has got since: margay keyspace delete {name}"
@@ -390,11 +387,11 @@ impl Job {
             groups,
             ..
         } = &self.request.asked;
-        let failure = Failure::new(Code::Refused).with("keyspace", name);
+        let failure = refused::keyspace(name);
         match refusal {
             KeyspaceRefusal::Exists => self.exists("a keyspace with this name exists"),
             KeyspaceRefusal::BadName => failure
-                .with("reason", "this is no name for a keyspace")
+                .because("this is no name for a keyspace")
                 .remedy("give it one with --as"),
             KeyspaceRefusal::UnknownMachine => self
                 .found
@@ -405,15 +402,13 @@ impl Job {
             KeyspaceRefusal::BadOptions => self.found.unfit(&format!(
                 "the machine `{machine}` of the nodes does not accept its options"
             )),
-            KeyspaceRefusal::BadGroupCount { max } => failure.with(
-                "reason",
-                format!("it has {groups} groups, and the cluster has room for {max}"),
-            ),
+            KeyspaceRefusal::BadGroupCount { max } => failure.because(format!(
+                "it has {groups} groups, and the cluster has room for {max}"
+            )),
             KeyspaceRefusal::BadReplicaCount { max } => failure
-                .with(
-                    "reason",
-                    format!("with the nodes that answer, a group can have at most {max} members"),
-                )
+                .because(format!(
+                    "with the nodes that answer, a group can have at most {max} members"
+                ))
                 .remedy("start the nodes that are down, or choose another number with --replicas"),
         }
     }

@@ -14,6 +14,7 @@
 use super::candidate::{Candidate, insist};
 use super::conflict::{Rival, conflict};
 use crate::cluster::{Named, operator_failure};
+use crate::terminal::refused;
 use margay_client::operator::{Claim, Claimed, Deadline, OperatorError, PAUSE, ask};
 use margay_engine::codes::{Code, Failure};
 use margay_wire::Refusal;
@@ -75,12 +76,8 @@ fn claim_each(
     };
     for candidate in candidates {
         let endpoint = candidate.endpoint;
-        let refused = |reason: String, remedy: &str| {
-            Failure::new(Code::Refused)
-                .with("node", endpoint)
-                .with("reason", reason)
-                .remedy(remedy)
-        };
+        let refused =
+            |reason: String, remedy: &str| refused::node(endpoint).because(reason).remedy(remedy);
         match insist(endpoint, &request, deadline) {
             Ok(Claimed::Yours) => {}
             Ok(Claimed::Busy { cluster, name }) => {

@@ -16,7 +16,7 @@ mod claims;
 mod conflict;
 
 use crate::cluster::{Named, demand_one_machine, node_at, operator_failure};
-use crate::terminal::{Console, Globals, Outcome, argument_value};
+use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
 use candidate::{Candidate, insist};
 use claims::{claim, let_go};
 use clap::Args;
@@ -326,16 +326,11 @@ fn form(
                 "its data directory has files that it does not know",
             )
             .remedy("find out whose they are, or name another node")),
-        BootstrapAnswer::NotMe { incarnation } => Err(Failure::new(Code::Refused)
-            .with("node", endpoint)
-            .with(
-                "reason",
-                format!("it is node incarnation {incarnation} now"),
-            )
+        BootstrapAnswer::NotMe { incarnation } => Err(refused::node(endpoint)
+            .because(format!("it is node incarnation {incarnation} now"))
             .remedy("repeat this command")),
-        BootstrapAnswer::NotAGenesis { reason } => Err(Failure::new(Code::Refused)
-            .with("node", endpoint)
-            .with("reason", reason)
+        BootstrapAnswer::NotAGenesis { reason } => Err(refused::node(endpoint)
+            .because(reason)
             .remedy("use the binary of the nodes' version")),
     }
 }

@@ -1,7 +1,7 @@
 //! `margay listen`: opens a session, and prints its events.
 
 use super::target::{Target, read_input};
-use crate::terminal::{Console, Globals, Outcome, has_reader};
+use crate::terminal::{Console, Globals, Outcome, has_reader, refused};
 use clap::Args;
 use margay_client::EventError;
 use margay_client::encoded::Until;
@@ -57,9 +57,8 @@ impl Listen {
     ) -> Outcome {
         let input = read_input(self.input.as_deref())?;
         let connected = self.target.connect(console, globals, catalog)?;
-        let refused = |reason: String| Failure::new(Code::Refused).with("reason", reason);
         if *connected.description.event() == false {
-            return Err(refused(format!(
+            return Err(refused::because(format!(
                 "the machine `{}` has no events",
                 connected.machine
             )));
@@ -80,7 +79,8 @@ impl Listen {
             match events.next_within(LOOK) {
                 Ok(event) => {
                     let json = connected.description.event_json(&event.0);
-                    let json = json.map_err(|it| refused(format!("an event is lost: {it}")))?;
+                    let json =
+                        json.map_err(|it| refused::because(format!("an event is lost: {it}")))?;
                     let event =
                         serde_json::from_str(&json).unwrap_or_else(|_| json.as_str().into());
                     console.result(&Line { event }, |_| json);
@@ -91,7 +91,7 @@ impl Listen {
                 Err(news @ (EventError::Suspended | EventError::Resumed)) => {
                     console.warn(&news.to_string());
                 }
-                Err(error) => return Err(refused(error.to_string())),
+                Err(error) => return Err(refused::because(error.to_string())),
             }
         }
         Ok(Exit::Done)

@@ -5,7 +5,7 @@ mod target;
 
 pub(super) use listen::Listen;
 
-use crate::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::{Args, ValueEnum};
 use margay_client::encoded::Until;
 use margay_client::{QueryLevel, Token, TokenError};
@@ -139,7 +139,7 @@ impl Query {
             .read_encoded(operation.id(), &bytes, level);
         let reply = reply.map_err(|error| connected.failure(error))?;
         let output = connected.description.output_json(operation, &reply.bytes);
-        let output = output.map_err(|it| Failure::new(Code::Refused).with("reason", it))?;
+        let output = output.map_err(refused::because)?;
         print(console, &connected, output, None);
         Ok(Exit::Done)
     }

@@ -1,7 +1,7 @@
 //! The group that a call goes to, and the description of its machine.
 
 use crate::cluster::{call_failure, keyspaces};
-use crate::terminal::{Console, Globals, Writing, argument_value, text_of};
+use crate::terminal::{Console, Globals, Writing, argument_value, refused, text_of};
 use clap::Args;
 use margay_client::encoded::{AnyMachine, Until};
 use margay_client::operator::Deadline;
@@ -54,11 +54,7 @@ impl Target {
         let ((client, _), endpoints) = (found?, globals.addresses());
         let find = || client.any_keyspace(name);
         let (keyspace, names) = keyspaces::patiently(&client, &endpoints, (name, deadline), find)?;
-        let refused = |reason: &str| {
-            Failure::new(Code::Refused)
-                .with("keyspace", name)
-                .with("reason", reason)
-        };
+        let refused = |reason: &str| refused::keyspace(name).because(reason);
         let description = catalog.find(&names.registered, names.own.as_deref());
         let description = description.map_err(|reason| refused(&reason))?;
         if self.key.is_none() && self.group.is_none() && keyspace.sessions().count() > 1 {

@@ -21,7 +21,7 @@ mod tls;
 use super::bootstrap::Bootstrap;
 use crate::cluster::{Named, Overview, Survey, operator_failure};
 use crate::local::runtime_failure;
-use crate::terminal::{Console, Globals, Outcome, columns, counted, shell_word, version};
+use crate::terminal::{Console, Globals, Outcome, columns, counted, refused, shell_word, version};
 use clap::Args;
 use folder::{DevFolder, DevPlace, Temporary, Wish};
 use margay_client::operator::{Deadline, PAUSE, ask, keyspace_create, try_version_of_all};
@@ -404,15 +404,11 @@ fn create_keyspace(
         }
         // An older folder, or a binary with its own machine `lock` or `queue`, may use the name otherwise.
         KeyspaceCreated::Refused(_) if name != KEYS.name => Ok(None),
-        KeyspaceCreated::Refused(_) => Err(Failure::new(Code::Refused)
-            .with("keyspace", name)
-            .with(
-                "reason",
-                format!(
-                    "it cannot be created with {}",
-                    counted(groups as usize, "group")
-                ),
-            )
+        KeyspaceCreated::Refused(_) => Err(refused::keyspace(name)
+            .because(format!(
+                "it cannot be created with {}",
+                counted(groups as usize, "group")
+            ))
             .remedy(format!(
                 "margay keyspace create {name} --machine {machine} --groups {groups}   says why"
             ))),

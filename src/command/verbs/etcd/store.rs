@@ -1,7 +1,7 @@
 //! Finds the keyspace of a door, and creates it if it is missing.
 
 use crate::cluster::{MachineOffers, Named, operator_failure, read_map};
-use crate::terminal::{Globals, counted};
+use crate::terminal::{Globals, counted, refused};
 use margay_client::operator::{keyspace_create, keyspace_list};
 use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal};
@@ -49,9 +49,8 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
     // Somebody else may have been faster, with other settings.
     let list = keyspace_list(&endpoints, timeout).map_err(failed)?;
     let fit = find(&list.keyspaces).ok_or_else(|| {
-        Failure::new(Code::Refused)
-            .with("keyspace", name)
-            .with("reason", "it is missing, and cannot be created")
+        refused::keyspace(name)
+            .because("it is missing, and cannot be created")
             .remedy(format!(
                 "margay keyspace create {name} --machine {MACHINE}   says why"
             ))

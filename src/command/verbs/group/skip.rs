@@ -2,7 +2,7 @@
 
 use super::kept::Kept;
 use crate::cluster::{Survey, ask_leader, demand_known, node_name, read_map};
-use crate::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::operator::{Deadline, PAUSE};
 use margay_engine::codes::{Code, Exit, Failure};
@@ -116,11 +116,7 @@ impl Skip {
 
     /// The callback to skip, if there is one and the operator has confirmed it.
     fn chosen(&self, state: &SkipState, map: &Map) -> Result<Option<(Index, u64)>, Failure> {
-        let refused = |reason: String| {
-            Failure::new(Code::Refused)
-                .with("group", self.group)
-                .with("reason", reason)
-        };
+        let refused = |reason: String| refused::group(self.group).because(reason);
         let (callback, operation, message, unsure) = match state {
             SkipState::Panicked {
                 callback,

@@ -1,10 +1,10 @@
 //! `margay group transfer`: lets another voter lead a group.
 
 use crate::cluster::{NamedNode, ask_leader, node_at, node_name, read_map};
-use crate::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::operator::Deadline;
-use margay_engine::codes::{Code, Exit, Failure};
+use margay_engine::codes::Exit;
 use margay_types::GroupId;
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};
 use serde::Serialize;
@@ -47,10 +47,9 @@ impl Transfer {
         let asked = GroupTransfer::new(group, to.node, intent);
         let deadline = Deadline::after(globals.timeout());
         let refused = |reason: &str| {
-            Failure::new(Code::Refused)
-                .with("group", group)
+            refused::group(group)
                 .with("node", &name)
-                .with("reason", reason)
+                .because(reason)
                 .remedy(format!("margay group show {group}   lists the voters"))
         };
         let (state, text) = match ask_leader(globals, (map, group), &asked, deadline)? {

@@ -3,10 +3,10 @@
 use super::options;
 use super::report::ReportKeyspace;
 use crate::cluster::{MachineOffers, Named, operator_failure, read_map};
-use crate::terminal::{Console, Globals, Outcome, argument_value, counted};
+use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator;
-use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_engine::codes::{Exit, Failure, program};
 use margay_engine::limits::GROUPS_PER_KEYSPACE_MAX;
 use margay_json::Catalog;
 use margay_types::Rules;
@@ -71,12 +71,8 @@ impl Create {
         catalog: &Catalog,
     ) -> Outcome {
         if self.machine == "kv" && self.groups > 1 {
-            return Err(Failure::new(Code::Refused)
-                .with("keyspace", &self.name)
-                .with(
-                    "reason",
-                    "the machine `kv` has one group, which counts the revisions of all keys",
-                )
+            return Err(refused::keyspace(&self.name)
+                .because("the machine `kv` has one group, which counts the revisions of all keys")
                 .remedy("leave out --groups, or spread the keys with --machine map"));
         }
         let options = options::read(catalog, &self.machine, &self.options)?;
@@ -165,18 +161,17 @@ impl Create {
     }
 
     fn rules_needed(&self, what: &str, rules: Rules) -> Failure {
-        Failure::new(Code::Refused)
-            .with("keyspace", &self.name)
-            .with(
-                "reason",
-                format!("{what} needs rules {rules}, but older ones are in force"),
-            )
+        refused::keyspace(&self.name)
+            .because(format!(
+                "{what} needs rules {rules}, but older ones are in force"
+            ))
             .remedy(
                 "margay upgrade finalize   puts them in force once all nodes run the new version",
             )
     }
 
-    fn unknown_machine(&self, failure: Failure, offers: &MachineOffers<'_>) -> Failure {
+    fn unknown_machine(&self, offers: &MachineOffers<'_>) -> Failure {
+        let failure = refused::keyspace(&self.name);
         let machine = match self.machine_version {
             0 | 1 => format!("the machine `{}`", self.machine),
             version => format!("version {version} of the machine `{}`", self.machine),
@@ -184,13 +179,13 @@ impl Create {
         let names = offers.names();
         if !names.is_empty() && !names.contains(self.machine.as_str()) {
             return failure
-                .with("reason", format!("no server knows {machine}"))
+                .because(format!("no server knows {machine}"))
                 .with("machines", Vec::from_iter(names).join(", "))
                 .remedy("name one of these, or run servers with a binary that registers it");
         }
         let reason =
             format!("no server knows {machine}, or its newest version is not in force yet");
-        failure.with("reason", reason).remedy(
+        failure.because(reason).remedy(
             "run servers with a binary that registers it; after an upgrade: margay upgrade finalize",
         )
     }
@@ -201,13 +196,10 @@ impl Create {
         offers: &MachineOffers<'_>,
         globals: &Globals,
     ) -> Failure {
-        let failure = Failure::new(Code::Refused).with("keyspace", &self.name);
+        let failure = refused::keyspace(&self.name);
         match refusal {
             KeyspaceRefusal::Exists => failure
-                .with(
-                    "reason",
-                    "a keyspace with this name exists, but with other settings",
-                )
+                .because("a keyspace with this name exists, but with other settings")
                 .with(
                     "it has",
                     self.difference(globals)
@@ -218,42 +210,30 @@ impl Create {
                     "margay keyspace show {}   shows it; take another name",
                     self.name
                 )),
-            KeyspaceRefusal::BadName => {
-                failure.with("reason", "a name has 1 to 64 of a-z A-Z 0-9 . _ -")
-            }
-            KeyspaceRefusal::UnknownMachine => self.unknown_machine(failure, offers),
+            KeyspaceRefusal::BadName => failure.because("a name has 1 to 64 of a-z A-Z 0-9 . _ -"),
+            KeyspaceRefusal::UnknownMachine => self.unknown_machine(offers),
             KeyspaceRefusal::BadOptions => {
-                failure.with("reason", "the machine does not accept these options")
+                failure.because("the machine does not accept these options")
             }
             KeyspaceRefusal::BadGroupCount {
                 max: GROUPS_PER_KEYSPACE_MAX,
             } => failure
-                .with(
-                    "reason",
-                    format!("a keyspace has 1 to {GROUPS_PER_KEYSPACE_MAX} groups"),
-                )
+                .because(format!(
+                    "a keyspace has 1 to {GROUPS_PER_KEYSPACE_MAX} groups"
+                ))
                 .remedy("create another keyspace if you need more"),
-            KeyspaceRefusal::BadGroupCount { max } => failure.with(
-                "reason",
-                format!(
-                    "the cluster has room for {}",
-                    counted(*max as usize, "more group")
-                ),
-            ),
+            KeyspaceRefusal::BadGroupCount { max } => failure.because(format!(
+                "the cluster has room for {}",
+                counted(*max as usize, "more group")
+            )),
             KeyspaceRefusal::BadReplicaCount { max: 0 } => failure
-                .with(
-                    "reason",
-                    "too few nodes answer, so some of its groups would have no quorum",
-                )
+                .because("too few nodes answer, so some of its groups would have no quorum")
                 .remedy("margay status   shows the nodes that are down; start or replace them"),
             KeyspaceRefusal::BadReplicaCount { max } => failure
-                .with(
-                    "reason",
-                    format!(
-                        "a group can have at most {} here",
-                        counted(usize::from(*max), "member")
-                    ),
-                )
+                .because(format!(
+                    "a group can have at most {} here",
+                    counted(usize::from(*max), "member")
+                ))
                 .remedy(
                     "each needs a node of its own, and most of those must answer: margay status",
                 ),

@@ -2,10 +2,10 @@
 
 use super::report::ReportKeyspace;
 use crate::cluster::{Named, Survey, at_once, node_at, operator_failure};
-use crate::terminal::{Console, Globals, Outcome, argument_value, counted};
+use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator::{self, Deadline, PAUSE, ask};
-use margay_engine::codes::{Code, Exit, Failure};
+use margay_engine::codes::Exit;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
     GroupStatus, Keyspace, KeyspaceDelete, KeyspaceDeleted, MapNode, StatusRequest,
@@ -73,10 +73,8 @@ impl Delete {
         let mut report = Report::of(keyspace, &survey);
         if !self.yes {
             console.result(&report, text);
-            return Err(Failure::new(Code::Unconfirmed)
-                .with("would delete", &self.name)
-                .with("then", "only a backup can bring its data back")
-                .remedy("repeat with --yes"));
+            let then = "only a backup can bring its data back";
+            return Err(refused::without_yes("would delete", &self.name, then));
         }
         match operator::keyspace_delete(&endpoints, &request, left()).map_err(failed)? {
             KeyspaceDeleted::Deleted(_) => {
@@ -87,13 +85,12 @@ impl Delete {
             // Somebody else deleted it in between, or an answer was lost.
             KeyspaceDeleted::Gone => console.result(&Report::of_none(), |_| self.absent()),
             KeyspaceDeleted::RulesNeeded(rules) => {
-                return Err(Failure::new(Code::Refused)
-                    .with("keyspace", &self.name)
-                    .with(
-                        "reason",
-                        format!("to delete it needs rules {rules}, but older ones are in force"),
-                    )
-                    .remedy("margay upgrade finalize   puts them in force once all nodes run the new version"));
+                let reason =
+                    format!("to delete it needs rules {rules}, but older ones are in force");
+                let failure = refused::keyspace(&self.name).because(reason);
+                return Err(failure.remedy(
+                    "margay upgrade finalize   puts them in force once all nodes run the new version",
+                ));
             }
         }
         Ok(Exit::Done)

@@ -1,7 +1,7 @@
 //! The options of a machine on the command line: by name, or as a file.
 
 use super::described;
-use crate::terminal::{Console, exact_size, text_of};
+use crate::terminal::{Console, exact_size, refused, text_of};
 use margay_client::input::size;
 use margay_engine::codes::{Code, Failure};
 use margay_json::Catalog;
@@ -30,8 +30,7 @@ impl Encoded {
         let reason = format!(
             "this binary writes the options of version {own}, but the keyspace would begin with {version}"
         );
-        Err(Failure::new(Code::Refused)
-            .with("reason", reason)
+        Err(refused::because(reason)
             .remedy("use the binary of that version, or first: margay upgrade finalize"))
     }
 }

@@ -1,10 +1,10 @@
 //! `margay kv put`: sets the value of a key, optionally only if the key has a certain version.
 
 use super::store::{Handle, PrintToken, Store, is_full, text_or_token};
-use crate::terminal::{Console, Globals, Outcome, Writing, argument_value};
+use crate::terminal::{Console, Globals, Outcome, Writing, argument_value, refused};
 use clap::Args;
 use margay_client::sync::Session;
-use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_engine::codes::{Exit, Failure, program};
 use margay_engine::limits::COMMAND_BYTES_MAX;
 use margay_machine::{COMMAND_HEADER_BYTES, Encode};
 use margay_resources::kv;
@@ -185,8 +185,7 @@ impl Put {
 }
 
 fn too_large(bytes_max: usize) -> Failure {
-    Failure::new(Code::Refused)
-        .with("reason", "the command is too large")
+    refused::because("the command is too large")
         .with(
             "at most",
             format!("{bytes_max} bytes, key and value together"),

@@ -1,6 +1,7 @@
 //! What the verbs do in a keyspace with the machine `kv`. The version of a key is the revision of its last put.
 
 use crate::cluster::keyspaces;
+use crate::terminal::refused;
 use margay_client::sync::{Client, Events, Session};
 use margay_client::{ClientError, QueryLevel};
 use margay_engine::codes::{Code, Failure};
@@ -245,9 +246,7 @@ impl Revisions {
     }
 
     pub(super) fn refused(&self, why: Refused) -> Failure {
-        let failure = Failure::new(Code::Refused)
-            .with("keyspace", &self.name)
-            .with("reason", why);
+        let failure = refused::keyspace(&self.name).because(why);
         if let Refused::Compacted(oldest) = why {
             failure
                 .remedy(format!("the oldest that is left: --revision {oldest}"))

@@ -2,12 +2,12 @@
 
 use super::revisions::Revisions;
 use crate::cluster::keyspaces;
-use crate::terminal::{Console, Globals};
+use crate::terminal::{Console, Globals, refused};
 use clap::Args;
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace, OwnSession, Session};
 use margay_client::{ClientError, GroupId, Options, QueryLevel};
-use margay_engine::codes::{Code, Failure};
+use margay_engine::codes::Failure;
 use margay_machine::{Command, Query};
 use margay_resources::kv::Kv;
 use margay_resources::map::{Full, Map};
@@ -108,12 +108,10 @@ impl Store {
 
     /// Why a `map` refuses what only the machine `kv` has.
     pub(super) fn lacks(&self, option: &str) -> Failure {
-        Failure::new(Code::Refused)
-            .with("keyspace", &self.name)
-            .with(
-                "reason",
-                format!("{option} needs the machine `kv`, and this is a `map`"),
-            )
+        refused::keyspace(&self.name)
+            .because(format!(
+                "{option} needs the machine `kv`, and this is a `map`"
+            ))
             .remedy("margay keyspace create NAME --machine kv   has old revisions and leases")
     }
 
@@ -236,9 +234,8 @@ pub(super) fn text_or_token(console: &Console, text: String, token: Option<&str>
 
 /// The error when a group is full, and accepts nothing that would grow it.
 pub(super) fn is_full(keyspace: &str, full: Full) -> Failure {
-    Failure::new(Code::Refused)
-        .with("keyspace", keyspace)
-        .with("reason", "the group of this key is full")
+    refused::keyspace(keyspace)
+        .because("the group of this key is full")
         .with(
             "has",
             format!("{} of {} bytes", full.state_bytes, full.state_bytes_max),

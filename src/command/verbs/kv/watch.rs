@@ -4,12 +4,12 @@ use super::key::Key;
 use super::reading::Source;
 use super::revisions::Revisions;
 use super::store::{Handle, Store};
-use crate::terminal::{Console, Globals, Outcome, has_reader};
+use crate::terminal::{Console, Globals, Outcome, has_reader, refused};
 use clap::Args;
 use margay_client::sync::{Events, Watcher};
 use margay_client::watch::{ResetReason, Update, WatchError, WatchOptions};
 use margay_client::{EventError, QueryLevel};
-use margay_engine::codes::{Code, Exit, Failure};
+use margay_engine::codes::{Exit, Failure};
 use margay_resources::kv::{Changes, Keys, Moved, Position, Range, Refused, Status};
 use serde::Serialize;
 use std::time::Duration;
@@ -313,14 +313,12 @@ fn wait(bell: &mut Option<Events<Moved>>) {
 
 /// A reader of the lines cannot be told to discard what it has.
 fn cannot_go_on(why: ResetReason) -> Failure {
-    Failure::new(Code::Refused)
-        .with("reason", why)
-        .remedy("begin again with all present values: --after 0")
+    refused::because(why).remedy("begin again with all present values: --after 0")
 }
 
 fn failure(store: &Store, error: WatchError) -> Failure {
     if let WatchError::Call(error) = error {
         return store.failure(error);
     }
-    Failure::new(Code::Refused).with("reason", error)
+    refused::because(error)
 }

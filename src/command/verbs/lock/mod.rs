@@ -13,7 +13,7 @@ pub(super) mod signals;
 mod witness;
 
 use crate::cluster::{call_failure, client_failure, keyspaces};
-use crate::terminal::{Console, Globals, Outcome, argument_value};
+use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
 use clap::Args;
 use helper::Role;
 use holding::{End, Holding, NOT_STARTED};
@@ -251,7 +251,7 @@ impl Run<'_> {
                 &self.globals.addresses(),
                 error,
             )),
-            LockError::Refused(_) | _ => Err(Failure::new(Code::Refused).with("reason", error)),
+            LockError::Refused(_) | _ => Err(refused::because(error)),
         }
     }
 

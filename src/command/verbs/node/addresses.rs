@@ -10,12 +10,12 @@ use crate::cluster::node_tables::{fetch_table, node_refused, row_name};
 use crate::cluster::{
     Named, NamedNode, at_once, demand_named, demand_one_machine, operator_failure,
 };
-use crate::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, ask, ask_cluster};
 use margay_engine::admin::recovery::newest_table;
-use margay_engine::codes::{Code, Exit, Failure};
+use margay_engine::codes::{Exit, Failure};
 use margay_wire::admin::{
     AddressesSet, KnownNodes, NodeAddress, NodeChange, NodeInfo, NodeInfoRequest, NodeRefusal,
     NodeRow, NodeTable,
@@ -115,9 +115,8 @@ impl Move {
             let there = there.filter(|_| is_member);
             let who =
                 there.map_or_else(|| "a node that is not of this cluster".to_owned(), row_name);
-            return Err(Failure::new(Code::Refused)
-                .with("node", row_name(&row))
-                .with("reason", format!("at {address} runs {who}"))
+            return Err(refused::node(row_name(&row))
+                .because(format!("at {address} runs {who}"))
                 .remedy("start the node there with its own data directory, and repeat this command")
                 .remedy("if its data is lost: margay node replace"));
         }
@@ -199,8 +198,7 @@ fn match_rows(
     let mut found: Vec<Found> = Vec::new();
     for (address, node) in all.iter().zip(known) {
         let refused = |reason: String| {
-            let failure = Failure::new(Code::Refused).with("node", address);
-            let failure = failure.with("reason", reason);
+            let failure = refused::node(address).because(reason);
             failure.remedy("list the running nodes of one cluster, each once")
         };
         if node.cluster.is_zero() {

@@ -5,7 +5,7 @@ use crate::cluster::changes::ReportMove;
 use crate::cluster::node_tables::{
     LOOK_PAUSE, change_table, fetch_table, leader_table, node_refused, row_name,
 };
-use crate::terminal::{Globals, counted};
+use crate::terminal::{Globals, counted, refused};
 use clap::Args;
 use margay_client::operator::{Deadline, node_info};
 use margay_engine::codes::{Code, Failure};
@@ -182,12 +182,12 @@ pub(super) fn demand_original(
     address: &str,
     info: &NodeInfo,
 ) -> Result<(), Failure> {
-    let failure = Failure::new(Code::Refused).with("node", row_name(row));
+    let failure = refused::node(row_name(row));
     let may_be_blank = matches!(row.state, NodeState::Joining | NodeState::Gone);
     if info.formation == Formation::Blank && !may_be_blank {
         let reason = format!("at {address} runs a blank copy of its data directory");
         return Err(failure
-            .with("reason", reason)
+            .because(reason)
             .remedy("start the node with its own data directory")
             .remedy("to use that machine as another node, format a new directory there"));
     }
@@ -200,7 +200,7 @@ pub(super) fn demand_original(
     if row.address != address && node_info(&row.address, SIGN_OF_LIFE).is_ok_and(is_twin) {
         let reason = format!("it runs there, and a copy of its data directory runs at {address}");
         return Err(failure
-            .with("reason", reason)
+            .because(reason)
             .remedy("stop the one with the older data, and never start it again"));
     }
     Ok(())

@@ -10,7 +10,7 @@ use super::change::{self, Report, wait_for_row};
 use crate::cluster::changes::{self, Pace};
 use crate::cluster::node_tables::{fetch_table, row_name};
 use crate::cluster::{Named, demand_one_machine, operator_failure, read_map, with_members};
-use crate::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, Question, ask_cluster};
@@ -136,9 +136,8 @@ pub(super) fn demand_fit_binary(
         None => Some(format!("the rules of version {}", cluster.rules_in_force)),
     };
     let Some(lack) = lack else { return Ok(()) };
-    Err(Failure::new(Code::Refused)
-        .with("node", address)
-        .with("reason", format!("its binary lacks {lack}"))
+    Err(refused::node(address)
+        .because(format!("its binary lacks {lack}"))
         .remedy("start it with the binary of the other nodes, and repeat this command"))
 }
 

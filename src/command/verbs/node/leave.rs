@@ -4,10 +4,10 @@ use super::change::{self, Report, Target, is_running, wait_for_row};
 use crate::cluster::changes::{self, moves_text};
 use crate::cluster::node_tables::row_name;
 use crate::cluster::{Overview, Survey, with_members};
-use crate::terminal::{Console, Globals, Outcome, counted};
+use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
 use margay_client::operator::Deadline;
-use margay_engine::codes::{Code, Exit, Failure};
+use margay_engine::codes::{Exit, Failure};
 use margay_types::GroupId;
 use margay_wire::admin::{Cause, NodeChange, NodeRow, NodeState};
 
@@ -45,9 +45,8 @@ impl Leave {
             changes::wait(console, globals, &[Cause::Leave(row.node)])?;
             row = wait_for_row(globals, &row, NodeState::Leaving)?;
             if !row.is_gone() {
-                return Err(Failure::new(Code::Refused)
-                    .with("node", row_name(&row))
-                    .with("reason", "its leave was cancelled")
+                return Err(refused::node(row_name(&row))
+                    .because("its leave was cancelled")
                     .remedy("margay node list   shows all nodes"));
             }
         }
@@ -74,10 +73,8 @@ impl Remove {
         let remove = NodeChange::Remove(row.incarnation);
         let changed = change::ask(&globals.addresses(), globals, remove, dry_run || !self.yes)?;
         if !dry_run && !self.yes && row.has_number() {
-            return Err(Failure::new(Code::Unconfirmed)
-                .with("would remove", row_name(&row))
-                .with("then", "it can never return with its data")
-                .remedy("repeat with --yes"));
+            let then = "it can never return with its data";
+            return Err(refused::without_yes("would remove", row_name(&row), then));
         }
         if !dry_run && !self.no_wait {
             changes::wait(console, globals, &[Cause::Remove(row.node)])?;
@@ -92,10 +89,10 @@ impl Remove {
 
 /// Checks that a node is dead, and that no group waits for it to come back.
 fn demand_dispensable(globals: &Globals, row: &NodeRow) -> Result<(), Failure> {
-    let failure = Failure::new(Code::Refused).with("node", row_name(row));
+    let failure = refused::node(row_name(row));
     if is_running(&row.into()) {
         return Err(failure
-            .with("reason", "it runs, and has its data")
+            .because("it runs, and has its data")
             .remedy(format!("margay node leave {}", row.node)));
     }
     let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
@@ -109,10 +106,9 @@ fn demand_dispensable(globals: &Globals, row: &NodeRow) -> Result<(), Failure> {
     };
     let groups = counted(waiting.len(), "group");
     Err(failure
-        .with(
-            "reason",
-            format!("{groups} would have no quorum without it, such as group {first}"),
-        )
+        .because(format!(
+            "{groups} would have no quorum without it, such as group {first}"
+        ))
         .remedy("start the other nodes of these groups, or this one")
         .remedy("if they are lost for good: margay recover plan"))
 }

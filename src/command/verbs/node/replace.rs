@@ -17,7 +17,7 @@ use crate::cluster::node_tables::{fetch_table, node_refused};
 use crate::cluster::{
     Named, NamedNode, demand_one_machine, node_at, operator_failure, read_map, with_members,
 };
-use crate::terminal::{Console, Globals, Outcome, counted};
+use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, ask_cluster};
@@ -141,9 +141,8 @@ impl Replace {
             Formation::Member { .. } | Formation::Blank => {}
         }
         if !is_placed && is_running(old) {
-            return Err(Failure::new(Code::Refused)
-                .with("node", node_at(old.node, &old.address))
-                .with("reason", "it runs, and has its data")
+            return Err(refused::node(node_at(old.node, &old.address))
+                .because("it runs, and has its data")
                 .remedy("stop it for good, if it shall be replaced")
                 .remedy("to replace one damaged replica: margay group replace"));
         }
@@ -168,12 +167,8 @@ impl Replace {
         if old.incarnation != new.incarnation || is_successor || is_running(old) {
             return Ok(());
         }
-        Err(Failure::new(Code::Refused)
-            .with("node", node_at(old.node, &old.address))
-            .with(
-                "reason",
-                format!("it runs at {}, and has its data", self.new),
-            )
+        Err(refused::node(node_at(old.node, &old.address))
+            .because(format!("it runs at {}, and has its data", self.new))
             .remedy(format!("margay node move {} {}", old.node, self.new)))
     }
 
@@ -223,24 +218,21 @@ impl Replace {
     }
 
     fn refused(&self, old: &MapNode, answer: &NodeReplaced) -> Failure {
-        let failure = Failure::new(Code::Refused).with("node", &self.new);
+        let failure = refused::node(&self.new);
         let old = node_at(old.node, &old.address);
         match answer {
             NodeReplaced::RulesNeeded(rules) => failure
-                .with("reason", format!("this needs the rules of version {rules}"))
+                .because(format!("this needs the rules of version {rules}"))
                 .remedy("put them in force: margay upgrade finalize"),
             NodeReplaced::OtherCluster { name, .. } => {
-                failure.with("reason", format!("it belongs to cluster {name}"))
+                failure.because(format!("it belongs to cluster {name}"))
             }
             NodeReplaced::Connected => failure
-                .with(
-                    "reason",
-                    format!("{old} is not lost: the cluster is connected to it"),
-                )
+                .because(format!("{old} is not lost: the cluster is connected to it"))
                 .remedy("stop it for good, if it shall be replaced")
                 .remedy("if its machine has just failed, repeat this command in some seconds"),
             NodeReplaced::NoSuchNode | NodeReplaced::InForce(_) | NodeReplaced::Joined => failure
-                .with("reason", "the nodes of the cluster changed meanwhile")
+                .because("the nodes of the cluster changed meanwhile")
                 .remedy("repeat this command"),
         }
     }

@@ -1,7 +1,7 @@
 //! The keyspace of the queues, and its errors in the words of the command line.
 
 use crate::cluster::keyspaces;
-use crate::terminal::{Console, Globals};
+use crate::terminal::{Console, Globals, refused};
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace};
 use margay_client::{Options, QueueError};
@@ -58,9 +58,8 @@ impl Connected<'_> {
     pub(super) fn failure(&self, error: impl Into<QueueError>) -> Failure {
         let (keyspace, endpoints) = (self.place.keyspace, self.place.globals.addresses());
         let refused = |why| {
-            Failure::new(Code::Refused)
-                .with("keyspace", keyspace)
-                .with("reason", why)
+            refused::keyspace(keyspace)
+                .because(why)
                 .with("changed", "nothing")
         };
         let create =

@@ -1,9 +1,9 @@
 //! `margay queue push`: adds items to a queue.
 
 use super::place::{Place, queue_name};
-use crate::terminal::{Outcome, Writing, argument_value, counted};
+use crate::terminal::{Outcome, Writing, argument_value, counted, refused};
 use clap::Args;
-use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_engine::codes::{Exit, Failure, program};
 use serde::Serialize;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -76,8 +76,7 @@ impl Push {
             return items.map(|it| self.writing.read("item", it)).collect();
         };
         let item = self.writing.read_path(file)?.ok_or_else(|| {
-            Failure::new(Code::Refused)
-                .with("reason", "the item is larger than any command")
+            refused::because("the item is larger than any command")
                 .remedy("store it elsewhere and push its address")
         })?;
         Ok(vec![item])

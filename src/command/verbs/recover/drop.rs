@@ -4,10 +4,10 @@ use super::nodes;
 use super::scenes;
 use super::steps::Runner;
 use crate::cluster::NamedNode;
-use crate::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_engine::admin::recovery::refused;
-use margay_engine::codes::{Code, Exit, Failure};
+use margay_engine::codes::Exit;
 use margay_types::GroupId;
 use margay_wire::admin::RecoveryAction;
 use serde::Serialize;
@@ -56,13 +56,9 @@ impl Drop {
             }
             if !self.yes {
                 let last = replica.remains.last.index;
-                return Err(Failure::new(Code::Unconfirmed)
-                    .with(
-                        "would delete",
-                        format!("group {group} on {name}, up to entry {last}"),
-                    )
-                    .with("then", "what only this replica has is lost for good")
-                    .remedy("repeat with --yes"));
+                let then = "what only this replica has is lost for good";
+                let replica = format!("group {group} on {name}, up to entry {last}");
+                return Err(refused::without_yes("would delete", replica, then));
             }
             let stamp = replica.stamp.unwrap_or_default();
             runner.tell(node, (group, stamp), RecoveryAction::Drop)?;

@@ -1,6 +1,7 @@
 //! The requests of one run, and what their answers mean. A node of an older version gets them without the ballot.
 
 use crate::cluster::{Named, at_once, operator_failure};
+use crate::terminal::refused;
 use margay_client::operator::{Deadline, OperatorError, Question, ask};
 use margay_engine::admin::recovery::{Nodes, refused};
 use margay_engine::codes::{Code, Failure};
@@ -166,14 +167,12 @@ pub(super) fn judge(group: GroupId, node: &str, answer: &RecoveryAnswer) -> Resu
 }
 
 pub(super) fn rules_needed(rules: Rules) -> Failure {
-    Failure::new(Code::Refused)
-        .with("reason", format!("this needs the rules of version {rules}"))
+    refused::because(format!("this needs the rules of version {rules}"))
         .remedy("put them in force: margay upgrade finalize")
 }
 
 fn outvoted(ballot: Ballot) -> Failure {
-    Failure::new(Code::Refused)
-        .with("reason", "another `recover apply` is under way")
+    refused::because("another `recover apply` is under way")
         .with("its ballot", ballot)
         .remedy("let that one finish; then `margay recover plan` shows what is left")
 }

@@ -2,10 +2,10 @@
 
 use super::row::{Row, SessionName, table_of};
 use crate::cluster::{ask_leader, demand_known, read_map};
-use crate::terminal::{Console, Globals, Outcome, time};
+use crate::terminal::{Console, Globals, Outcome, refused, time};
 use clap::Args;
 use margay_client::operator::Deadline;
-use margay_engine::codes::{Code, Exit, Failure};
+use margay_engine::codes::{Exit, Failure};
 use margay_types::Rules;
 use margay_wire::admin::{Map, SessionExpire, SessionListRequest, SessionRow};
 use serde::Serialize;
@@ -60,10 +60,7 @@ impl Expire {
                 "it takes no more commands, and loses what it holds {} later",
                 time(told.timeout_ms)
             );
-            return Err(Failure::new(Code::Unconfirmed)
-                .with("would expire", name)
-                .with("then", then)
-                .remedy("repeat with --yes"));
+            return Err(refused::without_yes("would expire", name, &then));
         };
         console.result(&report, |_| {
             format!(
@@ -84,25 +81,19 @@ impl Expire {
             &asked,
             Deadline::after(globals.timeout()),
         )?;
-        let refused = Failure::new(Code::Refused).with("session", self.name);
+        let refused = refused::about("session", self.name);
         if page.rules < Rules::RESTORING {
             return Err(refused
-                .with(
-                    "reason",
-                    format!(
-                        "this needs rules {}, but older ones are in force",
-                        Rules::RESTORING
-                    ),
-                )
+                .because(format!(
+                    "this needs rules {}, but older ones are in force",
+                    Rules::RESTORING
+                ))
                 .remedy(FINALIZE));
         }
         let found = page.sessions.into_iter().find(|it| it.session == session);
         found.ok_or_else(|| {
             refused
-                .with(
-                    "reason",
-                    "no such session is open; it may have ended already",
-                )
+                .because("no such session is open; it may have ended already")
                 .remedy(format!(
                     "margay session list --group {group}   shows the open ones"
                 ))

@@ -1,0 +1,46 @@
+//! The failures of a verb that is refused. Each names its subject first, and then the reason.
+
+use margay_engine::codes::{Code, Failure};
+use std::fmt::Display;
+
+/// A refusal that has its subject, and still needs its reason.
+pub(crate) struct Refused(Failure);
+
+/// A refusal without a subject.
+pub(crate) fn because(reason: impl Display) -> Failure {
+    Refused(Failure::new(Code::Refused)).because(reason)
+}
+
+pub(crate) fn node(node: impl Display) -> Refused {
+    about("node", node)
+}
+
+pub(crate) fn group(group: impl Display) -> Refused {
+    about("group", group)
+}
+
+pub(crate) fn keyspace(keyspace: impl Display) -> Refused {
+    about("keyspace", keyspace)
+}
+
+/// A refusal with a subject of any kind.
+pub(crate) fn about(kind: &'static str, subject: impl Display) -> Refused {
+    Refused(Failure::new(Code::Refused).with(kind, subject))
+}
+
+/// The end of a verb that lacks `--yes`: what it would do to which subject, and what would follow.
+pub(crate) fn without_yes(would: &'static str, subject: impl Display, then: &str) -> Failure {
+    let failure = Failure::new(Code::Unconfirmed).with(would, subject);
+    failure.with("then", then).remedy("repeat with --yes")
+}
+
+impl Refused {
+    /// Adds a fact before the reason.
+    pub(crate) fn with(self, key: &'static str, value: impl Display) -> Self {
+        Self(self.0.with(key, value))
+    }
+
+    pub(crate) fn because(self, reason: impl Display) -> Failure {
+        self.0.with("reason", reason)
+    }
+}

@@ -2,6 +2,7 @@
 
 use super::client_failure::{call_failure, client_failure};
 use super::operator_failure::{Named, operator_failure};
+use super::polling::{attempts, retry};
 use crate::terminal::{Console, Globals, refused};
 use margay_client::operator::{Deadline, PAUSE, keyspace_list, slot_map};
 use margay_client::sync::{self, Client};
@@ -125,13 +126,14 @@ pub(crate) fn patiently<T>(
     (name, deadline): (&str, Deadline),
     find: impl Fn() -> Result<T, ClientError>,
 ) -> Result<T, Failure> {
-    loop {
-        match find() {
-            // The node of the client may learn of a new keyspace later than the one that has named it.
-            Err(ClientError::NoKeyspace(missing)) if missing == name && deadline.pause(PAUSE) => {}
-            found => return found.map_err(|error| call_failure(client.driver(), endpoints, error)),
-        }
-    }
+    // The node of the client may learn of a new keyspace later than the one that has named it.
+    let found = retry(
+        deadline,
+        PAUSE,
+        find,
+        |it| matches!(it, Err(ClientError::NoKeyspace(missing)) if missing == name),
+    );
+    found.map_err(|error| call_failure(client.driver(), endpoints, error))
 }
 
 /// Why a call of a ready machine in this keyspace has failed.
@@ -157,7 +159,7 @@ pub(crate) fn failure(
 fn find(endpoints: &[String], name: &str, deadline: Deadline) -> Result<SlotMap, Failure> {
     let failed = |error| operator_failure(error, Named::WithEndpoints);
     let (mut is_there, mut in_turn) = (false, endpoints.to_vec());
-    loop {
+    for () in attempts(deadline, PAUSE) {
         let left = deadline.left().unwrap_or_default();
         let known = slot_map(&in_turn, left).map_err(failed)?;
         if known.slots_of(name).is_some() {
@@ -169,8 +171,6 @@ fn find(endpoints: &[String], name: &str, deadline: Deadline) -> Result<SlotMap,
             is_there = true;
         }
         in_turn.rotate_left(1);
-        if !deadline.pause(PAUSE) {
-            return Err(client_failure(endpoints, ClientError::TimedOut));
-        }
     }
+    Err(client_failure(endpoints, ClientError::TimedOut))
 }

@@ -4,7 +4,7 @@
 //! not.
 
 use crate::cluster::{
-    Named, SecurityOverview, Survey, at_once, node_names, older_rules, operator_failure,
+    Named, SecurityOverview, Survey, at_once, node_names, older_rules, operator_failure, retry,
 };
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused, table};
 use clap::{Args, Subcommand};
@@ -159,16 +159,12 @@ fn newest(
     let (nodes, deadline): (Vec<_>, _) =
         (survey.up().collect(), Deadline::after(globals.timeout()));
     let answers = at_once(&nodes, |(node, _)| {
-        loop {
-            let answer = ask(survey.reach(node), &AccessListRequest::default(), deadline);
-            let is_final = match &answer {
-                Ok(table) => table.revision >= wanted,
-                Err(error) => !error.refusal().is_some_and(Refusal::is_transient),
-            };
-            if is_final || !deadline.pause(PAUSE) {
-                return (node.node, answer);
-            }
-        }
+        let attempt = || ask(survey.reach(node), &AccessListRequest::default(), deadline);
+        let answer = retry(deadline, PAUSE, attempt, |answer| match answer {
+            Ok(table) => table.revision < wanted,
+            Err(error) => error.refusal().is_some_and(Refusal::is_transient),
+        });
+        (node.node, answer)
     });
     let tables = answers.iter().filter_map(|(_, it)| it.as_ref().ok());
     let tables = tables.filter(|it| it.revision >= wanted);

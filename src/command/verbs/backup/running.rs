@@ -4,7 +4,7 @@ use super::manifest::{Keys, Manifest, SavedGroup, SavedKeyspace};
 use super::nodes::{Nodes, is_deleted};
 use super::pace::{Pace, SHORT_PAUSE, Setback};
 use super::target::{GroupFiles, Target};
-use crate::cluster::{Named, groups_being_restored, keyspaces, operator_failure};
+use crate::cluster::{Named, attempts, groups_being_restored, keyspaces, operator_failure};
 use crate::terminal::Globals;
 use margay_client::operator::{self, Deadline, OperatorError, PAUSE};
 use margay_engine::codes::{Code, Failure};
@@ -146,7 +146,7 @@ fn save_keyspace(
 /// How the keys of a keyspace are spread. Some nodes may not know it yet.
 fn keys_of(globals: &Globals, keyspace: &Keyspace) -> Result<Keys, Setback> {
     let (mut endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
-    loop {
+    for () in attempts(deadline, PAUSE) {
         let known = operator::slot_map(&endpoints, globals.timeout())
             .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
         if known.map.keyspace(&keyspace.name).map(|it| it.created) == Some(keyspace.created) {
@@ -156,12 +156,10 @@ fn keys_of(globals: &Globals, keyspace: &Keyspace) -> Result<Keys, Setback> {
             });
         }
         demand_undeleted(globals, keyspace)?;
-        if !deadline.pause(PAUSE) {
-            let failure = not_taken(keyspace, "the nodes that answer do not know it yet");
-            return Err(Setback::Final(failure.remedy("repeat the command")));
-        }
         endpoints.rotate_left(1);
     }
+    let failure = not_taken(keyspace, "the nodes that answer do not know it yet");
+    Err(Setback::Final(failure.remedy("repeat the command")))
 }
 
 fn demand_undeleted(globals: &Globals, keyspace: &Keyspace) -> Result<(), Setback> {

@@ -1,5 +1,6 @@
 //! A node for a bootstrap, and the requests to it.
 
+use crate::cluster::retry;
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, OperatorError, PAUSE, Question, ask};
 use margay_types::Rules;
@@ -19,13 +20,8 @@ pub(super) fn insist<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    loop {
-        let error = match ask(&endpoint.to_string(), question, deadline) {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
-        };
-        if !error.may_pass() || !deadline.pause(PAUSE) {
-            return Err(error);
-        }
-    }
+    let attempt = || ask(&endpoint.to_string(), question, deadline);
+    retry(deadline, PAUSE, attempt, |it| {
+        it.as_ref().is_err_and(OperatorError::may_pass)
+    })
 }

@@ -15,7 +15,7 @@ mod candidate;
 mod claims;
 mod conflict;
 
-use crate::cluster::{Named, demand_one_machine, node_at, operator_failure};
+use crate::cluster::{Named, attempts, demand_one_machine, node_at, operator_failure};
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
 use candidate::{Candidate, insist};
 use claims::{claim, let_go};
@@ -221,7 +221,7 @@ impl Bootstrap {
     }
 
     fn wait_for_leader(&self, cluster: ClusterId, deadline: Deadline) -> Result<NodeId, Failure> {
-        loop {
+        for () in attempts(deadline, PAUSE) {
             for endpoint in &self.nodes {
                 if let Ok(map) = ask(&endpoint.to_string(), &MapRequest, deadline)
                     && let Some(leader) = map.group(GroupId::SYSTEM).and_then(|group| group.leader)
@@ -229,12 +229,10 @@ impl Bootstrap {
                     return Ok(leader.node);
                 }
             }
-            if !deadline.pause(PAUSE) {
-                return Err(Failure::new(Code::NoLeader)
-                    .with("cluster", format!("{} {cluster}", self.name))
-                    .remedy("check that the nodes can reach each other, and repeat exactly this command"));
-            }
         }
+        Err(Failure::new(Code::NoLeader)
+            .with("cluster", format!("{} {cluster}", self.name))
+            .remedy("check that the nodes can reach each other, and repeat exactly this command"))
     }
 }
 

@@ -1,7 +1,7 @@
 //! `margay keyspace delete`: deletes a keyspace with everything in it. Repeating it is safe.
 
 use super::report::ReportKeyspace;
-use crate::cluster::{Named, Survey, at_once, node_at, operator_failure};
+use crate::cluster::{Named, Survey, at_once, attempts, node_at, operator_failure};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator::{self, Deadline, PAUSE, ask};
@@ -115,13 +115,11 @@ fn pending(survey: &Survey, groups: &[GroupId], deadline: Deadline) -> Vec<Pendi
         groups_max: 1,
     };
     let await_removal = |node: &&MapNode| {
-        while survey.status(node.node).is_some() {
+        let is_up = survey.status(node.node).is_some();
+        for () in attempts(deadline, PAUSE).take_while(|()| is_up) {
             let status = ask(survey.reach(node), &request, deadline);
             if status.is_ok_and(|it| !it.groups.iter().any(|it| groups.contains(&it.group))) {
                 return None;
-            }
-            if !deadline.pause(PAUSE) {
-                break;
             }
         }
         Some(PendingNode {

@@ -1,10 +1,10 @@
 //! What the verbs share that change one row of the table of nodes: they find the row, ask, and report it.
 
-use crate::cluster::NamedNode;
 use crate::cluster::changes::ReportMove;
 use crate::cluster::node_tables::{
     LOOK_PAUSE, change_table, fetch_table, leader_table, node_refused, row_name,
 };
+use crate::cluster::{NamedNode, attempts};
 use crate::terminal::{Globals, counted, refused};
 use clap::Args;
 use margay_client::operator::{Deadline, node_info};
@@ -100,29 +100,25 @@ pub(super) fn wait_for_row(
     row: &NodeRow,
     passing: NodeState,
 ) -> Result<NodeRow, Failure> {
-    let deadline = Deadline::after(globals.timeout());
-    loop {
+    for () in attempts(Deadline::after(globals.timeout()), LOOK_PAUSE) {
         let now = row_of(&table(&globals.addresses(), globals)?, row.incarnation)?;
         if now.state != passing {
             return Ok(now);
         }
-        if deadline.pause(LOOK_PAUSE) {
-            continue;
-        }
-        let reason = match fetch_table(&row.address, Deadline::after(SIGN_OF_LIFE)) {
-            Err(_) => format!("it is still {passing}, and does not answer"),
-            Ok(known) => match known.and_then(|known| known.held_count) {
-                Some(count @ 1..) => {
-                    format!("it still holds {}", counted(count as usize, "replica"))
-                }
-                Some(0) | None => format!("it is still {passing}"),
-            },
-        };
-        return Err(Failure::new(Code::NodeNotDone)
-            .with("node", row_name(row))
-            .with("reason", reason)
-            .remedy("margay health   shows what it waits for"));
     }
+    let reason = match fetch_table(&row.address, Deadline::after(SIGN_OF_LIFE)) {
+        Err(_) => format!("it is still {passing}, and does not answer"),
+        Ok(known) => match known.and_then(|known| known.held_count) {
+            Some(count @ 1..) => {
+                format!("it still holds {}", counted(count as usize, "replica"))
+            }
+            Some(0) | None => format!("it is still {passing}"),
+        },
+    };
+    Err(Failure::new(Code::NodeNotDone)
+        .with("node", row_name(row))
+        .with("reason", reason)
+        .remedy("margay health   shows what it waits for"))
 }
 
 /// The table of the cluster, which must have rules 6.

@@ -2,7 +2,7 @@
 
 use super::change::{Report, Target};
 use crate::cluster::node_tables::{LOOK_PAUSE, row_name};
-use crate::cluster::{Survey, with_members};
+use crate::cluster::{Survey, attempts, with_members};
 use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_client::operator::Deadline;
@@ -51,8 +51,8 @@ impl Drain {
 
 /// Waits until a node has handed over what it can. Returns the number of groups that it still leads.
 fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Failure> {
-    let deadline = Deadline::after(globals.timeout());
-    loop {
+    let mut left = 0;
+    for () in attempts(Deadline::after(globals.timeout()), LOOK_PAUSE) {
         let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
         let may_lead = |node: NodeId| {
             let state = table.node(node).map(|row| row.state);
@@ -64,20 +64,16 @@ fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Fa
         };
         let groups = survey.status(row.node).map_or(&[][..], |it| &it.groups);
         let led = groups.iter().filter(|it| it.role == ReplicaRole::Leader);
-        let left = led.clone().filter(has_heir).count();
+        left = led.clone().filter(has_heir).count();
         if left == 0 {
             return Ok(led.count());
         }
-        if !deadline.pause(LOOK_PAUSE) {
-            return Err(Failure::new(Code::NodeNotDone)
-                .with("node", row_name(row))
-                .with(
-                    "reason",
-                    format!("it still leads {}", counted(left, "group")),
-                )
-                .remedy("repeat this command to go on waiting"));
-        }
     }
+    let reason = format!("it still leads {}", counted(left, "group"));
+    Err(Failure::new(Code::NodeNotDone)
+        .with("node", row_name(row))
+        .with("reason", reason)
+        .remedy("repeat this command to go on waiting"))
 }
 
 impl Undrain {

@@ -15,7 +15,7 @@ use super::refill::Refill;
 use crate::cluster::changes::{self, Pace};
 use crate::cluster::node_tables::{fetch_table, node_refused};
 use crate::cluster::{
-    Named, NamedNode, demand_one_machine, node_at, operator_failure, read_map, with_members,
+    Named, NamedNode, demand_one_machine, node_at, operator_failure, read_map, retry, with_members,
 };
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
@@ -192,14 +192,12 @@ impl Replace {
         };
         let endpoints = globals.addresses();
         let patience = Deadline::after(globals.timeout());
+        let attempt = || ask_cluster(&endpoints, &replace, Deadline::after(globals.timeout()));
         // The connections to a machine that has just failed take some seconds to end.
-        let replaced = loop {
-            let replaced = ask_cluster(&endpoints, &replace, Deadline::after(globals.timeout()))
-                .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
-            if replaced != NodeReplaced::Connected || !patience.pause(LOOK) {
-                break replaced;
-            }
-        };
+        let replaced = retry(patience, LOOK, attempt, |it| {
+            matches!(it, Ok(NodeReplaced::Connected))
+        });
+        let replaced = replaced.map_err(|error| operator_failure(error, Named::WithEndpoints))?;
         if is_there && matches!(replaced, NodeReplaced::OtherCluster { .. }) {
             // A founder that has lost its logs is a member, and lacks only its replicas.
             return Ok(());

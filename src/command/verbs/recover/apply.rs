@@ -5,7 +5,7 @@ use super::report::Summary;
 use super::scenes::{self, GROUPS_AT_ONCE};
 use super::steps::{PAUSE, Runner, insist, judge, unknown};
 use super::system::conclude;
-use crate::cluster::{NamedNode, at_once};
+use crate::cluster::{NamedNode, at_once, attempts};
 use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_engine::admin::recovery::{
@@ -335,18 +335,16 @@ fn start_empty(runner: &Runner<'_>, group: GroupId, node: NodeId) -> Result<(), 
     let (name, deadline) = (runner.nodes.name(node), runner.deadline());
     let asked = RecoveryRestart(runner.run, group);
     let address = runner.nodes.up.get(&node).map_or("", String::as_str);
-    loop {
+    for () in attempts(deadline, PAUSE) {
         let answer = insist(address, &asked, deadline);
         let answer = answer.map_err(|error| unknown(group, &name, &error))?;
         judge(group, &name, &answer)?;
         if scenes::named(group, runner)?.leader().is_some() {
             return Ok(());
         }
-        if !deadline.pause(PAUSE) {
-            return Err(Failure::new(Code::OutcomeUnknown)
-                .with("group", group)
-                .with("reason", format!("{name} does not lead it yet"))
-                .remedy("margay health   shows whether that node has room"));
-        }
     }
+    Err(Failure::new(Code::OutcomeUnknown)
+        .with("group", group)
+        .with("reason", format!("{name} does not lead it yet"))
+        .remedy("margay health   shows whether that node has room"))
 }

@@ -1,7 +1,7 @@
 //! Finds the nodes of the cluster that answer, and the groups that they have no leader for.
 
 use crate::cluster::node_tables::fetch_table;
-use crate::cluster::{Named, NamedNode, at_once, operator_failure};
+use crate::cluster::{Named, NamedNode, at_once, operator_failure, retry};
 use crate::terminal::Globals;
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
 use margay_engine::admin::recovery::Nodes;
@@ -90,7 +90,7 @@ pub(super) fn find_with_births(globals: &Globals) -> Result<Nodes, Failure> {
             groups_max: 1,
         };
         let lacks_it = || ask(address, &asked, deadline).is_ok_and(|it| it.groups.is_empty());
-        while lacks_it() && patience.pause(BIRTHS_TIME / 40) {}
+        retry(patience, BIRTHS_TIME / 40, lacks_it, |lacks| *lacks);
     }
     Ok(nodes)
 }

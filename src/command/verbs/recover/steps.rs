@@ -1,6 +1,6 @@
 //! The requests of one run, and what their answers mean. A node of an older version gets them without the ballot.
 
-use crate::cluster::{Named, at_once, operator_failure};
+use crate::cluster::{Named, at_once, operator_failure, retry};
 use crate::terminal::refused;
 use margay_client::operator::{Deadline, OperatorError, Question, ask};
 use margay_engine::admin::recovery::{Nodes, refused};
@@ -110,16 +110,13 @@ impl<'a> Runner<'a> {
         let Some(address) = self.nodes.up.get(&node) else {
             return Err(refused(group.0, format!("{name} does not answer")));
         };
-        loop {
-            return match self.ask(address, group, action) {
-                // For a while it believes in the last leader.
-                Ok(RecoveryAnswer::Step(ReplicaRecovered::Led)) if deadline.pause(PAUSE) => {
-                    continue;
-                }
-                Ok(answer) => judge(group.0, &name, &answer),
-                Err(error) => Err(unknown(group.0, &name, &error)),
-            };
-        }
+        let attempt = || self.ask(address, group, action);
+        // For a while it believes in the last leader.
+        let answer = retry(deadline, PAUSE, attempt, |it| {
+            matches!(it, Ok(RecoveryAnswer::Step(ReplicaRecovered::Led)))
+        });
+        let answer = answer.map_err(|error| unknown(group.0, &name, &error))?;
+        judge(group.0, &name, &answer)
     }
 }
 
@@ -129,12 +126,10 @@ pub(super) fn insist<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    loop {
-        match ask(address, question, deadline) {
-            Err(error) if is_not_ready(&error) && deadline.pause(PAUSE) => {}
-            answer => return answer,
-        }
-    }
+    let attempt = || ask(address, question, deadline);
+    retry(deadline, PAUSE, attempt, |it| {
+        it.as_ref().is_err_and(is_not_ready)
+    })
 }
 
 /// Did the node do what it was told? `false` if it has no replica.

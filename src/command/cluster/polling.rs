@@ -1,0 +1,42 @@
+//! Asks again and again, with pauses, until a deadline.
+
+use margay_client::operator::Deadline;
+use std::time::Duration;
+
+/// One item for each attempt: the first at once, and each other after a pause, while there is time for that pause.
+pub(crate) fn attempts(deadline: Deadline, pause: Duration) -> impl Iterator<Item = ()> {
+    let later = std::iter::from_fn(move || deadline.pause(pause).then_some(()));
+    std::iter::once(()).chain(later)
+}
+
+/// Repeats `attempt` while `may_pass` holds for its result and there is time. Returns the last result.
+pub(crate) fn retry<T>(
+    deadline: Deadline,
+    pause: Duration,
+    mut attempt: impl FnMut() -> T,
+    may_pass: impl Fn(&T) -> bool,
+) -> T {
+    loop {
+        let result = attempt();
+        if !may_pass(&result) || !deadline.pause(pause) {
+            return result;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn there_is_one_attempt_without_time_and_none_after_a_final_result() {
+        let (none, much) = (Duration::ZERO, Duration::from_secs(3_600));
+        assert_eq!(attempts(Deadline::after(none), none).count(), 1);
+        assert_eq!(attempts(Deadline::after(much), none).take(3).count(), 3);
+        for (time, last) in [(none, Some(1)), (much, Some(3))] {
+            let mut results = 1..;
+            let (next, may_pass) = (|| results.next(), |it: &Option<u8>| *it < Some(3));
+            assert_eq!(retry(Deadline::after(time), none, next, may_pass), last);
+        }
+    }
+}

@@ -202,16 +202,15 @@ const ONE_IDEA: [(&str, &str, &str); 6] = [
         "client/drivers/tokio/session",
         "a client opens sessions, and they send through it",
     ),
-    // The keyspaces are in the `mod.rs` of these two, which compile them from `client/handles`.
     (
-        "client/asynchronous",
-        "client/asynchronous/client",
+        "client/handles/client",
+        "client/handles/keyspace",
         "a client finds keyspaces, and they call through it",
     ),
     (
-        "client/sync",
-        "client/sync/client",
-        "a client finds keyspaces, and they call through it",
+        "client/handles/client",
+        "client/handles/session",
+        "a client finds sessions, and they call through it",
     ),
     (
         "resources/map",

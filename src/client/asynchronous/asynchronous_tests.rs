@@ -1,11 +1,12 @@
 //! Tests the client for programs on Tokio, against a server in this process.
 
-use super::Client;
+use super::{Client, Keyspace, Queue, Session};
 use crate::error::{ClientError, Conclusion, SubmitError};
 use crate::fake_server::{
     Add, Counter, GROUP, Get, Manner, Memory, SPREAD, TIMEOUT, dead_address, serve_from,
 };
 use crate::options::Options;
+use margay_resources::lock::Locks;
 use margay_wire::client::QueryLevel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -141,4 +142,26 @@ async fn a_command_that_is_too_large_is_refused_here() -> Result<(), ClientError
         "{large:?}"
     );
     Ok(())
+}
+
+/// Their bodies are shared with the blocking client, which would not notice a value that cannot change threads.
+#[test]
+fn the_futures_of_calls_can_be_spawned() {
+    fn spawned(_: impl Future + Send) {}
+    let _ = |client: Client, hits: Session<Counter>, locks: Keyspace<Locks>, queue: Queue| {
+        spawned(Client::connect("n1"));
+        spawned(client.session::<Counter>("hits"));
+        spawned(client.any_keyspace("hits"));
+        spawned(hits.call_linearizable(&Add { by: 1 }));
+        spawned(hits.call_loose(&Add { by: 1 }));
+        spawned(hits.call_until(&Add { by: 1 }, |_| true));
+        spawned(hits.events());
+        spawned(hits.ask(&Get, QueryLevel::Causal));
+        spawned(hits.read(&Get, QueryLevel::Causal));
+        spawned(hits.token());
+        spawned(async { locks.try_lock("a").await?.release().await });
+        spawned(queue.give_back([], Duration::ZERO));
+        spawned(queue.retry());
+        spawned(queue.taker().take(1, Duration::MAX, Duration::MAX));
+    };
 }

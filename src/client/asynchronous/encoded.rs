@@ -1,47 +1,16 @@
 //! The asynchronous calls with encoded operations: see [`crate::encoded`].
 
-use super::client::Client;
-use super::keyspace::Keyspace;
 use super::own_session::OwnSession;
 use super::session::Session;
 use crate::calls::fate::{Delivered, Fate, Reply};
-use crate::calls::inquiries::machine_of;
 use crate::calls::standing::SessionState;
 use crate::drivers::tokio::Call;
-use crate::encoded::{AnyMachine, MachineNames, Until, delivered};
+use crate::encoded::{AnyMachine, Until, delivered};
 use crate::error::ClientError;
 use margay_types::OperationId;
 use margay_wire::client::QueryLevel;
 
-impl Client {
-    /// Finds a keyspace, whichever machine it runs.
-    ///
-    /// # Errors
-    /// See [`Self::keyspace`].
-    pub async fn any_keyspace(
-        &self,
-        name: &str,
-    ) -> Result<(Keyspace<AnyMachine>, MachineNames), ClientError> {
-        let known = self.driver().slot_map(name).await?;
-        let (slots, names) = machine_of(self.driver(), &known, name).await?;
-        Ok((Keyspace::new(self.clone(), slots), names))
-    }
-}
-
 impl Session<AnyMachine> {
-    /// Runs a command, like [`Self::fate`].
-    pub async fn call_encoded(
-        &self,
-        operation: OperationId,
-        bytes: &[u8],
-        until: Until,
-    ) -> Fate<Delivered<Reply>> {
-        let mut receipt = None;
-        let fate = self.fate_of(operation, || bytes.to_vec(), || until.wish(&mut receipt));
-        let fate = fate.await;
-        delivered(fate, receipt)
-    }
-
     /// Asks a query: like [`Self::ask`] in an [`OwnSession`], and otherwise like [`Self::read`].
     ///
     /// # Errors
@@ -52,10 +21,8 @@ impl Session<AnyMachine> {
         bytes: Vec<u8>,
         level: QueryLevel,
     ) -> Result<Reply, ClientError> {
-        let place = (self.group, self.own.as_ref().map(|it| it.session.key()));
-        let driver = self.client.driver();
-        let fate = driver.query_in_turn(place, (operation, level), bytes).await;
-        fate.into_result()
+        let own = self.own.as_ref().map(|it| it.session.key());
+        self.reply_in(own, operation, level, bytes).await
     }
 }
 

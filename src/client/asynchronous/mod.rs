@@ -6,13 +6,19 @@
 //!                 one session for each group, opened by the first call that needs it, shared by all handles
 //! ```
 
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/calls.rs"]
 mod calls;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/client.rs"]
 mod client;
 mod encoded;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
-mod lock;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/line.rs"]
+mod line;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/lock_guard.rs"]
 mod lock_guard;
@@ -23,11 +29,12 @@ mod own_session;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/queue.rs"]
 mod queue;
-mod queues;
+mod sending;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/session.rs"]
 mod session;
 mod sessions;
+mod states;
 mod waits;
 mod watcher;
 mod watching;

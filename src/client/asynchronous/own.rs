@@ -1,26 +1,11 @@
 //! The asynchronous calls of a session of the program's own.
 
 use super::own_session::OwnSession;
-use super::session::Session;
-use super::sessions::Own;
 use crate::calls::standing::SessionState;
 use crate::drivers::tokio::typed::{self, Call};
 use crate::error::ClientError;
 use margay_machine::{Command, Machine};
 use margay_wire::Refusal;
-
-impl<M: Machine> Session<M> {
-    /// Opens another session in the same group, which belongs to the caller alone and never opens again. Use it for
-    /// whatever a machine keeps for a session: locks, watches, leases.
-    /// If this future is dropped, the session is closed.
-    ///
-    /// # Errors
-    /// `Refused`, or `TimedOut`. `NotReached` if it is to read at a node that has no replica of the group.
-    pub async fn open(&self) -> Result<OwnSession<M>, ClientError> {
-        let own = Own::open(self.client.driver(), self.group).await?;
-        Ok(OwnSession::new(self, own))
-    }
-}
 
 impl<M: Machine> OwnSession<M> {
     /// Waits until the state is another than `from`, and returns it.

@@ -1,52 +1,36 @@
-//! The calls that wait, for code that both clients compile.
+//! How the code that both clients compile waits on Tokio.
 
-use super::own_session::OwnSession;
-use super::session::Session;
-use crate::calls::answered::Answered;
-use crate::error::{ClientError, EventError};
-use margay_machine::{Command, DecodeOwned, Machine, Query};
-use margay_wire::client::QueryLevel;
+use core::future::poll_fn;
+use core::task::{Context, Poll};
 use std::time::Duration;
 
-pub(super) use crate::drivers::tokio::Events;
+/// Makes the result of a call fit for `.await`. Here it is a future already.
+pub(super) use core::convert::identity as awaitable;
 
-pub(super) async fn open<M: Machine>(shared: &Session<M>) -> Result<OwnSession<M>, ClientError> {
-    shared.open().await
+/// Takes an `impl` of public `async fn`s. This client has them as they are written.
+macro_rules! public_calls {
+    ($calls:item) => {
+        $calls
+    };
 }
-
-pub(super) async fn call<M: Machine, C: Command<M>>(
-    session: &Session<M>,
-    command: &C,
-) -> Result<C::Output, ClientError> {
-    session.call(command).await
-}
-
-pub(super) async fn read<M: Machine, Q: Query<M>>(
-    session: &Session<M>,
-    query: &Q,
-    level: QueryLevel,
-) -> Result<Answered<M, Q>, ClientError> {
-    session.read(query, level).await
-}
-
-pub(super) async fn call_and_listen<M: Machine, C: Command<M>>(
-    session: &Session<M>,
-    command: &C,
-) -> Result<(C::Output, Events<M::Event>), ClientError> {
-    session.call_and_listen(command).await
-}
-
-pub(super) async fn next_event<E: DecodeOwned>(
-    events: &mut Events<E>,
-    timeout: Duration,
-) -> Result<E, EventError> {
-    events.next_within(timeout).await
-}
-
-pub(super) async fn close<M: Machine>(session: OwnSession<M>) -> Result<(), ClientError> {
-    session.close().await
-}
+pub(super) use public_calls;
 
 pub(super) async fn within<F: Future>(timeout: Duration, future: F) -> Option<F::Output> {
     tokio::time::timeout(timeout, future).await.ok()
+}
+
+/// Waits until `poll` is ready; `None` after `timeout`. It polls at least once.
+pub(super) async fn poll_within<T>(
+    timeout: Duration,
+    mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
+) -> Option<T> {
+    if timeout.is_zero() {
+        // A timer would take a millisecond.
+        return poll_fn(|context| match poll(context) {
+            Poll::Ready(ready) => Poll::Ready(Some(ready)),
+            Poll::Pending => Poll::Ready(None),
+        })
+        .await;
+    }
+    within(timeout, poll_fn(poll)).await
 }

@@ -13,7 +13,8 @@ use rustix::rand::{GetRandomFlags, getrandom};
 /// # Errors
 /// `NotReached` when the list is empty, an address is invalid, or the kernel returns no random bytes.
 pub(crate) fn start(
-    (name, tls): (Option<&str>, Option<&Tls>),
+    name: Option<&str>,
+    tls: Option<&Tls>,
     endpoints: &[String],
     options: Options,
 ) -> Result<Protocol, ClientError> {

@@ -1,7 +1,8 @@
 //! A keyspace, which maps keys to groups.
 //!
-//! `sync` and `asynchronous` both compile this file, each with its own `Client` and `Session`. So users see two plain
-//! types instead of a generic one, whose methods rustdoc would not show.
+//! `sync` and `asynchronous` both compile the files of this folder, each with its own `waits` and `sending`. So users
+//! see two plain types instead of a generic one, whose methods rustdoc would not show. A call is written once, as an
+//! `async fn` inside `public_calls!`, which makes a blocking function of it for `sync`.
 
 use super::client::Client;
 use super::session::Session;

@@ -2,12 +2,12 @@
 //!
 //! Each request has a session of its own. So whatever ends the request closes the session, and that takes it out of the
 //! queue or releases the lock, even if its fence never arrived.
-//!
-//! `sync` and `asynchronous` both compile this file, each with its own `waits`. Their `lock.rs` add the public calls.
 
+use super::keyspace::Keyspace;
 use super::own_session::OwnSession;
+use super::sending::Events;
 use super::session::Session;
-use super::waits::{self, Events};
+use super::waits::{self, awaitable, public_calls};
 use crate::clock::{left, nanoseconds, now_ns};
 use crate::error::{ClientError, EventError};
 use crate::lock_state::{LockError, LockLoss, LockState, judge};
@@ -51,9 +51,54 @@ pub struct LockGuard {
     loss: OnceLock<LockLoss>,
 }
 
+public_calls!(
+impl Keyspace<Locks> {
+    /// Waits for the lock with this name. Waiters get it in the order in which they asked. It is not reentrant.
+    /// On Tokio, dropping the future at any point withdraws the request, or releases the lock.
+    ///
+    /// # Errors
+    /// `Call` if the request is not answered within the timeout of this handle. `Lost` if its session ends while it
+    /// waits. `Refused`.
+    pub async fn lock(&self, name: &str) -> Result<LockGuard, LockError> {
+let request = LockRequest::send(self.of(name), name, None).await?;
+awaitable(request.granted()).await
+    }
+
+    /// Like [`Self::lock`], but waits for at most `wait` by this host's clock. The cluster has the timeout of this
+    /// handle for its first answer, even if that is longer.
+    ///
+    /// # Errors
+    /// `Taken` when the time is over. See also [`Self::lock`].
+    pub async fn lock_within(&self, name: &str, wait: Duration) -> Result<LockGuard, LockError> {
+let request = LockRequest::send(self.of(name), name, Some(wait)).await?;
+awaitable(request.granted()).await
+    }
+
+    /// Takes the lock if it is free.
+    ///
+    /// # Errors
+    /// `Taken` if it is not. See also [`Self::lock`].
+    pub async fn try_lock(&self, name: &str) -> Result<LockGuard, LockError> {
+awaitable(self.lock_within(name, Duration::ZERO)).await
+    }
+
+    /// The first half of [`Self::lock`], or of [`Self::lock_within`]: it takes a place in the queue.
+    ///
+    /// # Errors
+    /// `Call` or `Refused`. `Taken` only if `wait` has run out already.
+    pub async fn request_lock(
+        &self,
+        name: &str,
+        wait: Option<Duration>,
+    ) -> Result<LockRequest, LockError> {
+        LockRequest::send(self.of(name), name, wait).await
+    }
+}
+);
+
 impl LockRequest {
     /// `shared` is the session of the group that has the name.
-    pub(super) async fn send(
+    async fn send(
         shared: Session<Locks>,
         name: &str,
         wait: Option<Duration>,
@@ -63,11 +108,11 @@ impl LockRequest {
         let client = shared.client.read_at(ReadAt::Leader);
         let client = client.renewing(Renewal::Eager);
         let client = client.on_overflow(Overflow::LoseOldest);
-        let session = waits::open(&Session::new(client, shared.group)).await?;
+        let session = awaitable(Session::new(client, shared.group).open()).await?;
         // The group keeps the time, too: a process that is stopped must not get a lock that it no longer wants.
         let wait = wait.map(|_| left(until_ns));
         let asking = session.within(left(answer_ns));
-        let (acquired, events) = waits::call_and_listen(&asking, &Acquire { name, wait }).await?;
+        let (acquired, events) = awaitable(asking.call_and_listen(&Acquire { name, wait })).await?;
         let (fence, events) = match acquired {
             Acquired::Granted { fence } => (fence, None),
             Acquired::Queued { fence } => (fence, Some(events)),
@@ -88,10 +133,17 @@ impl LockRequest {
     pub const fn is_queued(&self) -> bool {
         self.events.is_some()
     }
+}
 
-    pub(super) async fn into_guard(mut self) -> Result<LockGuard, LockError> {
+public_calls!(
+impl LockRequest {
+    /// Waits for the grant.
+    ///
+    /// # Errors
+    /// `Taken` when the time of the wait is over. `Lost` if the session has ended.
+    pub async fn granted(mut self) -> Result<LockGuard, LockError> {
         while let Some(events) = &mut self.events {
-            match waits::next_event(events, left(self.until_ns)).await {
+            match awaitable(events.next_within(left(self.until_ns))).await {
                 Ok(outcome) if outcome.is_granted => break,
                 Ok(_) | Err(EventError::TimedOut) => return Err(LockError::Taken),
                 Err(EventError::SessionEnded(why)) => return Err(ended(why)),
@@ -117,6 +169,25 @@ impl LockRequest {
         })
     }
 }
+);
+
+public_calls!(
+impl LockGuard {
+    /// Releases the lock, and waits until the group has confirmed that. `Ok` means that it was held all the time.
+    ///
+    /// # Errors
+    /// `Lost` if it was lost. `Call` if it was held until now, but the release was not confirmed in time: the lock is
+    /// then free when its session expires.
+    pub async fn release(self) -> Result<(), LockError> {
+        self.check()?;
+        let closed = awaitable(self.session.clone().close()).await;
+        match self.session.own.standing.value().end {
+            None | Some(Refusal::SessionClosed) => Ok(closed?),
+            Some(why) => Err(ended(why)),
+        }
+    }
+}
+);
 
 impl LockGuard {
     /// A number that is greater than that of all earlier grants of this lock.
@@ -153,15 +224,6 @@ impl LockGuard {
 
     pub(super) async fn until_loss(&self, timeout: Duration) -> Option<LockLoss> {
         self.until(timeout, loss_of).await
-    }
-
-    pub(super) async fn close(self) -> Result<(), LockError> {
-        self.check()?;
-        let closed = waits::close(self.session.clone()).await;
-        match self.session.own.standing.value().end {
-            None | Some(Refusal::SessionClosed) => Ok(closed?),
-            Some(why) => Err(ended(why)),
-        }
     }
 
     async fn until<T>(&self, timeout: Duration, find: fn(LockState) -> Option<T>) -> Option<T> {

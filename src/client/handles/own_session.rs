@@ -1,7 +1,6 @@
 //! A session that the program has opened itself.
 //!
-//! `sync` and `asynchronous` both compile this file, each with its own `Session`. Their `own.rs` add the calls that
-//! wait.
+//! Each client adds the calls whose signatures differ, in its `own.rs`.
 
 use super::session::Session;
 use super::sessions::Own;

@@ -1,6 +1,4 @@
 //! The session of a group, which opens when it is needed.
-//!
-//! `sync` and `asynchronous` both compile this file, each with its own `Client`. Their `calls.rs` add the calls.
 
 use super::client::Client;
 use super::sessions::Own;

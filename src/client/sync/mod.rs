@@ -19,12 +19,15 @@
 //!
 //! Handles can be cloned and used in any thread. The client has its own thread, which keeps the sessions alive.
 
+#[path = "../handles/calls.rs"]
 mod calls;
+#[path = "../handles/client.rs"]
 mod client;
 mod encoded;
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
-mod lock;
+#[path = "../handles/line.rs"]
+mod line;
 #[path = "../handles/lock_guard.rs"]
 mod lock_guard;
 mod own;
@@ -32,10 +35,11 @@ mod own;
 mod own_session;
 #[path = "../handles/queue.rs"]
 mod queue;
-mod queues;
+mod sending;
 #[path = "../handles/session.rs"]
 mod session;
 mod sessions;
+mod states;
 mod turns;
 mod waits;
 mod watcher;

@@ -1,8 +1,6 @@
 //! The blocking calls of a session of the program's own.
 
 use super::own_session::OwnSession;
-use super::session::Session;
-use super::sessions::Own;
 use crate::calls::answer::wait_within;
 use crate::calls::standing::SessionState;
 use crate::drivers::blocking::typed::{self, Call};
@@ -10,18 +8,6 @@ use crate::error::ClientError;
 use margay_machine::{Command, Machine};
 use margay_wire::Refusal;
 use std::time::Duration;
-
-impl<M: Machine> Session<M> {
-    /// Opens another session in the same group, which belongs to the caller alone and never opens again. Use it for
-    /// whatever a machine keeps for a session: locks, watches, leases.
-    ///
-    /// # Errors
-    /// `Refused`, or `TimedOut`. `NotReached` if it is to read at a node that has no replica of the group.
-    pub fn open(&self) -> Result<OwnSession<M>, ClientError> {
-        let own = Own::open(self.client.driver(), self.group)?;
-        Ok(OwnSession::new(self, own))
-    }
-}
 
 impl<M: Machine> OwnSession<M> {
     /// Waits until the state is another than `from`, for at most `timeout`. Returns the state then.

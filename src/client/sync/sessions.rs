@@ -19,7 +19,11 @@ struct Place {
 
 /// The sessions of all groups.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(Mutex<BTreeMap<GroupId, Arc<Place>>>);
+pub(super) struct Sessions {
+    places: Mutex<BTreeMap<GroupId, Arc<Place>>>,
+    /// The room for the calls of all of them.
+    pub(super) turns: Turns,
+}
 
 impl Sessions {
     /// The session of a group. Opens it if there is none.
@@ -51,7 +55,7 @@ impl Sessions {
     }
 
     fn place(&self, group: GroupId) -> Arc<Place> {
-        let mut places = look(&self.0);
+        let mut places = look(&self.places);
         let place = places.entry(group).or_insert_with(|| {
             Arc::new(Place {
                 door: Turns::of(1),

@@ -1,53 +1,38 @@
-//! The calls that wait, for code that both clients compile. Here they block, and their futures are ready at once.
+//! How the code that both clients compile waits in a thread: it blocks, so its futures need no runtime.
 
-use super::own_session::OwnSession;
-use super::session::Session;
 use crate::calls::answer::wait_within;
-use crate::calls::answered::Answered;
-use crate::error::{ClientError, EventError};
-use margay_machine::{Command, DecodeOwned, Machine, Query};
-use margay_wire::client::QueryLevel;
+use core::future::poll_fn;
+use core::task::{Context, Poll};
 use std::time::Duration;
 
-pub(super) use crate::drivers::blocking::Events;
+/// Makes the result of a call fit for `.await`. Here the call has blocked, and the result is there.
+pub(super) use core::future::ready as awaitable;
 
-pub(super) async fn open<M: Machine>(shared: &Session<M>) -> Result<OwnSession<M>, ClientError> {
-    shared.open()
+/// Takes an `impl` of public `async fn`s, and makes of each a plain `fn` that blocks until its body is done.
+macro_rules! public_calls {
+    (impl $(<$machine:ident: $machine_bound:path>)? $handle:ident $(<$argument:ty>)? {$(
+        $(#[$attribute:meta])*
+        pub async fn $name:ident $(<$generic:tt $(: $bound:path)?>)?
+            ($($parameter:tt)*) -> $output:ty $body:block
+    )*}) => {
+        impl $(<$machine: $machine_bound>)? $handle $(<$argument>)? {$(
+            $(#[$attribute])*
+            pub fn $name $(<$generic $(: $bound)?>)? ($($parameter)*) -> $output {
+                $crate::calls::answer::wait(async move $body)
+            }
+        )*}
+    };
 }
-
-pub(super) async fn call<M: Machine, C: Command<M>>(
-    session: &Session<M>,
-    command: &C,
-) -> Result<C::Output, ClientError> {
-    session.call(command)
-}
-
-pub(super) async fn read<M: Machine, Q: Query<M>>(
-    session: &Session<M>,
-    query: &Q,
-    level: QueryLevel,
-) -> Result<Answered<M, Q>, ClientError> {
-    session.read(query, level)
-}
-
-pub(super) async fn call_and_listen<M: Machine, C: Command<M>>(
-    session: &Session<M>,
-    command: &C,
-) -> Result<(C::Output, Events<M::Event>), ClientError> {
-    session.call_and_listen(command)
-}
-
-pub(super) async fn next_event<E: DecodeOwned>(
-    events: &mut Events<E>,
-    timeout: Duration,
-) -> Result<E, EventError> {
-    events.until(timeout, |_| true)
-}
-
-pub(super) async fn close<M: Machine>(session: OwnSession<M>) -> Result<(), ClientError> {
-    session.close()
-}
+pub(super) use public_calls;
 
 pub(super) async fn within<F: Future>(timeout: Duration, future: F) -> Option<F::Output> {
     wait_within(timeout, future)
+}
+
+/// Waits until `poll` is ready; `None` after `timeout`. It polls at least once.
+pub(super) async fn poll_within<T>(
+    timeout: Duration,
+    poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
+) -> Option<T> {
+    wait_within(timeout, poll_fn(poll))
 }

@@ -1,22 +1,13 @@
-//! Begins the watch of a `map`, and makes the calls of its followers, for threads.
+//! Begins the watch of a `map`, for threads.
 
 use super::keyspace::Keyspace;
-use super::own_session::OwnSession;
 use super::session::Session;
 use super::watcher::Watcher;
-use crate::calls::answer::{wait, wait_within};
-use crate::calls::answered::Answered;
-use crate::calls::mailbox::Reader;
-use crate::calls::standing::ClientState;
+use crate::calls::answer::wait;
 use crate::error::ClientError;
-use crate::watch::{Feed, Follower, History, Line, WatchError, WatchOptions, until_suspension};
+use crate::watch::{Feed, Follower, WatchError, WatchOptions};
 use core::future::poll_fn;
-use core::task::{Context, Poll};
-use core::time::Duration;
-use margay_machine::Query;
-use margay_resources::map::{Map, NotWatched, Watch};
-use margay_types::GroupId;
-use margay_wire::client::QueryLevel;
+use margay_resources::map::Map;
 use std::thread;
 
 impl Keyspace<Map> {
@@ -41,53 +32,5 @@ impl Keyspace<Map> {
         }
         wait(poll_fn(|context| feed.poll_begun(context)))?;
         Ok(Watcher { feed })
-    }
-}
-
-impl Line for Session<Map> {
-    type Session = OwnSession<Map>;
-
-    fn group(&self) -> GroupId {
-        self.group
-    }
-
-    fn is_closed(&self) -> bool {
-        self.client.state() == ClientState::Closed
-    }
-
-    async fn open(&self) -> Result<(OwnSession<Map>, Reader), ClientError> {
-        let session = Session::open(self)?;
-        let events = session.events()?;
-        Ok((session, events.into_reader()))
-    }
-
-    async fn set(
-        session: &OwnSession<Map>,
-        keys: Watch<'_>,
-    ) -> Result<Result<u64, NotWatched>, ClientError> {
-        session.call(&keys)
-    }
-
-    async fn history(&self, session: &OwnSession<Map>) -> Result<History, ClientError> {
-        History::of(self.client.driver(), self.group, session.recoveries()).await
-    }
-
-    fn until_suspended(session: &OwnSession<Map>) -> OwnSession<Map> {
-        session.within(until_suspension(session.confirmed_ns(), session.timeout()))
-    }
-
-    async fn ask<Q: Query<Map>>(
-        session: &OwnSession<Map>,
-        query: &Q,
-        level: QueryLevel,
-    ) -> Result<Answered<Map, Q>, ClientError> {
-        session.ask(query, level)
-    }
-
-    async fn wait<T>(
-        timeout: Duration,
-        poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
-    ) -> Option<T> {
-        wait_within(timeout, poll_fn(poll))
     }
 }

@@ -73,7 +73,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin((None, None), endpoints, options, timeout)
+        Self::begin(None, None, endpoints, options, timeout)
     }
 
     /// Like [`Self::connect`], but only to a cluster with this name. Addresses of other clusters are passed over.
@@ -86,16 +86,17 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin((Some(cluster), None), endpoints, options, timeout)
+        Self::begin(Some(cluster), None, endpoints, options, timeout)
     }
 
     pub(crate) fn begin(
-        wanted: (Option<&str>, Option<&crate::tls::Tls>),
+        cluster: Option<&str>,
+        tls: Option<&crate::tls::Tls>,
         endpoints: &[String],
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let protocol = start(wanted, endpoints, options)?;
+        let protocol = start(cluster, tls, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
         let line = Line::open(protocol, endpoints.join(","), timeout_ns);
         let line = line.map_err(|error| not_reached(endpoints, &error.to_string()))?;
@@ -249,7 +250,7 @@ impl Client {
         operation: OperationId,
         bytes: &[u8],
     ) -> Result<Call, ClientError> {
-        self.post_command((operation, bytes), Wish::Nothing, |command| {
+        self.post_command(operation, bytes.to_vec(), Wish::Nothing, |command| {
             Request::Submit { session, command }
         })
     }
@@ -267,14 +268,15 @@ impl Client {
     /// Puts the request into the queue that `request` makes of a command.
     pub(crate) fn post_command(
         &self,
-        (operation, bytes): (OperationId, &[u8]),
+        operation: OperationId,
+        bytes: Vec<u8>,
         wish: Wish,
         request: impl FnOnce(Command) -> Request,
     ) -> Result<Call, ClientError> {
         let (answer, answered) = pair();
         let command = Command {
             operation,
-            bytes: bytes.to_vec(),
+            bytes,
             deadline_ns: self.deadline_ns(),
             answer,
             wish,
@@ -304,30 +306,40 @@ impl Client {
         level: QueryLevel,
         bytes: &[u8],
     ) -> Result<Reply, ClientError> {
-        self.query_fate(place, operation, level, bytes)
-            .into_result()
+        let ((group, session), deadline_ns) = (place, self.deadline_ns());
+        self.query_fate(
+            group,
+            session,
+            operation,
+            level,
+            bytes.to_vec(),
+            deadline_ns,
+        )
+        .into_result()
     }
 
     /// Asks a query. Without an answer, the result says what is known.
     pub(crate) fn query_fate(
         &self,
-        (group, session): (GroupId, Option<SessionKey>),
+        group: GroupId,
+        session: Option<SessionKey>,
         operation: OperationId,
         level: QueryLevel,
-        bytes: &[u8],
+        bytes: Vec<u8>,
+        deadline_ns: u64,
     ) -> Fate {
         let question = Question {
             session,
             group,
             operation,
             level,
-            deadline_ns: self.deadline_ns(),
+            deadline_ns,
         };
         let (answer, answered) = pair();
         let posted = self.line.post(Request::Ask {
             question,
             strategy: self.strategy,
-            bytes: bytes.to_vec(),
+            bytes,
             answer,
         });
         match posted {

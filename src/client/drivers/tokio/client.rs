@@ -58,7 +58,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin((None, None), endpoints, options, timeout).await
+        Self::begin(None, None, endpoints, options, timeout).await
     }
 
     /// Like [`Self::connect`], but only to a cluster with this name. Addresses of other clusters are passed over.
@@ -74,16 +74,17 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin((Some(cluster), None), endpoints, options, timeout).await
+        Self::begin(Some(cluster), None, endpoints, options, timeout).await
     }
 
     pub(crate) async fn begin(
-        wanted: (Option<&str>, Option<&crate::tls::Tls>),
+        cluster: Option<&str>,
+        tls: Option<&crate::tls::Tls>,
         endpoints: &[String],
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let protocol = start(wanted, endpoints, options)?;
+        let protocol = start(cluster, tls, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
         let (requests, queue) = mpsc::channel(QUEUE_PLACES);
         let desk = Desk::new(endpoints.join(","));
@@ -347,11 +348,13 @@ impl Client {
     /// Asks a query when it is its turn.
     pub(crate) async fn query_in_turn(
         &self,
-        (group, session): (GroupId, Option<SessionKey>),
-        (operation, level): (OperationId, QueryLevel),
+        group: GroupId,
+        session: Option<SessionKey>,
+        operation: OperationId,
+        level: QueryLevel,
         bytes: Vec<u8>,
+        deadline_ns: u64,
     ) -> Fate {
-        let deadline_ns = self.deadline_ns();
         let Some(_turn) = self.asks.wait(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
@@ -405,11 +408,6 @@ impl Client {
 
     pub(crate) const fn state(&self) -> &Watched<ClientState> {
         &self.state
-    }
-
-    /// A handle to the same client whose calls wait until `until_ns` at most.
-    pub(crate) fn until(&self, until_ns: u64) -> Self {
-        self.within(Duration::from_nanos(until_ns.saturating_sub(now_ns())))
     }
 
     /// The timeout of each call.

@@ -1,33 +1,43 @@
 //! A client of a cluster.
 
 use super::keyspace::Keyspace;
+use super::sending::DriverClient;
 use super::session::Session;
 use super::sessions::Sessions;
-use crate::calls::inquiries::{Stamps, slots_of};
+use super::waits::{awaitable, public_calls};
+use crate::calls::inquiries::{Stamps, machine_of, slots_of};
 use crate::calls::standing::ClientState;
 use crate::drivers::start::listed;
-use crate::drivers::tokio;
+use crate::encoded::{AnyMachine, MachineNames};
 use crate::error::{ClientError, TokenError};
 use crate::options::{Options, TIMEOUT};
 use crate::strategy::{ReadAt, Renewal, Strategy};
+use crate::tls::Tls;
 use margay_machine::Machine;
 use margay_types::Overflow;
 use margay_wire::client::Token;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A client of a cluster, for programs on Tokio. A program needs only one: clones are handles to the same client, for
-/// use in other tasks.
+/// A client of a cluster. A program needs only one: clones are handles to the same client, for use in other tasks or
+/// threads.
 ///
 /// The client keeps a session in each group that it writes to or reads from. They are closed when the last handle is
 /// dropped. [`Self::close`] closes them at once and waits until they are closed.
 #[derive(Clone, Debug)]
 pub struct Client {
-    driver: tokio::Client,
-    sessions: Arc<Sessions>,
-    stamps: Arc<Stamps>,
+    pub(super) driver: DriverClient,
+    shared: Arc<Shared>,
 }
 
+/// The state that all handles of a client share.
+#[derive(Debug, Default)]
+struct Shared {
+    sessions: Sessions,
+    stamps: Stamps,
+}
+
+public_calls!(
 impl Client {
     /// Connects to a cluster. `addresses` are the addresses of its nodes, with commas between them: `n1:7400,n2:7400`.
     /// One that answers is enough: the client finds the other nodes by itself.
@@ -38,9 +48,9 @@ impl Client {
     /// `NotReached` when no node answered in time, or an address is invalid.
     ///
     /// # Panics
-    /// Outside of a Tokio runtime, or in one without IO and time.
+    /// The asynchronous client does outside of a Tokio runtime, or in one without IO and time.
     pub async fn connect(addresses: &str) -> Result<Self, ClientError> {
-        Self::connect_with(addresses, Options::default(), TIMEOUT).await
+Self::begin(None, None, addresses, Options::default(), TIMEOUT).await
     }
 
     /// Connects with your own options. Each call waits for at most `timeout`.
@@ -55,11 +65,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Ok(Self {
-            driver: tokio::Client::connect(&listed(addresses), options, timeout).await?,
-            sessions: Arc::default(),
-            stamps: Arc::default(),
-        })
+Self::begin(None, None, addresses, options, timeout).await
     }
 
     /// Like [`Self::connect_with`], with this TLS instead of that of the process.
@@ -72,16 +78,11 @@ impl Client {
     #[cfg(feature = "tls")]
     pub async fn connect_tls(
         addresses: &str,
-        tls: &crate::tls::Tls,
+        tls: &Tls,
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let (wanted, endpoints) = ((None, Some(tls)), listed(addresses));
-        Ok(Self {
-            driver: tokio::Client::begin(wanted, &endpoints, options, timeout).await?,
-            sessions: Arc::default(),
-            stamps: Arc::default(),
-        })
+Self::begin(None, Some(tls), addresses, options, timeout).await
     }
 
     /// Like [`Self::connect_with`], but only to a cluster with this name. Addresses of other clusters are passed over.
@@ -97,11 +98,73 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
+Self::begin(Some(cluster), None, addresses, options, timeout).await
+    }
+
+    /// A token of all that this client has seen, in all groups.
+    ///
+    /// # Errors
+    /// See [`Session::token`].
+    pub async fn token(&self) -> Result<Token, ClientError> {
+        self.stamps().token(&self.driver, None).await
+    }
+
+    /// From now on, all queries of this client reflect at least what the token stands for, at any level and replica.
+    /// That holds until a group is recovered. Unless the client has seen as much itself, this asks the token's groups.
+    ///
+    /// # Errors
+    /// See [`TokenError`].
+    pub async fn at_least(&self, token: &Token) -> Result<(), TokenError> {
+        self.stamps().at_least(&self.driver, token).await
+    }
+
+    /// Finds a keyspace whose groups run the machine `M`.
+    ///
+    /// # Errors
+    /// `NoKeyspace` when there is no keyspace with this name, or it runs another machine: see [`Machine::NAME`].
+    /// `NotReached` when no node answered in time.
+    pub async fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
+        let known = awaitable(self.driver.slot_map(name)).await?;
+        let slots = slots_of::<M>(&self.driver, &known, name).await?;
+        Ok(Keyspace::new(self.clone(), slots))
+    }
+
+    /// Finds the session of a machine without keys, such as a counter or a lock. All its state is in one group.
+    ///
+    /// # Errors
+    /// See [`Self::keyspace`]. Also `NoKeyspace` if the keyspace is spread over several groups; the message says so.
+    pub async fn session<M: Machine>(&self, keyspace: &str) -> Result<Session<M>, ClientError> {
+        awaitable(self.keyspace(keyspace)).await?.only(keyspace)
+    }
+
+    /// Finds a keyspace, whichever machine it runs.
+    ///
+    /// # Errors
+    /// See [`Self::keyspace`].
+    pub async fn any_keyspace(
+        &self,
+        name: &str,
+    ) -> Result<(Keyspace<AnyMachine>, MachineNames), ClientError> {
+        let known = awaitable(self.driver.slot_map(name)).await?;
+        let (slots, names) = machine_of(self.driver(), &known, name).await?;
+        Ok((Keyspace::new(self.clone(), slots), names))
+    }
+}
+);
+
+impl Client {
+    async fn begin(
+        cluster: Option<&str>,
+        tls: Option<&Tls>,
+        addresses: &str,
+        options: Options,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        let endpoints = listed(addresses);
+        let driver = DriverClient::begin(cluster, tls, &endpoints, options, timeout);
         Ok(Self {
-            driver: tokio::Client::connect_to(cluster, &listed(addresses), options, timeout)
-                .await?,
-            sessions: Arc::default(),
-            stamps: Arc::default(),
+            driver: awaitable(driver).await?,
+            shared: Arc::default(),
         })
     }
 
@@ -161,69 +224,17 @@ impl Client {
         self.driver.state().value()
     }
 
-    /// Waits until the state is another than `from`, and returns it.
-    pub async fn changed(&self, from: ClientState) -> ClientState {
-        self.driver
-            .state()
-            .until(|it| (it != from).then_some(it))
-            .await
-    }
-
-    /// A token of all that this client has seen, in all groups.
-    ///
-    /// # Errors
-    /// See [`Session::token`].
-    pub async fn token(&self) -> Result<Token, ClientError> {
-        self.stamps().token(&self.driver, None).await
-    }
-
-    /// From now on, all queries of this client reflect at least what the token stands for, at any level and replica.
-    /// That holds until a group is recovered. Unless the client has seen as much itself, this asks the token's groups.
-    ///
-    /// # Errors
-    /// See [`TokenError`].
-    pub async fn at_least(&self, token: &Token) -> Result<(), TokenError> {
-        self.stamps().at_least(&self.driver, token).await
-    }
-
-    /// Finds a keyspace whose groups run the machine `M`.
-    ///
-    /// # Errors
-    /// `NoKeyspace` when there is no keyspace with this name, or it runs another machine: see [`Machine::NAME`].
-    /// `NotReached` when no node answered in time.
-    pub async fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
-        let known = self.driver.slot_map(name).await?;
-        let slots = slots_of::<M>(&self.driver, &known, name).await?;
-        Ok(Keyspace::new(self.clone(), slots))
-    }
-
-    /// Finds the session of a machine without keys, such as a counter or a lock. All its state is in one group.
-    ///
-    /// # Errors
-    /// See [`Self::keyspace`]. Also `NoKeyspace` if the keyspace is spread over several groups; the message says so.
-    pub async fn session<M: Machine>(&self, keyspace: &str) -> Result<Session<M>, ClientError> {
-        self.keyspace(keyspace).await?.only(keyspace)
-    }
-
-    /// Closes the sessions after all earlier calls, and ends the client for all its handles.
-    ///
-    /// # Errors
-    /// `TimedOut` when the end of a session was not confirmed. The session then ends by its timeout.
-    pub async fn close(self) -> Result<(), ClientError> {
-        self.driver.close().await
-    }
-
-    /// The driver of this client, for sessions that you manage yourself: see [`crate::tokio`].
+    /// The driver of this client, for sessions that you manage yourself: see [`crate::tokio`] or [`crate::blocking`].
     #[must_use]
-    pub const fn driver(&self) -> &tokio::Client {
+    pub const fn driver(&self) -> &DriverClient {
         &self.driver
     }
 
     pub(super) fn stamps(&self) -> &Stamps {
-        &self.stamps
+        &self.shared.stamps
     }
 
     pub(super) fn sessions(&self) -> &Sessions {
-        &self.sessions
+        &self.shared.sessions
     }
 }

@@ -1,0 +1,93 @@
+//! How the calls of a session reach the driver on Tokio.
+
+use super::session::Session;
+use crate::calls::fate::Fate;
+use crate::calls::request::Wish;
+use crate::clock::left;
+use crate::drivers::tokio::{self as driver, typed};
+use crate::error::ClientError;
+use crate::protocol::SessionKey;
+use margay_machine::Machine;
+use margay_types::OperationId;
+use margay_wire::client::QueryLevel;
+
+pub(super) use crate::drivers::tokio::{Client as DriverClient, Events};
+
+/// This driver lets each call wait for its turn when it is sent, so there is nothing to hold before that.
+pub(super) struct Turn;
+
+impl<M: Machine> Session<M> {
+    /// The driver's session for this group, for tasks with many concurrent commands. There a command gets its place in
+    /// the order as soon as it is submitted, and can be cancelled. When this session ends, it does not open again.
+    ///
+    /// # Errors
+    /// `Refused`, or `TimedOut`.
+    pub async fn opened(&self) -> Result<typed::Session<M>, ClientError> {
+        let until_ns = self.client.driver().deadline_ns();
+        let timeout = self.client.driver().timeout();
+        let session = self.open_until(until_ns).await?;
+        Ok(typed::Session::of(session.within(timeout)))
+    }
+
+    pub(super) const fn turn(&self, _bytes: usize, _until_ns: u64) -> Result<Turn, ClientError> {
+        Ok(Turn)
+    }
+
+    /// The open session, whose calls wait until `until_ns` at most.
+    pub(super) async fn open_until(&self, until_ns: u64) -> Result<driver::Session, ClientError> {
+        let (sessions, driver) = (self.client.sessions(), self.client.driver());
+        match &self.own {
+            Some(own) => Ok(own.session.within(left(until_ns))),
+            None => sessions.open(driver, self.group, until_ns).await,
+        }
+    }
+
+    /// The session has ended. Fails unless another one may take its place.
+    pub(super) async fn forget(&self, ended: &driver::Session) -> Result<(), ClientError> {
+        self.end_of_own().map_or(Ok(()), Err)?;
+        self.client.sessions().forget(self.group, ended.key()).await;
+        Ok(())
+    }
+
+    pub(super) async fn send_command(
+        &self,
+        session: &driver::Session,
+        operation: OperationId,
+        bytes: Vec<u8>,
+        wish: Wish,
+        _until_ns: u64,
+    ) -> Fate {
+        session.fate_in_turn(operation, bytes, wish).await
+    }
+
+    pub(super) async fn send_loose(
+        &self,
+        operation: OperationId,
+        bytes: Vec<u8>,
+    ) -> Result<Fate, ClientError> {
+        self.client
+            .driver()
+            .loose(self.group, operation, bytes)
+            .await
+    }
+
+    pub(super) async fn send_query(
+        &self,
+        session: Option<SessionKey>,
+        operation: OperationId,
+        level: QueryLevel,
+        bytes: Vec<u8>,
+        until_ns: u64,
+    ) -> Fate {
+        let driver = self.client.driver();
+        let fate = driver.query_in_turn(self.group, session, operation, level, bytes, until_ns);
+        fate.await
+    }
+
+    pub(super) async fn listen(
+        &self,
+        session: &driver::Session,
+    ) -> Result<Events<M::Event>, ClientError> {
+        session.events().await
+    }
+}

@@ -1,0 +1,64 @@
+//! The calls that the followers of a watch make.
+
+use super::own_session::OwnSession;
+use super::session::Session;
+use super::waits::{awaitable, poll_within};
+use crate::calls::answered::Answered;
+use crate::calls::mailbox::Reader;
+use crate::calls::standing::ClientState;
+use crate::error::ClientError;
+use crate::watch::{History, Line, until_suspension};
+use core::task::{Context, Poll};
+use core::time::Duration;
+use margay_machine::Query;
+use margay_resources::map::{Map, NotWatched, Watch};
+use margay_types::GroupId;
+use margay_wire::client::QueryLevel;
+
+impl Line for Session<Map> {
+    type Session = OwnSession<Map>;
+
+    fn group(&self) -> GroupId {
+        self.group
+    }
+
+    fn is_closed(&self) -> bool {
+        self.client.state() == ClientState::Closed
+    }
+
+    async fn open(&self) -> Result<(OwnSession<Map>, Reader), ClientError> {
+        let session = awaitable(Session::open(self)).await?;
+        let events = awaitable(session.events()).await?;
+        Ok((session, events.into_reader()))
+    }
+
+    async fn set(
+        session: &OwnSession<Map>,
+        keys: Watch<'_>,
+    ) -> Result<Result<u64, NotWatched>, ClientError> {
+        awaitable(session.call(&keys)).await
+    }
+
+    async fn history(&self, session: &OwnSession<Map>) -> Result<History, ClientError> {
+        History::of(self.client.driver(), self.group, session.recoveries()).await
+    }
+
+    fn until_suspended(session: &OwnSession<Map>) -> OwnSession<Map> {
+        session.within(until_suspension(session.confirmed_ns(), session.timeout()))
+    }
+
+    async fn ask<Q: Query<Map>>(
+        session: &OwnSession<Map>,
+        query: &Q,
+        level: QueryLevel,
+    ) -> Result<Answered<Map, Q>, ClientError> {
+        awaitable(session.ask(query, level)).await
+    }
+
+    async fn wait<T>(
+        timeout: Duration,
+        poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
+    ) -> Option<T> {
+        poll_within(timeout, poll).await
+    }
+}

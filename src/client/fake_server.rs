@@ -196,7 +196,7 @@ fn answer(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>) {
     } else if frame.kind == FrameKind::Map {
         let mut map = whole(&slot_map(memory));
         map.is_unconfirmed = memory.is_cut_off;
-        write_map(out, (request, frame.body), head, &map);
+        write_map(out, request, frame.body, head, &map);
     } else if matches!(frame.kind, FrameKind::Open | FrameKind::Attach) {
         let attached = attach(frame.kind, memory);
         write_attached(out, request, head, &attached);
@@ -262,7 +262,8 @@ pub(crate) fn whole(map: &SlotMap) -> ClusterMap {
 /// Writes the map with the fields that were requested.
 pub(crate) fn write_map(
     out: &mut Vec<u8>,
-    (request, asked): (u64, &[u8]),
+    request: u64,
+    asked: &[u8],
     head: ResponseHead,
     map: &ClusterMap,
 ) {

@@ -87,7 +87,9 @@ pub(super) struct Account {
 
 impl Account {
     pub(super) const fn opening(
-        (group, strategy, deadline_ns): (GroupId, Strategy, u64),
+        group: GroupId,
+        strategy: Strategy,
+        deadline_ns: u64,
         release: Release,
         answer: Answer<Result<Hold>>,
     ) -> Self {
@@ -198,7 +200,7 @@ impl Account {
                 Wish::Receipt(_) => Level::Linearizable,
                 Wish::Nothing | Wish::Events(_) => Level::Sequential,
             };
-            let result = protocol.submit_at(key, (operation, level), deadline_ns, |out| {
+            let result = protocol.submit_at(key, operation, level, deadline_ns, |out| {
                 out.extend_from_slice(&command.bytes);
             });
             match result {

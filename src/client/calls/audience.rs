@@ -49,13 +49,14 @@ impl Audience {
         })
     }
 
-    pub(super) fn on_event(&mut self, (number, index): (u64, Index), payload: &[u8]) {
+    pub(super) fn on_event(&mut self, number: u64, index: Index, payload: &[u8]) {
         self.last = number;
         self.mailboxes.retain(Mailbox::has_reader);
         let mut shared = None;
         for mailbox in &self.mailboxes {
             mailbox.put(
-                (number, index),
+                number,
+                index,
                 Arc::clone(shared.get_or_insert_with(|| Arc::from(payload))),
             );
             if self.first.is_some() {

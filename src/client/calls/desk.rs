@@ -122,7 +122,7 @@ impl Desk {
                 strategy,
                 release,
                 answer,
-            } => ledger.open(protocol, (group, strategy, deadline_ns), release, answer),
+            } => ledger.open(protocol, group, strategy, deadline_ns, release, answer),
             Request::Submit { session, command } => ledger.submit(protocol, session, command),
             Request::GiveUp { session, call } => ledger.give_up(protocol, session, &call),
             Request::Ask {
@@ -130,13 +130,13 @@ impl Desk {
                 strategy,
                 bytes,
                 answer,
-            } => ledger.ask(protocol, (question, strategy), &bytes, answer),
+            } => ledger.ask(protocol, question, strategy, &bytes, answer),
             Request::Identify {
                 place,
                 read_at,
                 deadline_ns,
                 answer,
-            } => ledger.identify(protocol, (place, read_at), deadline_ns, answer),
+            } => ledger.identify(protocol, place.0, place.1, read_at, deadline_ns, answer),
             Request::Positions(answer) => {
                 let cluster = protocol.map().map_or(ClusterId::ZERO, |map| map.cluster);
                 answer.send((cluster, protocol.positions()));

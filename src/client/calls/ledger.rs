@@ -101,7 +101,9 @@ impl Ledger {
     pub(super) fn open(
         &mut self,
         protocol: &mut Protocol,
-        (group, strategy, deadline_ns): (GroupId, Strategy, u64),
+        group: GroupId,
+        strategy: Strategy,
+        deadline_ns: u64,
         release: Release,
         answer: Answer<Result<Hold>>,
     ) {
@@ -114,7 +116,7 @@ impl Ledger {
         }
         let key = protocol.open_session_as(group, strategy);
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
-        let account = Account::opening((group, strategy, deadline_ns), release, answer);
+        let account = Account::opening(group, strategy, deadline_ns, release, answer);
         self.sessions.insert(key, account);
     }
 
@@ -122,7 +124,8 @@ impl Ledger {
     pub(super) fn ask(
         &mut self,
         protocol: &mut Protocol,
-        (question, strategy): (Question, Strategy),
+        question: Question,
+        strategy: Strategy,
         bytes: &[u8],
         answer: Answer<Fate>,
     ) {
@@ -159,7 +162,9 @@ impl Ledger {
     pub(super) fn identify(
         &mut self,
         protocol: &mut Protocol,
-        ((group, index), read_at): ((GroupId, Index), ReadAt),
+        group: GroupId,
+        index: Index,
+        read_at: ReadAt,
         deadline_ns: u64,
         answer: Answer<Fate>,
     ) {
@@ -357,7 +362,7 @@ impl Ledger {
                 payload,
             } => {
                 if let Some(audience) = self.audience(session) {
-                    audience.on_event((number, index), payload);
+                    audience.on_event(number, index, payload);
                 }
             }
         }

@@ -89,7 +89,7 @@ impl Mailbox {
         Arc::strong_count(&self.0) > 1
     }
 
-    pub(crate) fn put(&self, (number, index): (u64, Index), payload: Arc<[u8]>) {
+    pub(crate) fn put(&self, number: u64, index: Index, payload: Arc<[u8]>) {
         self.change(|unread| {
             unread.bytes += OVERHEAD_BYTES + payload.len();
             unread.events.push_back((number, index, payload));
@@ -204,7 +204,7 @@ mod tests {
         let (mailbox, mut reader) = mailbox(SessionId::new(1), 10, None);
         let mut payload = Vec::new();
         "x".repeat((1 << 20) - 100).encode(&mut payload);
-        (11..=30).for_each(|number| mailbox.put((number, Index::ZERO), payload[..].into()));
+        (11..=30).for_each(|number| mailbox.put(number, Index::ZERO, payload[..].into()));
         mailbox.end(Refusal::SessionExpired);
         drop(mailbox);
         let mut next = || reader.poll_next::<String>(&Context::from_waker(Waker::noop()));

@@ -26,7 +26,7 @@ impl Protocol {
         let age_ms = |age: Duration| u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
         let form = strategy.staleness_max.map(age_ms);
         let form = form.map_or(Form::Query, Form::Recent);
-        self.ask_with(question, (form, strategy.read_at), encode)
+        self.ask_with(question, form, strategy.read_at, encode)
     }
 
     /// Asks a replica of a group for its [`Identity`](margay_wire::client::Identity). It completes like a query. The
@@ -38,7 +38,7 @@ impl Protocol {
         deadline_ns: u64,
     ) -> QueryKey {
         let question = Question::alone(group, OperationId::new(0), deadline_ns);
-        self.ask_with(question, (Form::Identify(index), read_at), |_| {})
+        self.ask_with(question, Form::Identify(index), read_at, |_| {})
     }
 
     /// Submits a command of level `None`: it has no session and no order, and is sent again until it is answered, so it
@@ -51,7 +51,7 @@ impl Protocol {
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> QueryKey {
         let question = Question::alone(group, operation, deadline_ns);
-        self.ask_with(question, (Form::Loose, ReadAt::Leader), |out| {
+        self.ask_with(question, Form::Loose, ReadAt::Leader, |out| {
             out.extend_from_slice(CommandHeader::without_session(operation).bytes());
             encode(out);
         })
@@ -60,7 +60,8 @@ impl Protocol {
     fn ask_with(
         &mut self,
         question: Question,
-        (form, read_at): (Form, ReadAt),
+        form: Form,
+        read_at: ReadAt,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> QueryKey {
         let mut payload = self.queries.buffer();

@@ -348,7 +348,7 @@ impl Protocol {
         deadline_ns: u64,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<SequenceNumber, SubmitError> {
-        self.submit_at(key, (operation, Level::Sequential), deadline_ns, encode)
+        self.submit_at(key, operation, Level::Sequential, deadline_ns, encode)
     }
 
     /// Submits a command that completes when the events that it publishes are received, or when it has waited long
@@ -363,13 +363,14 @@ impl Protocol {
         deadline_ns: u64,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<SequenceNumber, SubmitError> {
-        self.submit_at(key, (operation, Level::Linearizable), deadline_ns, encode)
+        self.submit_at(key, operation, Level::Linearizable, deadline_ns, encode)
     }
 
     pub(crate) fn submit_at(
         &mut self,
         key: SessionKey,
-        (operation, level): (OperationId, Level),
+        operation: OperationId,
+        level: Level,
         deadline_ns: u64,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<SequenceNumber, SubmitError> {

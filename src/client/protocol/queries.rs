@@ -52,9 +52,7 @@ impl Protocol {
             (_, ReadAt::Nearest | ReadAt::Node(_)) => ReadFrom::Any,
         };
         let choice = match (session, read_from) {
-            (None, ReadFrom::Any) => {
-                self.choose(read_at, (group, key.slot), 0, [passed_over, None])
-            }
+            (None, ReadFrom::Any) => self.choose(read_at, group, key.slot, 0, [passed_over, None]),
             (Some(_), _) | (None, ReadFrom::Leader | ReadFrom::Followers) => Choice::None,
         };
         let route = match (session, choice) {
@@ -65,13 +63,13 @@ impl Protocol {
                 self.route_alone(group, key.slot)
             }
             (None, Choice::None) => {
-                let spared = self.spared_leader((group, read_from), tried);
-                self.route_to_member(group, [passed_over, spared], (turn, key.slot, tried))
+                let spared = self.spared_leader(group, read_from, tried);
+                self.route_to_member(group, [passed_over, spared], turn, key.slot, tried)
             }
         };
         match route {
             Route::On(connection, attachment, seen) => {
-                self.write_query(key, connection, (attachment, seen))
+                self.write_query(key, connection, attachment, seen)
             }
             // The queries of a session are sent when it is bound, and in its turn.
             Route::Wait if session.is_some() => {}
@@ -88,7 +86,8 @@ impl Protocol {
         &mut self,
         key: QueryKey,
         connection: ConnectionId,
-        (attachment, seen): (Attachment, Index),
+        attachment: Attachment,
+        seen: Index,
     ) {
         let has_readers = self.speaks(connection, Rules::READERS);
         let has_events = has_readers || self.speaks(connection, Rules::EVENTS);
@@ -210,7 +209,9 @@ impl Protocol {
         &mut self,
         group: GroupId,
         last @ [passed_over, _]: [Option<NodeId>; 2],
-        (turn, slot, tried): (usize, u32, usize),
+        turn: usize,
+        slot: u32,
+        tried: usize,
     ) -> Route {
         if self.router.members(group).is_empty() {
             return Route::NoGroup;
@@ -233,11 +234,7 @@ impl Protocol {
     }
 
     /// The leader, if it should not answer. `None` when all other members refused or cannot be reached.
-    fn spared_leader(
-        &self,
-        (group, read_from): (GroupId, ReadFrom),
-        tried: usize,
-    ) -> Option<NodeId> {
+    fn spared_leader(&self, group: GroupId, read_from: ReadFrom, tried: usize) -> Option<NodeId> {
         let leader = match read_from {
             ReadFrom::Followers => self.router.leader(group)?,
             ReadFrom::Leader | ReadFrom::Any => return None,

@@ -117,7 +117,7 @@ impl Protocol {
             own.filter(|_| at == ReadAt::Follower),
         ];
         let choice = match self.speaks(leader, Rules::READERS) {
-            true => self.choose(at, (group, key.slot), turn, passed),
+            true => self.choose(at, group, key.slot, turn, passed),
             false => Choice::None,
         };
         if matches!(choice, Choice::None) && self.speaks(leader, Rules::READERS) {
@@ -158,7 +158,8 @@ impl Protocol {
     pub(super) fn choose(
         &mut self,
         at: ReadAt,
-        (group, slot): (GroupId, u32),
+        group: GroupId,
+        slot: u32,
         turn: usize,
         passed: [Option<NodeId>; 2],
     ) -> Choice {

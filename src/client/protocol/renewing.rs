@@ -99,7 +99,7 @@ impl Protocol {
         let output = match response.answer {
             Answer::Done(output) => output,
             Answer::Refused(refusal) => {
-                self.on_renewal_refused(key, (connection, number), refusal);
+                self.on_renewal_refused(key, connection, number, refusal);
                 return Ok(());
             }
         };
@@ -133,7 +133,8 @@ impl Protocol {
     fn on_renewal_refused(
         &mut self,
         key: SessionKey,
-        (connection, number): (ConnectionId, Number),
+        connection: ConnectionId,
+        number: Number,
         refusal: Refusal,
     ) {
         let is_current = self

@@ -32,7 +32,7 @@ impl Protocol {
         match (response.answer, query.session) {
             (Answer::Done(output), Some(owner)) => {
                 let behind = query.behind;
-                self.on_session_answer((key, owner, behind), response.head, output);
+                self.on_session_answer(key, owner, behind, response.head, output);
             }
             (Answer::Done(output), None) => {
                 let (group, form, read_at) = (query.group, query.form, query.read_at);
@@ -52,7 +52,9 @@ impl Protocol {
 
     fn on_session_answer(
         &mut self,
-        (key, owner, behind): (QueryKey, SessionKey, SequenceNumber),
+        key: QueryKey,
+        owner: SessionKey,
+        behind: SequenceNumber,
         ResponseHead { index, events, .. }: ResponseHead,
         output: &[u8],
     ) {

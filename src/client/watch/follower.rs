@@ -156,7 +156,7 @@ impl<L: Line> Follower<L> {
             self.sender.begin(history, (!is_given).then_some(known));
         }
         let before = self.history.replace(history);
-        if let Some(why) = self.discontinuity(before.unwrap_or(history), history, (known, now)) {
+        if let Some(why) = self.discontinuity(before.unwrap_or(history), history, known, now) {
             return Err(self.reset(why));
         }
         let mut reached = now;
@@ -178,7 +178,8 @@ impl<L: Line> Follower<L> {
         &self,
         before: History,
         history: History,
-        (version, newest): (u64, u64),
+        version: u64,
+        newest: u64,
     ) -> Option<ResetReason> {
         let group = self.line.group();
         if version == 0 {

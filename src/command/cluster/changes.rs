@@ -290,11 +290,11 @@ impl Errand {
     /// When it is refused, cancelled meanwhile, or not finished in time.
     pub(crate) fn carry_out(&self, console: &Console, globals: &Globals, pace: Pace) -> Outcome {
         let globals = &with_members(globals)?;
-        let moves = self.send((console, globals), Intent::Plan, pace)?;
+        let moves = self.send(console, globals, Intent::Plan, pace)?;
         let is_under_way = |it: &Change| it.cause == self.cause;
         let mut state = "planned";
         if !pace.dry_run {
-            self.send((console, globals), Intent::Begin, pace)?;
+            self.send(console, globals, Intent::Begin, pace)?;
             state = "begun";
         }
         if !pace.dry_run && !pace.no_wait {
@@ -317,7 +317,8 @@ impl Errand {
     /// Sends the order. If another change is in its way, it waits for that one.
     fn send(
         &self,
-        (console, globals): (&Console, &Globals),
+        console: &Console,
+        globals: &Globals,
         intent: Intent,
         pace: Pace,
     ) -> Result<Vec<Move>, Failure> {

@@ -33,11 +33,12 @@ pub(crate) fn named<'a>(keyspaces: &'a [Keyspace], name: &str) -> Result<&'a Key
 pub(crate) fn connect(
     console: &Console,
     globals: &Globals,
-    (name, machine): (&str, &str),
+    name: &str,
+    machine: &str,
     options: Options,
     deadline: Deadline,
 ) -> Result<(Client, Slots), Failure> {
-    let found = connect_to_any(console, globals, (name, &[machine]), options, deadline);
+    let found = connect_to_any(console, globals, name, &[machine], options, deadline);
     found.map(|(client, slots, _)| (client, slots))
 }
 
@@ -48,7 +49,8 @@ pub(crate) fn connect(
 pub(crate) fn connect_to_any<'a>(
     console: &Console,
     globals: &Globals,
-    (name, machines): (&str, &[&'a str]),
+    name: &str,
+    machines: &[&'a str],
     options: Options,
     deadline: Deadline,
 ) -> Result<(Client, Slots, &'a str), Failure> {
@@ -111,9 +113,7 @@ pub(crate) fn typed<M: Machine>(
     name: &str,
     deadline: Deadline,
 ) -> Result<sync::Keyspace<M>, Failure> {
-    patiently(client, endpoints, (name, deadline), || {
-        client.keyspace(name)
-    })
+    patiently(client, endpoints, name, deadline, || client.keyspace(name))
 }
 
 /// Repeats a search of the client for a keyspace that is known to exist.
@@ -123,7 +123,8 @@ pub(crate) fn typed<M: Machine>(
 pub(crate) fn patiently<T>(
     client: &Client,
     endpoints: &[String],
-    (name, deadline): (&str, Deadline),
+    name: &str,
+    deadline: Deadline,
     find: impl Fn() -> Result<T, ClientError>,
 ) -> Result<T, Failure> {
     // The node of the client may learn of a new keyspace later than the one that has named it.

@@ -17,13 +17,14 @@ use margay_wire::admin::Map;
 /// See [`Unanswered`], which converts into a [`Failure`].
 pub(crate) fn ask_leader<Q: Question>(
     globals: &Globals,
-    (map, group): (&Map, GroupId),
+    map: &Map,
+    group: GroupId,
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, Unanswered> {
     match operator::ask_leader(&globals.addresses(), (map, group), question, deadline) {
         Ok(answer) => answer.ok_or(Unanswered::Gone(group)),
-        Err(error) => Err(unanswered((map, group), error, || {
+        Err(error) => Err(unanswered(map, group, error, || {
             groups_being_restored(globals).contains(&group)
         })),
     }
@@ -31,7 +32,8 @@ pub(crate) fn ask_leader<Q: Question>(
 
 /// That no leader answers says nothing about the data of the group, so the remedy only looks.
 fn unanswered(
-    (map, group): (&Map, GroupId),
+    map: &Map,
+    group: GroupId,
     error: OperatorError,
     is_being_restored: impl FnOnce() -> bool,
 ) -> Unanswered {
@@ -76,7 +78,7 @@ mod tests {
             refusal: Refusal::UnknownGroup,
         };
         let tell = |is_restored: bool| {
-            Failure::from(unanswered((&map, GroupId::new(4)), error.clone(), || {
+            Failure::from(unanswered(&map, GroupId::new(4), error.clone(), || {
                 is_restored
             }))
             .to_string()

@@ -93,7 +93,7 @@ impl<'a> MachineOffers<'a> {
     }
 
     /// The nodes that have said that they lack one of these versions of a machine, or all of it.
-    pub(crate) fn lacking(&self, machine: &str, (oldest, newest): (u32, u32)) -> Vec<NodeId> {
+    pub(crate) fn lacking(&self, machine: &str, oldest: u32, newest: u32) -> Vec<NodeId> {
         let has = |told: &Upgrade| {
             offer(told, machine).is_some_and(|it| it.oldest <= oldest && newest <= it.newest)
         };

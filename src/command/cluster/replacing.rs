@@ -99,7 +99,7 @@ impl ReplicaPlace<'_> {
         };
         let mut last = None;
         loop {
-            let answer = ask_leader(self.globals, (self.map, self.group), &asked, deadline);
+            let answer = ask_leader(self.globals, self.map, self.group, &asked, deadline);
             let refusal = match (answer, last) {
                 (Ok(Replacement::Refused(refusal)), _) => refusal,
                 (Err(Unanswered::NotUnderstood), _) => ReplaceRefusal::RulesNeeded(Rules::HEALING),

@@ -87,7 +87,8 @@ impl CertificateFolder {
     /// Makes a certificate, in the place of one of this name. It ends with its authority at the latest.
     pub(crate) fn issue(
         &self,
-        (holder, name): (Holder<'_>, &str),
+        holder: Holder<'_>,
+        name: &str,
         hosts: &[String],
         time: Duration,
     ) -> Result<Issued, Failure> {

@@ -84,14 +84,14 @@ impl Certs {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let cluster = globals.cluster.as_deref();
         match &self.action {
-            Action::Init { folder, days } => init(console, (folder, *days), cluster),
+            Action::Init { folder, days } => init(console, folder, *days, cluster),
             Action::Node(wanted) => wanted.make(console, Holder::Node(cluster)),
             Action::Client(wanted) => wanted.make(console, Holder::Client),
         }
     }
 }
 
-fn init(console: &Console, (path, count): (&Path, u16), cluster: Option<&str>) -> Outcome {
+fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Outcome {
     let unnamed = || Failure::new(Code::Misused).with("reason", "it needs --cluster NAME");
     let (cluster, folder) = (cluster.ok_or_else(unnamed)?, CertificateFolder(path.into()));
     let remedy = "name another folder: without its key, an authority can sign nothing more";
@@ -146,7 +146,7 @@ impl Wanted {
             demand_free(&folder, name, "add --renew to replace it")?;
         }
         self.demand_same_kind(&folder, holder)?;
-        let issued = folder.issue((holder, name), &self.hosts, days(self.days))?;
+        let issued = folder.issue(holder, name, &self.hosts, days(self.days))?;
         console.result(&Report::new(&folder, name, &issued), |it| {
             let [ca, cert, key] = [&it.ca, &it.cert, &it.key].map(|it| quoted(it));
             let usage = match holder {

@@ -186,7 +186,7 @@ impl Client {
         // Reserves a place in the queue for the end of the session, so that a handle can always be dropped.
         let place = self.requests.clone().try_reserve_owned();
         let place = place.map_err(|error| self.not_taken(&error))?;
-        let (request, answered) = self.opening((group, None), place);
+        let (request, answered) = self.opening(group, None, place);
         self.post(request)?;
         let hold = answered.await.unwrap_or_else(|| Err(self.ended()))?;
         Ok(Session::new(self.clone(), group, hold))
@@ -209,7 +209,7 @@ impl Client {
         renewal: Option<Renewal>,
     ) -> Result<Session, ClientError> {
         let place = self.requests.clone().reserve_owned().await;
-        let (request, answered) = self.opening((group, renewal), place.map_err(|_| self.ended())?);
+        let (request, answered) = self.opening(group, renewal, place.map_err(|_| self.ended())?);
         self.post_in_turn(request).await?;
         let hold = answered.await.unwrap_or_else(|| Err(self.ended()))?;
         Ok(Session::new(self.clone(), group, hold))
@@ -217,7 +217,8 @@ impl Client {
 
     fn opening(
         &self,
-        (group, renewal): (GroupId, Option<Renewal>),
+        group: GroupId,
+        renewal: Option<Renewal>,
         place: mpsc::OwnedPermit<Request>,
     ) -> (Request, Awaited<Result<Hold, ClientError>>) {
         let (answer, answered) = pair();

@@ -106,7 +106,7 @@ impl Cluster {
     fn answer(&mut self, connection: ConnectionId, wire: &mut Wire, frame: Frame<'_>) {
         let (request, head) = (frame.request, self.head());
         if frame.kind == FrameKind::Map {
-            write_map(&mut wire.out, (request, frame.body), head, &map().into());
+            write_map(&mut wire.out, request, frame.body, head, &map().into());
             return;
         }
         if frame.kind == FrameKind::Listen {

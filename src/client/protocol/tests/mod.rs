@@ -266,7 +266,7 @@ impl World {
     fn tell_slots(&mut self, address: &str, asked: &Asked, map: &SlotMap) {
         let head = ResponseHead::default();
         self.answer(address, |out| {
-            write_map(out, (asked.request, &asked.body), head, &whole(map));
+            write_map(out, asked.request, &asked.body, head, &whole(map));
         });
     }
 

@@ -241,7 +241,7 @@ impl Scene {
         };
         if kind == FrameKind::Map {
             self.maps_asked += 1;
-            write_map(out, (request, frame.body), head, &self.map_of(host));
+            write_map(out, request, frame.body, head, &self.map_of(host));
         } else if kind == FrameKind::NodeInfo {
             let info = self.info_of(host);
             admin::write_answer::<NodeInfoRequest>(out, request, head, &info).expect("it fits");

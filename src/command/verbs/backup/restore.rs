@@ -201,7 +201,7 @@ impl Job {
         if let Some(in_force) = offers.rules_in_force().filter(|it| *it < rules) {
             return Err(self.rules_needed(rules).with("in force", in_force));
         }
-        let lacking = offers.lacking(machine, (oldest, *machine_version));
+        let lacking = offers.lacking(machine, oldest, *machine_version);
         if lacking.is_empty() {
             return Ok(());
         }

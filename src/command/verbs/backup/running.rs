@@ -45,7 +45,7 @@ pub(super) fn save(
     chosen.retain(|it| names.is_empty() || names.contains(&it.name));
     let (mut done, count) = (0, chosen.iter().map(|it| it.groups.len()).sum::<usize>());
     for keyspace in &chosen {
-        match save_keyspace(&mut nodes, keyspace, target, pace, (done, count)) {
+        match save_keyspace(&mut nodes, keyspace, target, pace, done, count) {
             Ok(saved) => manifest.keyspaces.push(saved),
             Err(Setback::Final(failure)) => return Err(failure),
             Err(Setback::Again(reason)) if names.is_empty() => {
@@ -114,7 +114,8 @@ fn save_keyspace(
     keyspace: &Keyspace,
     target: &Target,
     pace: &mut Pace<'_>,
-    (done, count): (usize, usize),
+    done: usize,
+    count: usize,
 ) -> Result<SavedKeyspace, Setback> {
     let keys = keys_of(&nodes.globals, keyspace)?;
     let mut groups = Vec::new();

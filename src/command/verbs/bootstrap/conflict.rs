@@ -47,7 +47,7 @@ pub(super) fn conflict(
     if holders.is_empty() {
         let map = operator::map(&[rival.endpoint.to_string()], MAP_TIMEOUT);
         return match map.ok().filter(|map| map.cluster == rival.cluster) {
-            Some(map) => advise(failure, (rival, &map), candidates, genesis),
+            Some(map) => advise(failure, rival, &map, candidates, genesis),
             None => failure
                 .remedy(look_at(rival.endpoint))
                 .remedy("to complete it, repeat the first attempt: the same name, nodes and order")
@@ -77,7 +77,8 @@ pub(super) fn conflict(
 /// No node has this attempt. The other cluster may be in use, so the advice never touches its nodes.
 fn advise(
     failure: Failure,
-    (rival, map): (&Rival<'_>, &Map),
+    rival: &Rival<'_>,
+    map: &Map,
     candidates: &[Candidate<'_>],
     genesis: &Genesis,
 ) -> Failure {

@@ -70,7 +70,7 @@ impl Listen {
             .map_err(|it| connected.failure(it))?;
         let mut events = session.events().map_err(|it| connected.failure(it))?;
         if let Some(command) = &self.command {
-            let (output, _) = connected.call(&session, (command, &input), Until::Applied)?;
+            let (output, _) = connected.call(&session, command, &input, Until::Applied)?;
             console.note(&format!("{command}: {output}"));
         }
         console.note(&format!("listening in session {}", session.id()));

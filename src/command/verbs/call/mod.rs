@@ -99,7 +99,7 @@ impl Call {
             _ => Until::Applied,
         };
         let (output, is_received) =
-            connected.call(&connected.session, (&self.command, &input), until)?;
+            connected.call(&connected.session, &self.command, &input, until)?;
         let received = (until == Until::Received).then_some(is_received);
         if received == Some(false) {
             console.warn("warning: it was applied, but not all sessions have received its events");

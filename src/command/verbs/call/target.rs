@@ -53,7 +53,7 @@ impl Target {
         let found = keyspaces::reach(console, globals, name, Options::default(), deadline);
         let ((client, _), endpoints) = (found?, globals.addresses());
         let find = || client.any_keyspace(name);
-        let (keyspace, names) = keyspaces::patiently(&client, &endpoints, (name, deadline), find)?;
+        let (keyspace, names) = keyspaces::patiently(&client, &endpoints, name, deadline, find)?;
         let refused = |reason: &str| refused::keyspace(name).because(reason);
         let description = catalog.find(&names.registered, names.own.as_deref());
         let description = description.map_err(|reason| refused(&reason))?;
@@ -97,7 +97,8 @@ impl Connected {
     pub(super) fn call(
         &self,
         session: &Session<AnyMachine>,
-        (name, input): (&str, &Value),
+        name: &str,
+        input: &Value,
         until: Until,
     ) -> Result<(String, bool), Failure> {
         let (operation, bytes) = self.encode(Kind::Command, name, input)?;

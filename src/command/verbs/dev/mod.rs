@@ -195,7 +195,7 @@ impl Dev {
         folder.format_nodes()?;
         let mut places = folder.places();
         http_ports::assign(&mut places, self.http_port);
-        let tls = has_tls.then(|| DevTls::provide((folder.path(), CLUSTER_NAME), &mut places));
+        let tls = has_tls.then(|| DevTls::provide(folder.path(), CLUSTER_NAME, &mut places));
         let tls = tls.transpose()?;
         console.note(&greeting(&folder, &places));
         if !margay_node::IS_OPTIMISED {

@@ -42,7 +42,8 @@ pub(super) fn is_wanted(globals: &Globals) -> Result<bool, Failure> {
 impl DevTls {
     /// Makes what is missing, gives the nodes their settings, and lets this process be the administrator.
     pub(super) fn provide(
-        (path, cluster): (&Path, &str),
+        path: &Path,
+        cluster: &str,
         places: &mut [DevPlace],
     ) -> Result<Self, Failure> {
         let folder = CertificateFolder(absolute(path).unwrap_or(path.into()).join("certs"));
@@ -52,7 +53,7 @@ impl DevTls {
         let files = |name: &str| folder.files(name).map(|it| it.display().to_string());
         let provide = |holder, name: &str| {
             if folder.taken(name).is_none() {
-                folder.issue((holder, name), &[], days(DAYS))?;
+                folder.issue(holder, name, &[], days(DAYS))?;
             }
             Ok::<_, Failure>(files(name))
         };

@@ -56,7 +56,7 @@ impl Skip {
                 intent,
             };
             let deadline = Deadline::after(globals.timeout());
-            ask_leader(globals, (&map, group), &asked, deadline)
+            ask_leader(globals, &map, group, &asked, deadline)
         };
         let plan = || self.with_rebuilds(ask((Index::ZERO, 0), Intent::Plan)?, globals);
         let mut state = plan()?;

@@ -52,7 +52,7 @@ impl Transfer {
                 .because(reason)
                 .remedy(format!("margay group show {group}   lists the voters"))
         };
-        let (state, text) = match ask_leader(globals, (map, group), &asked, deadline)? {
+        let (state, text) = match ask_leader(globals, map, group, &asked, deadline)? {
             Transferred::Done => ("done", format!("{name} leads group {group}")),
             Transferred::Possible(leader) => {
                 let leader = node_name(map, leader);

@@ -91,7 +91,7 @@ impl Log {
         let mut exit = Exit::Done;
         for log in &found.logs {
             match &log.manifest.said {
-                Ok(manifest) => print_log(found, (log, manifest), &selection, &mut page)?,
+                Ok(manifest) => print_log(found, log, manifest, &selection, &mut page)?,
                 Err(error) => {
                     page.unreadable_log(log.id, &neither(*error))?;
                     console.fail(&unusable(&log.path, Some(log.id), *error));
@@ -107,7 +107,8 @@ impl Log {
 
 fn print_log<W: Write>(
     found: &DataDirectory,
-    (log, manifest): (&LogDirectory, &LogManifest),
+    log: &LogDirectory,
+    manifest: &LogManifest,
     selection: &Selection,
     page: &mut Page<W>,
 ) -> Result<(), Broken> {

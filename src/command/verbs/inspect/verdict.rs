@@ -137,7 +137,8 @@ impl LogView {
     pub(super) fn new(
         log: &LogDirectory,
         outline: &Outline,
-        (damage, unnamed): (&[Flaw], &[u64]),
+        damage: &[Flaw],
+        unnamed: &[u64],
         groups: Vec<GroupView>,
     ) -> Self {
         let cut = outline.with_fate(Fate::Cut).count();

@@ -115,14 +115,15 @@ fn verify(
     judge: &Judge<'_>,
 ) -> Result<LogView, Failure> {
     match &log.manifest.said {
-        Ok(manifest) => read(found, (log, manifest), judge),
+        Ok(manifest) => read(found, log, manifest, judge),
         Err(error) => Ok(LogView::unreadable(log, neither(*error))),
     }
 }
 
 fn read(
     found: &DataDirectory,
-    (log, manifest): (&LogDirectory, &LogManifest),
+    log: &LogDirectory,
+    manifest: &LogManifest,
     judge: &Judge<'_>,
 ) -> Result<LogView, Failure> {
     let disk = &found.disk;
@@ -149,8 +150,13 @@ fn read(
         GroupView::new(group, tried, &live)
     });
     let groups = groups.collect();
-    let damage = (&damage[..], &findings.unnamed[..]);
-    Ok(LogView::new(log, &outline, damage, groups))
+    Ok(LogView::new(
+        log,
+        &outline,
+        &damage,
+        &findings.unnamed,
+        groups,
+    ))
 }
 
 impl StartView {

@@ -172,7 +172,7 @@ impl Delete {
                 value_bytes_max: 0,
             };
             let (mut keys, has_more) =
-                store.ask((group, QueryLevel::Linearizable), &list, |page| {
+                store.ask(group, QueryLevel::Linearizable, &list, |page| {
                     let keys: Vec<Vec<u8>> =
                         page.entries.iter().map(|it| it.key.to_vec()).collect();
                     (keys, page.has_more)

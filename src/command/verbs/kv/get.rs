@@ -43,7 +43,7 @@ impl Get {
         let level = self.reading.direct(&mut store, &[group], &tokens)?;
         let found = match store.handle() {
             Handle::Map(map) => {
-                store.ask((&map.of(&key), level), &map::Get { key: &key }, |found| {
+                store.ask(&map.of(&key), level, &map::Get { key: &key }, |found| {
                     found.map(|found| (found.version, found.value.to_vec()))
                 })?
             }

@@ -202,7 +202,7 @@ impl Wanted {
     ) -> Result<(Vec<Known>, bool), Failure> {
         let (mut all, mut has_more) = (Vec::new(), false);
         for group in map.sessions() {
-            let (known, more) = self.of_group(store, (&group, level))?;
+            let (known, more) = self.of_group(store, &group, level)?;
             all.extend(known);
             has_more |= more;
         }
@@ -215,7 +215,8 @@ impl Wanted {
     fn of_group(
         &self,
         store: &mut Store,
-        group: (&Session<Map>, QueryLevel),
+        group: &Session<Map>,
+        level: QueryLevel,
     ) -> Result<(Vec<Known>, bool), Failure> {
         let mut known: Vec<Known> = Vec::new();
         loop {
@@ -227,7 +228,7 @@ impl Wanted {
                 keys_max: left.min(PAGE_KEYS),
                 value_bytes_max: self.value_bytes_max,
             };
-            let (page, has_more) = store.ask(group, &ask, |page| {
+            let (page, has_more) = store.ask(group, level, &ask, |page| {
                 let keys: Vec<Known> = page.entries.iter().map(Known::new).collect();
                 (keys, page.has_more)
             })?;

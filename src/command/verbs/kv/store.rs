@@ -47,7 +47,7 @@ impl Store {
         let deadline = Deadline::after(globals.timeout());
         let options = Options::default();
         let (client, slots, machine) =
-            keyspaces::connect_to_any(console, globals, (name, MACHINES), options, deadline)?;
+            keyspaces::connect_to_any(console, globals, name, MACHINES, options, deadline)?;
         let endpoints = globals.addresses();
         let handle = match machine {
             "map" => Handle::Map(keyspaces::typed(&client, &endpoints, name, deadline)?),
@@ -192,7 +192,8 @@ impl Store {
     /// Why there is no answer.
     pub(super) fn ask<Q: Query<Map>, T>(
         &self,
-        (group, level): (&Session<Map>, QueryLevel),
+        group: &Session<Map>,
+        level: QueryLevel,
         query: &Q,
         read: impl FnOnce(Q::Output<'_>) -> T,
     ) -> Result<T, Failure> {

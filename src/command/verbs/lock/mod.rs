@@ -160,8 +160,7 @@ impl Lock {
             session_timeout_ms: self.ttl_ms,
             ..Options::default()
         };
-        let wanted = (&*self.keyspace, "lock");
-        let found = keyspaces::connect(console, globals, wanted, options, deadline);
+        let found = keyspaces::connect(console, globals, &self.keyspace, "lock", options, deadline);
         let (client, _) = found.map_err(|failure| match failure.exit() == Exit::Refused {
             true => failure.remedy("to create one: margay keyspace create locks --machine lock"),
             false => failure,

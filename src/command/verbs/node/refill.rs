@@ -55,7 +55,8 @@ impl<'a> Refill<'a> {
     pub(super) fn plan(
         globals: &'a Globals,
         map: &Map,
-        (node, address): (NodeId, &'a str),
+        node: NodeId,
+        address: &'a str,
     ) -> Result<Self, Failure> {
         let mut refill = Self {
             globals,

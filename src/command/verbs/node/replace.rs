@@ -77,7 +77,7 @@ impl Replace {
         let old = self.lost_node(&numbered, &new)?;
         self.demand_fit(&map, old, &new)?;
         self.demand_no_move(table.as_ref(), old, &new)?;
-        let mut refill = Refill::plan(globals, &map, (old.node, &address))?;
+        let mut refill = Refill::plan(globals, &map, old.node, &address)?;
         let is_driven = changes::list(globals).is_ok();
         if is_driven {
             demand_fit_binary(globals, &map, &address)?;
@@ -96,7 +96,7 @@ impl Replace {
         // A change with a group that is lost never ends, so then the groups are watched one by one.
         if is_waited_for && is_driven && refill.demand_no_trouble(false).is_ok() {
             changes::wait(console, globals, &[Cause::Replace(old.node), Cause::Refill])?;
-            refill = Refill::plan(globals, &read_map(globals)?, (old.node, &address))?;
+            refill = Refill::plan(globals, &read_map(globals)?, old.node, &address)?;
         }
         if is_waited_for {
             refill.run(console)?;

@@ -38,8 +38,8 @@ pub(super) fn queue_name(text: &str) -> Result<String, String> {
 impl<'a> Place<'a> {
     pub(super) fn connect(self) -> Result<Connected<'a>, Failure> {
         let deadline = Deadline::after(self.globals.timeout());
-        let (wanted, options) = ((self.keyspace, "queue"), Options::default());
-        let found = keyspaces::connect(self.console, self.globals, wanted, options, deadline);
+        let (console, globals, options) = (self.console, self.globals, Options::default());
+        let found = keyspaces::connect(console, globals, self.keyspace, "queue", options, deadline);
         let (client, _) = found.map_err(|failure| match failure.exit() == Exit::Refused {
             true => failure.remedy("to create one: margay keyspace create queues --machine queue"),
             false => failure,

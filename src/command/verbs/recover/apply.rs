@@ -323,7 +323,7 @@ fn take_over(
             Some(lost) => RecoveryAction::StepWithout(*lost, step),
             None => RecoveryAction::Step(step),
         };
-        if !runner.tell(told, (scene.group, stamp), action)? && told == node {
+        if !runner.tell(told, scene.group, stamp, action)? && told == node {
             let reason = "the replica to keep has ended meanwhile";
             return Err(refused(scene.group, reason));
         }

@@ -61,7 +61,7 @@ impl Drop {
                 return Err(refused::without_yes("would delete", replica, then));
             }
             let stamp = replica.stamp.unwrap_or_default();
-            runner.tell(node, (group, stamp), RecoveryAction::Drop)?;
+            runner.tell(node, group, stamp, RecoveryAction::Drop)?;
         }
         let dropped = Dropped {
             group: self.group,

@@ -62,7 +62,7 @@ pub(super) fn all_of(groups: &[GroupId], runner: &Runner<'_>) -> Result<Vec<Scen
 fn of(group: GroupId, runner: &Runner<'_>) -> Result<Scene, Failure> {
     let look = RecoveryAction::Step(RecoverStep::Look);
     let up: Vec<&String> = runner.nodes.up.values().collect();
-    let answers = at_once(&up, |at| runner.ask(at, (group, Stamp::default()), look));
+    let answers = at_once(&up, |at| runner.ask(at, group, Stamp::default(), look));
     let mut replicas = Vec::new();
     for answer in answers {
         let failure = |error| operator_failure(error, Named::WithEndpoints).with("group", group);

@@ -72,7 +72,8 @@ impl<'a> Runner<'a> {
     pub(super) fn ask(
         &self,
         address: &str,
-        (group, stamp): (GroupId, Stamp),
+        group: GroupId,
+        stamp: Stamp,
         action: RecoveryAction,
     ) -> Result<RecoveryAnswer, OperatorError> {
         let asked = RecoveryStep::new(self.run, (group, stamp), action);
@@ -103,20 +104,21 @@ impl<'a> Runner<'a> {
     pub(super) fn tell(
         &self,
         node: NodeId,
-        group: (GroupId, Stamp),
+        group: GroupId,
+        stamp: Stamp,
         action: RecoveryAction,
     ) -> Result<bool, Failure> {
         let (deadline, name) = (self.deadline(), self.nodes.name(node));
         let Some(address) = self.nodes.up.get(&node) else {
-            return Err(refused(group.0, format!("{name} does not answer")));
+            return Err(refused(group, format!("{name} does not answer")));
         };
-        let attempt = || self.ask(address, group, action);
+        let attempt = || self.ask(address, group, stamp, action);
         // For a while it believes in the last leader.
         let answer = retry(deadline, PAUSE, attempt, |it| {
             matches!(it, Ok(RecoveryAnswer::Step(ReplicaRecovered::Led)))
         });
-        let answer = answer.map_err(|error| unknown(group.0, &name, &error))?;
-        judge(group.0, &name, &answer)
+        let answer = answer.map_err(|error| unknown(group, &name, &error))?;
+        judge(group, &name, &answer)
     }
 }
 

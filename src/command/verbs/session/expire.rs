@@ -44,7 +44,8 @@ impl Expire {
             let asked = SessionExpire::new(name.group, name.session, told.client);
             ask_leader(
                 globals,
-                (&map, name.group),
+                &map,
+                name.group,
                 &asked,
                 Deadline::after(globals.timeout()),
             )?;
@@ -77,7 +78,8 @@ impl Expire {
         let asked = SessionListRequest::new(group, session, 1);
         let page = ask_leader(
             globals,
-            (map, group),
+            map,
+            group,
             &asked,
             Deadline::after(globals.timeout()),
         )?;

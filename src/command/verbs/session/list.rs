@@ -64,7 +64,7 @@ impl List {
                 report.being_restored.push(group.number());
                 continue;
             }
-            match self.add_group(globals, (&map, group), &mut report) {
+            match self.add_group(globals, &map, group, &mut report) {
                 Ok(()) if report.next.is_some() => break,
                 Ok(()) | Err(Unanswered::Gone(_)) => {}
                 Err(unanswered) if report.sessions.is_empty() => return Err(unanswered.into()),
@@ -115,7 +115,8 @@ impl List {
     fn add_group(
         &self,
         globals: &Globals,
-        (map, group): (&Map, GroupId),
+        map: &Map,
+        group: GroupId,
         report: &mut Report,
     ) -> Result<(), Unanswered> {
         let from = self.from.filter(|from| from.group == group);
@@ -131,7 +132,8 @@ impl List {
             let asked = SessionListRequest::new(group, session, left);
             let page = ask_leader(
                 globals,
-                (map, group),
+                map,
+                group,
                 &asked,
                 Deadline::after(globals.timeout()),
             )?;

@@ -102,7 +102,7 @@ pub use asynchronous::{
 };
 pub use calls::answered::Answered;
 pub use calls::fate::{Delivered, Fate, Reply};
-pub use calls::standing::{ClientState, SessionState};
+pub use calls::status::{ClientState, SessionState};
 pub use drivers::{blocking, blocking::typed, epoll, epoll::Driver};
 #[cfg(feature = "tokio")]
 pub use drivers::{tokio, tokio::Events};

@@ -3,7 +3,7 @@
 //! A holder that is cut off is not told that its session has expired. So it judges by its own clock, from the time at
 //! which it sent the last renewal that the group has confirmed.
 
-use crate::calls::standing::Known;
+use crate::calls::status::Known;
 use crate::error::ClientError;
 use margay_resources::lock::{NAME_BYTES_MAX, Refused};
 use margay_wire::Refusal;

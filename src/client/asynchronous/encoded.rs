@@ -3,7 +3,7 @@
 use super::own_session::OwnSession;
 use super::session::Session;
 use crate::calls::fate::{Delivered, Fate, Reply};
-use crate::calls::standing::SessionState;
+use crate::calls::status::SessionState;
 use crate::drivers::tokio::Call;
 use crate::encoded::{AnyMachine, Until, delivered};
 use crate::error::ClientError;

@@ -1,7 +1,7 @@
 //! The asynchronous calls of a session of the program's own.
 
 use super::own_session::OwnSession;
-use crate::calls::standing::SessionState;
+use crate::calls::status::SessionState;
 use crate::drivers::tokio::typed::{self, Call};
 use crate::error::ClientError;
 use margay_machine::{Command, Machine};
@@ -10,12 +10,12 @@ use margay_wire::Refusal;
 impl<M: Machine> OwnSession<M> {
     /// Waits until the state is another than `from`, and returns it.
     pub async fn changed(&self, from: SessionState) -> SessionState {
-        self.own.standing.changed(from).await
+        self.own.status.changed(from).await
     }
 
     /// Waits for the end of the session, and returns its reason.
     pub async fn ended(&self) -> Refusal {
-        self.own.standing.ended().await
+        self.own.status.ended().await
     }
 
     /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails

@@ -1,6 +1,6 @@
 //! The sessions of a client: one for each group, opened by the first call that needs it.
 
-use crate::calls::standing::Standing;
+use crate::calls::status::SessionStatus;
 use crate::clock::left;
 use crate::drivers::tokio::{Client, Session};
 use crate::error::ClientError;
@@ -55,7 +55,7 @@ impl Sessions {
 #[derive(Debug)]
 pub(super) struct Own {
     pub(super) session: Session,
-    pub(super) standing: Standing,
+    pub(super) status: SessionStatus,
 }
 
 // Programs rely on handles being so. The closure in a session that prevents it is only ever called by its drop.
@@ -65,7 +65,7 @@ impl RefUnwindSafe for Own {}
 impl Own {
     pub(super) async fn open(client: &Client, group: GroupId) -> Result<Self, ClientError> {
         let session = client.open_own(group).await?;
-        let standing = session.standing().expect("it was asked for").clone();
-        Ok(Self { session, standing })
+        let status = session.status().expect("it was asked for").clone();
+        Ok(Self { session, status })
     }
 }

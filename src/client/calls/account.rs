@@ -22,7 +22,7 @@ use crate::calls::answer::{Answer, Ticket, pair};
 use crate::calls::audience::Audience;
 use crate::calls::fate::{Fate, LOST};
 use crate::calls::request::Wish;
-use crate::calls::standing::{Known, Standing};
+use crate::calls::status::{Known, SessionStatus};
 use crate::clock::now_ns;
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::Protocol;
@@ -82,7 +82,7 @@ pub(super) struct Account {
     /// Whether the program wants to know how the session stands.
     is_watched: bool,
     /// What it knows then, once the session is open.
-    standing: Option<Standing>,
+    status: Option<SessionStatus>,
 }
 
 impl Account {
@@ -107,7 +107,7 @@ impl Account {
             farewells: Vec::new(),
             audience: None,
             is_watched: strategy.renewal.is_some(),
-            standing: None,
+            status: None,
         }
     }
 
@@ -119,9 +119,9 @@ impl Account {
     /// The session is open: passes it to the call that asked for it. If that call is gone, dropping the answer releases
     /// the session.
     pub(super) fn on_opened(&mut self, key: SessionKey, id: SessionId, protocol: &Protocol) {
-        self.standing = self.is_watched.then(|| {
+        self.status = self.is_watched.then(|| {
             // If the protocol has lost the session already, the next completion says so.
-            Standing::new(Known {
+            SessionStatus::new(Known {
                 id,
                 recoveries: protocol.recoveries(key).unwrap_or(0),
                 timeout_ms: protocol.session_timeout_ms(),
@@ -130,13 +130,13 @@ impl Account {
                 close_after_ns: u64::MAX,
             })
         });
-        self.audience = Some(Audience::new(id, self.standing.clone()));
+        self.audience = Some(Audience::new(id, self.status.clone()));
         let stage = core::mem::replace(&mut self.stage, Stage::Open);
         match stage {
             Stage::Opening {
                 release, answer, ..
             } => {
-                answer.send(Ok(Hold::new(key, self.standing.clone(), release)));
+                answer.send(Ok(Hold::new(key, self.status.clone(), release)));
             }
             // It opened too late, and is already being closed.
             Stage::Open | Stage::Closing(_) => self.stage = stage,
@@ -145,12 +145,10 @@ impl Account {
 
     /// The session was confirmed or suspended.
     pub(super) fn on_changed(&mut self, key: SessionKey, protocol: &mut Protocol) {
-        if let Some((standing, confirmed_ns)) =
-            self.standing.as_ref().zip(protocol.confirmed_ns(key))
-        {
-            standing.change(|known| known.confirmed_ns = confirmed_ns);
+        if let Some((status, confirmed_ns)) = self.status.as_ref().zip(protocol.confirmed_ns(key)) {
+            status.change(|known| known.confirmed_ns = confirmed_ns);
             self.audience.iter().for_each(Audience::wake);
-            if standing.value().close_after_ns <= now_ns() {
+            if status.value().close_after_ns <= now_ns() {
                 self.close(ClientError::TimedOut);
                 self.refill(key, protocol);
             }
@@ -158,7 +156,7 @@ impl Account {
     }
 
     fn on_over(&self, why: Refusal) {
-        self.standing.iter().for_each(|it| it.end(why));
+        self.status.iter().for_each(|it| it.end(why));
     }
 
     /// Queues a command, or refuses it before it has a number.

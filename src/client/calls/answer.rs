@@ -44,14 +44,14 @@ pub(crate) fn pair<T>() -> (Answer<T>, Awaited<T>) {
 }
 
 /// No code leaves the state half changed while it holds the lock, so a panic of the other side does no harm.
-fn look<T>(place: &Mutex<Place<T>>) -> MutexGuard<'_, Place<T>> {
+fn lock<T>(place: &Mutex<Place<T>>) -> MutexGuard<'_, Place<T>> {
     place.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Stores `next`, unless one side is gone. The previous content is dropped after the lock is released, because its
 /// destructor may do more than free memory.
 fn put<T>(place: &Mutex<Place<T>>, next: Place<T>) {
-    let mut guard = look(place);
+    let mut guard = lock(place);
     let before = match *guard {
         Place::Over => next,
         Place::Empty(_) | Place::Given { .. } => core::mem::replace(&mut *guard, next),
@@ -82,13 +82,13 @@ impl<T> Answer<T> {
 
     /// Whether the receiver is gone.
     pub(crate) fn is_closed(&self) -> bool {
-        matches!(*look(&self.0), Place::Over)
+        matches!(*lock(&self.0), Place::Over)
     }
 }
 
 impl<T> Drop for Answer<T> {
     fn drop(&mut self) {
-        if let Place::Given { is_last, .. } = &mut *look(&self.0) {
+        if let Place::Given { is_last, .. } = &mut *lock(&self.0) {
             *is_last = true;
             return;
         }
@@ -121,7 +121,7 @@ impl<T> Future for Awaited<T> {
     type Output = Option<T>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let mut place = look(&self.0);
+        let mut place = lock(&self.0);
         match core::mem::replace(&mut *place, Place::Over) {
             Place::Given { answer, is_last } => {
                 if !is_last {

@@ -1,7 +1,7 @@
 //! The readers of one session's events. Each gets all events from the moment at which it joined.
 
 use crate::calls::mailbox::{Mailbox, Reader, mailbox};
-use crate::calls::standing::Standing;
+use crate::calls::status::SessionStatus;
 use margay_types::{Index, SessionId};
 use margay_wire::Refusal;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ pub(super) struct Audience {
     mailboxes: Vec<Mailbox>,
     /// Has the events from the opening on, in case the first call of the session asks for events.
     first: Option<Reader>,
-    standing: Option<Standing>,
+    status: Option<SessionStatus>,
 }
 
 impl Audience {
-    pub(super) fn new(session: SessionId, standing: Option<Standing>) -> Self {
-        let (mailbox, first) = mailbox(session, 0, standing.clone());
+    pub(super) fn new(session: SessionId, status: Option<SessionStatus>) -> Self {
+        let (mailbox, first) = mailbox(session, 0, status.clone());
         Self {
             session,
             last: 0,
             mailboxes: vec![mailbox],
             first: Some(first),
-            standing,
+            status,
         }
     }
 
@@ -42,7 +42,7 @@ impl Audience {
 
     pub(super) fn join(&mut self) -> Reader {
         self.first.take().unwrap_or_else(|| {
-            let (mailbox, reader) = mailbox(self.session, self.last, self.standing.clone());
+            let (mailbox, reader) = mailbox(self.session, self.last, self.status.clone());
             self.mailboxes.retain(Mailbox::has_reader);
             self.mailboxes.push(mailbox);
             reader

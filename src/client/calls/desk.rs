@@ -7,7 +7,7 @@
 use super::ledger::{Ledger, Turn};
 use super::request::{Request, Result};
 use crate::calls::answer::Answer;
-use crate::calls::standing::ClientState;
+use crate::calls::status::ClientState;
 use crate::calls::watched::Watched;
 use crate::error::ClientError;
 use crate::protocol::Protocol;

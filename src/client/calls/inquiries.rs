@@ -146,7 +146,7 @@ pub(crate) async fn machine_of(
 }
 
 impl Stamps {
-    fn look(&self) -> MutexGuard<'_, BTreeMap<GroupId, Stamp>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Stamp>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -154,14 +154,14 @@ impl Stamps {
     pub(crate) async fn token(&self, post: &impl Post, only: Option<GroupId>) -> Result<Token> {
         let (cluster, mut seen) = request(post, Request::Positions).await?;
         seen.retain(|group, _| only.is_none_or(|only| only == *group));
-        let unknown = seen.keys().filter(|it| !self.look().contains_key(it));
+        let unknown = seen.keys().filter(|it| !self.lock().contains_key(it));
         let unknown: Vec<(GroupId, Index)> = unknown.map(|it| (*it, Index::ZERO)).collect();
         for ((group, _), reply) in unknown.iter().zip(identify(post, &unknown).await?) {
             if reply != Err(ClientError::Refused(Refusal::NotFound)) {
-                self.look().insert(*group, identity_of(&reply?)?.stamp);
+                self.lock().insert(*group, identity_of(&reply?)?.stamp);
             }
         }
-        let stamps = self.look();
+        let stamps = self.lock();
         let positions = seen.into_iter().filter_map(|(group, (recovery, index))| {
             Some(Position::new(group, *stamps.get(&group)?, recovery, index))
         });
@@ -181,7 +181,7 @@ impl Stamps {
         }
         let is_known = |it: &Position| {
             let (recovery, index) = seen.get(&it.group).copied().unwrap_or_default();
-            self.look().get(&it.group) == Some(&it.stamp)
+            self.lock().get(&it.group) == Some(&it.stamp)
                 && it.recovery == recovery
                 && it.index <= index
         };
@@ -200,7 +200,7 @@ impl Stamps {
             .collect();
         for (position, reply) in new.iter().zip(identify(post, &places(&new)).await?) {
             match check(position, reply) {
-                Ok(()) => self.look().extend([(position.group, position.stamp)]),
+                Ok(()) => self.lock().extend([(position.group, position.stamp)]),
                 Err(deleted @ TokenError::Deleted(_)) => gone.push(deleted),
                 Err(error) => return Err(error),
             }
@@ -212,7 +212,7 @@ impl Stamps {
             return Err(error);
         }
         // If the map was only too old for such a group, queries must still wait for its position.
-        self.look()
+        self.lock()
             .extend(unchecked.iter().map(|it| (it.group, it.stamp)));
         Ok(post
             .put(Request::AtLeast(token.positions().to_vec()))

@@ -1,7 +1,7 @@
 //! Carries the events of a session from the driver of a client to one reader: a task, or a thread that blocks.
 
 use crate::calls::limits::UNREAD_EVENT_BYTES_MAX;
-use crate::calls::standing::{SessionState, Standing};
+use crate::calls::status::{SessionState, SessionStatus};
 use crate::error::{EventError, EventsLost};
 use core::task::{Context, Poll, Waker};
 use margay_machine::DecodeOwned;
@@ -40,7 +40,7 @@ pub(crate) struct Reader {
     last: u64,
     is_over: bool,
     /// Only if the reader is to be told of suspensions.
-    standing: Option<Standing>,
+    status: Option<SessionStatus>,
     /// What it was told last.
     is_suspended: bool,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Reader {
 pub(crate) fn mailbox(
     session: SessionId,
     last: u64,
-    standing: Option<Standing>,
+    status: Option<SessionStatus>,
 ) -> (Mailbox, Reader) {
     let unread = Arc::default();
     (
@@ -59,14 +59,14 @@ pub(crate) fn mailbox(
             session,
             last,
             is_over: false,
-            standing,
+            status,
             is_suspended: false,
         },
     )
 }
 
 /// No code that can panic runs while the lock is held.
-fn look(unread: &Mutex<Unread>) -> MutexGuard<'_, Unread> {
+fn lock(unread: &Mutex<Unread>) -> MutexGuard<'_, Unread> {
     unread.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -99,7 +99,7 @@ impl Mailbox {
 
     /// Drops the oldest events beyond this size.
     pub(crate) fn trim(&self, bytes_max: usize) {
-        look(&self.0).trim(bytes_max);
+        lock(&self.0).trim(bytes_max);
     }
 
     /// The session has ended. The first reason counts.
@@ -112,7 +112,7 @@ impl Mailbox {
     }
 
     fn change(&self, change: impl FnOnce(&mut Unread)) {
-        let mut unread = look(&self.0);
+        let mut unread = lock(&self.0);
         change(&mut unread);
         let waker = unread.waker.take();
         drop(unread);
@@ -129,7 +129,7 @@ impl Drop for Mailbox {
 impl Reader {
     #[cfg(feature = "tokio")]
     pub(crate) fn unread_index(&self) -> Option<Index> {
-        look(&self.unread).events.front().map(|it| it.1)
+        lock(&self.unread).events.front().map(|it| it.1)
     }
 
     /// The next event. The end of the session is reported once, and then there is `None`.
@@ -137,9 +137,9 @@ impl Reader {
         &mut self,
         context: &Context<'_>,
     ) -> Poll<Option<Result<E, EventError>>> {
-        let mut unread = look(&self.unread);
+        let mut unread = lock(&self.unread);
         // This overtakes the events that are not read yet: they are no reason to feel up to date.
-        let is_suspended = match self.standing.as_ref().map(|it| it.value().state()) {
+        let is_suspended = match self.status.as_ref().map(|it| it.value().state()) {
             None | Some(SessionState::Open) => false,
             Some(SessionState::Suspended) => true,
             Some(SessionState::Ended(why)) => {

@@ -21,7 +21,7 @@ pub mod limits;
 pub(crate) mod mailbox;
 mod map_call;
 pub(crate) mod request;
-pub(crate) mod standing;
+pub(crate) mod status;
 pub(crate) mod watched;
 
 pub(crate) use desk::Desk;

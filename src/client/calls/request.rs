@@ -3,7 +3,7 @@
 use crate::calls::answer::{Answer, Awaited, Ticket, pair};
 use crate::calls::fate::Fate;
 use crate::calls::mailbox::Reader;
-use crate::calls::standing::Standing;
+use crate::calls::status::SessionStatus;
 use crate::error::ClientError;
 use crate::protocol::Contact;
 use crate::protocol::Question;
@@ -71,7 +71,7 @@ pub(crate) enum Request {
         deadline_ns: u64,
         answer: Answer<Result<SlotMap>>,
     },
-    /// With a renewal in the strategy, the session has a standing, and its readers are told of that.
+    /// With a renewal in the strategy, the session has a status, and its readers are told of that.
     Open {
         group: GroupId,
         deadline_ns: u64,
@@ -173,15 +173,19 @@ impl core::fmt::Debug for Release {
 #[derive(Debug)]
 pub(crate) struct Hold {
     pub(crate) key: SessionKey,
-    pub(crate) standing: Option<Standing>,
+    pub(crate) status: Option<SessionStatus>,
     release: Release,
 }
 
 impl Hold {
-    pub(crate) const fn new(key: SessionKey, standing: Option<Standing>, release: Release) -> Self {
+    pub(crate) const fn new(
+        key: SessionKey,
+        status: Option<SessionStatus>,
+        release: Release,
+    ) -> Self {
         Self {
             key,
-            standing,
+            status,
             release,
         }
     }

@@ -35,13 +35,13 @@ impl<T> Watched<T> {
     }
 
     /// No code that can panic runs while the lock is held.
-    fn look(&self) -> MutexGuard<'_, Shared<T>> {
+    fn lock(&self) -> MutexGuard<'_, Shared<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the value, and wakes all who wait.
     pub(crate) fn change(&self, change: impl FnOnce(&mut T)) {
-        let mut shared = self.look();
+        let mut shared = self.lock();
         change(&mut shared.value);
         let wakers = core::mem::take(&mut shared.wakers);
         drop(shared);
@@ -51,18 +51,18 @@ impl<T> Watched<T> {
 
 impl<T: Copy> Watched<T> {
     pub(crate) fn value(&self) -> T {
-        self.look().value
+        self.lock().value
     }
 
     /// Waits until `find` finds something in the value.
     pub(crate) fn until<R>(&self, find: impl Fn(T) -> Option<R>) -> impl Future<Output = R> {
-        let mut shared = self.look();
+        let mut shared = self.lock();
         shared.waiter_count += 1;
         let waiter = Waiter(self, shared.waiter_count);
         drop(shared);
         poll_fn(move |context| {
             let Waiter(watched, number) = &waiter;
-            let mut shared = watched.look();
+            let mut shared = watched.lock();
             if let Some(found) = find(shared.value) {
                 return Poll::Ready(found);
             }
@@ -74,7 +74,7 @@ impl<T: Copy> Watched<T> {
 
 impl<T> Drop for Waiter<'_, T> {
     fn drop(&mut self) {
-        let waker = self.0.look().wakers.remove(&self.1);
+        let waker = self.0.lock().wakers.remove(&self.1);
         drop(waker);
     }
 }
@@ -90,10 +90,10 @@ mod tests {
         let watched = Watched::new(1);
         let two = |value| (value == 2).then_some(());
         assert_eq!(wait_within(Duration::ZERO, watched.until(two)), None);
-        assert!(watched.look().wakers.is_empty());
+        assert!(watched.lock().wakers.is_empty());
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| wait_within(Duration::MAX, watched.until(two)));
-            while watched.look().wakers.is_empty() {
+            while watched.lock().wakers.is_empty() {
                 std::thread::yield_now();
             }
             watched.change(|value| *value = 2);

@@ -6,7 +6,7 @@ use super::session::Session;
 use super::sessions::Sessions;
 use super::waits::{awaitable, public_calls};
 use crate::calls::inquiries::{Stamps, machine_of, slots_of};
-use crate::calls::standing::ClientState;
+use crate::calls::status::ClientState;
 use crate::drivers::start::listed;
 use crate::encoded::{AnyMachine, MachineNames};
 use crate::error::{ClientError, TokenError};

@@ -5,7 +5,7 @@ use super::session::Session;
 use super::waits::{awaitable, poll_within};
 use crate::calls::answered::Answered;
 use crate::calls::mailbox::Reader;
-use crate::calls::standing::ClientState;
+use crate::calls::status::ClientState;
 use crate::error::ClientError;
 use crate::watch::{History, Line, until_suspension};
 use core::task::{Context, Poll};

@@ -155,8 +155,8 @@ impl LockRequest {
             }
         }
         // The grant may have waited in a stopped process. It counts once the session is known to live.
-        let standing = &self.session.own.standing;
-        let known = standing.until(|it| match (judge(it, now_ns()).0, it.end) {
+        let status = &self.session.own.status;
+        let known = status.until(|it| match (judge(it, now_ns()).0, it.end) {
             (_, Some(why)) => Some(Err(ended(why))),
             (state, None) => (state == LockState::Held).then_some(Ok(())),
         });
@@ -181,7 +181,7 @@ impl LockGuard {
     pub async fn release(self) -> Result<(), LockError> {
         self.check()?;
         let closed = awaitable(self.session.clone().close()).await;
-        match self.session.own.standing.value().end {
+        match self.session.own.status.value().end {
             None | Some(Refusal::SessionClosed) => Ok(closed?),
             Some(why) => Err(ended(why)),
         }
@@ -234,12 +234,12 @@ impl LockGuard {
                 return find(state);
             }
             let time = left(lasts_ns.min(until_ns)).min(LOOK);
-            waits::within(time, self.session.own.standing.ended()).await;
+            waits::within(time, self.session.own.status.ended()).await;
         }
     }
 
     fn judge(&self) -> (LockState, u64) {
-        let (state, lasts_ns) = judge(self.session.own.standing.value(), now_ns());
+        let (state, lasts_ns) = judge(self.session.own.status.value(), now_ns());
         match loss_of(state).or(self.loss.get().copied()) {
             Some(loss) => (
                 LockState::Lost(*self.loss.get_or_init(|| self.give_up(loss))),
@@ -253,8 +253,8 @@ impl LockGuard {
     /// others until this guard is dropped. The holder keeps the time to stop that it was promised.
     fn give_up(&self, loss: LockLoss) -> LockLoss {
         let expiry_ns = self.expiry_ns();
-        let standing = &self.session.own.standing;
-        standing.change(|known| known.close_after_ns = expiry_ns);
+        let status = &self.session.own.status;
+        status.change(|known| known.close_after_ns = expiry_ns);
         loss
     }
 }

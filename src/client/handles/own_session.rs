@@ -4,7 +4,7 @@
 
 use super::session::Session;
 use super::sessions::Own;
-use crate::calls::standing::SessionState;
+use crate::calls::status::SessionState;
 use core::fmt;
 use core::ops::Deref;
 use margay_machine::Machine;
@@ -24,7 +24,7 @@ pub struct OwnSession<M> {
 
 impl<M> fmt::Debug for OwnSession<M> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known = self.own.standing.value();
+        let known = self.own.status.value();
         let mut shown = formatter.debug_struct("OwnSession");
         shown
             .field("group", &self.session.group)
@@ -60,31 +60,31 @@ impl<M: Machine> OwnSession<M> {
     /// The id by which the machine knows the session.
     #[must_use]
     pub fn id(&self) -> SessionId {
-        self.own.standing.value().id
+        self.own.status.value().id
     }
 
     /// The recovery number of its group. Indexes, and what a machine derives from them, compare only within one.
     #[must_use]
     pub fn recoveries(&self) -> u32 {
-        self.own.standing.value().recoveries
+        self.own.status.value().recoveries
     }
 
     /// The state at this moment, by the clock: it is right even in the first instant after a pause of the process.
     #[must_use]
     pub fn state(&self) -> SessionState {
-        self.own.standing.value().state()
+        self.own.status.value().state()
     }
 
     /// The group cannot expire the session before [`Self::timeout`] after this time of [`crate::clock::now_ns`].
     #[must_use]
     pub fn confirmed_ns(&self) -> u64 {
-        self.own.standing.value().confirmed_ns
+        self.own.status.value().confirmed_ns
     }
 
     /// How long the session lives without a sign of its client.
     #[must_use]
     pub fn timeout(&self) -> Duration {
-        Duration::from_millis(self.own.standing.value().timeout_ms.into())
+        Duration::from_millis(self.own.status.value().timeout_ms.into())
     }
 
     /// A handle to the same session whose calls wait for at most `timeout`.

@@ -5,7 +5,7 @@ use super::own_session::OwnSession;
 use super::sending::Events;
 use super::session::Session;
 use super::waits::{awaitable, public_calls};
-use crate::calls::standing::SessionState;
+use crate::calls::status::SessionState;
 use crate::clock::{nanoseconds, now_ns};
 use crate::error::{ClientError, EventError};
 use crate::operator::Deadline;

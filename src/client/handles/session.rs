@@ -83,7 +83,7 @@ impl<M: Machine> Session<M> {
 
     /// Why a session of the program's own has refused a call: it has ended, and no other takes its place.
     pub(super) fn end_of_own(&self) -> Option<ClientError> {
-        let known = self.own.as_ref()?.standing.value();
+        let known = self.own.as_ref()?.status.value();
         Some(ClientError::Refused(
             known.end.unwrap_or(Refusal::SessionClosed),
         ))

@@ -2,7 +2,7 @@
 
 use super::own_session::OwnSession;
 use crate::calls::answer::wait_within;
-use crate::calls::standing::SessionState;
+use crate::calls::status::SessionState;
 use crate::drivers::blocking::typed::{self, Call};
 use crate::error::ClientError;
 use margay_machine::{Command, Machine};
@@ -13,13 +13,13 @@ impl<M: Machine> OwnSession<M> {
     /// Waits until the state is another than `from`, for at most `timeout`. Returns the state then.
     #[must_use]
     pub fn changed(&self, from: SessionState, timeout: Duration) -> SessionState {
-        wait_within(timeout, self.own.standing.changed(from)).unwrap_or_else(|| self.state())
+        wait_within(timeout, self.own.status.changed(from)).unwrap_or_else(|| self.state())
     }
 
     /// Waits for the end of the session, for at most `timeout`. Returns its reason.
     #[must_use]
     pub fn ended(&self, timeout: Duration) -> Option<Refusal> {
-        wait_within(timeout, self.own.standing.ended())
+        wait_within(timeout, self.own.status.ended())
     }
 
     /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails

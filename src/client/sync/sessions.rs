@@ -1,7 +1,7 @@
 //! The sessions of a client: one for each group, opened by the first call that needs it.
 
 use super::turns::Turns;
-use crate::calls::standing::Standing;
+use crate::calls::status::SessionStatus;
 use crate::drivers::blocking::Client;
 use crate::error::ClientError;
 use crate::protocol::SessionKey;
@@ -35,27 +35,27 @@ impl Sessions {
     ) -> Result<SessionKey, ClientError> {
         let place = self.place(group);
         // Most calls find the session open. They skip the door, where they would wait for each other.
-        if let Some(session) = *look(&place.session) {
+        if let Some(session) = *lock(&place.session) {
             return Ok(session);
         }
         let inside = place.door.wait(0, until_ns);
         let _inside = inside.ok_or(ClientError::TimedOut)?;
-        if let Some(session) = *look(&place.session) {
+        if let Some(session) = *lock(&place.session) {
             return Ok(session);
         }
         // The wait at the door has taken some of the time.
         let session = client.until(until_ns).open(group)?;
-        *look(&place.session) = Some(session);
+        *lock(&place.session) = Some(session);
         Ok(session)
     }
 
     /// Forgets a session that has ended. The next call opens a new one.
     pub(super) fn forget(&self, group: GroupId, ended: SessionKey) {
-        look(&self.place(group).session).take_if(|session| *session == ended);
+        lock(&self.place(group).session).take_if(|session| *session == ended);
     }
 
     fn place(&self, group: GroupId) -> Arc<Place> {
-        let mut places = look(&self.places);
+        let mut places = lock(&self.places);
         let place = places.entry(group).or_insert_with(|| {
             Arc::new(Place {
                 door: Turns::of(1),
@@ -71,7 +71,7 @@ impl Sessions {
 pub(super) struct Own {
     client: Client,
     pub(super) key: SessionKey,
-    pub(super) standing: Standing,
+    pub(super) status: SessionStatus,
 }
 
 impl Own {
@@ -80,7 +80,7 @@ impl Own {
         Ok(Self {
             client: client.clone(),
             key: hold.key,
-            standing: hold.standing.clone().expect("it was asked for"),
+            status: hold.status.clone().expect("it was asked for"),
         })
     }
 }
@@ -92,7 +92,7 @@ impl Drop for Own {
 }
 
 /// No code that can panic runs while these locks are held.
-fn look<T>(shared: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+fn lock<T>(shared: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -3,7 +3,7 @@
 use super::client::Client;
 use super::lock_guard::LockGuard;
 use crate::calls::answer::{self, wait_within};
-use crate::calls::standing::ClientState;
+use crate::calls::status::ClientState;
 use crate::error::ClientError;
 use crate::lock_state::{LockLoss, LockState};
 use std::time::Duration;

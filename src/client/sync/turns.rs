@@ -66,12 +66,12 @@ impl Turns {
         let now_ns = now_ns();
         let left_ns = turn_until_ns(now_ns, until_ns).saturating_sub(now_ns);
         let (given, mut awaited) = pair();
-        let mut state = self.look();
+        let mut state = self.lock();
         state.waiting.push_back(Waiting { places, given });
         state.give();
         drop(state);
         if awaited.wait_for(Duration::from_nanos(left_ns)).is_pending() {
-            let mut state = self.look();
+            let mut state = self.lock();
             // Places are given only under this lock, so this check is final.
             if awaited.wait_for(Duration::ZERO).is_pending() {
                 let late = awaited.ticket();
@@ -87,7 +87,7 @@ impl Turns {
         })
     }
 
-    fn look(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -105,7 +105,7 @@ impl State {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let mut state = self.turns.look();
+        let mut state = self.turns.lock();
         state.free += self.places;
         state.give();
     }
@@ -153,7 +153,7 @@ mod tests {
         let held = turns.wait(0, soon()).expect("a free place");
         thread::scope(|scope| {
             let large = scope.spawn(|| turns.wait(2 * PLACE_BYTES, soon()).is_some());
-            while turns.look().waiting.is_empty() {
+            while turns.lock().waiting.is_empty() {
                 thread::yield_now();
             }
             assert!(turns.wait(0, 0).is_none(), "there is a place, and a queue");

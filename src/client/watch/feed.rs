@@ -69,7 +69,7 @@ pub(super) struct Sender {
 }
 
 /// No code that can panic runs while the lock is held.
-fn look(state: &Mutex<State>) -> MutexGuard<'_, State> {
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -112,7 +112,7 @@ impl Feed {
 
     /// Ready when the watch is set in all groups, or cannot be.
     pub(crate) fn poll_begun(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
-        let mut state = look(&self.0);
+        let mut state = lock(&self.0);
         if state.unset.is_empty() {
             return Poll::Ready(Ok(()));
         }
@@ -128,7 +128,7 @@ impl Feed {
         &self,
         context: &Context<'_>,
     ) -> Poll<Option<Result<Update, WatchError>>> {
-        let mut state = look(&self.0);
+        let mut state = lock(&self.0);
         while let Some((group, item)) = state.pop() {
             if let Some(next) = state.take(group, item) {
                 return Poll::Ready(Some(next));
@@ -142,13 +142,13 @@ impl Feed {
     }
 
     pub(crate) fn position(&self) -> Position {
-        look(&self.0).position.clone()
+        lock(&self.0).position.clone()
     }
 }
 
 impl Drop for Feed {
     fn drop(&mut self) {
-        let mut state = look(&self.0);
+        let mut state = lock(&self.0);
         state.round = None;
         state.wake_followers();
     }
@@ -234,7 +234,7 @@ impl Item {
 impl Sender {
     /// The watch of this group is set for the first time. `version` is where it begins, unless a position says so.
     pub(super) fn begin(&self, history: History, version: Option<u64>) {
-        let mut state = look(&self.state);
+        let mut state = lock(&self.state);
         let mark = version.map(|version| (self.group, Mark { history, version }));
         state.position.marks.extend(mark);
         state.unset.remove(&self.group);
@@ -243,12 +243,12 @@ impl Sender {
 
     /// Ready when there is room for an item.
     pub(super) fn poll_room(&self, context: &Context<'_>) -> Poll<Result<(), RoundOver>> {
-        if look(&self.state).bytes < QUEUED_BYTES_MAX {
+        if lock(&self.state).bytes < QUEUED_BYTES_MAX {
             return Poll::Ready(Ok(()));
         }
         let over = self.poll_over(context).map(Err);
         // The program may have made room before the waker was stored.
-        match look(&self.state).bytes < QUEUED_BYTES_MAX {
+        match lock(&self.state).bytes < QUEUED_BYTES_MAX {
             true => Poll::Ready(Ok(())),
             false => over,
         }
@@ -256,7 +256,7 @@ impl Sender {
 
     /// Ready when the round of this follower is over.
     pub(super) fn poll_over(&self, context: &Context<'_>) -> Poll<RoundOver> {
-        let mut state = look(&self.state);
+        let mut state = lock(&self.state);
         if state.round != Some(self.round) {
             return Poll::Ready(RoundOver);
         }
@@ -265,7 +265,7 @@ impl Sender {
     }
 
     pub(super) fn send(&self, item: Item) -> Result<(), RoundOver> {
-        let mut state = look(&self.state);
+        let mut state = lock(&self.state);
         if state.round != Some(self.round) {
             return Err(RoundOver);
         }
@@ -275,7 +275,7 @@ impl Sender {
 
     /// Ends the watch, in whichever round it is.
     pub(super) fn fail(&self, error: WatchError) {
-        let mut state = look(&self.state);
+        let mut state = lock(&self.state);
         if state.round.is_some() {
             state.push(self.group, Item::Failed(error));
         }
@@ -283,7 +283,7 @@ impl Sender {
 
     /// Joins the present round. Returns whether that is a new one; `None` if the watch has ended.
     pub(super) fn join(&mut self) -> Option<bool> {
-        let round = look(&self.state).round?;
+        let round = lock(&self.state).round?;
         Some(core::mem::replace(&mut self.round, round) != round)
     }
 }

@@ -30,7 +30,7 @@ pub(crate) fn ask_leader<Q: Question>(
     }
 }
 
-/// That no leader answers says nothing about the data of the group, so the remedy only looks.
+/// A group without a leader may still have all its data, so the remedies name only commands that change nothing.
 fn unanswered(
     map: &Map,
     group: GroupId,

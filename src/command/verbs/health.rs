@@ -64,7 +64,7 @@ impl Health {
         let addresses = globals.addresses();
         let deadline = Deadline::after(globals.timeout());
         let look = if self.wait {
-            look(globals.timeout())
+            check_timeout(globals.timeout())
         } else {
             globals.timeout()
         };
@@ -98,7 +98,7 @@ const LOOK_MIN: Duration = Duration::from_secs(2);
 
 /// The timeout of each check with `--wait`. It is only a part of the whole time, because the state of a starting
 /// cluster changes quickly.
-fn look(timeout: Duration) -> Duration {
+fn check_timeout(timeout: Duration) -> Duration {
     (timeout / LOOKS_MIN).max(LOOK_MIN)
 }
 

@@ -40,7 +40,7 @@ impl Status {
         if self.watch {
             return self.watch(console, globals);
         }
-        let (report, _) = look(globals)?;
+        let (report, _) = ask_nodes(globals)?;
         console.result(&report, text);
         Ok(Exit::Done)
     }
@@ -51,7 +51,7 @@ impl Status {
         let (rounds, mut asked, mut cluster) =
             (Rounds::new(console, self.interval), globals.clone(), None);
         loop {
-            let looked = look(&asked).and_then(|(report, survey)| {
+            let looked = ask_nodes(&asked).and_then(|(report, survey)| {
                 let map = &survey.map;
                 let watched = *cluster.get_or_insert(map.cluster);
                 if watched != map.cluster {
@@ -71,7 +71,7 @@ impl Status {
     }
 }
 
-fn look(globals: &Globals) -> Result<(Report, Survey), Failure> {
+fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
     let deadline = Deadline::after(globals.timeout());
     let survey = Survey::of(&globals.addresses(), deadline)?;
     let report = Report {

@@ -4,6 +4,9 @@ use super::changes::ChangeRefusal;
 use margay_types::Rules;
 use serde::{Deserialize, Serialize};
 
+/// The values of the setting `leases`. Each is stored as its place in this list.
+const LEASE_WORDS: &[&str] = &["auto", "on", "off"];
+
 /// A setting of the cluster. Its value is a time in milliseconds, [`Self::NEVER`], or the place of one of its words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -14,7 +17,7 @@ pub struct ClusterSetting {
     pub default_ms: u64,
     /// Its least value.
     pub least_ms: u64,
-    /// Its greatest value.
+    /// Its greatest value. For a setting with words, that is the place of the last word, and no time.
     pub greatest_ms: u64,
     /// The names of its values, from 0. Empty for a time.
     pub words: &'static [&'static str],
@@ -52,8 +55,8 @@ impl ClusterSetting {
         name: "leases",
         default_ms: 0,
         least_ms: 0,
-        greatest_ms: 2,
-        words: &["auto", "on", "off"],
+        greatest_ms: LEASE_WORDS.len() as u64 - 1,
+        words: LEASE_WORDS,
         since: Rules::READERS,
         meaning: "bounded reads rely on the leader's clock; auto: not on virtual machines",
     };

@@ -2,7 +2,7 @@
 
 use crate::calls::limits::{QUEUE_PLACES, REQUESTS_PER_TURN};
 use crate::calls::request::Request;
-use crate::calls::standing::ClientState;
+use crate::calls::status::ClientState;
 use crate::calls::watched::Watched;
 use crate::calls::{Desk, Turn};
 use crate::drivers::epoll::Driver;

@@ -32,7 +32,7 @@ use crate::calls::fate::Fate;
 use crate::calls::inquiries::Post;
 use crate::calls::request::Wish;
 use crate::calls::request::{Command, Hold, Release, Request};
-use crate::calls::standing::ClientState;
+use crate::calls::status::ClientState;
 use crate::calls::watched::Watched;
 use crate::clock::{nanoseconds, now_ns};
 use crate::drivers::start::start;
@@ -190,7 +190,7 @@ impl Client {
         Ok(self.open_with(group, None)?.key)
     }
 
-    /// Opens a session that has a standing. It stays open until [`Self::release`].
+    /// Opens a session that has a status. It stays open until [`Self::release`].
     pub(crate) fn open_own(&self, group: GroupId) -> Result<Hold, ClientError> {
         self.open_with(group, Some(self.strategy.renewal.unwrap_or_default()))
     }

@@ -11,7 +11,7 @@ use crate::calls::inquiries::Post;
 use crate::calls::limits::QUEUE_PLACES;
 use crate::calls::request::{Command, Wish};
 use crate::calls::request::{Hold, Release, Request};
-use crate::calls::standing::ClientState;
+use crate::calls::status::ClientState;
 use crate::calls::watched::Watched;
 use crate::clock::{nanoseconds, now_ns};
 use crate::drivers::start::start;
@@ -197,7 +197,7 @@ impl Client {
         self.open_with(group, None).await
     }
 
-    /// The same for a session that has a standing.
+    /// The same for a session that has a status.
     pub(crate) async fn open_own(&self, group: GroupId) -> Result<Session, ClientError> {
         let renewal = self.strategy.renewal.unwrap_or_default();
         self.open_with(group, Some(renewal)).await

@@ -8,7 +8,7 @@ use crate::calls::answer::pair;
 use crate::calls::fate::{Fate, Reply};
 use crate::calls::request::Wish;
 use crate::calls::request::{Command, Hold, Request};
-use crate::calls::standing::Standing;
+use crate::calls::status::SessionStatus;
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::Question;
 use crate::protocol::SessionKey;
@@ -129,8 +129,8 @@ impl Session {
     }
 
     /// How the session stands, if the program has it as its own.
-    pub(crate) fn standing(&self) -> Option<&Standing> {
-        self.hold.standing.as_ref()
+    pub(crate) fn status(&self) -> Option<&SessionStatus> {
+        self.hold.status.as_ref()
     }
 
     fn question(&self, operation: OperationId, level: QueryLevel) -> Question {

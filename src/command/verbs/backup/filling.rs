@@ -67,7 +67,7 @@ pub(super) struct Filling<'a, 'b> {
 impl Filling<'_, '_> {
     /// How far the group is, as far as its members answer.
     pub(super) fn reached(&mut self) -> Reached {
-        self.look(&[])
+        self.ask_members(&[])
             .best
             .map_or(Reached::Nothing, |(reached, _)| reached)
     }
@@ -84,7 +84,7 @@ impl Filling<'_, '_> {
             (Deadline::after(timeout), Deadline::after(spreading_time));
         let (mut tried, mut setback) = (Vec::new(), None);
         loop {
-            let Look { best, obstacle } = self.look(&tried);
+            let Look { best, obstacle } = self.ask_members(&tried);
             match best {
                 Some((reached, _)) if reached >= goal => return Ok(()),
                 // The next look tells whether it has worked.
@@ -126,7 +126,7 @@ impl Filling<'_, '_> {
     }
 
     /// Asks all members. Of those without the state, the best is one that was `tried` least often.
-    fn look(&mut self, tried: &[NodeId]) -> Look {
+    fn ask_members(&mut self, tried: &[NodeId]) -> Look {
         let mut members = self.nodes.members(self.group);
         // The member that gets the state leads first, and sends it on. That work should be spread.
         let (count, group) = (members.len(), self.group.number() as usize);

@@ -127,7 +127,7 @@ impl SegmentView {
     pub(super) fn found(segment: &LiveSegment, batches: Option<(u64, u64)>) -> Self {
         let listed = Self::listed(&segment.entry);
         Self {
-            state: Some(look(segment.look)),
+            state: Some(state_word(segment.look)),
             first_batch: batches.map(|(first, _)| first).or(listed.first_batch),
             last_batch: batches.map(|(_, last)| last).or(listed.last_batch),
             ..listed
@@ -135,7 +135,7 @@ impl SegmentView {
     }
 }
 
-const fn look(look: Look) -> &'static str {
+const fn state_word(look: Look) -> &'static str {
     match look {
         Look::Written => "written",
         Look::Spare => "spare",

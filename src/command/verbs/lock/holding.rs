@@ -78,7 +78,7 @@ impl<'a> Holding<'a> {
     /// Returns the end of the command, and the signal that has asked for it.
     pub(super) fn run(mut self, signals: &Signals) -> (End, Option<Signal>) {
         loop {
-            self.job.look();
+            self.job.poll_guard();
             let end = self.on_signals(signals);
             if let Some(end) = end.or_else(|| self.on_job()).or_else(|| self.on_lock()) {
                 return (end, self.interruption);

@@ -126,7 +126,7 @@ impl Job {
     }
 
     /// Waits a moment for the guard, and takes in all that it has said.
-    pub(crate) fn look(&mut self) {
+    pub(crate) fn poll_guard(&mut self) {
         if self.guarding.end.is_some() {
             return std::thread::sleep(LOOK);
         }
@@ -189,7 +189,7 @@ impl Job {
             if deadline.left().is_none() {
                 return Err("SIGKILL has not ended it".to_owned());
             }
-            self.look();
+            self.poll_guard();
         }
     }
 

@@ -67,7 +67,7 @@ impl<'a> Refill<'a> {
             unfit: BTreeMap::new(),
             failed: BTreeMap::new(),
         };
-        refill.look()?;
+        refill.find_lost()?;
         Ok(refill)
     }
 
@@ -95,7 +95,7 @@ impl<'a> Refill<'a> {
             self.map = read_map(self.globals)?;
             self.failed.extend(self.fill(console, patience)?);
             self.map = read_map(self.globals)?;
-            self.look()?;
+            self.find_lost()?;
         }
         Ok(())
     }
@@ -150,7 +150,7 @@ impl<'a> Refill<'a> {
         }
     }
 
-    fn look(&mut self) -> Result<(), Failure> {
+    fn find_lost(&mut self) -> Result<(), Failure> {
         self.failed.retain(|it, _| self.map.group(*it).is_some());
         let groups = self.groups().filter(|it| !self.failed.contains_key(it));
         let groups: Vec<(GroupId, ())> = groups.map(|group| (group, ())).collect();

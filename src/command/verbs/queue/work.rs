@@ -199,7 +199,7 @@ impl Worker<'_> {
     fn watch(&mut self, mut job: Job, mut lease: Lease<'_>) -> End {
         let mut grace = None;
         loop {
-            job.look();
+            job.poll_guard();
             let is_held = lease.keep();
             if !job.was_allowed() && (!is_held || self.note_signals()) {
                 return End::NotStarted;

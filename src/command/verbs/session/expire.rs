@@ -39,7 +39,7 @@ impl Expire {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let (name, map) = (self.name, read_map(globals)?);
         demand_known(name.group, &map)?;
-        let mut told = self.look(globals, &map)?;
+        let mut told = self.fetch_session(globals, &map)?;
         if self.yes && told.ends_in_ms.is_none() {
             let asked = SessionExpire::new(name.group, name.session, told.client);
             ask_leader(
@@ -73,7 +73,7 @@ impl Expire {
     }
 
     /// The session, if it can be expired.
-    fn look(&self, globals: &Globals, map: &Map) -> Result<SessionRow, Failure> {
+    fn fetch_session(&self, globals: &Globals, map: &Map) -> Result<SessionRow, Failure> {
         let SessionName { group, session } = self.name;
         let asked = SessionListRequest::new(group, session, 1);
         let page = ask_leader(

@@ -50,7 +50,7 @@ pub(crate) struct Known {
 }
 
 /// The driver of a client keeps this up to date for a session of the program's own.
-pub(crate) type Standing = Watched<Known>;
+pub(crate) type SessionStatus = Watched<Known>;
 
 impl Known {
     /// The state now. After a pause of the process, the program may run before the driver does. So this reads the
@@ -66,7 +66,7 @@ impl Known {
     }
 }
 
-impl Standing {
+impl SessionStatus {
     /// The first reason counts.
     pub(crate) fn end(&self, why: Refusal) {
         self.change(|known| known.end = known.end.or(Some(why)));

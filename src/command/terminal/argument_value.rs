@@ -2,7 +2,6 @@
 
 use margay_client::input;
 use margay_engine::codes::{Code, Exit};
-use margay_node::config::distance;
 use margay_wire::genesis::check_name;
 use std::time::Duration;
 
@@ -56,7 +55,7 @@ pub(crate) fn code(text: &str) -> Result<Code, String> {
     let resemblance = |code: &&Code| {
         let known = code.number().to_string();
         let apart = number.map_or(u16::MAX, |number| code.number().abs_diff(number));
-        (distance(digits, &known), apart)
+        (strsim::levenshtein(digits, &known), apart)
     };
     let nearest = Code::ALL.iter().min_by_key(resemblance);
     match nearest.filter(|_| digits.bytes().any(|byte| byte.is_ascii_digit())) {

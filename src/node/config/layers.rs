@@ -1,7 +1,6 @@
 //! The values of all settings by key. A later source overrides an earlier one, and each value keeps its source.
 
 use super::file::{self, Entry};
-use super::nearest::distance;
 use super::problem::{Problem, Subject};
 use super::profile::{self, Profile};
 use super::setting::{self, SETTINGS, Setting};
@@ -208,7 +207,7 @@ fn slip(name: &str, source: Source) -> Option<Problem> {
     let meant = SETTINGS
         .iter()
         .map(|setting| setting.variable())
-        .find(|variable| distance(name, variable) <= VARIABLE_SLIP_MAX)?;
+        .find(|variable| strsim::levenshtein(name, variable) <= VARIABLE_SLIP_MAX)?;
     let subject = Subject::Setting(name.to_owned());
     let problem = Problem::new(Code::UnknownSetting, subject)
         .source(source)

@@ -34,7 +34,6 @@ pub use cores::Cores;
 pub use expectation::{Condition, Expectation, Severity};
 pub use fact::Fact;
 pub use layers::Layers;
-pub use nearest::distance;
 pub use problem::{Problem, Problems, Subject};
 pub use profile::Profile;
 pub use security::{HttpTls, SecurityConfig, SecurityMode};

@@ -1,5 +1,7 @@
 //! Finds the name that was probably meant.
 
+use strsim::levenshtein;
+
 /// The most similar of `names`, if at most about one letter in three differs.
 pub(super) fn nearest<'a>(
     wrong: &str,
@@ -9,7 +11,7 @@ pub(super) fn nearest<'a>(
         .into_iter()
         .map(|name| {
             // Of two names with the same key, the one that is nearer as a whole.
-            let whole = distance(wrong, name);
+            let whole = levenshtein(wrong, name);
             (whole.min(distance_to_part(wrong, name)), whole, name)
         })
         .min()
@@ -25,23 +27,7 @@ fn distance_to_part(wrong: &str, name: &str) -> usize {
     if wrong == table || has_title || wrong.eq_ignore_ascii_case(name) {
         return 0;
     }
-    distance(wrong, key)
-}
-
-/// The number of letters to insert, delete or replace to turn one name into the other (Levenshtein), row by row.
-pub fn distance(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (above, letter) in left.chars().enumerate() {
-        let mut diagonal = above;
-        row[0] = above + 1;
-        for (at, other) in right.iter().enumerate() {
-            let replaced = diagonal + usize::from(letter != *other);
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
-        }
-    }
-    row[right.len()]
+    levenshtein(wrong, key)
 }
 
 #[cfg(test)]

@@ -84,7 +84,7 @@ pub(crate) fn agree(
     let mut silent = BTreeSet::new();
     for group in cluster.groups() {
         let reached = reached.get(group).copied().unwrap_or_default();
-        let agreed = agree_on(cluster, *group, reached, (&mut silent, stop))?;
+        let agreed = agree_on(cluster, *group, reached, &mut silent, stop)?;
         fewest = fewest.min((agreed.replicas, agreed.members));
         let is_greater = greatest.is_none_or(|known| known.index < agreed.index);
         if is_greater {
@@ -106,7 +106,8 @@ fn agree_on(
     cluster: &Cluster,
     group: GroupId,
     reached: Index,
-    (silent, stop): (&mut BTreeSet<NodeId>, &Stop),
+    silent: &mut BTreeSet<NodeId>,
+    stop: &Stop,
 ) -> Result<Agreed, Failure> {
     let members = cluster.members(group);
     // In a cluster that was not started for this run, a node may be down. Otherwise, all nodes must answer.

@@ -276,7 +276,7 @@ impl Accounts {
                 outcome,
             } => {
                 if let Some(client) = self.client(session) {
-                    self.on_command(client, (sequence, index), outcome, now_ns);
+                    self.on_command(client, sequence, index, outcome, now_ns);
                 }
             }
             Completion::Query {
@@ -320,7 +320,8 @@ impl Accounts {
     fn on_command(
         &mut self,
         client: usize,
-        (sequence, index): (SequenceNumber, Index),
+        sequence: SequenceNumber,
+        index: Index,
         outcome: Outcome<'_>,
         now_ns: u64,
     ) {
@@ -332,7 +333,7 @@ impl Accounts {
         if let Some(keys) = &mut self.keys {
             account.chain.advance(&[]);
             let (place, result) = (account.place(sequence, index), keys.on_put(client, outcome));
-            return self.on_key((Kind::Write, place), result, (issued_ns, now_ns));
+            return self.on_key(Kind::Write, place, result, (issued_ns, now_ns));
         }
         if let Some(queues) = &mut self.queues {
             // The chain only counts the commands here.
@@ -375,7 +376,7 @@ impl Accounts {
         if let Some(keys) = &mut self.keys {
             let place = account.place(SequenceNumber::new(account.issued), index);
             let result = keys.on_read(read.asked, outcome);
-            return self.on_key((Kind::Read, place), result, (read.issued_ns, now_ns));
+            return self.on_key(Kind::Read, place, result, (read.issued_ns, now_ns));
         }
         let Outcome::Done(output) = outcome else {
             self.errors.reads += u64::from(self.is_measured(read.issued_ns));
@@ -399,7 +400,8 @@ impl Accounts {
 
     fn on_key(
         &mut self,
-        (kind, place): (Kind, Place),
+        kind: Kind,
+        place: Place,
         result: Result<bool, KeyBreach>,
         times_ns: (u64, u64),
     ) {

@@ -108,14 +108,14 @@ impl Picture {
         let heights = || self.points().map(|it| it.1).chain(limits.clone());
         if self.axis == Axis::Throughput {
             let high = heights().fold(1.0, f64::max) * 1.1;
-            self.draw_chart(&above, names, (0.0..high, 0.0..high))?;
+            self.draw_chart(&above, names, 0.0..high, 0.0..high)?;
         } else {
             let decades = || heights().map(|it| it.log10().floor());
             let low = 10_f64.powf(decades().fold(f64::MAX, f64::min));
             let high = 10_f64.powf(decades().fold(0.0, f64::max) + 1.0);
             // A little more, or rounding drops the last label.
             let scale = (low * 0.99..high * 1.01).log_scale();
-            self.draw_chart(&above, names, (scale, low..high))?;
+            self.draw_chart(&above, names, scale, low..high)?;
         }
         for ((name, colour), number) in names.iter().zip(COLOURS.iter().cycle()).zip(0..) {
             let columns = i32::from(LEGEND_COLUMNS);
@@ -134,7 +134,8 @@ impl Picture {
         &self,
         area: &Area<'_>,
         names: &[&str],
-        (scale, heights): (Scale, Range<f64>),
+        scale: Scale,
+        heights: Range<f64>,
     ) -> Drawn
     where
         Scale: AsRangedCoord<Value = f64, CoordDescType: ValueFormatter<f64>>,

@@ -135,24 +135,22 @@ async fn greet(
     // Neither protocol times a connection before it is known which one it speaks.
     let Some(handshakes) = handshakes else {
         timeout(IDLE, socket.peek(&mut [0])).await.ok()?.ok()?;
-        converse(&builder, (socket, own_address), routes).await;
+        converse(&builder, socket, own_address, routes).await;
         return Some(());
     };
     let (mut stream, epoch) = handshakes.accept(socket).await?;
     let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
     timeout(IDLE, first).await.ok()?.ok()?;
     tokio::select! {
-        () = converse(&builder, (stream, own_address), routes) => Some(()),
+        () = converse(&builder, stream, own_address, routes) => Some(()),
         () = handshakes.distrust(epoch) => None,
     }
 }
 
 async fn converse(
     builder: &Builder<TokioExecutor>,
-    (socket, own_address): (
-        impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        SocketAddr,
-    ),
+    socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    own_address: SocketAddr,
     routes: Arc<Routes>,
 ) {
     let connection = Connection {

@@ -141,7 +141,8 @@ impl From<TokenError> for Failure {
 }
 
 pub(super) fn of_command(
-    (description, operation): (&Description, &Operation),
+    description: &Description,
+    operation: &Operation,
     fate: Fate<Delivered<Reply>>,
     wants_receipt: bool,
 ) -> Outcome {
@@ -161,10 +162,7 @@ pub(super) fn of_command(
     })
 }
 
-pub(super) fn of_query(
-    (description, operation): (&Description, &Operation),
-    reply: &Reply,
-) -> Outcome {
+pub(super) fn of_query(description: &Description, operation: &Operation, reply: &Reply) -> Outcome {
     let json = description.output_json(operation, &reply.bytes);
     Ok(Done {
         kind: Kind::Query,

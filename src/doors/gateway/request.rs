@@ -64,8 +64,10 @@ impl Parameters {
     /// Asks a query at this level, and not before the token.
     pub(super) async fn ask(
         &self,
-        (client, session): (&Client, &Session<AnyMachine>),
-        described @ (_, operation): (&Description, &Operation),
+        client: &Client,
+        session: &Session<AnyMachine>,
+        description: &Description,
+        operation: &Operation,
         bytes: Vec<u8>,
     ) -> Outcome {
         let level = self.level(&QUERY_LEVELS)?;
@@ -75,7 +77,7 @@ impl Parameters {
             Box::pin(client.at_least(&token)).await?;
         }
         let reply = session.read_encoded(operation.id(), bytes, level).await?;
-        outcome::of_query(described, &reply)
+        outcome::of_query(description, operation, &reply)
     }
 }
 

@@ -110,7 +110,7 @@ impl Routes {
                 let known =
                     &["key", "group", "level", "token"][..3 + usize::from(kind == Kind::Query)];
                 let parameters = Parameters::of_url(uri.query(), known)?;
-                let call = |found| self.call(found, (kind, name), &parameters, &body);
+                let call = |found| self.call(found, kind, name, &parameters, &body);
                 Ok(told(&keyspaces.with(keyspace, call).await))
             }
             Route::Session(keyspace) => Box::pin(self.open(keyspace, request, upgrade)).await,
@@ -128,7 +128,8 @@ impl Routes {
     async fn call(
         &self,
         found: Arc<Found>,
-        (kind, name): (Kind, &str),
+        kind: Kind,
+        name: &str,
         parameters: &Parameters,
         body: &[u8],
     ) -> Outcome {
@@ -137,17 +138,17 @@ impl Routes {
         let operation = operation.map_err(|it| Cause::NotFound.of(it))?;
         let bytes = description.encode(operation, &margay_json::parse(body)?)?;
         let session = found.session(parameters)?;
-        let (client, described) = (&self.keyspaces.client, (description, operation));
+        let client = &self.keyspaces.client;
         let mut done = if kind == Kind::Query {
             if parameters.level(&QUERY_LEVELS)? < QueryLevel::BoundedLinearizable {
                 // It is asked outside any session, and could otherwise go back behind an answer of this gateway.
                 Box::pin(async { client.at_least(&session.token().await?).await }).await?;
             }
-            Box::pin(parameters.ask((client, &session), described, bytes)).await?
+            Box::pin(parameters.ask(client, &session, description, operation, bytes)).await?
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;
-            let fate = self.command(&session, (operation, &bytes), until).await?;
-            outcome::of_command(described, fate, until == Until::Received)?
+            let fate = self.command(&session, operation, &bytes, until).await?;
+            outcome::of_command(description, operation, fate, until == Until::Received)?
         };
         done.token = session.token().await.ok();
         Ok(done)
@@ -156,7 +157,8 @@ impl Routes {
     async fn command(
         &self,
         shared: &Session<AnyMachine>,
-        (operation, bytes): (&Operation, &[u8]),
+        operation: &Operation,
+        bytes: &[u8],
         until: Until,
     ) -> Result<Fate<Delivered<Reply>>, Failure> {
         let (client, limit) = (&self.keyspaces.client, self.settings.timeout);

@@ -149,7 +149,7 @@ async fn converse(
     }
     let upgrade = upgrade.into_inner();
     let (connection, socket) = upgrade.unwrap_or_else(PoisonError::into_inner)?;
-    let settings = (routes.keyspaces.client.clone(), routes.settings.silence_max);
-    Box::pin(socket.serve(connection.await.ok()?, settings, stopping)).await;
+    let (client, silence_max) = (routes.keyspaces.client.clone(), routes.settings.silence_max);
+    Box::pin(socket.serve(connection.await.ok()?, client, silence_max, stopping)).await;
     Some(())
 }

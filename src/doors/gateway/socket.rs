@@ -80,7 +80,8 @@ impl Socket {
     pub(super) async fn serve(
         self,
         connection: Upgraded,
-        (client, silence_max): (Client, Duration),
+        client: Client,
+        silence_max: Duration,
         stopping: watch::Receiver<bool>,
     ) {
         let sizes = WebSocketConfig::default()
@@ -187,7 +188,7 @@ impl Conversation {
             let (client, session) = (self.client.clone(), self.socket.session.clone());
             self.unanswered.add_query(Box::pin(async move {
                 let operation = description.operation(kind, &name).expect("it was found");
-                let asked = parameters.ask((&client, &session), (&description, operation), bytes);
+                let asked = parameters.ask(&client, &session, &description, operation, bytes);
                 (id, size, asked.await)
             }));
             return Ok(());
@@ -202,7 +203,7 @@ impl Conversation {
             (
                 id,
                 size,
-                outcome::of_command((&description, operation), fate, wants_receipt),
+                outcome::of_command(&description, operation, fate, wants_receipt),
             )
         }));
         Ok(())

@@ -265,7 +265,7 @@ impl Agreement {
             let last = view.replica.last_index();
             if first <= last {
                 let ends = &mut self.ends;
-                note_entries((agreed, ends), shard, view.group, (first, last))?;
+                note_entries(agreed, ends, shard, view.group, first, last)?;
             }
         }
         Ok(())
@@ -311,7 +311,7 @@ impl Agreement {
             let first = seen.commit.max(view.replica.log_floor().index).next();
             if first <= last.1 {
                 let ends = &mut self.ends;
-                note_entries((agreed, ends), shard, view.group, (first, last.1))?;
+                note_entries(agreed, ends, shard, view.group, first, last.1)?;
             }
         }
         let mut index = seen.commit.max(view.replica.log_floor().index).next();
@@ -347,10 +347,12 @@ impl Agreement {
 }
 
 fn note_entries(
-    (agreed, ends): (&mut Agreed, &mut Vec<End>),
+    agreed: &mut Agreed,
+    ends: &mut Vec<End>,
     shard: &Shard<VirtualSeams>,
     group: GroupId,
-    (first, last): (Index, Index),
+    first: Index,
+    last: Index,
 ) -> Result<(), String> {
     let mut index = last;
     while index >= first {

@@ -112,7 +112,7 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
             .filter(|it| !model.sessions.contains_key(&it.0))
         {
             let led_ns = entry.log_time.since_ns(model.elected);
-            judge_expiry((*index, *term), *ended, led_ns, agreed, history)?;
+            judge_expiry(*index, *term, *ended, led_ns, agreed, history)?;
         }
         if let Some((_, done)) = commands.next_if(|(at, _)| *at == index) {
             judge(*index, done, effect.as_ref())?;
@@ -136,7 +136,8 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
 /// A session must not expire while a leader hears it, nor while its client counts it as open. No replica applies an
 /// entry before it is proposed, so that is the time to compare.
 fn judge_expiry(
-    (index, term): (Index, Term),
+    index: Index,
+    term: Term,
     (session, timeout_ns): (SessionId, u64),
     led_ns: u64,
     agreed: &Agreed,

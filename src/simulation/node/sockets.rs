@@ -180,7 +180,7 @@ impl Sockets {
                 return reaction;
             };
             let dialed = socket.other;
-            self.on_hello((connection, dialed), &hello, own, &mut reaction);
+            self.on_hello(connection, dialed, &hello, own, &mut reaction);
         }
         let Some(socket) = self.sockets.get_mut(&connection) else {
             return reaction;
@@ -208,7 +208,8 @@ impl Sockets {
 
     fn on_hello(
         &mut self,
-        (connection, dialed): (ConnectionNumber, Other),
+        connection: ConnectionNumber,
+        dialed: Other,
         bytes: &[u8; HELLO_BYTES],
         own: &Own,
         reaction: &mut Reaction,
@@ -227,7 +228,7 @@ impl Sockets {
         let shard = socket.shard;
         let arrived = judged.and_then(|hello| {
             match dialed {
-                Other::Dialed(peer) => judge_answer(&hello, (shard, peer), own),
+                Other::Dialed(peer) => judge_answer(&hello, shard, peer, own),
                 Other::Unknown | Other::Client | Other::Peer(_) | Other::Introduced => {
                     judge_arrival(&hello, shard, own)
                 }
@@ -312,7 +313,8 @@ fn judge_arrival(hello: &Hello, shard: ShardId, own: &Own) -> Result<Option<Peer
 
 fn judge_answer(
     hello: &Hello,
-    (shard, dialed): (ShardId, PeerId),
+    shard: ShardId,
+    dialed: PeerId,
     own: &Own,
 ) -> Result<Option<PeerId>, Code> {
     if let Some(refusal) = hello.refusal {

@@ -31,7 +31,8 @@ const MISTAKEN_NS_MAX: u64 = 10_000_000_000;
 pub(crate) fn plan_usual(
     operator: &mut Operator,
     random: &mut Random,
-    (options, node_count): (&RunOptions, usize),
+    options: &RunOptions,
+    node_count: usize,
 ) {
     for (name, machine) in [("first", "bench"), ("second", "map"), ("late", "bench")] {
         let at_ns = if name == "late" {
@@ -40,7 +41,7 @@ pub(crate) fn plan_usual(
             0
         };
         let groups = between(random, 1, 2);
-        let is_everywhere = name == "first" && node_count == 5 && options.seed % 2 == 0;
+        let is_everywhere = name == "first" && node_count == 5 && options.seed.is_multiple_of(2);
         let create = KeyspaceCreate {
             name: name.to_owned(),
             machine: machine.to_owned(),

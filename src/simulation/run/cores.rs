@@ -121,7 +121,7 @@ pub fn measure(
     };
     let endpoints = nodes.iter().map(|it| it.address.clone()).collect();
     let client = Client::new(NODES, seed, workload, endpoints, trace.clone());
-    let mut world = make_calm(nodes, NODES, 1, (random, trace.clone()));
+    let mut world = make_calm(nodes, NODES, 1, random, trace.clone());
     for errand in keyspaces(GROUPS_PER_SHARD * u32::from(shard_counts[0])) {
         world.operator.add(0, errand);
     }

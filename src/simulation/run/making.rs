@@ -75,7 +75,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     let rulebook = Rulebook::draw(options);
     let genesis = first_genesis(&nodes[..node_count], options, rulebook);
     let mut operator = Operator::new(place, node_count, genesis.encode());
-    plan_usual(&mut operator, &mut random, (options, node_count));
+    plan_usual(&mut operator, &mut random, options, node_count);
     others.plan(&mut operator);
     plan_changes(&mut operator, options, rulebook, node_count);
     plan_nodes(&mut operator, options, &described(&nodes));
@@ -90,7 +90,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     trace.note(0, &format!("trials {:?}", options.trials));
     trace.note(0, &format!("{rulebook:?} {network:?} {workload:?}"));
     let network = Network::new(network, random.next_number());
-    let mut world = World::new(nodes, network, operator, (random, trace));
+    let mut world = World::new(nodes, network, operator, random, trace);
     (world.clients, world.peer_order, world.schedule) = (clients, peer_order, schedule);
     (world.trials, world.rulebook) = (options.trials, rulebook);
     world.histories = options.trials.has(Trial::Recovery).then(Histories::default);

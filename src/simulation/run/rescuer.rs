@@ -82,7 +82,7 @@ impl Rescuer<'_> {
         }
         let has_system = chosen.iter().any(|it| it.0 == GroupId::SYSTEM);
         for (group, decision) in chosen.extract_if(.., |it| it.0 == GroupId::SYSTEM) {
-            self.carry_out(&decisions, run, (group, decision)).await?;
+            self.carry_out(&decisions, run, group, decision).await?;
         }
         let system = self.look(&decisions, GroupId::SYSTEM, run.ballot).await?;
         if !decisions.is_stuck(GroupId::SYSTEM, &system) {
@@ -90,7 +90,7 @@ impl Rescuer<'_> {
             self.conclude(&decisions, last).await?;
         }
         for (group, decision) in chosen {
-            self.carry_out(&decisions, run, (group, decision)).await?;
+            self.carry_out(&decisions, run, group, decision).await?;
         }
         Ok(has_system)
     }
@@ -183,7 +183,8 @@ impl Rescuer<'_> {
         &mut self,
         decisions: &Decisions,
         run: Run,
-        (group, what): (GroupId, Decision),
+        group: GroupId,
+        what: Decision,
     ) -> Result<(), String> {
         let line = format!("ballot {}, group {group}: {what:?}", run.ballot);
         self.terminal.note(&line);

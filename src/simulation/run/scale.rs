@@ -74,7 +74,7 @@ fn make_blank(seed: u64, node_count: usize, trace: &Trace) -> World {
         node
     };
     let nodes: Vec<Node> = (0..node_count).map(make).collect();
-    make_calm(nodes, FOUNDERS, 0, (random, trace.clone()))
+    make_calm(nodes, FOUNDERS, 0, random, trace.clone())
 }
 
 /// A world without faults, whose first nodes form a cluster. It has places for so many clients.
@@ -82,12 +82,13 @@ pub(super) fn make_calm(
     nodes: Vec<Node>,
     founder_count: usize,
     client_count: usize,
-    (mut random, trace): (Random, Trace),
+    mut random: Random,
+    trace: Trace,
 ) -> World {
     let genesis = genesis_of(&nodes[..founder_count]).with_rules(Rules::NEWEST);
     let operator = Operator::new(nodes.len() + client_count, founder_count, genesis.encode());
     let network = Network::new(calm_network(), random.next_number());
-    let mut world = World::new(nodes, network, operator, (random, trace));
+    let mut world = World::new(nodes, network, operator, random, trace);
     start_nodes(&mut world);
     world
 }

@@ -196,8 +196,8 @@ impl Client {
             let news = News::of(completion);
             self.on_news(now_ns, news, history)?;
         }
-        let time = (now_ns, self.clock);
-        standing::follow(&mut self.protocol, &mut self.sessions, time, history)?;
+        let (protocol, sessions) = (&mut self.protocol, &mut self.sessions);
+        standing::follow(protocol, sessions, now_ns, self.clock, history)?;
         Ok(self.exchange(now_ns, network))
     }
 
@@ -321,11 +321,11 @@ impl Client {
         for _ in 0..=self.random.below(QUERIES_AT_ONCE_MAX) {
             let strategy = draw_strategy(&mut self.random, self.node_count);
             if self.random.chance(1, 4) {
-                let wanted = (session.group, strategy.read_at);
-                self.questions.take_token(protocol, wanted, history);
+                self.questions
+                    .take_token(protocol, session.group, strategy.read_at, history);
             }
             self.questions
-                .ask(protocol, (session, strategy), (now_ns, history));
+                .ask(protocol, session, strategy, now_ns, history);
         }
     }
 
@@ -367,11 +367,14 @@ impl Client {
                 Ok(())
             }
             News::Command(key, sequence, index, outcome) => {
-                self.on_command(now_ns, (key, sequence, index), outcome, history)
+                self.on_command(now_ns, key, sequence, index, outcome, history)
             }
             News::Query(key, index, outcome) => self.questions.on_answer(
-                (key, index, outcome),
-                (&self.protocol, &mut self.sessions),
+                key,
+                index,
+                outcome,
+                &self.protocol,
+                &mut self.sessions,
                 history,
             ),
             News::NoOutput(key, sequence, why) => self
@@ -400,7 +403,9 @@ impl Client {
     fn on_command(
         &mut self,
         now_ns: u64,
-        (key, sequence, index): (SessionKey, SequenceNumber, Index),
+        key: SessionKey,
+        sequence: SequenceNumber,
+        index: Index,
         outcome: Result<Vec<u8>, String>,
         history: &mut History,
     ) -> Result<(), String> {
@@ -427,7 +432,7 @@ impl Client {
             history.ears(session.group).note_receipt(index);
         }
         if session.submitted.is_empty() {
-            give_token(&self.protocol, (session.group, session.seen), history)?;
+            give_token(&self.protocol, session.group, session.seen, history)?;
         }
         let done = DoneCommand {
             session: session.id.unwrap_or(SessionId::new(0)),

@@ -137,11 +137,7 @@ impl History {
     }
 
     /// A client counts a session as open, from the sending of a request until it is suspended, in virtual time.
-    pub(crate) fn on_confirmed(
-        &mut self,
-        (group, session): (GroupId, SessionId),
-        open: Range<u64>,
-    ) {
+    pub(crate) fn on_confirmed(&mut self, group: GroupId, session: SessionId, open: Range<u64>) {
         let until_ns = open.end + value_at(&self.jumps, open.start);
         let known = self.groups.entry(group).or_default();
         known.open_until_ns.insert(session, until_ns);
@@ -182,7 +178,8 @@ impl History {
     pub(crate) fn demand_seen(
         &self,
         group: GroupId,
-        (session, issued): (SessionId, SequenceNumber),
+        session: SessionId,
+        issued: SequenceNumber,
         saw: Index,
     ) -> Result<(), String> {
         let known = self.groups.get(&group).into_iter();

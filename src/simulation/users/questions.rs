@@ -55,7 +55,8 @@ impl Questions {
     pub(crate) fn take_token(
         &mut self,
         protocol: &mut Protocol,
-        (group, read_at): (GroupId, ReadAt),
+        group: GroupId,
+        read_at: ReadAt,
         history: &mut History,
     ) {
         let Some((recovery, index)) = history.tokens.get(&group).copied() else {
@@ -84,8 +85,10 @@ impl Questions {
     pub(crate) fn ask(
         &mut self,
         protocol: &mut Protocol,
-        (session, strategy): (&OwnSession, Strategy),
-        (now_ns, history): (u64, &History),
+        session: &OwnSession,
+        strategy: Strategy,
+        now_ns: u64,
+        history: &History,
     ) {
         let (Some(id), group) = (session.id, session.group) else {
             return;
@@ -137,8 +140,11 @@ impl Questions {
     /// Checks an answer. A refusal promises nothing.
     pub(crate) fn on_answer(
         &mut self,
-        (key, index, outcome): (QueryKey, Index, Result<Vec<u8>, String>),
-        (protocol, sessions): (&Protocol, &mut [OwnSession]),
+        key: QueryKey,
+        index: Index,
+        outcome: Result<Vec<u8>, String>,
+        protocol: &Protocol,
+        sessions: &mut [OwnSession],
         history: &mut History,
     ) -> Result<(), String> {
         let asked = self.pending.remove(&key);
@@ -163,7 +169,7 @@ impl Questions {
             session.hear(history, Heard::QueryAnswer(index));
             if asked.level != QueryLevel::Causal {
                 session.promised.push((asked.issued, index));
-                history.demand_seen(asked.group, (id, asked.issued), index)?;
+                history.demand_seen(asked.group, id, asked.issued, index)?;
             }
             if asked.is_at_follower && session.reads_at.is_some() {
                 history.readings.follower_reads += 1;
@@ -173,7 +179,7 @@ impl Questions {
         }
         if let Some(question) = asked.question {
             if asked.session.is_none() {
-                give_token(protocol, (asked.group, index), history)?;
+                give_token(protocol, asked.group, index, history)?;
             }
             let answered = AnsweredQuery {
                 index,
@@ -203,7 +209,8 @@ impl Questions {
 /// The position is behind an index that the client has seen.
 pub(crate) fn give_token(
     protocol: &Protocol,
-    (group, seen): (GroupId, Index),
+    group: GroupId,
+    seen: Index,
     history: &mut History,
 ) -> Result<(), String> {
     match protocol.positions().get(&group) {

@@ -14,7 +14,8 @@ use margay_client::Protocol;
 pub(crate) fn follow(
     protocol: &mut Protocol,
     sessions: &mut [OwnSession],
-    (now_ns, clock): (u64, Clock),
+    now_ns: u64,
+    clock: Clock,
     history: &mut History,
 ) -> Result<(), String> {
     let shown_ns = clock.at(now_ns);
@@ -43,7 +44,7 @@ pub(crate) fn follow(
         if session.suspension_ns != due_ns {
             session.suspension_ns = due_ns;
             let open = clock.when(confirmed_ns)..clock.when(due_ns);
-            history.on_confirmed((session.group, id), open);
+            history.on_confirmed(session.group, id, open);
         }
         let reads_at = protocol.reads_at(key);
         history.readings.moves +=

@@ -116,7 +116,8 @@ impl World {
         nodes: Vec<Node>,
         network: Network,
         operator: Operator,
-        (random, trace): (Random, Trace),
+        random: Random,
+        trace: Trace,
     ) -> Self {
         Self {
             now_ns: 0,

@@ -16,12 +16,13 @@ mod folder;
 mod http_ports;
 mod nodes;
 mod own;
+mod report;
 mod tls;
 
 use super::bootstrap::Bootstrap;
 use crate::cluster::{Named, Overview, Survey, operator_failure};
 use crate::local::runtime_failure;
-use crate::terminal::{Console, Globals, Outcome, columns, counted, refused, shell_word, version};
+use crate::terminal::{Console, Globals, Outcome, counted, refused, shell_word, version};
 use clap::Args;
 use folder::{DevFolder, DevPlace, Temporary, Wish};
 use margay_client::operator::{Deadline, PAUSE, ask, keyspace_create, try_version_of_all};
@@ -30,9 +31,9 @@ use margay_json::Catalog;
 use margay_node::runtime::Signals;
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, NodeInfoRequest};
 use margay_wire::genesis::NODES_MAX;
-use nodes::{DevNode, DevNodes};
-use serde::Serialize;
-use std::path::{Path, PathBuf};
+use nodes::DevNodes;
+use report::{Report, ReportNode, text};
+use std::path::PathBuf;
 use std::time::Duration;
 use tls::DevTls;
 
@@ -103,38 +104,6 @@ struct Keyspace {
     name: &'static str,
     machine: &'static str,
     groups: u32,
-}
-
-/// The running cluster, for programs.
-#[derive(Serialize)]
-struct Report {
-    cluster: String,
-    name: &'static str,
-    folder: String,
-    keyspace: Option<&'static str>,
-    locks: Option<&'static str>,
-    queues: Option<&'static str>,
-    /// The keyspaces of the author's machines, each named like its machine.
-    own: Vec<&'static str>,
-    /// The URL of the door.
-    etcd: Option<String>,
-    /// The files of the administrator, with TLS.
-    tls: Option<DevTls>,
-    endpoints: Vec<String>,
-    nodes: Vec<ReportNode>,
-    elapsed_ms: u128,
-    demo: Option<&'static str>,
-}
-
-/// A node of the running cluster.
-#[derive(Serialize)]
-struct ReportNode {
-    name: String,
-    address: String,
-    http: Option<String>,
-    process: Option<u32>,
-    data: String,
-    log: String,
 }
 
 /// Why the start does not continue.
@@ -354,20 +323,6 @@ impl Keyspace {
     }
 }
 
-impl ReportNode {
-    fn new(node: &DevNode) -> Self {
-        let place = &node.place;
-        Self {
-            name: place.name.clone(),
-            address: place.address.to_string(),
-            http: place.http.map(|address| format!("http://{address}/")),
-            process: node.process(),
-            data: place.data.display().to_string(),
-            log: place.log.display().to_string(),
-        }
-    }
-}
-
 /// Whether another attempt may succeed.
 fn may_pass(failure: &Failure) -> bool {
     matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown)
@@ -465,74 +420,4 @@ fn farewell(folder: &DevFolder, more: &str) -> String {
             "all nodes stopped; margay dev --data {path}{more}   starts the same cluster again"
         ))
     }
-}
-
-/// The nodes and their addresses, and the commands to try next.
-fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> String {
-    let rows = report.nodes.iter().map(|node| {
-        vec![
-            node.name.clone(),
-            node.address.clone(),
-            node.http.clone().unwrap_or_default(),
-            format!("process {}", node.process.unwrap_or_default()),
-            format!("log {}", node.log),
-        ]
-    });
-    let mut lines = vec![columns(rows)];
-    if let Some(page) = report.nodes.iter().find_map(|node| node.http.as_ref()) {
-        lines.push(format!(
-            "In a browser: {page}   for Prometheus: {page}metrics"
-        ));
-    }
-    lines.push("In another terminal:".to_owned());
-    lines.extend(path_line());
-    let endpoints = report.endpoints.join(",");
-    lines.push(format!("  export MARGAY_ENDPOINTS={endpoints}"));
-    lines.extend(report.tls.iter().flat_map(DevTls::lines));
-    lines.extend(report.own.iter().flat_map(|it| own::calls(catalog, it)));
-    lines.extend(own::creations(catalog));
-    if let Some(keyspace) = report.demo.or(report.keyspace) {
-        lines.push(format!("  margay kv put {keyspace} greeting hello"));
-        lines.push(format!("  margay kv get {keyspace} greeting"));
-        lines.push(format!(
-            "  margay kv watch {keyspace} greeting --after 0 --count 1"
-        ));
-    }
-    if let Some(keyspace) = report.demo {
-        lines.push(format!(
-            "  margay kv put {keyspace} session alive --ttl 30s"
-        ));
-    }
-    if report.locks.is_some() {
-        lines.push("  margay lock nightly -- printenv MARGAY_FENCE".to_owned());
-    }
-    if report.queues.is_some() {
-        lines.push("  margay queue push jobs hello".to_owned());
-        lines.push("  margay queue work jobs --count 1 -- cat".to_owned());
-    }
-    if let Some(url) = &report.etcd {
-        lines.push(format!("  etcdctl --endpoints '{url}' put greeting hello"));
-        lines.push(format!("  etcdctl --endpoints '{url}' get greeting"));
-        // The key is `greeting` in base64.
-        let body = r#"{"key":"Z3JlZXRpbmc="}"#;
-        lines.push(format!("  curl '{url}/v3/kv/range' -d '{body}'"));
-    }
-    for verb in ["status", "health", "keyspace list", "group list"] {
-        lines.push(format!("  margay {verb}"));
-    }
-    lines.push(if folder.is_removed() {
-        "Ctrl-C stops the nodes and removes their data.".to_owned()
-    } else {
-        "Ctrl-C stops the nodes and keeps their data.".to_owned()
-    });
-    program::short_commands(&lines.join("\n"))
-}
-
-/// The line that lets a shell in any folder find a program that was started by its path, as `cargo run` does.
-fn path_line() -> Option<String> {
-    let started_as = PathBuf::from(std::env::args_os().next()?);
-    let folder = started_as.parent().filter(|it| *it != Path::new(""))?;
-    let folder = std::path::absolute(folder).ok()?;
-    let folder = shell_word::quoted(&folder.to_string_lossy());
-    Some(format!("  export PATH={folder}:\"$PATH\""))
 }

@@ -1,0 +1,127 @@
+//! What `dev` prints once its cluster runs: the nodes, and the commands to try.
+
+use super::folder::DevFolder;
+use super::nodes::DevNode;
+use super::own;
+use super::tls::DevTls;
+use crate::terminal::{columns, shell_word};
+use margay_engine::codes::program;
+use margay_json::Catalog;
+use serde::Serialize;
+use std::path::{Path, PathBuf};
+
+/// The running cluster, for programs.
+#[derive(Serialize)]
+pub(super) struct Report {
+    pub(super) cluster: String,
+    pub(super) name: &'static str,
+    pub(super) folder: String,
+    pub(super) keyspace: Option<&'static str>,
+    pub(super) locks: Option<&'static str>,
+    pub(super) queues: Option<&'static str>,
+    /// The keyspaces of the author's machines, each named like its machine.
+    pub(super) own: Vec<&'static str>,
+    /// The URL of the door.
+    pub(super) etcd: Option<String>,
+    /// The files of the administrator, with TLS.
+    pub(super) tls: Option<DevTls>,
+    pub(super) endpoints: Vec<String>,
+    pub(super) nodes: Vec<ReportNode>,
+    pub(super) elapsed_ms: u128,
+    pub(super) demo: Option<&'static str>,
+}
+
+/// A node of the running cluster.
+#[derive(Serialize)]
+pub(super) struct ReportNode {
+    name: String,
+    address: String,
+    http: Option<String>,
+    process: Option<u32>,
+    data: String,
+    log: String,
+}
+
+impl ReportNode {
+    pub(super) fn new(node: &DevNode) -> Self {
+        let place = &node.place;
+        Self {
+            name: place.name.clone(),
+            address: place.address.to_string(),
+            http: place.http.map(|address| format!("http://{address}/")),
+            process: node.process(),
+            data: place.data.display().to_string(),
+            log: place.log.display().to_string(),
+        }
+    }
+}
+
+/// The nodes and their addresses, and the commands to try next.
+pub(super) fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> String {
+    let rows = report.nodes.iter().map(|node| {
+        vec![
+            node.name.clone(),
+            node.address.clone(),
+            node.http.clone().unwrap_or_default(),
+            format!("process {}", node.process.unwrap_or_default()),
+            format!("log {}", node.log),
+        ]
+    });
+    let mut lines = vec![columns(rows)];
+    if let Some(page) = report.nodes.iter().find_map(|node| node.http.as_ref()) {
+        lines.push(format!(
+            "In a browser: {page}   for Prometheus: {page}metrics"
+        ));
+    }
+    lines.push("In another terminal:".to_owned());
+    lines.extend(path_line());
+    let endpoints = report.endpoints.join(",");
+    lines.push(format!("  export MARGAY_ENDPOINTS={endpoints}"));
+    lines.extend(report.tls.iter().flat_map(DevTls::lines));
+    lines.extend(report.own.iter().flat_map(|it| own::calls(catalog, it)));
+    lines.extend(own::creations(catalog));
+    if let Some(keyspace) = report.demo.or(report.keyspace) {
+        lines.push(format!("  margay kv put {keyspace} greeting hello"));
+        lines.push(format!("  margay kv get {keyspace} greeting"));
+        lines.push(format!(
+            "  margay kv watch {keyspace} greeting --after 0 --count 1"
+        ));
+    }
+    if let Some(keyspace) = report.demo {
+        lines.push(format!(
+            "  margay kv put {keyspace} session alive --ttl 30s"
+        ));
+    }
+    if report.locks.is_some() {
+        lines.push("  margay lock nightly -- printenv MARGAY_FENCE".to_owned());
+    }
+    if report.queues.is_some() {
+        lines.push("  margay queue push jobs hello".to_owned());
+        lines.push("  margay queue work jobs --count 1 -- cat".to_owned());
+    }
+    if let Some(url) = &report.etcd {
+        lines.push(format!("  etcdctl --endpoints '{url}' put greeting hello"));
+        lines.push(format!("  etcdctl --endpoints '{url}' get greeting"));
+        // The key is `greeting` in base64.
+        let body = r#"{"key":"Z3JlZXRpbmc="}"#;
+        lines.push(format!("  curl '{url}/v3/kv/range' -d '{body}'"));
+    }
+    for verb in ["status", "health", "keyspace list", "group list"] {
+        lines.push(format!("  margay {verb}"));
+    }
+    lines.push(if folder.is_removed() {
+        "Ctrl-C stops the nodes and removes their data.".to_owned()
+    } else {
+        "Ctrl-C stops the nodes and keeps their data.".to_owned()
+    });
+    program::short_commands(&lines.join("\n"))
+}
+
+/// The line that lets a shell in any folder find a program that was started by its path, as `cargo run` does.
+fn path_line() -> Option<String> {
+    let started_as = PathBuf::from(std::env::args_os().next()?);
+    let folder = started_as.parent().filter(|it| *it != Path::new(""))?;
+    let folder = std::path::absolute(folder).ok()?;
+    let folder = shell_word::quoted(&folder.to_string_lossy());
+    Some(format!("  export PATH={folder}:\"$PATH\""))
+}

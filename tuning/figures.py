@@ -91,9 +91,10 @@ def knee(it):
         text = f"{it['per_s']:,} a second"
         text += " or more: the runs above were invalid, limited by the generator" if it["is_invalid"] else ""
         text += "" if it["is_steady"] else "; not steady: a run at 70 % of it failed"
+    elif it["is_invalid"]:
+        text = "not measurable on this host"
     else:
         text = f"none: the first rate, {it['first_per_s']:,} a second, failed"
-        text += " in invalid runs, limited by the generator" if it["is_invalid"] else ""
     yield Row("loads", "highest rate within a p99 of 5 ms: open loop, Poisson arrivals, one sweep of 3 s steps", [text])
 
 
@@ -255,8 +256,10 @@ def healing(it):
     if it["was_overloaded"]:
         yield Row("failures", what, ["unknown: the load was too much when the node was wiped"], "1.5", [False])
         return
-    yield Row("failures", f"{what}: median second, relative to calm", [f"{it['times']:.2f}"], "1.5",
-              [it["times"] <= 1.5])
+    # After an outage of seconds, the latency is that of the generator's queue, and says nothing about the refill.
+    was_queued = it["worst_ms"] >= 1000 and it["times"] > 10
+    times = "not measurable on this host: commands queued behind an outage" if was_queued else f"{it['times']:.2f}"
+    yield Row("failures", f"{what}: median second, relative to calm", [times], "1.5", [it["times"] <= 1.5])
     worst = f"{it['worst_ms']:,.0f} ms" if isfinite(it["worst_ms"]) else "nothing was answered"
     yield Row("failures", f"{what}: worst second", [worst])
 
@@ -280,13 +283,18 @@ ROWS = {rows.__name__: rows
         for rows in (headline, keys, speed, bandwidth, knee, connections, groups, spread, tls, peers, idle, endurance,
                      followers, overload, crowd, disk, growth, state, events, healing, shares, benches)}
 # The marks on the pages, beside those of the hosts and the targets.
-MARKS = "headline same_keys keys speed loads peers resources failures state shares benches".split()
+MARKS = "native headline same_keys keys speed loads peers resources failures state shares benches".split()
 
 
 def machine(host):
     kind = "virtual " if host["virtual"] else ""
     disk = f"{host['disk']['file_system']} (write cache: {host['disk']['write_cache']})"
     return f"{host['cores']} {kind}cores ({host['cpu']}), Linux {host['kernel'].split('-')[0]}, {disk}"
+
+
+def words_of_native(it):
+    rate = round(it["margay"]["per_s"], -3)
+    return f"With its own client, and a map that keeps no history, Margay takes {rate:,.0f} puts a second."
 
 
 def words_of_headline(it):
@@ -318,7 +326,10 @@ def readme(record):
 def blocks(record):
     """The text for each pair of marks that the parts of this record fill."""
     rows = [(part, row) for part in ROWS if part in record for row in ROWS[part](record[part]["numbers"])]
-    return pages.blocks(rows, record) | ({"headline": text} if (text := readme(record)) else {})
+    texts = pages.blocks(rows, record)
+    if "headline" in record:
+        texts["native"] = words_of_native(record["headline"]["numbers"])
+    return texts | ({"headline": text} if (text := readme(record)) else {})
 
 
 def all_blocks(record):

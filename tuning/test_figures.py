@@ -123,6 +123,7 @@ class Measure(unittest.TestCase):
         self.measure("headline")
         for text in "**140,000 durable puts", "does 10,000", "ratio is 14.0", "its Rust client", "its Go client":
             self.assertIn(text, " ".join(self.read("README.md").split()))
+        self.assertIn("Margay takes 140,000 puts a second", self.read("README.md"))
         self.assertIn("| **14.0 (12.0 to 16.0)** | 15 |", self.read("tuning/targets.md"))
         self.assertIn("Not measured yet.", self.read("tuning/README.md"))
 
@@ -130,10 +131,18 @@ class Measure(unittest.TestCase):
         figures = runpy.run_path(str(ROOT / "tuning/figures.py"))
         for held, said, shown in ((9000, "holds", "^9,000 a second$"), (9000, "INVALID", "or more: .* invalid"),
                                   (9000, "not steady", "not steady"), (None, "none", "^none: .*5,000.* failed$"),
-                                  (None, "INVALID", "^none: .* invalid")):
+                                  (None, "INVALID", "^not measurable on this host$")):
             sweep = {"knee_per_s": held, "text": said, "steps": [{"rate_per_s": 5000}]}
             [row] = figures["knee"](figures["summary"]("knee", sweep))
             self.assertRegex(row.cells[0], shown)
+
+    def test_a_refill_with_an_outage_shows_no_ratio_and_misses_its_target(self) -> None:
+        healing = runpy.run_path(str(ROOT / "tuning/figures.py"))["healing"]
+        for times, worst_ms, shown in (150, 9000, "^not measurable"), (150, 800, "^150.00$"), (2, 9000, "^2.00$"):
+            _, row, _ = healing({"gib": 2, "faults": 14, "seconds": 100, "was_overloaded": False, "times": times,
+                                 "worst_ms": worst_ms})
+            self.assertRegex(row.cells[0], shown)
+            self.assertEqual(row.met, [False])
 
     def test_a_quick_run_only_prints(self) -> None:
         self.assertIn(f"| 0.9 s | `followers` at `{self.commit}-tried` |", self.measure("--quick", "followers"))

@@ -23,7 +23,8 @@ use margay_node::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacemen
 use margay_node::runtime::{Security, huge_pages, probe};
 use std::sync::Arc;
 
-const UNOPTIMISED: &str = "this build is not optimised: do not deploy or measure it; `cargo build --release` makes the fast one";
+const UNOPTIMISED: &str = "this build is not optimised: do not deploy or measure it; \
+                           `cargo build --release` makes the fast one";
 
 /// Run a node, until it is told to stop
 #[derive(Args, Debug)]

@@ -185,20 +185,20 @@ public_calls!(
 );
 
 public_calls!(
-impl Session<AnyMachine> {
-    /// Runs a command, like [`Self::fate`].
-    pub async fn call_encoded(
-        &self,
-        operation: OperationId,
-        bytes: &[u8],
-        until: Until,
-    ) -> Fate<Delivered<Reply>> {
-        let mut receipt = None;
-        let fate = self.fate_of(operation, || bytes.to_vec(), || until.wish(&mut receipt));
-        let fate = fate.await;
-        delivered(fate, receipt)
+    impl Session<AnyMachine> {
+        /// Runs a command, like [`Self::fate`].
+        pub async fn call_encoded(
+            &self,
+            operation: OperationId,
+            bytes: &[u8],
+            until: Until,
+        ) -> Fate<Delivered<Reply>> {
+            let mut receipt = None;
+            let fate = self.fate_of(operation, || bytes.to_vec(), || until.wish(&mut receipt));
+            let fate = fate.await;
+            delivered(fate, receipt)
+        }
     }
-}
 );
 
 impl<M: Machine> Session<M> {

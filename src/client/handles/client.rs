@@ -38,118 +38,122 @@ struct Shared {
 }
 
 public_calls!(
-impl Client {
-    /// Connects to a cluster. `addresses` are the addresses of its nodes, with commas between them: `n1:7400,n2:7400`.
-    /// One that answers is enough: the client finds the other nodes by itself.
-    ///
-    /// Each call waits for at most five seconds. [`Self::within`] returns a handle with another timeout.
-    ///
-    /// # Errors
-    /// `NotReached` when no node answered in time, or an address is invalid.
-    ///
-    /// # Panics
-    /// The asynchronous client does outside of a Tokio runtime, or in one without IO and time.
-    pub async fn connect(addresses: &str) -> Result<Self, ClientError> {
-Self::begin(None, None, addresses, Options::default(), TIMEOUT).await
-    }
+    impl Client {
+        /// Connects to a cluster. `addresses` are the addresses of its nodes, with commas between them:
+        /// `n1:7400,n2:7400`. One that answers is enough: the client finds the other nodes by itself.
+        ///
+        /// Each call waits for at most five seconds. [`Self::within`] returns a handle with another timeout.
+        ///
+        /// # Errors
+        /// `NotReached` when no node answered in time, or an address is invalid.
+        ///
+        /// # Panics
+        /// The asynchronous client does outside of a Tokio runtime, or in one without IO and time.
+        pub async fn connect(addresses: &str) -> Result<Self, ClientError> {
+            Self::begin(None, None, addresses, Options::default(), TIMEOUT).await
+        }
 
-    /// Connects with your own options. Each call waits for at most `timeout`.
-    ///
-    /// # Errors
-    /// See [`Self::connect`].
-    ///
-    /// # Panics
-    /// See [`Self::connect`].
-    pub async fn connect_with(
-        addresses: &str,
-        options: Options,
-        timeout: Duration,
-    ) -> Result<Self, ClientError> {
-Self::begin(None, None, addresses, options, timeout).await
-    }
+        /// Connects with your own options. Each call waits for at most `timeout`.
+        ///
+        /// # Errors
+        /// See [`Self::connect`].
+        ///
+        /// # Panics
+        /// See [`Self::connect`].
+        pub async fn connect_with(
+            addresses: &str,
+            options: Options,
+            timeout: Duration,
+        ) -> Result<Self, ClientError> {
+            Self::begin(None, None, addresses, options, timeout).await
+        }
 
-    /// Like [`Self::connect_with`], with this TLS instead of that of the process.
-    ///
-    /// # Errors
-    /// See [`Self::connect`]. If one side refuses the certificate of the other, the reason of `NotReached` says why.
-    ///
-    /// # Panics
-    /// See [`Self::connect`].
-    #[cfg(feature = "tls")]
-    pub async fn connect_tls(
-        addresses: &str,
-        tls: &Tls,
-        options: Options,
-        timeout: Duration,
-    ) -> Result<Self, ClientError> {
-Self::begin(None, Some(tls), addresses, options, timeout).await
-    }
+        /// Like [`Self::connect_with`], with this TLS instead of that of the process.
+        ///
+        /// # Errors
+        /// See [`Self::connect`]. If one side refuses the certificate of the other, the reason of `NotReached` says
+        /// why.
+        ///
+        /// # Panics
+        /// See [`Self::connect`].
+        #[cfg(feature = "tls")]
+        pub async fn connect_tls(
+            addresses: &str,
+            tls: &Tls,
+            options: Options,
+            timeout: Duration,
+        ) -> Result<Self, ClientError> {
+            Self::begin(None, Some(tls), addresses, options, timeout).await
+        }
 
-    /// Like [`Self::connect_with`], but only to a cluster with this name. Addresses of other clusters are passed over.
-    ///
-    /// # Errors
-    /// See [`Self::connect`]. `Refused` with `OtherCluster` when all addresses belong to other clusters.
-    ///
-    /// # Panics
-    /// See [`Self::connect`].
-    pub async fn connect_to(
-        cluster: &str,
-        addresses: &str,
-        options: Options,
-        timeout: Duration,
-    ) -> Result<Self, ClientError> {
-Self::begin(Some(cluster), None, addresses, options, timeout).await
-    }
+        /// Like [`Self::connect_with`], but only to a cluster with this name. Addresses of other clusters are passed
+        /// over.
+        ///
+        /// # Errors
+        /// See [`Self::connect`]. `Refused` with `OtherCluster` when all addresses belong to other clusters.
+        ///
+        /// # Panics
+        /// See [`Self::connect`].
+        pub async fn connect_to(
+            cluster: &str,
+            addresses: &str,
+            options: Options,
+            timeout: Duration,
+        ) -> Result<Self, ClientError> {
+            Self::begin(Some(cluster), None, addresses, options, timeout).await
+        }
 
-    /// A token of all that this client has seen, in all groups.
-    ///
-    /// # Errors
-    /// See [`Session::token`].
-    pub async fn token(&self) -> Result<Token, ClientError> {
-        self.stamps().token(&self.driver, None).await
-    }
+        /// A token of all that this client has seen, in all groups.
+        ///
+        /// # Errors
+        /// See [`Session::token`].
+        pub async fn token(&self) -> Result<Token, ClientError> {
+            self.stamps().token(&self.driver, None).await
+        }
 
-    /// From now on, all queries of this client reflect at least what the token stands for, at any level and replica.
-    /// That holds until a group is recovered. Unless the client has seen as much itself, this asks the token's groups.
-    ///
-    /// # Errors
-    /// See [`TokenError`].
-    pub async fn at_least(&self, token: &Token) -> Result<(), TokenError> {
-        self.stamps().at_least(&self.driver, token).await
-    }
+        /// From now on, all queries of this client reflect at least what the token stands for, at any level and
+        /// replica. That holds until a group is recovered. Unless the client has seen as much itself, this asks the
+        /// token's groups.
+        ///
+        /// # Errors
+        /// See [`TokenError`].
+        pub async fn at_least(&self, token: &Token) -> Result<(), TokenError> {
+            self.stamps().at_least(&self.driver, token).await
+        }
 
-    /// Finds a keyspace whose groups run the machine `M`.
-    ///
-    /// # Errors
-    /// `NoKeyspace` when there is no keyspace with this name, or it runs another machine: see [`Machine::NAME`].
-    /// `NotReached` when no node answered in time.
-    pub async fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
-        let known = awaitable(self.driver.slot_map(name)).await?;
-        let slots = slots_of::<M>(&self.driver, &known, name).await?;
-        Ok(Keyspace::new(self.clone(), slots))
-    }
+        /// Finds a keyspace whose groups run the machine `M`.
+        ///
+        /// # Errors
+        /// `NoKeyspace` when there is no keyspace with this name, or it runs another machine: see [`Machine::NAME`].
+        /// `NotReached` when no node answered in time.
+        pub async fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
+            let known = awaitable(self.driver.slot_map(name)).await?;
+            let slots = slots_of::<M>(&self.driver, &known, name).await?;
+            Ok(Keyspace::new(self.clone(), slots))
+        }
 
-    /// Finds the session of a machine without keys, such as a counter or a lock. All its state is in one group.
-    ///
-    /// # Errors
-    /// See [`Self::keyspace`]. Also `NoKeyspace` if the keyspace is spread over several groups; the message says so.
-    pub async fn session<M: Machine>(&self, keyspace: &str) -> Result<Session<M>, ClientError> {
-        awaitable(self.keyspace(keyspace)).await?.only(keyspace)
-    }
+        /// Finds the session of a machine without keys, such as a counter or a lock. All its state is in one group.
+        ///
+        /// # Errors
+        /// See [`Self::keyspace`]. Also `NoKeyspace` if the keyspace is spread over several groups; the message says
+        /// so.
+        pub async fn session<M: Machine>(&self, keyspace: &str) -> Result<Session<M>, ClientError> {
+            awaitable(self.keyspace(keyspace)).await?.only(keyspace)
+        }
 
-    /// Finds a keyspace, whichever machine it runs.
-    ///
-    /// # Errors
-    /// See [`Self::keyspace`].
-    pub async fn any_keyspace(
-        &self,
-        name: &str,
-    ) -> Result<(Keyspace<AnyMachine>, MachineNames), ClientError> {
-        let known = awaitable(self.driver.slot_map(name)).await?;
-        let (slots, names) = machine_of(self.driver(), &known, name).await?;
-        Ok((Keyspace::new(self.clone(), slots), names))
+        /// Finds a keyspace, whichever machine it runs.
+        ///
+        /// # Errors
+        /// See [`Self::keyspace`].
+        pub async fn any_keyspace(
+            &self,
+            name: &str,
+        ) -> Result<(Keyspace<AnyMachine>, MachineNames), ClientError> {
+            let known = awaitable(self.driver.slot_map(name)).await?;
+            let (slots, names) = machine_of(self.driver(), &known, name).await?;
+            Ok((Keyspace::new(self.clone(), slots), names))
+        }
     }
-}
 );
 
 impl Client {

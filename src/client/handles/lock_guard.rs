@@ -52,48 +52,52 @@ pub struct LockGuard {
 }
 
 public_calls!(
-impl Keyspace<Locks> {
-    /// Waits for the lock with this name. Waiters get it in the order in which they asked. It is not reentrant.
-    /// On Tokio, dropping the future at any point withdraws the request, or releases the lock.
-    ///
-    /// # Errors
-    /// `Call` if the request is not answered within the timeout of this handle. `Lost` if its session ends while it
-    /// waits. `Refused`.
-    pub async fn lock(&self, name: &str) -> Result<LockGuard, LockError> {
-let request = LockRequest::send(self.of(name), name, None).await?;
-awaitable(request.granted()).await
-    }
+    impl Keyspace<Locks> {
+        /// Waits for the lock with this name. Waiters get it in the order in which they asked. It is not reentrant.
+        /// On Tokio, dropping the future at any point withdraws the request, or releases the lock.
+        ///
+        /// # Errors
+        /// `Call` if the request is not answered within the timeout of this handle. `Lost` if its session ends while it
+        /// waits. `Refused`.
+        pub async fn lock(&self, name: &str) -> Result<LockGuard, LockError> {
+            let request = LockRequest::send(self.of(name), name, None).await?;
+            awaitable(request.granted()).await
+        }
 
-    /// Like [`Self::lock`], but waits for at most `wait` by this host's clock. The cluster has the timeout of this
-    /// handle for its first answer, even if that is longer.
-    ///
-    /// # Errors
-    /// `Taken` when the time is over. See also [`Self::lock`].
-    pub async fn lock_within(&self, name: &str, wait: Duration) -> Result<LockGuard, LockError> {
-let request = LockRequest::send(self.of(name), name, Some(wait)).await?;
-awaitable(request.granted()).await
-    }
+        /// Like [`Self::lock`], but waits for at most `wait` by this host's clock. The cluster has the timeout of this
+        /// handle for its first answer, even if that is longer.
+        ///
+        /// # Errors
+        /// `Taken` when the time is over. See also [`Self::lock`].
+        pub async fn lock_within(
+            &self,
+            name: &str,
+            wait: Duration,
+        ) -> Result<LockGuard, LockError> {
+            let request = LockRequest::send(self.of(name), name, Some(wait)).await?;
+            awaitable(request.granted()).await
+        }
 
-    /// Takes the lock if it is free.
-    ///
-    /// # Errors
-    /// `Taken` if it is not. See also [`Self::lock`].
-    pub async fn try_lock(&self, name: &str) -> Result<LockGuard, LockError> {
-awaitable(self.lock_within(name, Duration::ZERO)).await
-    }
+        /// Takes the lock if it is free.
+        ///
+        /// # Errors
+        /// `Taken` if it is not. See also [`Self::lock`].
+        pub async fn try_lock(&self, name: &str) -> Result<LockGuard, LockError> {
+            awaitable(self.lock_within(name, Duration::ZERO)).await
+        }
 
-    /// The first half of [`Self::lock`], or of [`Self::lock_within`]: it takes a place in the queue.
-    ///
-    /// # Errors
-    /// `Call` or `Refused`. `Taken` only if `wait` has run out already.
-    pub async fn request_lock(
-        &self,
-        name: &str,
-        wait: Option<Duration>,
-    ) -> Result<LockRequest, LockError> {
-        LockRequest::send(self.of(name), name, wait).await
+        /// The first half of [`Self::lock`], or of [`Self::lock_within`]: it takes a place in the queue.
+        ///
+        /// # Errors
+        /// `Call` or `Refused`. `Taken` only if `wait` has run out already.
+        pub async fn request_lock(
+            &self,
+            name: &str,
+            wait: Option<Duration>,
+        ) -> Result<LockRequest, LockError> {
+            LockRequest::send(self.of(name), name, wait).await
+        }
     }
-}
 );
 
 impl LockRequest {
@@ -136,57 +140,57 @@ impl LockRequest {
 }
 
 public_calls!(
-impl LockRequest {
-    /// Waits for the grant.
-    ///
-    /// # Errors
-    /// `Taken` when the time of the wait is over. `Lost` if the session has ended.
-    pub async fn granted(mut self) -> Result<LockGuard, LockError> {
-        while let Some(events) = &mut self.events {
-            match awaitable(events.next_within(left(self.until_ns))).await {
-                Ok(outcome) if outcome.is_granted => break,
-                Ok(_) | Err(EventError::TimedOut) => return Err(LockError::Taken),
-                Err(EventError::SessionEnded(why)) => return Err(ended(why)),
-                // The session gets only one event, and the newest one is never lost.
-                Err(EventError::Suspended | EventError::Resumed | EventError::Lost(_)) => {}
-                Err(error @ (EventError::Undecodable(_) | EventError::Call(_))) => {
-                    return Err(ClientError::BadAnswer(error.to_string()).into());
+    impl LockRequest {
+        /// Waits for the grant.
+        ///
+        /// # Errors
+        /// `Taken` when the time of the wait is over. `Lost` if the session has ended.
+        pub async fn granted(mut self) -> Result<LockGuard, LockError> {
+            while let Some(events) = &mut self.events {
+                match awaitable(events.next_within(left(self.until_ns))).await {
+                    Ok(outcome) if outcome.is_granted => break,
+                    Ok(_) | Err(EventError::TimedOut) => return Err(LockError::Taken),
+                    Err(EventError::SessionEnded(why)) => return Err(ended(why)),
+                    // The session gets only one event, and the newest one is never lost.
+                    Err(EventError::Suspended | EventError::Resumed | EventError::Lost(_)) => {}
+                    Err(error @ (EventError::Undecodable(_) | EventError::Call(_))) => {
+                        return Err(ClientError::BadAnswer(error.to_string()).into());
+                    }
                 }
             }
+            // The grant may have waited in a stopped process. It counts once the session is known to live.
+            let status = &self.session.own.status;
+            let known = status.until(|it| match (judge(it, now_ns()).0, it.end) {
+                (_, Some(why)) => Some(Err(ended(why))),
+                (state, None) => (state == LockState::Held).then_some(Ok(())),
+            });
+            let known = waits::within(left(self.until_ns.max(self.answer_ns)), known).await;
+            known.unwrap_or(Err(LockLoss::Unconfirmed.into()))?;
+            Ok(LockGuard {
+                session: self.session,
+                fence: self.fence,
+                loss: OnceLock::new(),
+            })
         }
-        // The grant may have waited in a stopped process. It counts once the session is known to live.
-        let status = &self.session.own.status;
-        let known = status.until(|it| match (judge(it, now_ns()).0, it.end) {
-            (_, Some(why)) => Some(Err(ended(why))),
-            (state, None) => (state == LockState::Held).then_some(Ok(())),
-        });
-        let known = waits::within(left(self.until_ns.max(self.answer_ns)), known).await;
-        known.unwrap_or(Err(LockLoss::Unconfirmed.into()))?;
-        Ok(LockGuard {
-            session: self.session,
-            fence: self.fence,
-            loss: OnceLock::new(),
-        })
     }
-}
 );
 
 public_calls!(
-impl LockGuard {
-    /// Releases the lock, and waits until the group has confirmed that. `Ok` means that it was held all the time.
-    ///
-    /// # Errors
-    /// `Lost` if it was lost. `Call` if it was held until now, but the release was not confirmed in time: the lock is
-    /// then free when its session expires.
-    pub async fn release(self) -> Result<(), LockError> {
-        self.check()?;
-        let closed = awaitable(self.session.clone().close()).await;
-        match self.session.own.status.value().end {
-            None | Some(Refusal::SessionClosed) => Ok(closed?),
-            Some(why) => Err(ended(why)),
+    impl LockGuard {
+        /// Releases the lock, and waits until the group has confirmed that. `Ok` means that it was held all the time.
+        ///
+        /// # Errors
+        /// `Lost` if it was lost. `Call` if it was held until now, but the release was not confirmed in time: the lock
+        /// is then free when its session expires.
+        pub async fn release(self) -> Result<(), LockError> {
+            self.check()?;
+            let closed = awaitable(self.session.clone().close()).await;
+            match self.session.own.status.value().end {
+                None | Some(Refusal::SessionClosed) => Ok(closed?),
+                Some(why) => Err(ended(why)),
+            }
         }
     }
-}
 );
 
 impl LockGuard {

@@ -50,28 +50,28 @@ impl Keyspace<Queues> {
 }
 
 public_calls!(
-impl Keyspace<Queues> {
-    /// All queues, in the order of their names.
-    ///
-    /// # Errors
-    /// A group has not answered.
-    pub async fn list(&self) -> Result<Vec<Summary>, ClientError> {
-        let mut all = Vec::new();
-        for group in self.sessions() {
-            let mut from = String::new();
-            loop {
-                let page = page(&group, List::new(&from, u32::MAX)).await?;
-                let last_of_full = page.get(BATCH_ITEMS_MAX - 1);
-                let next = last_of_full.map(|last| format!("{}\0", last.name));
-                all.extend(page);
-                let Some(next) = next else { break };
-                from = next;
+    impl Keyspace<Queues> {
+        /// All queues, in the order of their names.
+        ///
+        /// # Errors
+        /// A group has not answered.
+        pub async fn list(&self) -> Result<Vec<Summary>, ClientError> {
+            let mut all = Vec::new();
+            for group in self.sessions() {
+                let mut from = String::new();
+                loop {
+                    let page = page(&group, List::new(&from, u32::MAX)).await?;
+                    let last_of_full = page.get(BATCH_ITEMS_MAX - 1);
+                    let next = last_of_full.map(|last| format!("{}\0", last.name));
+                    all.extend(page);
+                    let Some(next) = next else { break };
+                    from = next;
+                }
             }
+            all.sort_by(|one, other| one.name.cmp(&other.name));
+            Ok(all)
         }
-        all.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(all)
     }
-}
 );
 
 async fn page(group: &Session<Queues>, list: List<'_>) -> Result<Vec<Summary>, ClientError> {
@@ -154,168 +154,172 @@ impl Queue {
 }
 
 public_calls!(
-impl Queue {
-    /// Adds an item, exactly once. Returns its id.
-    ///
-    /// # Errors
-    /// `Refused` if the item is too large or the queue is full. `Call`.
-    pub async fn push(&self, item: &[u8]) -> Result<u64, QueueError> {
-        self.send(vec![item], Duration::ZERO).await
-    }
-
-    /// Adds all of these items or none. Nobody gets them before `delay` has passed. Returns the id of the first one;
-    /// the others have the next numbers.
-    ///
-    /// # Errors
-    /// See [`Self::push`]. A push has at most 1,024 items, and must fit into a command of 1 MiB.
-    pub async fn push_all<'a>(
-        &self,
-        items: impl IntoIterator<Item = &'a [u8]>,
-        delay: Duration,
-    ) -> Result<u64, QueueError> {
-        self.send(items.into_iter().collect(), delay).await
-    }
-
-    /// Removes up to 1,024 leased items for good.
-    ///
-    /// # Errors
-    /// `LeaseEnded` names those that had returned, and may be in other hands. `Call`.
-    pub async fn acknowledge(
-        &self,
-        receipts: impl IntoIterator<Item = Receipt>,
-    ) -> Result<(), QueueError> {
-        let command = Acknowledge::new(receipts);
-        self.settle(&command, &command.receipts).await
-    }
-
-    /// Returns leased items after a try that has failed. They can be taken again after `delay`, unless they are dead.
-    ///
-    /// # Errors
-    /// See [`Self::acknowledge`].
-    pub async fn give_back(
-        &self,
-        receipts: impl IntoIterator<Item = Receipt>,
-        delay: Duration,
-    ) -> Result<(), QueueError> {
-        self.send_back(receipts.into_iter().collect(), Some(delay))
-            .await
-    }
-
-    /// Returns leased items that were not tried. Their take does not count.
-    ///
-    /// # Errors
-    /// See [`Self::acknowledge`].
-    pub async fn put_back(
-        &self,
-        receipts: impl IntoIterator<Item = Receipt>,
-    ) -> Result<(), QueueError> {
-        self.send_back(receipts.into_iter().collect(), None).await
-    }
-
-    /// Lets the lease with this fence end after `lease` from now. Returns `false` if it has ended already.
-    ///
-    /// # Errors
-    /// The call has no result.
-    pub async fn extend(&self, fence: u64, lease: Duration) -> Result<bool, ClientError> {
-        awaitable(self.shared.call(&Extend::new(fence, lease))).await
-    }
-
-    /// How the queue stands; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// Its group has not answered.
-    pub async fn summary(&self) -> Result<Option<Summary>, ClientError> {
-        let first = page(&self.shared, List::new(&self.name, 1)).await?.pop();
-        Ok(first.filter(|it| it.name == *self.name))
-    }
-
-    /// Returns the dead items to the queue, with their tries reset. Returns their number; `None` if there is no queue.
-    ///
-    /// # Errors
-    /// A call has no result. Each one moves up to 1,024 items, so some may have returned.
-    pub async fn retry(&self) -> Result<Option<u64>, ClientError> {
-    // It stops after as many items as were dead at first, because they may die again as fast as they return.
-        let (mut moved, mut left) = (None, u64::MAX);
-        while left > 0
-            && let Some(batch) = awaitable(self.shared.call(&Retry::new(&self.name, left))).await?
-        {
-            *moved.get_or_insert(0) += batch.moved;
-            left = left.saturating_sub(batch.moved).min(batch.left);
+    impl Queue {
+        /// Adds an item, exactly once. Returns its id.
+        ///
+        /// # Errors
+        /// `Refused` if the item is too large or the queue is full. `Call`.
+        pub async fn push(&self, item: &[u8]) -> Result<u64, QueueError> {
+            self.send(vec![item], Duration::ZERO).await
         }
-        Ok(moved)
-    }
 
-    /// Removes the waiting and delayed items. Returns their number; `None` if there is no queue.
-    ///
-    /// # Errors
-    /// The call has no result.
-    pub async fn purge(&self) -> Result<Option<u64>, ClientError> {
-        self.purge_items(false).await
-    }
+        /// Adds all of these items or none. Nobody gets them before `delay` has passed. Returns the id of the first
+        /// one; the others have the next numbers.
+        ///
+        /// # Errors
+        /// See [`Self::push`]. A push has at most 1,024 items, and must fit into a command of 1 MiB.
+        pub async fn push_all<'a>(
+            &self,
+            items: impl IntoIterator<Item = &'a [u8]>,
+            delay: Duration,
+        ) -> Result<u64, QueueError> {
+            self.send(items.into_iter().collect(), delay).await
+        }
 
-    /// Like [`Self::purge`], for the dead items.
-    ///
-    /// # Errors
-    /// The call has no result.
-    pub async fn purge_dead(&self) -> Result<Option<u64>, ClientError> {
-        self.purge_items(true).await
-    }
+        /// Removes up to 1,024 leased items for good.
+        ///
+        /// # Errors
+        /// `LeaseEnded` names those that had returned, and may be in other hands. `Call`.
+        pub async fn acknowledge(
+            &self,
+            receipts: impl IntoIterator<Item = Receipt>,
+        ) -> Result<(), QueueError> {
+            let command = Acknowledge::new(receipts);
+            self.settle(&command, &command.receipts).await
+        }
 
-    /// Removes the queue with all its items, and ends their leases. Returns their number; `None` if there is no queue.
-    ///
-    /// # Errors
-    /// The call has no result.
-    pub async fn delete(&self) -> Result<Option<u64>, ClientError> {
-        awaitable(self.shared.call(&Delete::new(&self.name))).await
+        /// Returns leased items after a try that has failed. They can be taken again after `delay`, unless they are
+        /// dead.
+        ///
+        /// # Errors
+        /// See [`Self::acknowledge`].
+        pub async fn give_back(
+            &self,
+            receipts: impl IntoIterator<Item = Receipt>,
+            delay: Duration,
+        ) -> Result<(), QueueError> {
+            self.send_back(receipts.into_iter().collect(), Some(delay))
+                .await
+        }
+
+        /// Returns leased items that were not tried. Their take does not count.
+        ///
+        /// # Errors
+        /// See [`Self::acknowledge`].
+        pub async fn put_back(
+            &self,
+            receipts: impl IntoIterator<Item = Receipt>,
+        ) -> Result<(), QueueError> {
+            self.send_back(receipts.into_iter().collect(), None).await
+        }
+
+        /// Lets the lease with this fence end after `lease` from now. Returns `false` if it has ended already.
+        ///
+        /// # Errors
+        /// The call has no result.
+        pub async fn extend(&self, fence: u64, lease: Duration) -> Result<bool, ClientError> {
+            awaitable(self.shared.call(&Extend::new(fence, lease))).await
+        }
+
+        /// How the queue stands; `None` if it does not exist.
+        ///
+        /// # Errors
+        /// Its group has not answered.
+        pub async fn summary(&self) -> Result<Option<Summary>, ClientError> {
+            let first = page(&self.shared, List::new(&self.name, 1)).await?.pop();
+            Ok(first.filter(|it| it.name == *self.name))
+        }
+
+        /// Returns the dead items to the queue, with their tries reset. Returns their number; `None` if there is no
+        /// queue.
+        ///
+        /// # Errors
+        /// A call has no result. Each one moves up to 1,024 items, so some may have returned.
+        pub async fn retry(&self) -> Result<Option<u64>, ClientError> {
+            // It stops after as many items as were dead at first, because they may die again as fast as they return.
+            let (mut moved, mut left) = (None, u64::MAX);
+            while left > 0
+                && let Some(batch) =
+                    awaitable(self.shared.call(&Retry::new(&self.name, left))).await?
+            {
+                *moved.get_or_insert(0) += batch.moved;
+                left = left.saturating_sub(batch.moved).min(batch.left);
+            }
+            Ok(moved)
+        }
+
+        /// Removes the waiting and delayed items. Returns their number; `None` if there is no queue.
+        ///
+        /// # Errors
+        /// The call has no result.
+        pub async fn purge(&self) -> Result<Option<u64>, ClientError> {
+            self.purge_items(false).await
+        }
+
+        /// Like [`Self::purge`], for the dead items.
+        ///
+        /// # Errors
+        /// The call has no result.
+        pub async fn purge_dead(&self) -> Result<Option<u64>, ClientError> {
+            self.purge_items(true).await
+        }
+
+        /// Removes the queue with all its items, and ends their leases. Returns their number; `None` if there is no
+        /// queue.
+        ///
+        /// # Errors
+        /// The call has no result.
+        pub async fn delete(&self) -> Result<Option<u64>, ClientError> {
+            awaitable(self.shared.call(&Delete::new(&self.name))).await
+        }
     }
-}
 );
 
 public_calls!(
-impl Taker {
-    /// Takes at least one item and at most `count`, with all their bytes, under one lease. If none is ready, it waits
-    /// for an event, for at most `wait`, and then returns `None`. With `Duration::MAX` it waits for ever.
-    ///
-    /// # Errors
-    /// `Refused`, `Call`, or `LeaseEnded` if large items were not fetched in time. The taker can be used again. If the
-    /// outcome is unknown or a future is dropped, items may have been leased. They return when their lease ends, or
-    /// this taker does.
-    pub async fn take(
-        &mut self,
-        count: u32,
-        lease: Duration,
-        wait: Duration,
-    ) -> Result<Option<Taken>, QueueError> {
-        let (until, name) = (Deadline::after(wait), Arc::clone(&self.queue.name));
-        let mut take = Take::new(&name, count.max(1), lease);
-        take.dead = self.dead;
-        loop {
-            take.waits = until.left().is_some();
-            self.asked_ns = now_ns();
-            let session = self.open().await?;
-            let (taken, events) = awaitable(session.call_and_listen(&take)).await?;
-            let taken = taken?;
-            if taken.items.is_empty() {
-                if !take.waits || !is_woken(events, until).await {
-                    return Ok(None);
+    impl Taker {
+        /// Takes at least one item and at most `count`, with all their bytes, under one lease. If none is ready, it
+        /// waits for an event, for at most `wait`, and then returns `None`. With `Duration::MAX` it waits for ever.
+        ///
+        /// # Errors
+        /// `Refused`, `Call`, or `LeaseEnded` if large items were not fetched in time. The taker can be used again. If
+        /// the outcome is unknown or a future is dropped, items may have been leased. They return when their lease
+        /// ends, or this taker does.
+        pub async fn take(
+            &mut self,
+            count: u32,
+            lease: Duration,
+            wait: Duration,
+        ) -> Result<Option<Taken>, QueueError> {
+            let (until, name) = (Deadline::after(wait), Arc::clone(&self.queue.name));
+            let mut take = Take::new(&name, count.max(1), lease);
+            take.dead = self.dead;
+            loop {
+                take.waits = until.left().is_some();
+                self.asked_ns = now_ns();
+                let session = self.open().await?;
+                let (taken, events) = awaitable(session.call_and_listen(&take)).await?;
+                let taken = taken?;
+                if taken.items.is_empty() {
+                    if !take.waits || !is_woken(events, until).await {
+                        return Ok(None);
+                    }
+                } else {
+                    return complete(session, taken).await.map(Some);
                 }
-            } else {
-                return complete(session, taken).await.map(Some);
+            }
+        }
+
+        /// Ends its leases, and waits until the group has confirmed that.
+        ///
+        /// # Errors
+        /// `TimedOut`. They then end when its session expires.
+        pub async fn close(self) -> Result<(), ClientError> {
+            match self.session {
+                Some(session) => awaitable(session.close()).await,
+                None => Ok(()),
             }
         }
     }
-
-    /// Ends its leases, and waits until the group has confirmed that.
-    ///
-    /// # Errors
-    /// `TimedOut`. They then end when its session expires.
-    pub async fn close(self) -> Result<(), ClientError> {
-        match self.session {
-            Some(session) => awaitable(session.close()).await,
-            None => Ok(()),
-        }
-    }
-}
 );
 
 impl Taker {

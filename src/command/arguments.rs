@@ -13,7 +13,7 @@ use std::ffi::OsString;
 #[derive(Debug, Parser)]
 #[command(name = "margay", version = version(), disable_help_subcommand = true)]
 #[command(after_help = program::short_commands("\
-New here? `margay dev` starts a cluster on this machine and tells you what to type next.
+New here? `margay dev` starts a cluster on this host and tells you what to type next.
 Errors have a code, such as M141: `margay explain M141` says what it means and what to do."))]
 pub(super) struct Arguments {
     #[command(flatten)]

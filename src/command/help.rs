@@ -14,8 +14,8 @@ const HEADINGS: [(&str, &str); 4] = [
     ("Tools", "etcd gateway machine certs generate explain"),
 ];
 
-/// The same command with that page, for printing help only. clap has one list of verbs, so they are hidden from it,
-/// and completion and manual pages would lack them.
+/// Gives the command that page. clap cannot group verbs, so this hides them from clap and lists them itself. Use the
+/// result only to print help: completion scripts and manual pages made from it would lack the verbs.
 pub(super) fn with_headings(command: Command) -> Command {
     let names = command.get_subcommands().map(|verb| verb.get_name().len());
     let width = names.max().unwrap_or_default();

@@ -9,7 +9,7 @@ pub(crate) fn attempts(deadline: Deadline, pause: Duration) -> impl Iterator<Ite
     std::iter::once(()).chain(later)
 }
 
-/// Repeats `attempt` while `may_pass` holds for its result and there is time. Returns the last result.
+/// Repeats `attempt` while there is time and `may_pass` says that its result is transient. Returns the last result.
 pub(crate) fn retry<T>(
     deadline: Deadline,
     pause: Duration,

@@ -28,7 +28,7 @@ pub(crate) fn about(kind: &'static str, subject: impl Display) -> Refused {
     Refused(Failure::new(Code::Refused).with(kind, subject))
 }
 
-/// The end of a verb that lacks `--yes`: what it would do to which subject, and what would follow.
+/// The failure of a verb that lacks `--yes`: what it would do to which subject, and what would follow.
 pub(crate) fn without_yes(would: &'static str, subject: impl Display, then: &str) -> Failure {
     let failure = Failure::new(Code::Unconfirmed).with(would, subject);
     failure.with("then", then).remedy("repeat with --yes")

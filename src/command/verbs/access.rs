@@ -36,7 +36,7 @@ pub(crate) struct Access {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Give a principal a role, in the place of the one that it has for the same keyspaces
+    /// Give a principal a role; it replaces any role that it has for the same keyspaces
     Grant {
         /// The common name in its certificate
         #[arg(value_parser = principal)]

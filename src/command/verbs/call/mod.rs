@@ -62,7 +62,7 @@ pub(crate) struct Query {
     #[arg(long, value_enum, hide_possible_values = true)]
     level: Option<Level>,
 
-    /// See the call that has printed this token with -o json
+    /// See the call that printed this token with -o json
     #[arg(long, value_name = "TOKEN")]
     at_least: Option<Token>,
 }

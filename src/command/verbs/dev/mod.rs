@@ -62,7 +62,7 @@ const WATCH_PAUSE: Duration = Duration::from_millis(200);
 /// The highest first port that leaves enough ports for all nodes.
 const PORT_MAX: i64 = u16::MAX as i64 - NODES_MAX as i64;
 
-/// Start a cluster on this machine, and run it until Ctrl-C
+/// Start a cluster on this host, and run it until Ctrl-C
 #[derive(Args, Debug)]
 #[command(
     after_help = "With --tls, it makes certificates in its folder, and the nodes require them."
@@ -86,7 +86,7 @@ pub(crate) struct Dev {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     port: Option<u16>,
 
-    /// The same for HTTP [default: the first free one from --port + 80]
+    /// Its HTTP port [default: the first free one from --port + 80]
     #[arg(long, value_name = "PORT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     http_port: Option<u16>,

@@ -37,7 +37,7 @@ pub(crate) struct DoorOptions {
     #[command(flatten)]
     pub(crate) admission: Admission,
 
-    /// As in etcd, --trusted-ca-file already implies it
+    /// Accepted as in etcd; implied by --trusted-ca-file
     #[arg(long, value_name = "true", requires = "trusted_ca_file", value_parser = ["true"])]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]

@@ -41,7 +41,7 @@ pub(super) struct Put {
     #[arg(long, value_name = "N")]
     if_version: Option<u64>,
 
-    /// Delete the key after this time, at least 2s (machine `kv`)
+    /// Delete the key after this time; less than 2s means 2s (machine `kv`)
     #[arg(long, value_name = "DURATION", value_parser = argument_value::time)]
     ttl: Option<Duration>,
 

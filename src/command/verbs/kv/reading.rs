@@ -27,11 +27,11 @@ pub(super) struct Reading {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// See the write that has printed this token; can be repeated
+    /// See the write that printed this token; can be repeated
     #[arg(long, value_name = "TOKEN")]
     at_least: Vec<String>,
 
-    /// See all writes of this age [default level then: sequential]
+    /// See every write this old or older [default level: sequential]
     #[arg(long, value_name = "DURATION", value_parser = argument_value::time)]
     max_staleness: Option<Duration>,
 

@@ -45,7 +45,7 @@ pub(super) struct Watch {
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     revision: Option<u64>,
 
-    /// End after so many changes
+    /// Exit after this many changes
     #[arg(long, value_name = "N")]
     count: Option<u64>,
 

@@ -50,7 +50,7 @@ Signals are passed on to it. If the lock may be lost, it gets SIGTERM, and soon 
 Exit codes: that of the command; 10 if the lock was not granted; 6 if it was lost; 126 or 127
 if the command cannot be started.
 
-This line in the cron table of several machines runs a job on one of them:
+This line in the crontab of several hosts runs a job on one of them:
   0 3 * * *  margay lock nightly --no-wait --hold 1m -- ./job.sh")]
 pub(crate) struct Lock {
     /// The name of the lock

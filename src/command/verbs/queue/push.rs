@@ -30,7 +30,7 @@ pub(super) struct Push {
     #[arg(long, value_name = "FILE", conflicts_with = "items")]
     file: Option<PathBuf>,
 
-    /// Nobody gets them before this time has passed
+    /// No worker gets the items until this time has passed
     #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero)]
     delay: Option<Duration>,
 

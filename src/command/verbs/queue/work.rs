@@ -49,7 +49,7 @@ pub(super) struct Work {
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 
-    /// An item returns if its lease is not extended for so long
+    /// An item returns after this time without an extension
     #[arg(long, value_name = "TIME", value_parser = lease, default_value = "30s")]
     lease: Duration,
 

@@ -16,7 +16,7 @@ const FINALIZE: &str =
 /// End a session; its locks and items are free one session timeout later
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The session takes no more commands at once. The machine sees its end one session timeout later,
+The session stops taking commands at once. The machine sees its end one session timeout later,
 so that even a holder that hears nothing has stopped before another one gets its lock.")]
 pub(super) struct Expire {
     /// The session as `session list` shows it, such as 2/17

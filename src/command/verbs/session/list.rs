@@ -26,7 +26,7 @@ pub(super) struct List {
     #[arg(long, value_name = "GROUP", conflicts_with = "keyspace")]
     group: Option<u32>,
 
-    /// Show at most so many
+    /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,

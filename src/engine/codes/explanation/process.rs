@@ -121,8 +121,9 @@ pub(super) const STOP_TOO_LONG: Explanation = Explanation {
              one election timeout.",
     done: "Closed the connections, dropped the shard and ended the process with 0. Everything that was acknowledged \
            is durable and is recovered at the next start.",
-    remedy: "Start the node as usual. If it happens at every stop, check whether writes to the disk hang, and whether \
-             the other members can be reached: leadership is handed to them.",
+    remedy: "Start the node as usual. If the log says that a shard hangs, look for a state machine that never returns. \
+             If it happens at every stop, check whether writes to the disk hang, and whether the other members can be \
+             reached: leadership is handed to them.",
     avoid: "Do not send SIGKILL after a second or two. Give the service a minute to stop (TimeoutStopSec=).",
     concerns: &["TimeoutStopSec=", "margay run", "margay status"],
 };

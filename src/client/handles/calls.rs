@@ -1,4 +1,4 @@
-//! The calls of a session. Each client adds how they are sent, in its `sending.rs`.
+//! The calls of a session. Both the blocking and the Tokio client compile this file; each has its own `sending.rs`.
 
 use super::own_session::OwnSession;
 use super::sending::Events;
@@ -33,8 +33,8 @@ public_calls!(
                 .into_result()
         }
 
-        /// Runs a command. Without an output, the result says what is known, so that the caller can decide whether to
-        /// run it again.
+        /// Runs a command. If no output arrives, the result says whether the command was applied, as far as that is
+        /// known, so that the caller can decide whether to run it again.
         pub async fn fate<C: Command<M>>(&self, command: &C) -> Fate<C::Output> {
             self.fate_with(command, || Wish::Nothing).await
         }

@@ -1,4 +1,4 @@
-//! The calls that the followers of a watch make.
+//! The calls that a watch makes to follow one group. Both the blocking and the Tokio client compile this file.
 
 use super::own_session::OwnSession;
 use super::session::Session;

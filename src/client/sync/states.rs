@@ -9,7 +9,7 @@ use crate::lock_state::{LockLoss, LockState};
 use std::time::Duration;
 
 impl Client {
-    /// Waits until the state is another than `from`, for at most `timeout`. Returns the state then.
+    /// Waits until the state differs from `from`, for at most `timeout`. Returns the state at that moment.
     #[must_use]
     pub fn changed(&self, from: ClientState, timeout: Duration) -> ClientState {
         let other = self.driver.state().until(|it| (it != from).then_some(it));

@@ -5,8 +5,8 @@
 //!                                 └── until the replica here has it; sent again meanwhile
 //! ```
 //!
-//! A command does not wait for its record, or nothing could repair a cluster without a quorum. So a record is lost if
-//! its process is killed first, or stops without a quorum.
+//! A command does not wait for its record: otherwise no command could repair a cluster that has no quorum. So a record
+//! is lost if its process is killed first, or stops without a quorum.
 
 use crate::limits::{AUDIT_REPEAT_NS, AUDIT_WAITING_MAX};
 use crate::shard::context::ShardContext;
@@ -30,7 +30,7 @@ use std::collections::VecDeque;
 pub(crate) struct Audit {
     waiting: VecDeque<AuditRecord>,
     count: u64,
-    /// The number of records that found no place, and the time of the last one.
+    /// The number of records that did not fit into `waiting`, and the time of the last one.
     dropped: (u64, u64),
     /// The last record that was sent, and when.
     sent: (u64, u64),

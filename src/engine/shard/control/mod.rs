@@ -1,4 +1,5 @@
-//! The control plane: what shard 0 does for its node and for the cluster. No command of a client passes here.
+//! The control plane: what a node does for itself and for the cluster, mostly on shard 0. No client's command passes
+//! through here.
 //!
 //! ```text
 //!   operators ─┬─> bootstrap ──────────────> manifest     who this node is, on its disk
@@ -35,7 +36,7 @@ use margay_wire::refusal::Refusal;
 
 pub(crate) use system_group::SystemGroup;
 
-/// The request is repeated: what it asks for is under way, or cannot be judged yet.
+/// Tells the sender to retry: what it asks for is under way, or cannot be decided yet.
 pub(crate) const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };

@@ -1,4 +1,4 @@
-//! How a shard uses its replica of group 0, whose machine is in `admin`: it asks it, and proposes commands to it.
+//! How a shard uses its replica of group 0, for queries and to propose commands. The machine is in `admin`.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::context::ShardContext;
@@ -25,7 +25,7 @@ impl Group {
     }
 }
 
-/// This node's replica of group 0, lent with the context. The replica may be absent.
+/// Borrows this node's replica of group 0 and the shard's context. The replica may be absent.
 pub(crate) struct SystemGroup<'a, S: Seams> {
     /// Private: no other group is reached this way.
     groups: &'a mut Groups,

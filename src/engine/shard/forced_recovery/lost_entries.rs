@@ -17,7 +17,7 @@ use margay_wire::admin::RecoverStep;
 
 impl Group {
     /// May this replica take a step by which the entry is given up? Not if it has the entry or its effect, or leads a
-    /// member that may. The one that is kept must have asked all members in vain.
+    /// member that may have them. The replica whose log is kept must have asked all members for the entry in vain.
     pub(super) fn may_lose<S: Seams>(
         &self,
         context: &ShardContext<S>,

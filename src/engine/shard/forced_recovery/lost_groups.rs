@@ -63,7 +63,7 @@ fn reported_history<S: Seams>(
     Ok(placement.actual.revision.history)
 }
 
-/// Group 0 was recovered. Numbers that it may have given to groups before are not given again.
+/// Group 0 was recovered. Makes it skip the group numbers that it may have assigned in the entries that it lost.
 pub(crate) fn on_count_on<S: Seams>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The state is in [`Promise`], [`TakeOvers`] and [`OtherHistories`]. Only the shard creates and deletes replicas, so
-//! what needs that returns a value: [`StepOutcome`], [`Succession`], [`SystemHistory`].
+//! code that needs either returns a value: [`StepOutcome`], [`Succession`], [`SystemHistory`].
 
 mod histories;
 mod lineages;
@@ -34,7 +34,7 @@ pub(crate) use survivors::survivor_of_damaged;
 pub(crate) use system_history::SystemHistory;
 pub(crate) use take_over::{StepOutcome, TakeOvers};
 
-/// The replicas of a shard, intact and damaged, lent with the context. A recovery may concern either kind.
+/// Borrows a shard's context and its replicas, both intact and damaged. A recovery may concern either kind.
 pub(crate) struct Replicas<'a, S: Seams> {
     groups: &'a mut Groups,
     context: &'a mut ShardContext<S>,

@@ -1,8 +1,8 @@
 //! The greatest ballot of a recovery that this node has promised to obey.
 //!
-//! Shard 0 writes it into the manifest before it answers. A run then looks at each replica before it changes one, and
-//! so the replica's shard learns the ballot, too. Older formats have no room for it: it then lasts as long as the
-//! process.
+//! Shard 0 writes it into the manifest before it answers. The other shards learn the ballot because a run
+//! of `recover apply` looks at each replica before it changes one. A manifest of an older format has no room for the
+//! ballot, so the promise then ends with the process.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::context::ShardContext;

@@ -6,11 +6,11 @@ use crate::shard::control::manifest::Manifest;
 use crate::shard::links::seams::Seams;
 use margay_types::{Index, Stamp};
 
-/// How the manifest stands to the history of this node's replica of group 0.
+/// Whether the manifest matches the history of this node's replica of group 0.
 pub(crate) enum SystemHistory {
     /// Its indexes belong to that history.
     Followed,
-    /// They do not, and it cannot be written yet.
+    /// Its indexes belong to another history, and the manifest cannot be written yet.
     Waiting,
     /// A write has begun that takes it back to this entry. What the node has learned from later ones is void.
     GoingBack(Index),

@@ -34,7 +34,7 @@ struct Shared {
     has_ended: Box<[AtomicBool]>,
 }
 
-/// Goes with the thread of a shard. When it is dropped the shard has ended, however it did, and all others stop.
+/// Owned by the thread of a shard. Dropping it, also in a panic, marks the shard as ended and stops all others.
 pub(super) struct Alive<C> {
     shard: ShardId,
     shards: Shards<C>,
@@ -69,7 +69,7 @@ impl Ending {
     pub(super) fn wait_for_stop(&self) -> io::Result<Deadline> {
         let watched = [&self.shared.bell].into_iter().chain(&self.signals);
         let mut watched: Vec<_> = watched.map(|it| PollFd::new(it, PollFlags::IN)).collect();
-        // A process that was stopped and goes on sees its wait interrupted.
+        // SIGSTOP followed by SIGCONT interrupts the wait.
         while let Err(error) = poll(&mut watched, None) {
             if error != Errno::INTR {
                 return Err(error.into());

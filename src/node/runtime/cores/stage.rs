@@ -1,6 +1,4 @@
-//! From the start of a core to its end, in steps; each waits for the one before.
-//!
-//! Stopping goes in steps, and each waits for the one before:
+//! The stages of a core, from its start to its end. Each waits for the one before:
 //!
 //! ```text
 //!     Starting ── the shard is made ──> Running ── is_stopped ──> Leaving ── sent ──> Draining ── 0 ──> end

@@ -12,7 +12,7 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::MachineOffer;
 use std::collections::BTreeMap;
 
-/// For this long it is believed that a shard has no slot. It says so again at each invitation.
+/// How long a shard's report that it has no slot stays valid. The shard repeats the report at each invitation.
 const NO_SLOT_TICKS: u64 = 1_000;
 
 impl Changes {

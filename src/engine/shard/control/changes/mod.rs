@@ -1,4 +1,4 @@
-//! The driver: the leader of group 0 chooses the members of all groups, and brings the groups there.
+//! The driver: the leader of group 0 chooses the members of all groups, and moves each group to those members.
 //!
 //! ```text
 //!   keyspaces ─> first_members ─┐
@@ -44,7 +44,7 @@ pub(crate) use first_members::check_ring;
 const DOWN_TICKS: u64 = 100;
 /// After this long, a move that the cluster began by itself gives up a target that is down.
 const AWAY_TICKS: u64 = 3_000;
-/// A plan looks at all groups. While they change, there is one in this time.
+/// A plan looks at all groups, so while they change, plans are at least this far apart.
 const PLAN_TICKS: u64 = 100;
 /// Most edits in one entry, so that it stays far below the size of a command.
 const EDITS_PER_ENTRY: usize = 256;
@@ -71,7 +71,7 @@ struct Driver {
     steps: StepQueue,
     /// What the next entry says about the reports.
     noted: BTreeMap<GroupId, Vec<Edit>>,
-    /// The groups of which a lesser fork reports.
+    /// The groups for which a fork with a lower ballot than the known one has sent a report.
     doubts: BTreeMap<GroupId, reports::Doubt>,
     /// The nodes that have no slot for a group, and until when that is believed.
     slotless: BTreeMap<(GroupId, NodeId), u64>,

@@ -5,8 +5,8 @@
 //!   leaving             each shard refuses invitations ── how many it holds ──> shard 0 ── none ──> leader of group 0
 //! ```
 //!
-//! Group 0 may be wrong about who holds what, for example after a recovery. So a node is gone only on its own word. The
-//! word names the table by which the node leaves, and so does not count for a later attempt.
+//! Group 0 may be wrong about who holds what, for example after a recovery. So a node is gone only once it reports that
+//! it is empty. The report names the revision of the table of nodes, so it does not count for a later attempt to leave.
 
 use super::{applied_table, tell_first_shards};
 use crate::shard::context::ShardContext;
@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Leaving {
     /// On shard 0, what each shard has said last: by which table it leaves, and how many replicas it holds.
     held: BTreeMap<ShardId, (Revision, u32)>,
-    /// The replicas of this shard were last told to leave elections to others.
+    /// Whether the replicas of this shard were last told to let others campaign first.
     was_shedding: bool,
 }
 

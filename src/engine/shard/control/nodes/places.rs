@@ -1,6 +1,6 @@
-//! Before rules 6 there is no table of nodes. Places then say which nodes have another data directory than at first.
+//! Under rules older than 6 there is no table of nodes. A *place* then records that a node has a new data directory.
 //!
-//! A node learns them from group 0 and from peers that know more of it, and keeps them in its manifest.
+//! A node learns the places from group 0 and from peers that are further ahead, and keeps them in its manifest.
 
 use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;

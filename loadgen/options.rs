@@ -27,7 +27,7 @@ const EXIT_CODES: &str = "\
 Exit codes:
    0  done, and the run is valid
    2  the command line, or a file that it names, is not valid
-   3  this machine or installation lacks something that the run needs
+   3  this host or installation lacks something that the run needs
    4  the cluster was not reached or did not answer in time, or the run was stopped
    5  the cluster refused a request
    6  a request may have been carried out or not

@@ -214,7 +214,9 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
 fn introduce(console: Console, version: &str, host: &Host) {
     console.stage(&report_text::head(&Margay::parse(version), host));
     if let Some(complaint) = build::complaint(&build::unoptimised(version)) {
-        console.stage(&format!("note    this is no measurement: {complaint}"));
+        console.stage(&format!(
+            "note    this is not a valid measurement: {complaint}"
+        ));
     }
 }
 

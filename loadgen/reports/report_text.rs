@@ -191,7 +191,7 @@ pub(crate) fn cores(report: &Report) -> Option<String> {
         .map(percent)
         .collect();
     Some(format!(
-        "cores    the generator used {} of a core; this machine was {} busy, with {} stolen",
+        "cores    the generator used {} of a core; this host was {} busy, with {} stolen",
         threads.join(" + "),
         percent(report.host_busy?),
         percent(report.host_stolen?)

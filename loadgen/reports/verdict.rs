@@ -1,4 +1,4 @@
-//! Says in words whether the generator or its machine limited a run, and which limits of the user it missed.
+//! Says in words whether the generator or its host limited a run, and which limits of the user it missed.
 
 use crate::failure::Failure;
 use crate::latency::lateness::PART_MAX;
@@ -46,9 +46,9 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
     } else if !reasons.is_empty() {
         format!("limited, the cluster may be faster: {reasons}")
     } else if report.client_busy.and(report.host_busy).is_none() {
-        "unknown: the kernel did not tell how busy the generator and its machine were".to_owned()
+        "unknown: the kernel did not tell how busy the generator and its host were".to_owned()
     } else {
-        "valid: neither the generator nor the cores of its machine limited the run".to_owned()
+        "valid: neither the generator nor the cores of its host limited the run".to_owned()
     };
     Verdict {
         valid,

@@ -23,7 +23,7 @@ struct Comparison {
     paired: bool,
     base_count: usize,
     new_count: usize,
-    /// How many of all runs the generator or its machine limited.
+    /// How many of all runs the generator or its host limited.
     limited_count: usize,
     /// What the runs say of their durability, each answer once.
     durable: BTreeSet<String>,
@@ -183,11 +183,11 @@ impl Comparison {
         lines.push(if self.paired {
             format!("from     {base} interleaved rounds")
         } else {
-            format!("from     {base} and {new} runs, not paired: a change of the machine looks like one of the server")
+            format!("from     {base} and {new} runs, not paired: a change of the host looks like one of the server")
         });
         if limited > 0 {
             lines.push(format!(
-                "limit    the generator or its machine limited {limited} of the runs"
+                "limit    the generator or its host limited {limited} of the runs"
             ));
         }
         if self.unoptimised_count > 0 {

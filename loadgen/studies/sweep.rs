@@ -161,7 +161,7 @@ impl Summary {
         if is_invalid {
             text += "; INVALID: the generator limited the rate that failed";
         } else if at(knee.failed).any(|it| it.limited_by_host) {
-            text += "; this machine limited the rate that failed";
+            text += "; this host limited the rate that failed";
         }
         if at(knee.failed).any(|it| it.windows_full) {
             text += "; no client was free at that rate, so more --in-flight may raise the knee";
@@ -229,7 +229,7 @@ impl Step {
         if self.limited_by_generator {
             result += "; limited by the generator";
         } else if self.limited_by_host {
-            result += "; limited by this machine";
+            result += "; limited by this host";
         }
         result
     }

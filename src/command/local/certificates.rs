@@ -1,4 +1,4 @@
-//! The files of certificates on this machine: makes them in one folder, and warns of what leaves a node open.
+//! The files of certificates on this host: makes them in one folder, and warns of what leaves a node open.
 //!
 //! ```text
 //!   ca.crt  ca.key        the authority: all need the first, and only this folder the second
@@ -19,7 +19,7 @@ use tempfile::NamedTempFile;
 /// The name of the authority's files.
 pub(crate) const AUTHORITY: &str = "ca";
 
-/// Every node is reached at these, too: commands on its own machine ask 127.0.0.1.
+/// Every node is reached at these, too: commands on its own host ask 127.0.0.1.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// A folder of certificates.

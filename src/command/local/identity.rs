@@ -81,7 +81,7 @@ pub(crate) fn demand_member(directory: &Path, node: &NodeManifest) -> Result<(),
         .with("reason", end)
         .with("directory", format!("{}, kept as it is", directory.display()))
         .remedy("do not start this directory again")
-        .remedy(format!("to use this machine again, start it with a new directory, then: margay node {verb} ADDRESS")))
+        .remedy(format!("to use this host again, start it with a new directory, then: margay node {verb} ADDRESS")))
 }
 
 /// The number of shards for which the directory was created; `None` if the node was never started.

@@ -1,4 +1,4 @@
-//! A node on this machine: its settings, its data directory and identity, its cores, and its log.
+//! A node on this host: its settings, its data directory and identity, its cores, and its log.
 
 pub(crate) mod certificates;
 pub(crate) mod data_directory;

@@ -6,7 +6,7 @@ use margay_engine::codes::{Code, Failure};
 use margay_node::config::Cores;
 use margay_node::runtime::{HostCores, ShardPlacement};
 
-/// Why the configured cores do not fit this machine or this directory.
+/// Why the configured cores do not fit this host or this directory.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Misplaced {
     pub(crate) code: Code,

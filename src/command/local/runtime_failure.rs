@@ -59,7 +59,7 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
             code: Code::HttpRefused,
         } => failure
             .with("reason", message)
-            .remedy("set `http.listen` to a free port above 1023 on an address of this machine, or to off"),
+            .remedy("set `http.listen` to a free port above 1023 on an address of this host, or to off"),
         RuntimeError::Core { message, code: _ } => failure.with("reason", message),
     }
 }
@@ -74,7 +74,7 @@ fn listen_refused(failure: Failure, address: SocketAddr, source: &std::io::Error
         failure
             .with("listen", address)
             .with("reason", source)
-            .remedy("set `listen` to an address of this machine, or to 0.0.0.0")
+            .remedy("set `listen` to an address of this host, or to 0.0.0.0")
     }
 }
 

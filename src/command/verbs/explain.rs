@@ -81,7 +81,7 @@ fn exit_number(code: Code) -> Option<u8> {
 fn text(code: Code, explanation: &Explanation) -> String {
     let exit = match exit_number(code) {
         Some(number) => format!("a process that ends because of it exits with {number}"),
-        None => "it is only reported, and ends no process".to_owned(),
+        None => "it does not change the exit code".to_owned(),
     };
     let concerns = explanation.concerns.join(", ");
     let parts = [

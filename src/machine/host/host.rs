@@ -275,10 +275,6 @@ impl Host {
     ///
     /// # Panics
     /// If `index` does not follow the last one, which is a bug.
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "three numbers of a record header, its payload and where the answers go"
-    )]
     pub fn apply(
         &mut self,
         index: Index,
@@ -299,10 +295,6 @@ impl Host {
     ///
     /// # Panics
     /// As `apply`.
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "three numbers of a record header, its payload and where the answers go"
-    )]
     pub fn apply_skipped(
         &mut self,
         index: Index,

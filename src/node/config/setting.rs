@@ -149,7 +149,7 @@ pub(super) const CORES: Setting = Setting {
     unit: "auto, cores, or anywhere:N",
     consequence: "one shard runs on each of these cores; keep interrupts and other programs off them; auto takes \
                   7 in 8 of the cores that the process may use, within its quota, or as many as the directory has \
-                  shards; anywhere:N runs N shards that are not pinned, for several nodes on one machine",
+                  shards; anywhere:N runs N shards that are not pinned, for several nodes on one host",
     restart: Restart::Needed,
 };
 

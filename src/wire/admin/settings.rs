@@ -48,7 +48,7 @@ impl ClusterSetting {
         greatest_ms: 60_000,
         words: &[],
         since: Rules::READERS,
-        meaning: "a leader that is silent for once to twice this time is replaced",
+        meaning: "a leader that is silent for one to two times this long is replaced",
     };
     /// Whether leaders answer bounded linearizable reads without a round trip.
     pub const LEASES: Self = Self {

@@ -171,7 +171,7 @@ impl SavedGroup {
     pub(super) fn caveats(&self) -> impl Iterator<Item = String> {
         let (first, last) = (self.committed.saturating_add(1), self.index);
         let tail = (first <= last).then(|| {
-            format!("has entries {first} to {last} from behind its checkpoint; the last may never have been committed")
+            format!("has entries {first} to {last} after its checkpoint; the last may never have been committed")
         });
         let lines = tail.into_iter().chain(self.remarks.iter().cloned());
         lines.map(|line| format!("group {}: {line}", self.group))

@@ -51,7 +51,7 @@ const QUEUES: Keyspace = Keyspace::new("queues", "queue");
 /// The keyspace of the commands to try. Its machine knows `--ttl`.
 const DEMO: Keyspace = Keyspace::new("demo", "kv");
 /// The note of a binary that was built without optimisations.
-const UNOPTIMISED: &str = "this build is not optimised: fine for trying, but no measurement; \
+const UNOPTIMISED: &str = "this build is not optimised: fine for trying things out, not for benchmarks; \
                            `cargo build --release` makes the fast one";
 /// The longest attempt of a stage. Signals and ended nodes are noticed between attempts.
 const ATTEMPT_TIME: Duration = Duration::from_secs(2);
@@ -404,7 +404,7 @@ fn greeting(folder: &DevFolder, places: &[DevPlace]) -> String {
         "kept"
     };
     format!(
-        "margay {}   {} on this machine   folder {} ({fate})",
+        "margay {}   {} on this host   folder {} ({fate})",
         version(),
         counted(places.len(), "node"),
         folder.path().display()

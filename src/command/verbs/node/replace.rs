@@ -228,7 +228,7 @@ impl Replace {
             NodeReplaced::Connected => failure
                 .because(format!("{old} is not lost: the cluster is connected to it"))
                 .remedy("stop it for good, if it shall be replaced")
-                .remedy("if its machine has just failed, repeat this command in some seconds"),
+                .remedy("if its host has just failed, repeat this command in some seconds"),
             NodeReplaced::NoSuchNode | NodeReplaced::InForce(_) | NodeReplaced::Joined => failure
                 .because("the nodes of the cluster changed meanwhile")
                 .remedy("repeat this command"),

@@ -46,7 +46,7 @@ pub(super) const FRAMES_BROKEN: Explanation = Explanation {
              that changes bytes also harms other programs.",
     done: "Told the client and closed the connection; a peer connects again. Nothing after the invalid data was used.",
     remedy: "If the address is always the same, check the library and version of that client, and the network card \
-             and memory of that machine. Remove proxies between the two.",
+             and memory of that host. Remove proxies between the two.",
     avoid: "Do not put a device that rewrites TCP streams between nodes.",
     concerns: &["listen", "M407"],
 };
@@ -87,7 +87,7 @@ pub(super) const PEER_UNREACHABLE: Explanation = Explanation {
     danger: "If the other node is down or cut off, its groups can survive one failure less. Groups without a majority \
              stand still.",
     done: "Keeps trying to connect, at least once a second, and sends the missing entries when the peer is back.",
-    remedy: "Check `margay status`, and start the node if it is down. If it runs, check from this machine that its \
+    remedy: "Check `margay status`, and start the node if it is down. If it runs, check from this host that its \
              address can be reached, including firewalls and host names on both sides. If it takes the connection \
              but sends no hello, its process is suspended or hangs, or another program has its port.",
     avoid: "Do not restart this node: it is the one that works.",
@@ -121,20 +121,20 @@ pub(super) const CONNECTION_VANISHED: Explanation = Explanation {
              peer, its groups can survive one failure less.",
     done: "Closed the connection to free its place. Keeps trying to reach a peer. A client can continue its session \
            over a new connection.",
-    remedy: "For a peer, check whether its machine runs and whether the network between the two works. If clients \
+    remedy: "For a peer, check whether its host runs and whether the network between the two works. If clients \
              keep disappearing, look for a firewall or NAT that forgets idle connections.",
     avoid: "Do not restart this node: it has already given up the lost connection.",
     concerns: &["margay status", "margay health", "M405", "M407", "M413"],
 };
 
 pub(super) const NAME_UNRESOLVED: Explanation = Explanation {
-    meaning: "The host name of a peer does not resolve on this machine. The line gives the name, the reason, and the \
+    meaning: "The host name of a peer does not resolve on this host. The line gives the name, the reason, and the \
               address that is used instead. It is logged once each time the peer is away.",
     danger: "The peer is still reached if its address has not changed. If it has moved, or if this node has just \
              started, the peer cannot be reached, and its groups can survive one failure less.",
     done: "Uses the last address of the peer, if it was reached since this process started. Looks the name up again \
            before every attempt, at least once a second.",
-    remedy: "Make the name resolve on this machine: check `getent hosts NAME`, /etc/hosts and the name service. The \
+    remedy: "Make the name resolve on this host: check `getent hosts NAME`, /etc/hosts and the name service. The \
              node uses the new address without a restart.",
     avoid: "Do not restart this node: it would forget the last addresses of its peers.",
     concerns: &["margay status", "margay health", "M407"],
@@ -168,7 +168,7 @@ pub(super) const FRAME_UNFINISHED: Explanation = Explanation {
 
 pub(super) const PEER_DOES_NOT_READ: Explanation = Explanation {
     meaning: "Another node has read nothing for five seconds, although its kernel still acknowledges what arrives. So \
-              its machine and the network work, but the process does not: it is suspended, or one of its shards \
+              its host and the network work, but the process does not: it is suspended, or one of its shards \
               hangs.",
     danger: "Groups with a member on that node can survive one failure less.",
     done: "Closed the connection and keeps trying to connect. The missing entries are sent when the peer is back.",

@@ -9,7 +9,7 @@ pub(super) const DIRECTORY_LOCKED: Explanation = Explanation {
     danger: "Two processes on one directory would destroy the data. The lock prevents that.",
     done: "Changed nothing, and left the other process alone.",
     remedy: "If the other process is this node, it is already running: see `margay status`. If it should not run, \
-             stop it and start again. If it has ended, its writes hang: check the disk. Two nodes on one machine each \
+             stop it and start again. If it has ended, its writes hang: check the disk. Two nodes on one host each \
              need a directory and a port of their own.",
     avoid: "Do not delete the file `lock`. The kernel holds the lock, not the file, and releases it when the process \
             and its writes have ended.",

@@ -4,10 +4,10 @@ use super::Explanation;
 
 pub(super) const DOOR_EXPOSED: Explanation = Explanation {
     meaning: "A door, which is the gateway or the door for the clients of etcd, was told to listen on an address that \
-              other machines can reach. It does not ask its clients for certificates.",
+              other hosts can reach. It does not ask its clients for certificates.",
     danger: "Whoever reaches the address could read and change all that the door serves.",
     done: "Refused to start. Nothing was changed.",
-    remedy: "Run a door on each machine that has clients, at 127.0.0.1, or give it `--cert-file`, `--key-file` \
+    remedy: "Run a door on each host that has clients, at 127.0.0.1, or give it `--cert-file`, `--key-file` \
              and `--trusted-ca-file`. If only trusted machines can reach the address, add `--insecure`.",
     avoid: "Do not open a door to a network that you do not control.",
     concerns: &["margay etcd", "margay gateway", "--listen", "--insecure"],
@@ -15,7 +15,7 @@ pub(super) const DOOR_EXPOSED: Explanation = Explanation {
 
 pub(super) const DOOR_NOT_LISTENING: Explanation = Explanation {
     meaning: "The gateway or the door for the clients of etcd cannot listen on its address: another process already \
-              does, or no interface of this machine has the address.",
+              does, or no interface of this host has the address.",
     danger: "If the other process is an etcd, clients reach that one and write there.",
     done: "Refused to start. Nothing was changed.",
     remedy: "Find the process that has the port: `ss -ltnp`. Stop it, or give the door another address.",

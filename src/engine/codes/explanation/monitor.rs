@@ -27,10 +27,10 @@ pub(super) const NODE_NOT_ACTIVE: Explanation = Explanation {
 
 pub(super) const HTTP_REFUSED: Explanation = Explanation {
     meaning: "The node cannot listen on the address in `http.listen`: another process already does, no interface of \
-              this machine has the address, or this user may not use the port.",
+              this host has the address, or this user may not use the port.",
     danger: "The node does not start. If it ran without the port, probes would ask whoever has it.",
     done: "Stopped before it wrote anything.",
-    remedy: "Find the other process with `ss -ltnp`, or choose another address. Each node on one machine needs a port \
+    remedy: "Find the other process with `ss -ltnp`, or choose another address. Each node on one host needs a port \
              of its own. With `--set http.listen=off` the node runs without metrics, probes and page.",
     avoid: "Do not open the port to networks that you do not trust: it asks for no password.",
     concerns: &["http.listen", "margay run"],

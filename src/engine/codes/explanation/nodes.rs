@@ -9,7 +9,7 @@ pub(super) const NODE_GONE: Explanation = Explanation {
     danger: "None for the cluster, which goes on without the node. If a recovery ended it, its logs may have \
              commands that the cluster has lost.",
     done: "Stopped, and changed none of the data. Every later start on this directory stops in the same way.",
-    remedy: "Take the node out of the service manager. `margay inspect log` still reads its logs. To use the machine \
+    remedy: "Take the node out of the service manager. `margay inspect log` still reads its logs. To use the host \
              again, format a new directory, start it, and run `margay node join`; or `margay node replace`, if the \
              node was given up.",
     avoid: "Do not delete the files nodes.a and nodes.b to make the node start: the others refuse it, and with other \

@@ -1,4 +1,4 @@
-//! M100..M109: starting and stopping on this machine.
+//! M100..M109: starting and stopping on this host.
 
 use super::Explanation;
 
@@ -21,7 +21,7 @@ pub(super) const DIRECT_IO_UNAVAILABLE: Explanation = Explanation {
     meaning: "The file system of the data directory does not support direct I/O, or only in units larger than 4096 \
               bytes, or the test file could not be written. The facts say which. tmpfs, overlayfs (the writable layer \
               of a container) and most network file systems have no direct I/O.",
-    danger: "The node does not start. With buffered writes, a crash of the machine could lose data that the kernel \
+    danger: "The node does not start. With buffered writes, a crash of the host could lose data that the kernel \
              had reported as written.",
     done: "Tested direct I/O with a file of its own in the data directory, and removed the file. `format` writes no \
            manifest in this case.",
@@ -34,12 +34,12 @@ pub(super) const DIRECT_IO_UNAVAILABLE: Explanation = Explanation {
 
 pub(super) const LISTEN_REFUSED: Explanation = Explanation {
     meaning: "The node cannot listen on the address in `listen`: another process already does, or no interface of \
-              this machine has the address.",
+              this host has the address.",
     danger: "The node does not start. If the other process is a second Margay on the same port, clients may reach the \
              wrong one.",
     done: "Stopped before it joined the cluster. The data directory is unchanged.",
     remedy: "Find the process that has the port: `ss -ltnp`. Stop it, or set `listen` to another port or to an \
-             address of this machine; 0.0.0.0 means all of them.",
+             address of this host; 0.0.0.0 means all of them.",
     avoid: "Do not change the address of a node without `margay node move`: the others look for it at the address \
             that the cluster has (M146).",
     concerns: &["listen", "--set", "margay config show", "M146"],
@@ -81,7 +81,7 @@ pub(super) const NODE_STOPPING: Explanation = Explanation {
 
 pub(super) const SHARD_PANICKED: Explanation = Explanation {
     meaning: "A shard found that its own state was impossible, and stopped rather than continue with it. This is a \
-              bug in Margay, or faulty memory in this machine.",
+              bug in Margay, or faulty memory in this host.",
     danger: "The node is down. If it stops again at every start, the cause is in its data. If all members compute the \
              same, others may stop at the same place.",
     done: "Stopped the other shards in an orderly way and ended with exit code 1. Everything that was acknowledged is \

@@ -3,26 +3,26 @@
 use super::Explanation;
 
 pub(super) const NAME_NOT_RESOLVED: Explanation = Explanation {
-    meaning: "The host name of a node does not resolve on this machine: the resolver found no address, or returned an \
+    meaning: "The host name of a node does not resolve on this host: the resolver found no address, or returned an \
               error.",
     danger: "Only this command is affected; nothing was sent. If nodes cannot resolve each other's names, they log \
              M410.",
     done: "Changed nothing.",
     remedy: "Check the spelling, try `getent hosts NAME`, or use the IP address.",
-    avoid: "Do not form a cluster with names that resolve only on your own machine: the nodes use these names to \
+    avoid: "Do not form a cluster with names that resolve only on your own host: the nodes use these names to \
             reach each other.",
     concerns: &["--endpoints", "MARGAY_ENDPOINTS", "--nodes", "M410"],
 };
 
 pub(super) const UNREACHABLE: Explanation = Explanation {
     meaning: "Nothing answers at the address. Either the connection was refused, because no process listens there, or \
-              the machine cannot be reached: it is down, or a firewall or the network is in the way. In `margay \
+              the host cannot be reached: it is down, or a firewall or the network is in the way. In `margay \
               status` the line names a node of the cluster.",
     danger: "A command that fails with this code has changed nothing. If a node of the cluster is down, its groups \
              can survive one failure less, and with more nodes down they may lose their quorum.",
     done: "Tried every node that was named. Servers try to reach a lost peer again at least once a second.",
     remedy: "Start the node, or correct the address. If the node runs, its log says whether it listens on another \
-             address than the cluster knows (M146). Without --endpoints, commands ask the node on this machine.",
+             address than the cluster knows (M146). Without --endpoints, commands ask the node on this host.",
     avoid: "Do not restart the nodes that do answer: they may be the majority that is left.",
     concerns: &[
         "--endpoints",

@@ -64,7 +64,7 @@ fn reported_history<S: Seams>(
 }
 
 /// Group 0 was recovered. Makes it skip the group numbers that it may have assigned in the entries that it lost.
-pub(crate) fn on_count_on<S: Seams>(
+pub(crate) fn skip_group_numbers<S: Seams>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     asked: GroupsCountOn,

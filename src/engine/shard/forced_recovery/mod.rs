@@ -28,7 +28,7 @@ use crate::shard::repair::Repairs;
 
 pub(crate) use histories::{OtherHistories, Succession};
 pub(crate) use lineages::on_lineage;
-pub(crate) use lost_groups::{on_count_on, plan_restart};
+pub(crate) use lost_groups::{plan_restart, skip_group_numbers};
 pub(crate) use promises::Promise;
 pub(crate) use survivors::survivor_of_damaged;
 pub(crate) use system_history::SystemHistory;

@@ -135,7 +135,9 @@ impl<S: Seams> Shard<S> {
                     .on_step_without_ballot(replicas, &self.histories, it)
             }),
             Asked::RecoveryRestart(asked) => answer(to, asked, |it| self.restart_lost_group(it)),
-            Asked::GroupsCountOn(asked) => return forced_recovery::on_count_on(system, to, asked),
+            Asked::GroupsCountOn(asked) => {
+                return forced_recovery::skip_group_numbers(system, to, asked);
+            }
             // Clippy names a request that has no arm.
             _ => Err(Refusal::BadRequest),
         }?;

@@ -389,8 +389,7 @@ impl Network {
             Phase::Greeting(Greeting {
                 dialed: Some(peer), ..
             }) => {
-                let error =
-                    io::Error::other("its machine takes the connection, but no hello comes");
+                let error = io::Error::other("its host takes the connection, but no hello comes");
                 self.tell_unreachable(peer, &error, around.now_ns);
                 self.end(key, around);
             }

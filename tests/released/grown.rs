@@ -94,7 +94,10 @@ fn demand_state(client: &Client, late: Option<&str>) {
     };
     let (value, created, _) = find("plain", At::Now).unwrap();
     assert_eq!(value, "new");
-    assert_eq!(find("plain", At::Revision(created)).unwrap().0, "old");
+    // A restore compacts the history.
+    if late.is_some() {
+        assert_eq!(find("plain", At::Revision(created)).unwrap().0, "old");
+    }
     assert_eq!(find("late", At::Now).map(|it| it.0).as_deref(), late);
     assert_eq!(find("leased", At::Now).unwrap().2, LEASE_ID);
     store.call(&kv::Revoke(LEASE_ID)).unwrap().unwrap();

@@ -145,6 +145,10 @@ fn a_watch_replays_the_history_sees_a_lease_end_and_tells_of_a_compaction() {
     assert_eq!(watch.says("4\tput\ta\t"), "brief");
     assert_eq!(watch.says("5\tdelete\t"), "a");
     watch.demand_exit(0);
+    cluster.succeeds(&["keyspace", "create", "other", "--machine", "kv"]);
+    let raised = cluster.operator(&["kv", "put", "other", "a", "brief", "--ttl", "1s"]);
+    let said = String::from_utf8_lossy(&raised.stderr);
+    assert!(said.contains("--ttl is raised to 2s"), "{raised:?}");
 
     let client = Client::connect_with(&cluster.endpoints().join(","), Options::default(), PATIENCE);
     let store = client.and_then(|it| it.keyspace::<Kv>("store")).unwrap();

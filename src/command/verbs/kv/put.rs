@@ -87,6 +87,12 @@ impl Put {
         let value = value.ok_or_else(|| too_large(bytes_max))?;
         let mut store = Store::open(console, globals, &self.keyspace)?;
         store.allow("--ttl", self.ttl.is_some())?;
+        let ttl_min = Duration::from_secs(kv::TTL_SECONDS_MIN);
+        if self.ttl.is_some_and(|ttl| ttl < ttl_min) {
+            console.note(&format!(
+                "--ttl is raised to {ttl_min:?}, the shortest lease"
+            ));
+        }
         let (effect, token) = match store.handle() {
             Handle::Map(map) => self.set(&store, &map.of(&key), &key, &value)?,
             Handle::Kv(kv) => {

@@ -24,6 +24,7 @@ mod both;
 
 mod conversation;
 mod directories;
+#[cfg(test)]
 mod grown;
 mod machine_versions;
 mod packed;

@@ -1,0 +1,238 @@
+"""The nodes as processes, and the command line that operators type at them."""
+
+import itertools
+import json
+import shutil
+import signal
+import subprocess
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from children import HOST, Children, Process
+from relays import Network, Relay
+from verdict import PATIENCE, Journal, Wrong, attempts
+
+Json = dict[str, Any]
+
+# The exit codes of a verb that has no bug. See "Errors and exit codes" in the manual.
+VERB_EXITS = (0, 2, 3, 4, 5, 6, 10)
+NODE_IS_GONE = 20
+
+
+@dataclass(eq=False)
+class Node:
+    name: str
+    data: Path
+    binary: Path
+    shards: int
+    zone: str | None
+    # Others dial the relay at `port`; the process listens at `own_port`.
+    port: int
+    own_port: int
+    process: Process | None = None
+    relay: Relay | None = None
+    is_paused: bool = False
+    older_disk: Path | None = None
+
+    @property
+    def address(self) -> str:
+        return f"{HOST}:{self.port}"
+
+    @property
+    def log(self) -> Path:
+        return self.data.with_suffix(".log")
+
+    def runs(self) -> bool:
+        process = self.process
+        return process is not None and process.poll() is None
+
+    def send(self, number: signal.Signals) -> None:
+        if process := self.process:
+            process.send_signal(number)
+
+
+@dataclass
+class Answer:
+    code: int
+    out: str
+    err: str
+
+    @property
+    def is_done(self) -> bool:
+        return self.code == 0
+
+    def json(self) -> Json:
+        parsed: Json = json.loads(self.out)
+        return parsed
+
+    def __str__(self) -> str:
+        return " ".join(f"exit {self.code}: {self.out[-400:]} {self.err[-900:]}".split())
+
+
+class Hosts:
+    def __init__(self, margay: Path, folder: Path, journal: Journal, seed: int) -> None:
+        self.margay, self.folder, self.journal = margay, folder, journal
+        self.children = Children()
+        self.network = Network(journal, seed, self._process_ids)
+        # The nodes that belong to the cluster, as far as the walk knows; and all that were ever made.
+        self.members: list[Node] = []
+        self.everybody: list[Node] = []
+        self._numbers = itertools.count(1)
+        self._certificates: Path | None = None
+
+    def _process_ids(self) -> list[int]:
+        return [process.pid for node in list(self.everybody) if (process := node.process)]
+
+    def use_tls(self) -> None:
+        folder = self.folder / "certs"
+        self.demand("certs", "init", folder, "--cluster", "walk")
+        self.demand("certs", "node", folder, "node", "--hosts", HOST)
+        self.demand("certs", "client", folder, "root")
+        for variable, name in ("CA", "ca.crt"), ("CERT", "root.crt"), ("KEY", "root.key"):
+            self.children.environment[f"MARGAY_TLS_{variable}"] = str(folder / name)
+        self._certificates = folder
+
+    # Nodes
+
+    def _new(self, binary: Path, shards: int, zone: str | None, port: int | None = None) -> Node:
+        name, claim = f"n{next(self._numbers)}", self.children.claim_port
+        node = Node(name, self.folder / name, binary, shards, zone, port or claim(), claim())
+        self.everybody.append(node)
+        return node
+
+    def blank(self, binary: Path, shards: int, zone: str | None, port: int | None = None) -> Node:
+        """A node that is formatted and runs."""
+        node = self._new(binary, shards, zone, port)
+        if not (answer := self.run(binary, ["format", "--data", str(node.data)])).is_done:
+            raise Wrong(f"{node.name} cannot be formatted: {answer}")
+        self.start(node)
+        return node
+
+    def copy(self, node: Node) -> Node:
+        """A node at another address with a copy of the directory of a stopped one. It does not run yet."""
+        twin = self._new(node.binary, node.shards, node.zone)
+        shutil.copytree(node.data, twin.data)
+        self.journal.say(f"{twin.name} is a copy of {node.name}")
+        return twin
+
+    def launch(self, node: Node, cut_from: Node | None = None) -> None:
+        """Starts the process, and does not wait for it."""
+        settings = [f"listen={HOST}:{node.own_port}", "log.segment_bytes=4MiB"]
+        if folder := self._certificates:
+            settings += ["security.mode=required", "security.admin=root", f"security.ca={folder}/ca.crt"]
+            settings += [f"security.cert={folder}/node.crt", f"security.key={folder}/node.key"]
+        words = ["run", "--data", str(node.data), "--profile", "laptop", "--cores", f"anywhere:{node.shards}"]
+        words += [word for setting in settings for word in ("--set", setting)]
+        node.process = self.children.start(node.binary, words, node.log)
+        if cut_from:
+            # It must not get a word through before the cut is there.
+            node.send(signal.SIGSTOP)
+            self.cut(node, cut_from)
+            node.send(signal.SIGCONT)
+        self.journal.say(f"start {node.name} at {node.address}: process {node.process.pid}, {node.shards} shards")
+
+    def start(self, node: Node) -> None:
+        """Starts the process, and opens its address once it listens."""
+        self.launch(node)
+        listening = f":{node.own_port:04X} 00000000:0000 0A"
+        for _ in attempts(lambda: f"{node.name} does not listen", pause=0.05):
+            if not node.runs() or listening in Path("/proc/net/tcp").read_text():
+                break
+        if node.process:
+            node.relay = Relay(self.network, node.port, node.own_port, node.process.pid)
+
+    def stop(self, node: Node, how: signal.Signals = signal.SIGKILL) -> None:
+        self.journal.say(f"stop {node.name} with {how.name}")
+        if process := node.process:
+            node.send(how)
+            node.send(signal.SIGCONT)
+            try:
+                code = process.wait(PATIENCE)
+            except subprocess.TimeoutExpired:
+                raise Wrong(f"{node.name} does not end after {how.name}") from None
+            if code not in (0, NODE_IS_GONE, -how):
+                raise Wrong(f"{node.name} has ended with {code}")
+        if node.relay:
+            node.relay.close()
+        node.process, node.relay, node.is_paused = None, None, False
+
+    def await_end(self, node: Node, why: str) -> int:
+        """The exit code of a node that must end by itself."""
+        for _ in attempts(lambda: f"{node.name} runs on, although {why}", pause=0.1):
+            if not node.runs():
+                break
+        code = node.process.returncode if node.process else 0
+        self.stop(node)
+        return code
+
+    def pause(self, node: Node, is_paused: bool) -> None:
+        self.journal.say(f"{'pause' if is_paused else 'continue'} {node.name}")
+        node.is_paused = is_paused
+        node.send(signal.SIGSTOP if is_paused else signal.SIGCONT)
+
+    def cut(self, one: Node, other: Node) -> None:
+        if one.process and other.process and one is not other:
+            self.journal.say(f"cut {one.name} from {other.name}")
+            self.network.cut(one.process.pid, other.process.pid)
+
+    def mend(self) -> None:
+        if self.network.cuts:
+            self.journal.say("mend all cuts")
+        self.network.mend()
+
+    # The command line
+
+    def endpoints(self) -> str:
+        members = list(self.members)
+        awake = [it for it in members if it.runs() and not it.is_paused]
+        return ",".join(it.address for it in awake or members)
+
+    def run(self, binary: Path, words: list[str], seconds: float = PATIENCE) -> Answer:
+        process = self.children.start(binary, words)
+        try:
+            out, err = process.communicate(timeout=seconds)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            raise Wrong(f"`{' '.join(words)}` hangs") from None
+        answer = Answer(process.returncode, out, err)
+        if answer.code not in VERB_EXITS or "For more information, try" in err:
+            raise Wrong(f"`{' '.join(words)}` ends with {answer}")
+        return answer
+
+    def verb(self, *words: object, timeout: int = 5, is_quiet: bool = False) -> Answer:
+        """Types a verb. A refusal is a right answer."""
+        typed, began = [str(it) for it in words], time.monotonic()
+        if not is_quiet:
+            self.journal.say(f"$ {' '.join(typed)}")
+        where = ["--endpoints", self.endpoints()] if self.members else []
+        # A verb of several steps has its timeout for each.
+        answer = self.run(self.margay, [*where, "--timeout", f"{timeout}s", *typed], 8 * timeout + PATIENCE)
+        if not is_quiet:
+            self.journal.count("verbs done" if answer.is_done else "verbs refused")
+            self.journal.say(f"  {' '.join(typed[:2])}, after {time.monotonic() - began:.1f} s: {answer}")
+        return answer
+
+    def demand(self, *words: object, is_quiet: bool = False, exits: tuple[int, ...] = (0,)) -> Answer:
+        """Repeats a verb until it succeeds."""
+        answer = Answer(0, "", "")
+        for _ in attempts(lambda: f"`{' '.join(map(str, words))}` does not succeed: {answer}", pause=0.5):
+            answer = self.verb(*words, timeout=20, is_quiet=is_quiet)
+            if answer.code in exits:
+                break
+        return answer
+
+    def ask(self, *words: object) -> Json:
+        return self.demand(*words, "-o", "json", is_quiet=True, exits=(0, 10)).json()
+
+    def rows(self) -> dict[str, Json]:
+        """The nodes that the cluster has, by their addresses."""
+        return {it["address"]: it for it in self.ask("node", "list")["nodes"] if it["life"] != "gone"}
+
+    def delete_keyspace(self, name: str) -> None:
+        for _ in attempts(lambda: f"keyspace {name} cannot be deleted"):
+            if all(it["name"] != name for it in self.ask("keyspace", "list")["keyspaces"]):
+                break
+            if self.verb("keyspace", "delete", name, "--yes", timeout=20).is_done:
+                break

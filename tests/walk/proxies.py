@@ -1,0 +1,73 @@
+"""The gateway and the etcd door. Each stays up from round to round, so it has to follow the cluster."""
+
+import base64
+import http.client
+import json
+from pathlib import Path
+
+from children import HOST, Process
+from hosts import Hosts, Json
+from verdict import PATIENCE, Wrong, attempts
+
+# What a request can end with when its proxy is restarted.
+BROKEN = (OSError, http.client.HTTPException)
+
+
+class Proxy:
+    def __init__(self, hosts: Hosts, *words: str) -> None:
+        self.hosts, self.words, self.port = hosts, words, hosts.children.claim_port()
+        self.last_answer = ""
+        self._process: Process | None = None
+
+    def restart(self, binary: Path) -> None:
+        """Starts it with the present addresses of the nodes."""
+        if self._process:
+            self.demand_running()
+            self._process.kill()
+            self._process.wait()
+        where = ["--listen", f"{HOST}:{self.port}", "--endpoints", self.hosts.endpoints(), "--timeout", "3s"]
+        self.hosts.journal.say(f"start {self.words[0]}")
+        self._process = None
+        for _ in attempts(lambda: f"{self.words[0]} does not start: {self.last_answer}", pause=0.1):
+            # It ends if it finds no cluster in time.
+            if self._process is None or self._process.poll() == 4:
+                log = self.hosts.folder / f"{self.words[0]}.log"
+                self._process = self.hosts.children.start(binary, [*self.words, *where], log)
+            if self.request("GET", "/health", None)[0] == 200:
+                break
+
+    def demand_running(self) -> None:
+        if self._process and self._process.poll() is not None:
+            raise Wrong(f"{self.words[0]} has ended with {self._process.returncode}")
+
+    def connect(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection(HOST, self.port, timeout=PATIENCE)
+
+    def post(self, path: str, body: Json) -> tuple[int, Json]:
+        return self.request("POST", path, json.dumps(body))
+
+    def request(self, method: str, path: str, body: str | None) -> tuple[int, Json]:
+        """The status and the answer. The status is 0 if the connection broke."""
+        connection = self.connect()
+        try:
+            connection.request(method, path, body)
+            response = connection.getresponse()
+            text = response.read().decode()
+        except TimeoutError:
+            raise Wrong(f"{self.words[0]} does not answer {path}") from None
+        except BROKEN as error:
+            self.last_answer = repr(error)
+            return 0, {}
+        finally:
+            connection.close()
+        self.last_answer = f"{response.status} {text[:300]}"
+        return response.status, json.loads(text) if text.startswith("{") else {}
+
+
+def encoded(text: str) -> str:
+    """A key or a value as etcd's JSON has it."""
+    return base64.b64encode(text.encode()).decode()
+
+
+def decoded(text: str) -> str:
+    return base64.b64decode(text).decode(errors="replace")

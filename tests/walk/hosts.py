@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from children import HOST, Children, Process
-from relays import Network, Relay
+from relays import Network, Relay, inode_of
 from verdict import PATIENCE, Journal, Wrong, attempts
 
 Json = dict[str, Any]
@@ -136,9 +136,8 @@ class Hosts:
     def start(self, node: Node) -> None:
         """Starts the process, and opens its address once it listens."""
         self.launch(node)
-        listening = f":{node.own_port:04X} 00000000:0000 0A"
         for _ in attempts(lambda: f"{node.name} does not listen", pause=0.05):
-            if not node.runs() or listening in Path("/proc/net/tcp").read_text():
+            if not node.runs() or inode_of(node.own_port, 0):
                 break
         if node.process:
             node.relay = Relay(self.network, node.port, node.own_port, node.process.pid)

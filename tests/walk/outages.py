@@ -1,5 +1,6 @@
 """Scenes in which every node keeps its data."""
 
+import itertools
 import signal
 import time
 
@@ -75,9 +76,11 @@ def reboot(stage: Stage) -> None:
         hosts.cut(*draw.sample(hosts.members, 2))
         if await_health(stage, "reasons", DEAD_LINK)["healthy"]:
             raise Wrong("`health` names a dead link, and calls the cluster healthy")
-    if hosts.verb("node", "stop-check", *[it.address for it in some]).is_done:
-        # Their operators may have got a yes, too.
-        for node in some + [it for it in drained if it not in some]:
+    # Each drained node has an operator of its own, and all ask before any stops a node.
+    questions = [some, *([it] for it in drained if it not in some)]
+    allowed = [nodes for nodes in questions if hosts.verb("node", "stop-check", *[it.address for it in nodes]).is_done]
+    if allowed:
+        for node in itertools.chain(*allowed):
             hosts.stop(node, draw.choice([signal.SIGKILL, signal.SIGTERM]))
         stage.clients.rest()
         stage.clients.writers.demand_writes("although `stop-check` said yes")

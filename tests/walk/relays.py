@@ -5,10 +5,8 @@ import os
 import random
 import socket
 import struct
-import threading
 import time
 from collections.abc import Callable
-from pathlib import Path
 
 from children import HOST
 from verdict import Journal
@@ -17,6 +15,8 @@ from verdict import Journal
 SMALL_FLIP_CHANCE = 0.01
 LARGE_FLIP_CHANCE = 0.15
 LARGE_BYTES = 512
+
+NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, INODE_OFFSET = 4, 20, 1, 84
 
 
 class Network:
@@ -28,9 +28,6 @@ class Network:
         self.cuts: frozenset[frozenset[int]] = frozenset()
         self.draw = random.Random(seed)
         self._nodes = nodes
-        self._lock = threading.Lock()
-        self._inodes: dict[tuple[int, int], str] = {}
-        self._inodes_read = 0.0
 
     def cut(self, one: int, other: int) -> None:
         self.cuts |= {frozenset((one, other))}
@@ -38,18 +35,28 @@ class Network:
     def mend(self) -> None:
         self.cuts = frozenset()
 
-    def dialer(self, ports: tuple[int, int], accepted: float) -> int:
-        """The node that has a connection between these ports, or 0 for a client.
+    def dialer(self, port: int, relay_port: int) -> int:
+        """The node that has dialed a relay from this port, or 0 for a client.
 
         All dial from one address, and TLS hides their hellos. So only the kernel can tell them apart.
         """
-        with self._lock:
-            if self._inodes_read < accepted:
-                self._inodes_read = time.monotonic()
-                rows = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:])
-                self._inodes = {(int(it[1][-4:], 16), int(it[2][-4:], 16)): it[9] for it in rows if it[9] != "0"}
-            name = f"socket:[{self._inodes.get(ports)}]"
+        name = f"socket:[{inode_of(port, relay_port)}]"
         return next((node for node in self._nodes() if has_open(node, name)), 0)
+
+
+def inode_of(port: int, remote_port: int) -> int:
+    """The inode of a socket on loopback, or 0. A socket that listens has the remote port 0. See sock_diag(7).
+
+    `/proc/net/tcp` would tell, too, but so slowly on a busy host that connections time out behind it.
+    """
+    host, anything = socket.inet_aton(HOST), 0xFFFF_FFFF
+    request = struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, anything)
+    request += struct.pack("!HH16s16sIII", port, remote_port, host, host, 0, anything, anything)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
+        kernel.send(struct.pack("=IHHII", 16 + len(request), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0) + request)
+        answer = kernel.recv(4096)
+    is_found = struct.unpack_from("=H", answer, 4)[0] == SOCK_DIAG_BY_FAMILY
+    return int(struct.unpack_from("=I", answer, INODE_OFFSET)[0]) if is_found else 0
 
 
 def has_open(process: int, name: str) -> bool:
@@ -89,8 +96,7 @@ class Link:
     """One connection through a relay."""
 
     def __init__(self, relay: Relay, near: socket.socket, port: int) -> None:
-        self.network, self.relay, self.near = relay.network, relay, near
-        self._ports, self._accepted = (port, relay.port), time.monotonic()
+        self.network, self.relay, self.near, self.port = relay.network, relay, near, port
         self._dialer: int | None = None
 
     def serve(self) -> None:
@@ -125,7 +131,7 @@ class Link:
 
     def _find_dialer(self) -> int:
         if self._dialer is None:
-            self._dialer = self.network.dialer(self._ports, self._accepted)
+            self._dialer = self.network.dialer(self.port, self.relay.port)
         return self._dialer
 
     def _damage(self, piece: bytes) -> bytes:
